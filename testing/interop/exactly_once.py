@@ -12,6 +12,7 @@ doubled, nothing torn, and in each partition in the same order. Needs confluent-
 
 import argparse
 import collections
+import contextlib
 import os
 import random
 import re
@@ -19,11 +20,14 @@ import signal
 import subprocess
 import sys
 import time
+from typing import NoReturn
 
 PARTITIONS = 4
 
+Rows = list[tuple[int, str]]
 
-def judge(inputs, outputs):
+
+def judge(inputs: Rows, outputs: Rows) -> list[str]:
     """Faults of an output. Both are lists of (partition, value) in the order of each partition;
     a value is `partition:number:transaction mark`."""
     faults = []
@@ -37,11 +41,10 @@ def judge(inputs, outputs):
     if len(missing) > 10:
         faults.append(f"{len(missing)} are lost")
     faults += [f"{value} was never written" for value in sorted(strange)[:10]]
-    order = {}
+    order: dict[int, int] = {}
     for partition, value in outputs:
-        source, number = value.split(":")
-        number = int(number)
-        if partition != int(source):
+        source, number = map(int, value.split(":"))
+        if partition != source:
             faults.append(f"{value} is in partition {partition}")
         if number <= order.get(partition, -1):
             faults.append(f"{value} comes after {order[partition]} in partition {partition}")
@@ -49,35 +52,45 @@ def judge(inputs, outputs):
     return faults
 
 
-def self_test():
+def self_test() -> None:
     """A checker that finds nothing would be believed."""
     good = [(p, f"{p}:{n}") for p in range(2) for n in range(5)]
     assert judge(good, good) == []
     bad = {
         "lost": [row for row in good if row[1] != "1:3"],
-        "times": good + [(0, "0:4")],
-        "never written": good + [(0, "0:9")],
-        "comes after": [(0, "0:1"), (0, "0:0")] + good[2:],
-        "in partition": [(1, "0:0")] + good[1:],
+        "times": [*good, (0, "0:4")],
+        "never written": [*good, (0, "0:9")],
+        "comes after": [(0, "0:1"), (0, "0:0"), *good[2:]],
+        "in partition": [(1, "0:0"), *good[1:]],
     }
     for word, outputs in bad.items():
         assert any(word in fault for fault in judge(good, outputs)), word
     print("the checker finds what it is shown")
 
 
-def copier(bootstrap, batch):
+def copier(bootstrap: str, batch: int) -> NoReturn:
     """One copier, until it is killed or has nothing left to do for a while."""
     from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 
-    consumer = Consumer({
-        "bootstrap.servers": bootstrap, "group.id": "copier", "enable.auto.commit": False,
-        "auto.offset.reset": "earliest", "isolation.level": "read_committed",
-        "session.timeout.ms": 6000, "group.instance.id": "copier-1",
-    })
-    producer = Producer({
-        "bootstrap.servers": bootstrap, "transactional.id": "copier", "linger.ms": 0,
-        "transaction.timeout.ms": 10000,
-    })
+    consumer = Consumer(
+        {
+            "bootstrap.servers": bootstrap,
+            "group.id": "copier",
+            "enable.auto.commit": False,
+            "auto.offset.reset": "earliest",
+            "isolation.level": "read_committed",
+            "session.timeout.ms": 6000,
+            "group.instance.id": "copier-1",
+        }
+    )
+    producer = Producer(
+        {
+            "bootstrap.servers": bootstrap,
+            "transactional.id": "copier",
+            "linger.ms": 0,
+            "transaction.timeout.ms": 10000,
+        }
+    )
     producer.init_transactions(60)
     consumer.subscribe(["input"])
     while True:
@@ -86,55 +99,77 @@ def copier(bootstrap, batch):
             continue
         try:
             producer.begin_transaction()
-            for message in messages:
-                producer.produce("output", message.value(), partition=message.partition())
             next_offsets = {}
             for message in messages:
-                key = (message.topic(), message.partition())
-                next_offsets[key] = message.offset() + 1
+                topic, partition, offset = message.topic(), message.partition(), message.offset()
+                assert topic is not None and partition is not None and offset is not None
+                producer.produce("output", message.value(), partition=partition)
+                next_offsets[topic, partition] = offset + 1
             offsets = [TopicPartition(t, p, o) for (t, p), o in next_offsets.items()]
-            producer.send_offsets_to_transaction(
-                offsets, consumer.consumer_group_metadata(), 60)
+            producer.send_offsets_to_transaction(offsets, consumer.consumer_group_metadata(), 60)
             producer.commit_transaction(60)
         except KafkaException as error:
             print(f"copier begins anew: {error}", file=sys.stderr, flush=True)
             if error.args[0].txn_requires_abort():
-                try:
+                with contextlib.suppress(KafkaException):
                     producer.abort_transaction(60)
-                except KafkaException:
-                    pass
             # What was consumed and not committed is consumed again by the next one.
             os._exit(1)
 
 
 class Broker:
-    def __init__(self, milena, directory):
-        self.milena, self.directory, self.process = milena, directory, None
+    def __init__(self, milena: str, directory: str) -> None:
+        self.milena, self.directory = milena, directory
+        self.process: subprocess.Popen[str] | None = None
 
-    def start(self, port):
-        self.process = subprocess.Popen(
-            [self.milena, "serve", "--set", f"log.dirs={self.directory}",
-             "--set", f"listeners=PLAINTEXT://127.0.0.1:{port}", "--set", "http.listeners=",
-             "--set", "group.initial.rebalance.delay.ms=0", "--log-level", "info"],
-            stdout=subprocess.PIPE, stderr=open(self.directory + ".log", "ab"), text=True)
+    def start(self, port: int) -> int:
+        with open(self.directory + ".log", "ab") as log:
+            self.process = subprocess.Popen(
+                [
+                    self.milena,
+                    "serve",
+                    "--set",
+                    f"log.dirs={self.directory}",
+                    "--set",
+                    f"listeners=PLAINTEXT://127.0.0.1:{port}",
+                    "--set",
+                    "http.listeners=",
+                    "--set",
+                    "group.initial.rebalance.delay.ms=0",
+                    "--log-level",
+                    "info",
+                ],
+                stdout=subprocess.PIPE,
+                stderr=log,
+                text=True,
+            )
+        assert self.process.stdout is not None
         for line in self.process.stdout:
             found = re.search(r"127\.0\.0\.1:(\d+)", line)
             if found:
                 return int(found.group(1))
         raise SystemExit("the broker does not start: see " + self.directory + ".log")
 
-    def kill(self):
+    def kill(self) -> None:
+        assert self.process is not None
+        assert self.process.stdout is not None
         self.process.send_signal(signal.SIGKILL)
         self.process.wait()
         self.process.stdout.close()
 
 
-def read(bootstrap, topic, isolation):
+def read(bootstrap: str, topic: str, isolation: str) -> Rows:
     """Everything in a topic, partition by partition."""
     from confluent_kafka import Consumer, TopicPartition
 
-    consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": "reader",
-                         "isolation.level": isolation, "enable.partition.eof": True})
+    consumer = Consumer(
+        {
+            "bootstrap.servers": bootstrap,
+            "group.id": "reader",
+            "isolation.level": isolation,
+            "enable.partition.eof": True,
+        }
+    )
     rows = []
     for partition in range(PARTITIONS):
         consumer.assign([TopicPartition(topic, partition, 0)])
@@ -144,17 +179,24 @@ def read(bootstrap, topic, isolation):
                 if message.error():
                     at_end = True
                 else:
-                    rows.append((partition, message.value().decode()))
+                    value = message.value()
+                    assert value is not None
+                    rows.append((partition, value.decode()))
     consumer.close()
     return rows
 
 
-def committed(bootstrap):
+def committed(bootstrap: str) -> int:
     from confluent_kafka import Consumer, KafkaException, TopicPartition
 
     # Who reads committed waits for a moment without a transaction, of which there are few.
-    consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": "copier",
-                         "isolation.level": "read_uncommitted"})
+    consumer = Consumer(
+        {
+            "bootstrap.servers": bootstrap,
+            "group.id": "copier",
+            "isolation.level": "read_uncommitted",
+        }
+    )
     asked = [TopicPartition("input", p) for p in range(PARTITIONS)]
     try:
         offsets = consumer.committed(asked, 10)
@@ -165,7 +207,7 @@ def committed(bootstrap):
     return sum(max(at.offset, 0) for at in offsets)
 
 
-def run(options):
+def run(options: argparse.Namespace) -> NoReturn:
     from confluent_kafka import Producer
     from confluent_kafka.admin import AdminClient, NewTopic
 
@@ -178,8 +220,14 @@ def run(options):
     topics = [NewTopic(name, PARTITIONS, 1) for name in ("input", "output")]
     for made in admin.create_topics(topics).values():
         made.result()
-    producer = Producer({"bootstrap.servers": bootstrap, "enable.idempotence": True,
-                         "linger.ms": 20, "queue.buffering.max.messages": 1000000})
+    producer = Producer(
+        {
+            "bootstrap.servers": bootstrap,
+            "enable.idempotence": True,
+            "linger.ms": 20,
+            "queue.buffering.max.messages": 1000000,
+        }
+    )
     inputs = []
     for number in range(options.records // PARTITIONS):
         for partition in range(PARTITIONS):
@@ -193,8 +241,10 @@ def run(options):
                     producer.poll(0.1)
     assert producer.flush(120) == 0
 
-    def copy():
-        return subprocess.Popen([sys.executable, __file__, "--copier", bootstrap, str(options.batch)])
+    def copy() -> subprocess.Popen[bytes]:
+        return subprocess.Popen(
+            [sys.executable, __file__, "--copier", bootstrap, str(options.batch)]
+        )
 
     running = copy()
     kills = {"broker": 0, "copier": 0}
@@ -222,8 +272,11 @@ def run(options):
             next_copier = now + options.copier_every * dice.uniform(0.5, 1.5)
         if now - looked > 1:
             done, looked = committed(bootstrap), now
-            print(f"{done} of {len(inputs)} copied, {kills['broker']} kills of the broker, "
-                  f"{kills['copier']} of the copier", flush=True)
+            print(
+                f"{done} of {len(inputs)} copied, {kills['broker']} kills of the broker, "
+                f"{kills['copier']} of the copier",
+                flush=True,
+            )
         time.sleep(0.05)
     running.kill()
     running.wait()
@@ -231,21 +284,25 @@ def run(options):
     everything = len(read(bootstrap, "output", "read_uncommitted"))
     broker.kill()
     faults = judge(inputs, outputs)
-    print(f"{len(inputs)} records copied in {time.monotonic() - began:.0f} s under "
-          f"{kills['broker']} kills of the broker and {kills['copier']} of the copier; "
-          f"{everything - len(outputs)} aborted records in between; {len(faults)} faults")
+    print(
+        f"{len(inputs)} records copied in {time.monotonic() - began:.0f} s under "
+        f"{kills['broker']} kills of the broker and {kills['copier']} of the copier; "
+        f"{everything - len(outputs)} aborted records in between; {len(faults)} faults"
+    )
     for fault in faults[:20]:
         print("  " + fault)
     raise SystemExit(1 if faults else 0)
 
 
-def main():
+def main() -> None:
     if sys.argv[1:2] == ["--self-test"]:
-        return self_test()
+        self_test()
+        return
     if sys.argv[1:2] == ["--copier"]:
-        return copier(sys.argv[2], int(sys.argv[3]))
-    parser = argparse.ArgumentParser(description=__doc__,
-                                     formatter_class=argparse.RawDescriptionHelpFormatter)
+        copier(sys.argv[2], int(sys.argv[3]))
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
     parser.add_argument("milena")
     parser.add_argument("directory")
     parser.add_argument("--records", type=int, default=100000)
@@ -255,7 +312,7 @@ def main():
     parser.add_argument("--timeout", type=float, default=900)
     parser.add_argument("--seed", type=int, default=1)
     self_test()
-    return run(parser.parse_args())
+    run(parser.parse_args())
 
 
 if __name__ == "__main__":

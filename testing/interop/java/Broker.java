@@ -16,7 +16,7 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
-/** Clients of the broker under test, with a few settings each; several brokers have commas between. */
+/** Clients of the broker under test, with a few settings each; commas separate several brokers. */
 record Broker(String address) {
     private static final Duration READING = Duration.ofSeconds(30);
 

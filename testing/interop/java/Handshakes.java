@@ -8,8 +8,8 @@ import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.TopicPartition;
 
 /**
- * How clients begin a connection. Arguments: the port that the brokers advertise, and the brokers behind
- * it, with commas between.
+ * How clients begin a connection. Arguments: the port that the brokers advertise, and the brokers
+ * behind it, with commas between.
  */
 final class Handshakes {
     private static final int API_VERSIONS = 18;

@@ -89,7 +89,7 @@ final class Holes {
         }
     }
 
-    /** Every record but the first was replaced: the last batch of a producer stays, and is empty. */
+    /** Every record but the first was replaced: the last batch of a producer stays, but empty. */
     private Log replaced() throws Exception {
         Log log = new Log("replaced", COMPACTED);
         try (KafkaProducer<String, String> producer = broker.producer(Map.of())) {
@@ -200,7 +200,7 @@ final class Holes {
             marker();
         }
 
-        /** One more record, so much later that it begins a segment: what is before it is cleaned. */
+        /** One more record, so late that it begins a segment: what is before it is cleaned. */
         void last() {
             String name = "last-" + ++lasts;
             long time = writtenAt + lasts * 120_000L;

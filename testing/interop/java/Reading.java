@@ -9,9 +9,10 @@ import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.common.TopicPartition;
 
 /**
- * What a reader has to find in a partition from an offset on. As a line: the topic, the offset, which
- * records it asks for, then offset and first word of every record, with a colon between. It asks for
- * {@code committed} or for {@code all}; where a topic has no line with {@code all}, that is the same.
+ * What a reader has to find in a partition from an offset on. As a line: the topic, the offset,
+ * which records it asks for, then offset and first word of every record, with a colon between. It
+ * asks for {@code committed} or for {@code all}; where a topic has no line with {@code all}, that
+ * is the same.
  */
 record Reading(String topic, long offset, String isolation, List<Found> expected) {
     /** What a tombstone is called, which has no words. */
@@ -49,7 +50,8 @@ record Reading(String topic, long offset, String isolation, List<Found> expected
     List<Found> found(Broker broker) {
         Map<String, String> settings = Map.of(
             "auto.offset.reset", "earliest", "fetch.max.wait.ms", "10",
-            "isolation.level", isolation.equals("committed") ? "read_committed" : "read_uncommitted");
+            "isolation.level",
+            isolation.equals("committed") ? "read_committed" : "read_uncommitted");
         TopicPartition partition = new TopicPartition(topic, 0);
         long last = expected.get(expected.size() - 1).offset();
         long deadline = System.nanoTime() + LIMIT_NANOS;
@@ -58,7 +60,8 @@ record Reading(String topic, long offset, String isolation, List<Found> expected
             consumer.assign(List.of(partition));
             consumer.seek(partition, offset);
             while (consumer.position(partition) <= last && System.nanoTime() < deadline) {
-                for (ConsumerRecord<String, String> record : consumer.poll(Duration.ofMillis(500))) {
+                for (ConsumerRecord<String, String> record :
+                        consumer.poll(Duration.ofMillis(500))) {
                     String value = record.value() == null ? DELETED : record.value();
                     found.add(new Found(record.offset(), value.split(" ")[0]));
                 }

@@ -10,8 +10,8 @@ import java.util.Queue;
 import java.util.concurrent.ConcurrentLinkedQueue;
 
 /**
- * One address in front of several brokers, as a balancer has it: each gets the next connection in its
- * turn. It notes which requests come over each connection.
+ * One address in front of several brokers, as a balancer has it: each gets the next connection in
+ * its turn. It notes which requests come over each connection.
  */
 final class Relay implements AutoCloseable {
     /** A request as its header names it. */
@@ -69,7 +69,8 @@ final class Relay implements AutoCloseable {
             byte[] frame = in.readNBytes(in.readInt());
             ByteBuffer header = ByteBuffer.wrap(frame);
             requests.add(new Request(header.getShort(), header.getShort()));
-            out.write(ByteBuffer.allocate(4 + frame.length).putInt(frame.length).put(frame).array());
+            out.write(
+                ByteBuffer.allocate(4 + frame.length).putInt(frame.length).put(frame).array());
         }
     }
 

@@ -232,8 +232,8 @@ final class Schemas {
             List<String> servers = settings.getList(CommonClientConfigs.BOOTSTRAP_SERVERS_CONFIG);
             metadata.bootstrap(ClientUtils.parseAndValidateAddresses(servers, "use_all_dns_ips"));
             return new ConsumerNetworkClient(context, ClientUtils.createNetworkClient(settings,
-                servers, metrics, "sr", context, new ApiVersions(), time, 100, metadata, null, null),
-                metadata, time, 100, 30_000, HEARTBEAT_MS);
+                servers, metrics, "sr", context, new ApiVersions(), time, 100, metadata, null,
+                null), metadata, time, 100, 30_000, HEARTBEAT_MS);
         }
 
         private void run() {

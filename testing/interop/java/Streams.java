@@ -86,7 +86,7 @@ final class Streams {
             first.start();
             write();
             counted("one instance");
-            // A thread may fail before anything of its transaction has left the producer: again then.
+            // A thread may fail before any of its transaction has left the producer: again then.
             for (int times = 0; times == 0 || times < 10 && written() == counts(); times++) {
                 isPoisoned.set(true);
                 write();

@@ -73,10 +73,12 @@ final class Topics {
     }
 
     private void creation() throws Exception {
-        NewTopic plain = topic("plain", 3, broker.copies()).configs(Map.of("retention.ms", "123456"));
+        NewTopic plain =
+            topic("plain", 3, broker.copies()).configs(Map.of("retention.ms", "123456"));
         CreateTopicsResult result = admin.createTopics(List.of(plain));
         Check.same("a created topic has its partitions", 3, result.numPartitions("plain").get());
-        Check.same("and its replicas", (int) broker.copies(), result.replicationFactor("plain").get());
+        Check.same("and its replicas", (int) broker.copies(),
+            result.replicationFactor("plain").get());
         Check.same("and its configuration", "123456",
             result.config("plain").get().get("retention.ms").value());
         Check.same("and an id that is found again", describe("plain").topicId(),
@@ -94,8 +96,8 @@ final class Topics {
                 names.retainAll(Set.of("plain", "defaults", "assigned", "tried"));
                 return names;
             });
-        CreateTopicsResult mixed =
-            admin.createTopics(List.of(topic("good", 1, broker.copies()), topic("plain", 1, broker.copies())));
+        CreateTopicsResult mixed = admin.createTopics(
+            List.of(topic("good", 1, broker.copies()), topic("plain", 1, broker.copies())));
         mixed.values().get("good").get();
         Check.fails("one of two exists already", TopicExistsException.class,
             () -> mixed.values().get("plain").get());

@@ -31,7 +31,9 @@ import org.apache.kafka.streams.StreamsBuilder;
 import org.apache.kafka.streams.kstream.Produced;
 
 /**
- * A share group and an application of Kafka Streams that work on while leaders and coordinators change.
+ * A share group and an application of Kafka Streams that work on while leaders and coordinators
+ * change.
+ *
  * Records are written all the time. Each line of the input names the node that shall lead them, the
  * node that shall coordinate, and what is tried; 0 for both leaves all where it is. Then everything
  * that was written must be worked on. Arguments: the brokers, a directory, the ids of the nodes.
@@ -142,7 +144,8 @@ final class Workers {
                 for (ConsumerRecord<String, String> record : member.poll(SHORT)) {
                     // A member may still hold what a leader before the move had given to it.
                     if (record.offset() < settled && accepted.contains(record.offset())) {
-                        faults.add("offset " + record.offset() + " came long after it was accepted");
+                        faults.add(
+                            "offset " + record.offset() + " came long after it was accepted");
                     }
                     shared.add(record.offset());
                 }

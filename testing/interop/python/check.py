@@ -2,21 +2,23 @@
 
 import sys
 import time
+from collections.abc import Callable
 
 # How many copies a topic gets: one on each of the brokers that the first argument names.
 COPIES = len(sys.argv[1].split(","))
 
 
-def same(name, expected, actual):
+def same(name: str, expected: object, actual: object) -> None:
     """The two must be equal."""
     if expected != actual:
         sys.exit(f"failed: {name}\nexpected: {expected!r}\nactual:   {actual!r}")
     print(f"ok: {name}", flush=True)
 
 
-def comes(name, expected, call):
+def comes(name: str, expected: object, call: Callable[[], object]) -> None:
     """The call must give this before long; a change may take a moment to be seen."""
-    def look():
+
+    def look() -> object:
         try:
             return call()
         except Exception as raised:  # not there yet
@@ -30,7 +32,7 @@ def comes(name, expected, call):
     same(name, expected, actual)
 
 
-def fails(name, expected, call):
+def fails(name: str, expected: Callable[[Exception], bool], call: Callable[[], object]) -> None:
     """The call must raise something of which `expected` says True."""
     try:
         came = call()

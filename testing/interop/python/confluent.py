@@ -7,38 +7,70 @@ Argument: the broker.
 
 import sys
 import time
+from collections.abc import Callable, Mapping
+from concurrent.futures import Future
+from functools import partial
+from typing import TypeVar
 
-from confluent_kafka import (OFFSET_BEGINNING, OFFSET_END, Consumer, IsolationLevel, KafkaError,
-                             KafkaException, Producer, TopicCollection, TopicPartition)
-from confluent_kafka.admin import (AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource,
-                                   NewPartitions, NewTopic, OffsetSpec, ResourceType)
+from confluent_kafka import (
+    OFFSET_BEGINNING,
+    OFFSET_END,
+    Consumer,
+    IsolationLevel,
+    KafkaError,
+    KafkaException,
+    Message,
+    Producer,
+    TopicCollection,
+    TopicPartition,
+)
+from confluent_kafka.admin import (
+    AdminClient,
+    AlterConfigOpType,
+    ConfigEntry,
+    ConfigResource,
+    NewPartitions,
+    NewTopic,
+    OffsetSpec,
+    ResourceType,
+)
 
 import check
 
 SERVER = sys.argv[1]
 
+Key = TypeVar("Key")
+Result = TypeVar("Result")
 
-def is_code(code):
+
+def is_code(code: int) -> Callable[[Exception], bool]:
     return lambda raised: isinstance(raised, KafkaException) and raised.args[0].code() == code
 
 
-def done(futures):
+def done(futures: Mapping[Key, Future[Result]]) -> Result:
     """The result of the only future of an answer."""
     (future,) = futures.values()
     return future.result(20)
 
 
-def consumer(**settings):
+def consumer(**settings: object) -> Consumer:
     # librdkafka wants a group's name even where there is no group.
-    return Consumer({"bootstrap.servers": SERVER, "group.id": "none", "enable.auto.commit": False,
-                     "enable.partition.eof": True, **settings})
+    return Consumer(
+        {
+            "bootstrap.servers": SERVER,
+            "group.id": "none",
+            "enable.auto.commit": False,
+            "enable.partition.eof": True,
+            **settings,
+        }
+    )
 
 
-def read(partition, count, **settings):
+def read(partition: TopicPartition, count: int, **settings: object) -> list[Message]:
     """Records from a place on."""
     reader = consumer(**settings)
     reader.assign([partition])
-    found = []
+    found: list[Message] = []
     deadline = time.monotonic() + 30
     while len(found) < count and time.monotonic() < deadline:
         message = reader.poll(1)
@@ -48,11 +80,11 @@ def read(partition, count, **settings):
     return found
 
 
-def produce(topic, values, **settings):
+def produce(topic: str, values: list[bytes], **settings: object) -> list[int | None]:
     """Sends values to partition 0 and gives their offsets."""
     offsets = []
 
-    def delivered(error, message):
+    def delivered(error: KafkaError | None, message: Message) -> None:
         if error is not None:
             raise KafkaException(error)
         offsets.append(message.offset())
@@ -64,40 +96,70 @@ def produce(topic, values, **settings):
     return offsets
 
 
-def topics(admin):
+def topics(admin: AdminClient) -> None:
     done(admin.create_topics([NewTopic("rd", 2, check.COPIES, config={"retention.ms": "900000"})]))
-    check.comes("a topic is created", 2, lambda: len(
-        admin.list_topics(timeout=10).topics["rd"].partitions))
-    check.fails("it exists", is_code(KafkaError.TOPIC_ALREADY_EXISTS),
-                lambda: done(admin.create_topics([NewTopic("rd", 2, check.COPIES)])))
-    check.fails("an unknown configuration", is_code(KafkaError.INVALID_CONFIG), lambda: done(
-        admin.create_topics([NewTopic("refused", 1, 1, config={"no.such": "1"})])))
+    check.comes(
+        "a topic is created", 2, lambda: len(admin.list_topics(timeout=10).topics["rd"].partitions)
+    )
+    check.fails(
+        "it exists",
+        is_code(KafkaError.TOPIC_ALREADY_EXISTS),
+        lambda: done(admin.create_topics([NewTopic("rd", 2, check.COPIES)])),
+    )
+    check.fails(
+        "an unknown configuration",
+        is_code(KafkaError.INVALID_CONFIG),
+        lambda: done(admin.create_topics([NewTopic("refused", 1, 1, config={"no.such": "1"})])),
+    )
     done(admin.create_partitions([NewPartitions("rd", 3)]))
-    check.comes("it grows", 3, lambda: len(
-        done(admin.describe_topics(TopicCollection(["rd"]))).partitions))
-    check.fails("it does not shrink", is_code(KafkaError.INVALID_PARTITIONS),
-                lambda: done(admin.create_partitions([NewPartitions("rd", 2)])))
+    check.comes(
+        "it grows", 3, lambda: len(done(admin.describe_topics(TopicCollection(["rd"]))).partitions)
+    )
+    check.fails(
+        "it does not shrink",
+        is_code(KafkaError.INVALID_PARTITIONS),
+        lambda: done(admin.create_partitions([NewPartitions("rd", 2)])),
+    )
 
 
-def configs(admin):
-    resource = ConfigResource(ResourceType.TOPIC, "rd", incremental_configs=[
-        ConfigEntry("max.message.bytes", "77777", incremental_operation=AlterConfigOpType.SET)])
+def configs(admin: AdminClient) -> None:
+    resource = ConfigResource(
+        ResourceType.TOPIC,
+        "rd",
+        incremental_configs=[
+            ConfigEntry("max.message.bytes", "77777", incremental_operation=AlterConfigOpType.SET)
+        ],
+    )
     done(admin.incremental_alter_configs([resource]))
     found = done(admin.describe_configs([ConfigResource(ResourceType.TOPIC, "rd")]))
-    check.same("a configuration is set, another kept", ("77777", "900000"),
-               (found["max.message.bytes"].value, found["retention.ms"].value))
-    wrong = ConfigResource(ResourceType.TOPIC, "rd", incremental_configs=[
-        ConfigEntry("retention.ms", "soon", incremental_operation=AlterConfigOpType.SET)])
-    check.fails("a wrong value", is_code(KafkaError.INVALID_CONFIG),
-                lambda: done(admin.incremental_alter_configs([wrong])))
+    check.same(
+        "a configuration is set, another kept",
+        ("77777", "900000"),
+        (found["max.message.bytes"].value, found["retention.ms"].value),
+    )
+    wrong = ConfigResource(
+        ResourceType.TOPIC,
+        "rd",
+        incremental_configs=[
+            ConfigEntry("retention.ms", "soon", incremental_operation=AlterConfigOpType.SET)
+        ],
+    )
+    check.fails(
+        "a wrong value",
+        is_code(KafkaError.INVALID_CONFIG),
+        lambda: done(admin.incremental_alter_configs([wrong])),
+    )
     old = ConfigResource(ResourceType.TOPIC, "rd", set_config={"retention.ms": "5000"})
     done(admin.alter_configs([old]))
     found = done(admin.describe_configs([ConfigResource(ResourceType.TOPIC, "rd")]))
-    check.same("AlterConfigs replaces all of them", ("1048588", "5000"),
-               (found["max.message.bytes"].value, found["retention.ms"].value))
+    check.same(
+        "AlterConfigs replaces all of them",
+        ("1048588", "5000"),
+        (found["max.message.bytes"].value, found["retention.ms"].value),
+    )
 
 
-def records():
+def records() -> None:
     values = [f"number {number}".encode() for number in range(3000)]
     for codec in ["none", "gzip", "snappy", "lz4", "zstd"]:
         topic = f"rd-{codec}"
@@ -110,16 +172,24 @@ def records():
         found = read(TopicPartition(f"rd-acks-{acks}", 0, OFFSET_BEGINNING), 100)
         check.same(f"values with acks={acks}", values[:100], [m.value() for m in found])
     producer = Producer({"bootstrap.servers": SERVER})
-    producer.produce("rd", None, key="k", partition=1, timestamp=1234,
-                     headers=[("a", b"1"), ("a", None), ("b", b"")])
+    producer.produce(
+        "rd",
+        None,
+        key="k",
+        partition=1,
+        timestamp=1234,
+        headers=[("a", b"1"), ("a", None), ("b", b"")],
+    )
     producer.flush(10)
     message = read(TopicPartition("rd", 1, OFFSET_BEGINNING), 1)[0]
-    check.same("key, no value, headers and timestamp",
-               (b"k", None, [("a", b"1"), ("a", None), ("b", b"")], 1234),
-               (message.key(), message.value(), message.headers(), message.timestamp()[1]))
+    check.same(
+        "key, no value, headers and timestamp",
+        (b"k", None, [("a", b"1"), ("a", None), ("b", b"")], 1234),
+        (message.key(), message.value(), message.headers(), message.timestamp()[1]),
+    )
 
 
-def places():
+def places() -> None:
     reader = consumer()
     partition = TopicPartition("rd-zstd", 0)
     check.same("beginning and end", (0, 3000), reader.get_watermark_offsets(partition, timeout=10))
@@ -129,19 +199,23 @@ def places():
     found = reader.offsets_for_times([TopicPartition("rd-zstd", 0, first + 10**9)], timeout=10)
     check.same("no offset for the future", OFFSET_END, found[0].offset)
     reader.close()
-    found = read(TopicPartition("rd-zstd", 0, 2990), 10, **{"isolation.level": "read_committed"})
-    check.same("from an offset on", list(range(2990, 3000)), [m.offset() for m in found])
+    tail = read(TopicPartition("rd-zstd", 0, 2990), 10, **{"isolation.level": "read_committed"})
+    check.same("from an offset on", list(range(2990, 3000)), [m.offset() for m in tail])
     reader = consumer(**{"auto.offset.reset": "error"})
     reader.assign([TopicPartition("rd-zstd", 0, 4000)])
     message = reader.poll(20)
-    check.same("an offset out of range", KafkaError._AUTO_OFFSET_RESET, message.error().code())
+    error = None if message is None else message.error()
+    code = None if error is None else error.code()
+    check.same("an offset out of range", KafkaError._AUTO_OFFSET_RESET, code)
     reader.close()
 
 
-def offsets(admin):
+def offsets(admin: AdminClient) -> None:
     partition = TopicPartition("rd-lz4", 0)
-    for name, spec, expected in [("earliest", OffsetSpec.earliest(), 0),
-                                 ("latest", OffsetSpec.latest(), 3000)]:
+    for name, spec, expected in [
+        ("earliest", OffsetSpec.earliest(), 0),
+        ("latest", OffsetSpec.latest(), 3000),
+    ]:
         for level in [IsolationLevel.READ_UNCOMMITTED, IsolationLevel.READ_COMMITTED]:
             found = done(admin.list_offsets({partition: spec}, isolation_level=level))
             check.same(f"the {name} offset, {level.name}", expected, found.offset)
@@ -149,13 +223,16 @@ def offsets(admin):
     check.same("the offset of the largest timestamp is in the log", True, 0 <= found.offset < 3000)
     found = done(admin.delete_records([TopicPartition("rd-lz4", 0, 1000)]))
     check.same("records are deleted", 1000, found.low_watermark)
-    check.same("reading begins behind them", 1000,
-               read(TopicPartition("rd-lz4", 0, OFFSET_BEGINNING), 1)[0].offset())
+    check.same(
+        "reading begins behind them",
+        1000,
+        read(TopicPartition("rd-lz4", 0, OFFSET_BEGINNING), 1)[0].offset(),
+    )
 
 
-def settled(members, expected):
+def settled(members: list[Consumer], expected: list[int]) -> list[Message]:
     """Polls the members until they have so many partitions each; gives the records that came."""
-    found = []
+    found: list[Message] = []
     deadline = time.monotonic() + 60
     while time.monotonic() < deadline:
         if [len(member.assignment()) for member in members] == expected:
@@ -164,18 +241,31 @@ def settled(members, expected):
             message = member.poll(0.05)
             if message is not None and message.error() is None:
                 found.append(message)
-    sys.exit(f"failed: {expected} partitions were not given: "
-             f"{[member.assignment() for member in members]}")
+    sys.exit(
+        f"failed: {expected} partitions were not given: "
+        f"{[member.assignment() for member in members]}"
+    )
 
 
-def groups(admin):
+def delete_group(admin: AdminClient, group: str) -> object:
+    return done(admin.delete_consumer_groups([group]))
+
+
+def groups(admin: AdminClient) -> None:
     done(admin.create_topics([NewTopic("rd-shared", 4, check.COPIES)]))
-    check.comes("a topic is there", 4, lambda: len(
-        admin.list_topics(timeout=10).topics["rd-shared"].partitions))
+    check.comes(
+        "a topic is there",
+        4,
+        lambda: len(admin.list_topics(timeout=10).topics["rd-shared"].partitions),
+    )
     for protocol in ["classic", "consumer"]:
         group = f"rd-{protocol}"
-        settings = {"group.id": group, "group.protocol": protocol, "enable.partition.eof": False,
-                    "auto.offset.reset": "earliest"}
+        settings = {
+            "group.id": group,
+            "group.protocol": protocol,
+            "enable.partition.eof": False,
+            "auto.offset.reset": "earliest",
+        }
         first, second = consumer(**settings), consumer(**settings)
         first.subscribe(["rd-shared"])
         settled([first], [4])
@@ -189,15 +279,20 @@ def groups(admin):
         first.commit(offsets=[place], asynchronous=False)
         check.same(f"a {protocol} group commits", 5, first.committed([place], 10)[0].offset)
         description = admin.describe_consumer_groups([group])[group].result(10)
-        check.same(f"a {protocol} group is described", ("STABLE", 1, 4), (
-            description.state.name, len(description.members),
-            len(description.members[0].assignment.topic_partitions)))
+        check.same(
+            f"a {protocol} group is described",
+            ("STABLE", 1, 4),
+            (
+                description.state.name,
+                len(description.members),
+                len(description.members[0].assignment.topic_partitions),
+            ),
+        )
         first.close()
-        check.comes(f"a {protocol} group is deleted", None,
-                    lambda: done(admin.delete_consumer_groups([group])))
+        check.comes(f"a {protocol} group is deleted", None, partial(delete_group, admin, group))
 
 
-def transactions():
+def transactions() -> None:
     settings = {"isolation.level": "read_committed"}
     producer = Producer({"bootstrap.servers": SERVER, "transactional.id": "rd"})
     producer.init_transactions(30)
@@ -211,23 +306,29 @@ def transactions():
             producer.produce("rd-copied", f"{outcome.__name__} {number}", partition=0)
         producer.send_offsets_to_transaction([place], reader.consumer_group_metadata(), 30)
         outcome(30)
-    check.same("offsets are committed with a transaction", 100,
-               reader.committed([place], 30)[0].offset)
+    check.same(
+        "offsets are committed with a transaction", 100, reader.committed([place], 30)[0].offset
+    )
     found = read(TopicPartition("rd-copied", 0, OFFSET_BEGINNING), 10, **settings)
-    check.same("what is committed is read",
-               [f"commit_transaction {number}".encode() for number in range(10)],
-               [message.value() for message in found])
+    check.same(
+        "what is committed is read",
+        [f"commit_transaction {number}".encode() for number in range(10)],
+        [message.value() for message in found],
+    )
     younger = Producer({"bootstrap.servers": SERVER, "transactional.id": "rd"})
     producer.begin_transaction()
     producer.produce("rd-copied", "late", partition=0)
     producer.flush(10)
     younger.init_transactions(30)
-    check.fails("an older producer is fenced", is_code(KafkaError._FENCED),
-                lambda: producer.commit_transaction(30))
+    check.fails(
+        "an older producer is fenced",
+        is_code(KafkaError._FENCED),
+        lambda: producer.commit_transaction(30),
+    )
     reader.close()
 
 
-def main():
+def main() -> None:
     admin = AdminClient({"bootstrap.servers": SERVER})
     topics(admin)
     configs(admin)
@@ -242,9 +343,11 @@ def main():
     check.same("the controller is one of them", True, cluster.controller.id in found)
     done(admin.delete_topics(["rd"]))
     check.comes("a topic is deleted", False, lambda: "rd" in admin.list_topics(timeout=10).topics)
-    check.fails("what is not there is not deleted",
-                is_code(KafkaError.UNKNOWN_TOPIC_OR_PART),
-                lambda: done(admin.delete_topics(["rd"])))
+    check.fails(
+        "what is not there is not deleted",
+        is_code(KafkaError.UNKNOWN_TOPIC_OR_PART),
+        lambda: done(admin.delete_topics(["rd"])),
+    )
 
 
 if __name__ == "__main__":

@@ -9,6 +9,8 @@ import logging
 import sys
 import threading
 import time
+from collections.abc import Callable
+from typing import TypedDict
 
 import confluent_kafka
 import kafka
@@ -16,15 +18,32 @@ from kafka.net.sasl.oauth import AbstractTokenProvider
 
 LIMIT_SECONDS = 15
 
+# A function that writes a value, and one that gives the values that have come.
+Connection = tuple[Callable[[bytes], None], Callable[[], list[bytes | None]]]
+
+
+class Login(TypedDict):
+    """A line of the file of logins."""
+
+    name: str
+    address: str
+    protocol: str
+    certificate: str
+    mechanism: str
+    user: str
+    password: str
+    topic: str
+    seconds: int
+
 
 class Warnings(logging.Handler):
     """The first failure in each thread. kafka-python only logs why it cannot connect."""
 
-    def __init__(self):
+    def __init__(self) -> None:
         super().__init__(logging.WARNING)
         self.first = threading.local()
 
-    def emit(self, record):
+    def emit(self, record: logging.LogRecord) -> None:
         text = record.getMessage()
         if not hasattr(self.first, "text") and text.startswith("Bootstrap connection"):
             self.first.text = text
@@ -33,26 +52,34 @@ class Warnings(logging.Handler):
 WARNINGS = Warnings()
 
 
-class Token(AbstractTokenProvider):
-    def __init__(self, token):
+class Token(AbstractTokenProvider):  # type: ignore[misc]  # the base has no types
+    def __init__(self, token: str) -> None:
         super().__init__()
         self.value = token
 
-    def token(self):
+    def token(self) -> str:
         return self.value
 
 
-def kafka_python(login):
-    settings = {"bootstrap_servers": login["address"], "security_protocol": login["protocol"],
-                "ssl_cafile": "authority.pem"}
+def kafka_python(login: Login) -> Connection:
+    settings = {
+        "bootstrap_servers": login["address"],
+        "security_protocol": login["protocol"],
+        "ssl_cafile": "authority.pem",
+    }
     if login["certificate"]:
         settings["ssl_certfile"] = login["certificate"]
     if login["mechanism"] == "OAUTHBEARER":
-        settings |= {"sasl_mechanism": "OAUTHBEARER",
-                     "sasl_oauth_token_provider": Token(login["password"])}
+        settings |= {
+            "sasl_mechanism": "OAUTHBEARER",
+            "sasl_oauth_token_provider": Token(login["password"]),
+        }
     elif login["mechanism"]:
-        settings |= {"sasl_mechanism": login["mechanism"], "sasl_plain_username": login["user"],
-                     "sasl_plain_password": login["password"]}
+        settings |= {
+            "sasl_mechanism": login["mechanism"],
+            "sasl_plain_username": login["user"],
+            "sasl_plain_password": login["password"],
+        }
     try:
         producer = kafka.KafkaProducer(**settings, bootstrap_timeout_ms=5000)
     except kafka.errors.KafkaTimeoutError as error:
@@ -61,55 +88,68 @@ def kafka_python(login):
     partition = kafka.TopicPartition(login["topic"], 0)
     consumer.assign([partition])
 
-    def write(value):
+    def write(value: bytes) -> None:
         producer.send(login["topic"], value).get(LIMIT_SECONDS)
 
-    def read():
+    def read() -> list[bytes | None]:
         return [record.value for record in consumer.poll(100).get(partition, [])]
 
     return write, read
 
 
-def librdkafka(login):
-    errors = []
-    settings = {"bootstrap.servers": login["address"], "security.protocol": login["protocol"],
-                "ssl.ca.location": "authority.pem", "log_level": 0, "error_cb": errors.append}
+def librdkafka(login: Login) -> Connection:
+    errors: list[confluent_kafka.KafkaError] = []
+    settings = {
+        "bootstrap.servers": login["address"],
+        "security.protocol": login["protocol"],
+        "ssl.ca.location": "authority.pem",
+        "log_level": 0,
+        "error_cb": errors.append,
+    }
     if login["certificate"]:
-        settings |= {"ssl.certificate.location": login["certificate"],
-                     "ssl.key.location": login["certificate"]}
+        settings |= {
+            "ssl.certificate.location": login["certificate"],
+            "ssl.key.location": login["certificate"],
+        }
     if login["mechanism"] == "OAUTHBEARER":
-        settings |= {"sasl.mechanism": "OAUTHBEARER",
-                     "oauth_cb": lambda _: (login["password"], time.time() + 3600)}
+        settings |= {
+            "sasl.mechanism": "OAUTHBEARER",
+            "oauth_cb": lambda _: (login["password"], time.time() + 3600),
+        }
     elif login["mechanism"]:
-        settings |= {"sasl.mechanism": login["mechanism"], "sasl.username": login["user"],
-                     "sasl.password": login["password"]}
+        settings |= {
+            "sasl.mechanism": login["mechanism"],
+            "sasl.username": login["user"],
+            "sasl.password": login["password"],
+        }
     producer = confluent_kafka.Producer(settings)
-    consumer = confluent_kafka.Consumer(settings | {
-        "group.id": "logins", "enable.auto.commit": False, "fetch.wait.max.ms": 10})
+    consumer = confluent_kafka.Consumer(
+        settings | {"group.id": "logins", "enable.auto.commit": False, "fetch.wait.max.ms": 10}
+    )
     consumer.assign([confluent_kafka.TopicPartition(login["topic"], 0, 0)])
 
-    def written(error, _):
+    def written(error: confluent_kafka.KafkaError | None, _: confluent_kafka.Message) -> None:
         if error:
             errors.append(error)
 
-    def fail():
+    def fail() -> None:
         if errors:
             raise confluent_kafka.KafkaException(errors[0])
 
-    def write(value):
+    def write(value: bytes) -> None:
         producer.produce(login["topic"], value, on_delivery=written)
         while producer.flush(0.1):
             fail()
         fail()
 
-    def read():
+    def read() -> list[bytes | None]:
         fail()
         return [record.value() for record in consumer.consume(100, 0.1) if not record.error()]
 
     return write, read
 
 
-def use(client, connect, login):
+def use(client: str, connect: Callable[[Login], Connection], login: Login) -> str:
     """Writes records and reads each of them, until the time of the login is over."""
     try:
         write, read = connect(login)
@@ -122,19 +162,23 @@ def use(client, connect, login):
                 if time.monotonic() > deadline:
                     raise TimeoutError(f"record {number} was not read")
             if number >= 2 and time.monotonic() > end:
-                return "ok"
+                break
     except Exception as error:  # whatever it is, it is shown
         return f"{type(error).__name__}: {error}".replace("\n", " ")
+    return "ok"
 
 
-def main():
+def main() -> None:
     logging.getLogger("kafka").addHandler(WARNINGS)
     with open(sys.argv[1], encoding="utf-8") as file:
         logins = [json.loads(line) for line in file]
     clients = [("kafka-python", kafka_python), ("librdkafka", librdkafka)]
     with concurrent.futures.ThreadPoolExecutor(2 * len(logins)) as pool:
-        running = [(client, login["name"], pool.submit(use, client, connect, login))
-                   for client, connect in clients for login in logins]
+        running = [
+            (client, login["name"], pool.submit(use, client, connect, login))
+            for client, connect in clients
+            for login in logins
+        ]
         for client, name, outcome in running:
             print(client, name, outcome.result(), sep="\t", flush=True)
 
