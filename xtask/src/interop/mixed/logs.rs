@@ -5,7 +5,9 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
 use super::cluster::{IDS, MixedCluster};
+use super::partitions::expect_all_in_sync;
 use crate::interop::check::{TaskError, TaskResult};
+use crate::interop::classes::OFFSETS;
 use crate::interop::dump::{check_absent, dump, files_with_extension};
 
 /// The metadata log within a data directory.
@@ -54,11 +56,43 @@ fn trim_preallocation(segments: &[PathBuf]) -> TaskResult {
     file.set_len(end.min(bytes.len()) as u64).map_err(trimming())
 }
 
-/// Checks all replicas of a partition, once the nodes are stopped.
+/// Kills all nodes, and checks their metadata and their replicas of all partitions of these topics.
+///
+/// Coordinators write until they are killed, so a leader may have a last batch that its followers
+/// lack. Replicas are therefore compared up to the high watermarks from before the kill.
 ///
 /// # Errors
 /// When Kafka's tool finds an invalid batch, or two replicas differ.
-pub fn replicas(cluster: &mut MixedCluster<'_>, partition: &str) -> TaskResult {
+pub fn kill_and_compare(cluster: &mut MixedCluster<'_>, topics: &[&str]) -> TaskResult {
+    let ends = high_watermarks(cluster, topics)?;
+    for topic in topics {
+        expect_all_in_sync(cluster, topic, &format!("all replicas of {topic} are in sync"))?;
+    }
+    cluster.kill(&IDS)?;
+    metadata(cluster)?;
+    ends.iter().try_for_each(|(partition, end)| replicas(cluster, partition, *end))
+}
+
+/// The high watermarks of all partitions of these topics, by the names of their directories.
+fn high_watermarks(
+    cluster: &MixedCluster<'_>,
+    topics: &[&str],
+) -> TaskResult<BTreeMap<String, u64>> {
+    let said = cluster.run_kafka_tool(OFFSETS, &["--topic-partitions", &topics.join(",")])?;
+    let parse = |line: &str| {
+        let (partition, offset) = line.rsplit_once(':')?;
+        let (topic, index) = partition.split_once(':')?;
+        topics.contains(&topic).then_some((format!("{topic}-{index}"), offset.parse().ok()?))
+    };
+    let ends: BTreeMap<String, u64> = said.lines().filter_map(parse).collect();
+    match topics.iter().find(|topic| !ends.contains_key(&format!("{topic}-0"))) {
+        Some(topic) => Err(TaskError::new(format!("{topic} has no high watermark:\n{said}"))),
+        None => Ok(ends),
+    }
+}
+
+/// Checks that every replica of a partition has the same batches before `end`.
+fn replicas(cluster: &mut MixedCluster<'_>, partition: &str, end: u64) -> TaskResult {
     let mut logs = Vec::new();
     for id in IDS {
         let segments = files_with_extension(&cluster.node(id)?.data.join(partition), "log")?;
@@ -66,16 +100,19 @@ pub fn replicas(cluster: &mut MixedCluster<'_>, partition: &str) -> TaskResult {
         let said = dump(cluster.tools, &segments, &["--deep-iteration"])?;
         let name = format!("{partition}: {}'s replica (node {id}) is valid", cluster.kind(id)?);
         check_absent(cluster.checks, &name, &said, "isvalid: false")?;
-        logs.push(batches(&said));
+        let mut log = batches(&said);
+        log.retain(|offset, _| *offset < end);
+        let last = log.values().next_back().map_or("", String::as_str);
+        let expected = format!("lastOffset: {} ", end.saturating_sub(1));
+        cluster.checks.expect_contains("it has all that was acknowledged", &[&expected], last)?;
+        logs.push(log);
     }
     check_same_batches(cluster, partition, &logs)
 }
 
-/// Checks the metadata logs and snapshots of all nodes, once these are stopped.
-///
-/// # Errors
-/// When Kafka's tool cannot read one, or two differ.
-pub fn metadata(cluster: &mut MixedCluster<'_>) -> TaskResult {
+/// Checks that Kafka's tool reads the metadata logs and snapshots of all nodes, and that the logs
+/// agree.
+fn metadata(cluster: &mut MixedCluster<'_>) -> TaskResult {
     let decoder = ["--cluster-metadata-decoder"];
     let mut logs = Vec::new();
     for id in IDS {

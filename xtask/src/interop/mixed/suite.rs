@@ -1,6 +1,6 @@
 //! Runs all tests on two clusters: one has two Milena nodes, the other two of Apache Kafka.
 
-use super::cluster::{IDS, MixedCluster};
+use super::cluster::MixedCluster;
 use super::node::BrokerKind;
 use super::{elections, groups, logs, partitions, transactions, workers};
 use crate::interop::check::{CheckReporter, TaskResult};
@@ -22,9 +22,7 @@ pub fn run(place: &TestEnvironment, _: TestedBroker, checks: &mut CheckReporter)
 fn with_two_of_kafka(mut cluster: MixedCluster<'_>) -> TaskResult {
     elections::run(&mut cluster)?;
     partitions::run(&mut cluster)?;
-    cluster.kill(&IDS)?;
-    logs::metadata(&mut cluster)?;
-    logs::replicas(&mut cluster, "shared-0")
+    logs::kill_and_compare(&mut cluster, &[partitions::TOPIC])
 }
 
 fn with_two_of_ours(mut cluster: MixedCluster<'_>, place: &TestEnvironment) -> TaskResult {
@@ -32,15 +30,7 @@ fn with_two_of_ours(mut cluster: MixedCluster<'_>, place: &TestEnvironment) -> T
     groups::run(&mut cluster)?;
     transactions::run(&mut cluster, place)?;
     workers::run(&mut cluster, place)?;
-    cluster.kill(&IDS)?;
-    logs::metadata(&mut cluster)?;
-    let partitions = [
-        "across-0",
-        "across-1",
-        "work-0",
-        "__consumer_offsets-0",
-        "__transaction_state-0",
-        "__share_group_state-0",
-    ];
-    partitions.iter().try_for_each(|partition| logs::replicas(&mut cluster, partition))
+    let topics =
+        ["across", "work", "__consumer_offsets", "__transaction_state", "__share_group_state"];
+    logs::kill_and_compare(&mut cluster, &topics)
 }
