@@ -1,5 +1,7 @@
 //! A request on its way to its handler, and the answer on its way back.
 
+pub mod refused_batches;
+
 use std::fmt;
 use std::future::Future;
 use std::net::SocketAddr;
@@ -17,6 +19,7 @@ use milena_protocol::message::Message;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use self::refused_batches::RefusedBatches;
 use crate::security::{RequestOrigin, Requester};
 use crate::telemetry::otlp::span::OpenSpan;
 
@@ -43,6 +46,8 @@ pub struct ConnectionPeer {
     pub named_software: OnceLock<ClientSoftware>,
     /// Whether the connection is read.
     pub muted: Arc<Mute>,
+    /// The batches that the client was told to send again.
+    pub refused_batches: RefusedBatches,
 }
 
 /// The library of a client (KIP-511).
@@ -99,6 +104,7 @@ impl ConnectionPeer {
             share_sessions: OnceLock::new(),
             named_software: OnceLock::new(),
             muted: Arc::default(),
+            refused_batches: RefusedBatches::default(),
         }
     }
 

@@ -3,6 +3,9 @@
 //! Topics are named up to version 12 and given by id from 13 on. One batch per partition. Before
 //! the first batch of a transaction in a partition the coordinator is asked; the request keeps its
 //! place among those of its connection.
+//!
+//! Unlike in Apache Kafka, a batch that follows one which this connection has refused for now is no
+//! gap in the sequences: see [`crate::request::refused_batches`].
 
 use std::sync::Arc;
 
@@ -30,7 +33,8 @@ use crate::replicas::error_codes::{AppendFault, append_fault};
 use crate::replicas::partition::{
     AckRequirement, AppendReceipt, NotAcknowledged, Partition, ProduceError,
 };
-use crate::request::RequestContext;
+use crate::request::refused_batches::{BatchSequences, NamedPartition};
+use crate::request::{ConnectionPeer, RequestContext};
 use crate::security::AclOperation;
 use crate::system::blocking::run_blocking_in_place;
 use crate::telemetry::stages;
@@ -58,6 +62,7 @@ pub struct UnverifiedProduce {
 
 /// Appends that are not acknowledged yet.
 pub struct PendingAppends {
+    peer: Arc<ConnectionPeer>,
     response: ProduceResponse,
     appends: Vec<PendingAppend>,
     deadline: Instant,
@@ -67,7 +72,18 @@ pub struct PendingAppends {
 struct PendingAppend {
     partition: Arc<Partition>,
     acknowledgement: AckRequirement,
+    batch: BatchInRequest,
+}
+
+/// What is known of a batch apart from its records.
+#[derive(Clone, Copy)]
+struct BatchInRequest {
     at: PartitionSlot,
+    index: PartitionIndex,
+    /// None if its producer is not idempotent.
+    sequences: Option<BatchSequences>,
+    /// The error with which this connection has refused the producer's batch before this one.
+    error_before: Option<ErrorCode>,
 }
 
 /// Appends all batches, unless a coordinator has to be asked first. The answer is ready unless an
@@ -138,7 +154,8 @@ fn append(
     for topic in &mut response.responses {
         topic.name = topic.name.detach();
     }
-    ProduceOutcome::Waiting(PendingAppends { response, appends: run.appends, deadline })
+    let peer = Arc::clone(&context.peer);
+    ProduceOutcome::Waiting(PendingAppends { peer, response, appends: run.appends, deadline })
 }
 
 /// The error of the first partition that failed, or NONE.
@@ -152,7 +169,7 @@ pub fn first_error(response: &ProduceResponse) -> ErrorCode {
 impl PendingAppends {
     /// Waits for all of them, at most as long as the request allows.
     pub async fn acknowledged(self) -> ProduceResponse {
-        let Self { mut response, appends, deadline } = self;
+        let Self { peer, mut response, appends, deadline } = self;
         let _stage = stages::begin("wait for replicas");
         for append in appends {
             let acknowledged = append.partition.acknowledged(append.acknowledgement);
@@ -166,12 +183,14 @@ impl PendingAppends {
                 // Replicas may still take the records, which count then.
                 Err(_) => ErrorCode::REQUEST_TIMED_OUT,
             };
-            let answer = response
-                .responses
-                .get_mut(append.at.topic)
-                .and_then(|topic| topic.partition_responses.get_mut(append.at.partition));
-            if let Some(answer) = answer {
-                *answer = failed(answer.index, error_code, None);
+            let BatchInRequest { at, index, sequences, .. } = append.batch;
+            let Some(topic) = response.responses.get_mut(at.topic) else { continue };
+            if let Some(sequences) = sequences {
+                let named = NamedPartition { topic: &topic.name, topic_id: topic.topic_id, index };
+                peer.refused_batches.note(named, sequences, error_code);
+            }
+            if let Some(answer) = topic.partition_responses.get_mut(at.partition) {
+                *answer = failed(index, error_code, None);
             }
         }
         response
@@ -198,6 +217,7 @@ impl ProduceAppender<'_> {
         let by_id = self.context.version >= FIRST_BY_ID;
         let key = TopicKey::new(by_id, &topic.name, topic.topic_id);
         let found = refused.map_or_else(|| self.find(key), Err);
+        let refusals = &self.context.peer.refused_batches;
         let partition_responses = topic
             .partitions
             .into_iter()
@@ -209,10 +229,17 @@ impl ProduceAppender<'_> {
                     .map_err(|code| *code)
                     .and_then(|topic| self.broker.replicas.leading(&topic.id, index));
                 let at = PartitionSlot { topic: topic_at, partition: partition_at };
+                let named = NamedPartition { topic: &topic.name, topic_id: topic.topic_id, index };
+                let sequences = produced.sequences();
+                let error_before = sequences.and_then(|it| refusals.take_error_before(named, it));
+                let batch = BatchInRequest { at, index, sequences, error_before };
                 let mut answer = match hosted {
-                    Ok(partition) => self.append(partition, produced, at),
+                    Ok(partition) => self.append(partition, produced, batch),
                     Err(code) => failed(index, code, None),
                 };
+                if let Some(sequences) = sequences.filter(|_| !answer.error_code.is_none()) {
+                    refusals.note(named, sequences, answer.error_code);
+                }
                 if let Ok(topic) = &found {
                     hint(&mut self.hints, self.context, topic.id, &mut answer);
                 }
@@ -238,13 +265,37 @@ impl ProduceAppender<'_> {
         &mut self,
         partition: Arc<Partition>,
         produced: PartitionBatch,
-        at: PartitionSlot,
+        batch: BatchInRequest,
     ) -> ProducePartitionResponse {
-        let batch = produced.batch.map_err(|fault| *fault);
-        match batch.and_then(|batch| self.store(&partition, &batch, at)) {
-            Ok(receipt) => self.appended(partition, &receipt, produced.index, at),
-            Err(fault) => self.refused(&partition, produced.index, fault),
+        let records = produced.batch.map_err(|fault| *fault);
+        let stored = records.and_then(|records| match batch.error_before {
+            Some(code) => self.store_after_refusal(&partition, &records, batch.at, code),
+            None => self.store(&partition, &records, batch.at),
+        });
+        match stored {
+            Ok(receipt) => self.appended(partition, &receipt, batch),
+            Err(fault) => self.refused(&partition, batch.index, fault),
         }
+    }
+
+    /// Stores a batch if the refused one before it has reached the log since. Otherwise it gets the
+    /// same error.
+    fn store_after_refusal(
+        &self,
+        partition: &Partition,
+        batch: &SharedBatch,
+        at: PartitionSlot,
+        error_before: ErrorCode,
+    ) -> Result<AppendReceipt, AppendFault> {
+        let wait = || AppendFault::explained(error_before, FOLLOWS_REFUSED);
+        // The log would take it as the producer's first, and refuse the one before it for good.
+        if !partition.knows_producer(batch.view().producer_id()) {
+            return Err(wait());
+        }
+        self.store(partition, batch, at).map_err(|fault| match fault.code {
+            ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER => wait(),
+            _ => fault,
+        })
     }
 
     fn store(
@@ -285,8 +336,7 @@ impl ProduceAppender<'_> {
         &mut self,
         partition: Arc<Partition>,
         receipt: &AppendReceipt,
-        index: PartitionIndex,
-        at: PartitionSlot,
+        batch: BatchInRequest,
     ) -> ProducePartitionResponse {
         let acknowledgement = receipt.acknowledgement;
         let counts = partition.counts(&acknowledgement);
@@ -296,10 +346,10 @@ impl ProduceAppender<'_> {
             partition.begin_sync(acknowledgement.end);
         }
         if self.acks == -1 && !counts {
-            self.appends.push(PendingAppend { partition, acknowledgement, at });
+            self.appends.push(PendingAppend { partition, acknowledgement, batch });
         }
         ProducePartitionResponse {
-            index,
+            index: batch.index,
             base_offset: receipt.appended.base_offset,
             log_append_time_ms: receipt.appended.log_append_time.unwrap_or(Timestamp::NONE),
             log_start_offset: receipt.appended.log_start_offset,
@@ -361,6 +411,7 @@ fn is_costly(batch: &Batch<'_>) -> bool {
 }
 
 const NO_TRANSACTION: &str = "the coordinator of its transaction does not let the batch in";
+const FOLLOWS_REFUSED: &str = "the batch before this one was refused: send both again";
 
 fn failed(
     index: PartitionIndex,

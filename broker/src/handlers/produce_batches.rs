@@ -11,6 +11,7 @@ use milena_protocol::record::{Compression, SharedBatch};
 use milena_storage::AppendError;
 
 use crate::replicas::error_codes::{AppendFault, append_fault};
+use crate::request::refused_batches::BatchSequences;
 
 const NO_RECORDS: &str = "the partition's data holds no record batch";
 const ONE_BATCH: &str = "a produce request must hold exactly one record batch per partition";
@@ -79,6 +80,14 @@ impl ProducedBatches {
     /// The partitions of all topics.
     pub fn partitions(&self) -> impl Iterator<Item = &PartitionBatch> {
         self.topics.iter().flat_map(|topic| &topic.partitions)
+    }
+}
+
+impl PartitionBatch {
+    /// The sequences of the batch; none if it is no batch, or its producer is not idempotent.
+    #[must_use]
+    pub fn sequences(&self) -> Option<BatchSequences> {
+        BatchSequences::of(&self.batch.as_ref().ok()?.view())
     }
 }
 

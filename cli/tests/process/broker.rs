@@ -104,23 +104,33 @@ impl Broker {
 
     /// Sets keys of a topic, of a broker or, with an empty name, of all brokers.
     pub fn alter(&mut self, kind: i8, name: &str, configs: &[(&str, &str)]) -> ErrorCode {
-        let request = IncrementalAlterConfigsRequest {
-            resources: vec![IncrementalAlterConfigsResource {
-                resource_type: kind,
-                resource_name: name.into(),
-                configs: configs
-                    .iter()
-                    .map(|(name, value)| IncrementalAlterConfigsConfig {
-                        name: (*name).into(),
-                        config_operation: 0,
-                        value: Some((*value).into()),
-                    })
-                    .collect(),
-            }],
-            validate_only: false,
-        };
-        self.connection.ask(&request, 1).responses[0].error_code
+        alter(&mut self.connection, kind, name, configs)
     }
+}
+
+/// Sets keys of a topic, of a broker or, with an empty name, of all brokers.
+pub fn alter(
+    connection: &mut Connection,
+    kind: i8,
+    name: &str,
+    configs: &[(&str, &str)],
+) -> ErrorCode {
+    let request = IncrementalAlterConfigsRequest {
+        resources: vec![IncrementalAlterConfigsResource {
+            resource_type: kind,
+            resource_name: name.into(),
+            configs: configs
+                .iter()
+                .map(|(name, value)| IncrementalAlterConfigsConfig {
+                    name: (*name).into(),
+                    config_operation: 0,
+                    value: Some((*value).into()),
+                })
+                .collect(),
+        }],
+        validate_only: false,
+    };
+    connection.ask(&request, 1).responses[0].error_code
 }
 
 /// Retries until a condition holds. Panics with `what` after a time limit.

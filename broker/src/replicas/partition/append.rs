@@ -4,7 +4,7 @@ use milena_cluster::coordinator::ProducerIdentity;
 use milena_cluster::replica::LeaderInput;
 use milena_cluster::transaction::verification::{InitialSequence, VerificationGuard};
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{LeaderEpoch, Timestamp};
+use milena_protocol::ids::{LeaderEpoch, ProducerId, Timestamp};
 use milena_protocol::record::Batch;
 use milena_protocol::record::control::{ControlType, end_transaction_marker};
 use milena_storage::{AppendContext, AppendOrigin, single_batch};
@@ -66,6 +66,12 @@ impl Partition {
         now: Timestamp,
     ) -> Result<AppendReceipt, ProduceError> {
         self.append(single_batch(batch)?, ALL_REPLICAS, now, &Appender::Coordinator(epoch))
+    }
+
+    /// Whether the log remembers this producer. One that it does not may begin with any sequence.
+    #[must_use]
+    pub fn knows_producer(&self, producer: ProducerId) -> bool {
+        self.state.lock(Work::Append).log.knows_producer(producer)
     }
 
     /// Whether this producer has a transaction open here.

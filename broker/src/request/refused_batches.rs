@@ -1,0 +1,140 @@
+//! The batches of idempotent producers that a connection has refused for now, and that their
+//! producers will send again.
+//!
+//! A producer has up to five batches of a partition under way. If one is refused and the cause ends
+//! before the next one arrives, the log sees a gap in the sequences. Apache Kafka answers
+//! OUT_OF_ORDER_SEQUENCE_NUMBER then. librdkafka reacts with a new epoch for all its partitions, and
+//! sends every unacknowledged batch again under that epoch: those that were written are then in
+//! their logs twice. So a batch that follows a refused one gets the same error as that one, and the
+//! producer sends both again as they are.
+//!
+//! A refusal covers the following batch once. A producer that has given the refused batch up learns
+//! of the gap with its next attempt.
+
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::{Arc, OnceLock};
+
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::{PartitionIndex, ProducerEpoch, ProducerId, Sequence, Uuid};
+use milena_protocol::record::Batch;
+use parking_lot::Mutex;
+
+/// The most refusals that a connection remembers. Beyond them a gap is answered as a gap.
+const MAX_REFUSALS: usize = 4096;
+
+/// The refusals of one connection. It has no memory of its own before the first one.
+#[derive(Clone, Debug, Default)]
+pub struct RefusedBatches {
+    /// The errors, by a hash of the place at which the following batch begins. Clients choose the
+    /// names, so they are not kept; a collision costs a producer one more attempt.
+    errors: OnceLock<Arc<Mutex<BTreeMap<u64, ErrorCode>>>>,
+}
+
+/// A partition as a produce request names it, whether it exists or not.
+#[derive(Clone, Copy, Debug, Hash)]
+pub struct NamedPartition<'a> {
+    /// The topic's name; empty if the request has its id.
+    pub topic: &'a str,
+    /// The topic's id; zero if the request has its name.
+    pub topic_id: Uuid,
+    /// The partition's number.
+    pub index: PartitionIndex,
+}
+
+/// The sequences of an idempotent producer that one batch has.
+#[derive(Clone, Copy, Debug)]
+pub struct BatchSequences {
+    producer: (ProducerId, ProducerEpoch),
+    first: Sequence,
+    /// The first sequence of the following batch.
+    end: Sequence,
+}
+
+impl BatchSequences {
+    /// The sequences of a batch; none if its producer is not idempotent.
+    #[must_use]
+    pub fn of(batch: &Batch<'_>) -> Option<Self> {
+        let (id, first) = (batch.producer_id(), batch.base_sequence());
+        let end = first.plus(batch.last_offset_delta()).plus(1);
+        (id.0 >= 0).then_some(Self { producer: (id, batch.producer_epoch()), first, end })
+    }
+
+    fn place(&self, partition: NamedPartition<'_>, sequence: Sequence) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        (partition, self.producer, sequence).hash(&mut hasher);
+        hasher.finish()
+    }
+}
+
+impl RefusedBatches {
+    /// Notes the answer to a batch, if it tells the producer to send the batch again.
+    pub fn note(&self, partition: NamedPartition<'_>, batch: BatchSequences, code: ErrorCode) {
+        // The protocol counts a bad checksum as retriable, but librdkafka gives such a batch up.
+        if !code.is_retriable() || code == ErrorCode::CORRUPT_MESSAGE {
+            return;
+        }
+        let mut errors = self.errors.get_or_init(Arc::default).lock();
+        if errors.len() >= MAX_REFUSALS {
+            errors.pop_first();
+        }
+        errors.insert(batch.place(partition, batch.end), code);
+    }
+
+    /// The error with which the batch before this one was refused. It is returned only once.
+    #[must_use]
+    pub fn take_error_before(
+        &self,
+        partition: NamedPartition<'_>,
+        batch: BatchSequences,
+    ) -> Option<ErrorCode> {
+        self.errors.get()?.lock().remove(&batch.place(partition, batch.first))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PARTITION: NamedPartition<'_> =
+        NamedPartition { topic: "t", topic_id: Uuid::ZERO, index: PartitionIndex(0) };
+
+    fn batch(epoch: i16, first: i32) -> BatchSequences {
+        let producer = (ProducerId(7), ProducerEpoch(epoch));
+        BatchSequences { producer, first: Sequence(first), end: Sequence(first).plus(10) }
+    }
+
+    /// A producer that has given a batch up would never learn of the gap, or a batch that follows
+    /// no refused one would get its error.
+    #[test]
+    fn a_refusal_covers_the_following_batch_once() {
+        let (refused, code) = (RefusedBatches::default(), ErrorCode::NOT_ENOUGH_REPLICAS);
+        refused.note(PARTITION, batch(0, 0), code);
+        let other = NamedPartition { index: PartitionIndex(1), ..PARTITION };
+        assert_eq!(refused.take_error_before(other, batch(0, 10)), None);
+        assert_eq!(refused.take_error_before(PARTITION, batch(1, 10)), None);
+        assert_eq!(refused.take_error_before(PARTITION, batch(0, 20)), None);
+        assert_eq!(refused.take_error_before(PARTITION, batch(0, 10)), Some(code));
+        assert_eq!(refused.take_error_before(PARTITION, batch(0, 10)), None);
+    }
+
+    /// A good batch would be given up for the fault of the one before it.
+    #[test]
+    fn final_errors_are_not_passed_on() {
+        let refused = RefusedBatches::default();
+        for code in [ErrorCode::MESSAGE_TOO_LARGE, ErrorCode::CORRUPT_MESSAGE, ErrorCode::NONE] {
+            refused.note(PARTITION, batch(0, 0), code);
+            assert_eq!(refused.take_error_before(PARTITION, batch(0, 10)), None, "{code}");
+        }
+    }
+
+    /// A client could fill the memory with batches for topics that do not exist.
+    #[test]
+    fn refusals_are_bounded() {
+        let refused = RefusedBatches::default();
+        for first in 0..10_000 {
+            refused.note(PARTITION, batch(0, first), ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+        }
+        assert_eq!(refused.errors.get().unwrap().lock().len(), MAX_REFUSALS);
+    }
+}
