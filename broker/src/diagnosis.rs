@@ -30,6 +30,8 @@ pub use unavailable::{UnavailableBroker, UnavailableBrokers};
 
 /// Stalls of one node that are told. Others mostly follow from them.
 const MAX_STALLS: usize = 3;
+/// A node on which something has stood still for so long hangs: its clients' requests time out.
+const HANGS_AFTER: Duration = Duration::from_secs(30);
 /// A transaction that is open for longer holds up its readers.
 pub const LONG_TRANSACTION: Duration = Duration::from_secs(120);
 /// A voter that has lacked records for so long is behind.
@@ -158,6 +160,7 @@ pub struct ClusterHealthCheck {
     held_letters: AffectedItems,
     certificates: AffectedItems,
     troubled_nodes: AffectedItems,
+    hanging_nodes: AffectedItems,
     /// By follower and leader.
     slow_followers: BTreeMap<(NodeId, NodeId), SlowFollower>,
     /// By how many milliseconds the clocks of nodes are ahead of the one here.
@@ -224,7 +227,9 @@ impl ClusterHealthCheck {
             stalls.push(format!("{surplus} more"));
         }
         if !stalls.is_empty() {
-            self.troubled_nodes.add(Some(format!("node {node}: {}", stalls.join("; also "))));
+            let hangs = Duration::from_secs(noticed.stalled_seconds) >= HANGS_AFTER;
+            let nodes = if hangs { &mut self.hanging_nodes } else { &mut self.troubled_nodes };
+            nodes.add(Some(format!("node {node}: {}", stalls.join("; also "))));
         }
         for (follower, slow) in &noticed.slow_followers {
             self.slow_followers.insert((NodeId(*follower), node), *slow);
@@ -310,6 +315,11 @@ impl ClusterHealthCheck {
     pub fn diagnose(self, missed: &UnavailableBrokers, quorum: Option<&QuorumStatus>) -> Diagnosis {
         let mut findings = Vec::from(missed.findings(quorum));
         findings.extend([
+            self.hanging_nodes.finding(
+                "nodes that hang",
+                "`milena debug` on the machine of the node shows what its threads wait for. Keep \
+                 that report, then kill the node and start it again: other replicas take over",
+            ),
             self.offline.finding(
                 "partitions without a leader",
                 "nothing can be written or read until a broker runs that was in sync last: start \
@@ -348,10 +358,9 @@ impl ClusterHealthCheck {
             Finding::of(
                 "followers that do not keep up",
                 slow.collect(),
-                "they get records more slowly than producers write them. If a thread of the leader \
-                 holds a lock, they wait for that; else look at the network between the two, then \
-                 at the follower's disk and processor. Writes with acks=all wait for it until it \
-                 has been behind for replica.lag.time.max.ms",
+                "they get records more slowly than producers write them: look at the network \
+                 between the two, then at the follower's disk and processor. Writes with acks=all \
+                 wait for it until it has been behind for replica.lag.time.max.ms",
             ),
             self.certificates.finding(
                 "certificates that others refuse or soon will",
@@ -662,6 +671,22 @@ mod tests {
             (2, "billing, 46 times in two minutes"),
         ];
         assert_eq!(warnings, expected.map(|(count, which)| (count, which.to_owned())));
+    }
+
+    /// A cluster with a partition that nothing can be written to would be healthy for ever.
+    #[test]
+    fn a_stall_that_lasts_is_a_problem() {
+        let diagnose = |stalled_seconds| {
+            let stalls = vec!["orders-0 hangs".to_owned()];
+            let noticed = NodeObservations { stalls, stalled_seconds, ..Default::default() };
+            let mut seen = ClusterHealthCheck::default();
+            seen.note_observations(NodeId(2), &noticed, |_| true);
+            seen.diagnose(&UnavailableBrokers::default(), Some(&quorum([9_000; 3])))
+        };
+        assert!(diagnose(29).healthy);
+        let diagnosis = diagnose(30);
+        assert_eq!(kinds(&diagnosis), [("nodes that hang", vec!["node 2: orders-0 hangs"])]);
+        assert_eq!((diagnosis.healthy, diagnosis.warnings), (false, Vec::new()));
     }
 
     /// An operator would have to search for the brokers of missing replicas, or be sent to one that

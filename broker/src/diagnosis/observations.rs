@@ -25,6 +25,8 @@ pub struct NodeObservations {
     pub held_letters: BTreeMap<String, HeldLetters>,
     /// What stands still now, in sentences with marked [names](crate::text::names).
     pub stalls: Vec<String>,
+    /// For how many seconds the oldest of them has lasted.
+    pub stalled_seconds: u64,
     /// Followers that have lacked records of partitions that the node leads for seconds.
     pub slow_followers: BTreeMap<i32, SlowFollower>,
     /// The time at the node when it answered, in milliseconds since 1970; 0 if it does not tell.

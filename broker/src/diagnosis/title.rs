@@ -26,6 +26,7 @@ fn singular(word: &str) -> &str {
         "have" => "has",
         "do" => "does",
         "differ" => "differs",
+        "hang" => "hangs",
         "rebalance" => "rebalances",
         "their" => "its",
         word => word,

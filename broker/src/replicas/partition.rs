@@ -134,6 +134,13 @@ impl Partition {
         partition
     }
 
+    /// Holds the partition's lock while `hang` runs.
+    #[cfg(test)]
+    pub(crate) fn hold_lock(&self, hang: impl FnOnce()) {
+        let _state = self.state.lock(Work::Append);
+        hang();
+    }
+
     /// Tells operators what happened to the partition, in one line with others of the same event.
     pub fn tell(&self, event: PartitionEvent) {
         self.context.digest().note(event, self);

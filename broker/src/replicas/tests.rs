@@ -10,7 +10,7 @@ use std::time::Duration;
 use cluster::*;
 use milena_protocol::api::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, Timestamp, Uuid};
+use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex, Timestamp, Uuid};
 use milena_protocol::metadata_record::{
     FeatureLevelRecord, PartitionChangeRecord, RemoveTopicRecord,
 };
@@ -58,6 +58,38 @@ async fn what_is_acknowledged_on_a_durable_topic_is_synced_everywhere() {
         }
     }
     is_copied(&cluster, &[1, 2, 3]).await;
+}
+
+/// One thread that hangs with a partition's lock would stop the replication of all partitions that
+/// its broker leads.
+#[tokio::test(start_paused = true)]
+async fn a_stuck_lock_holds_up_only_its_partition() {
+    let cluster = ReplicationCluster::new(&[]);
+    let index = PartitionIndex(1);
+    cluster.world.write(&[partition_record(index).into()]);
+    let stuck = cluster.broker(1).replicas.hosting(&TOPIC_ID, index).unwrap();
+    let (holds, is_held) = std::sync::mpsc::channel();
+    let (release, released) = std::sync::mpsc::channel();
+    let holder = std::thread::spawn({
+        let stuck = stuck.clone();
+        move || {
+            stuck.hold_lock(|| {
+                holds.send(()).unwrap();
+                released.recv_timeout(PATIENCE).expect("the other partition waited for the lock");
+            });
+        }
+    });
+    is_held.recv().unwrap();
+    for number in 0..5 {
+        cluster.produce(1, &format!("value {number}")).await;
+    }
+    is_copied(&cluster, &[1, 2, 3]).await;
+    let _ = release.send(());
+    holder.join().unwrap();
+
+    let placed = stuck.append_as_leader(parsed(&batch("later")), -1, Timestamp(1)).unwrap();
+    let acknowledged = tokio::time::timeout(PATIENCE, stuck.acknowledged(placed.acknowledgement));
+    acknowledged.await.expect("its followers count again").unwrap();
 }
 
 /// A deposed leader would keep records that no other replica has, and serve them.

@@ -1,7 +1,7 @@
 //! A lock of which others can tell who holds it, and for what.
 
 use std::ops::{Deref, DerefMut};
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
@@ -13,6 +13,9 @@ use super::thread_work::{self, Work, WorkKind};
 /// thread.
 const USUAL_WAIT: Duration = Duration::from_millis(20);
 
+/// A lock that is held for so long is stuck: work that serves many locks goes on without it.
+const STUCK_AFTER: Duration = Duration::from_secs(1);
+
 /// The number of the next lock.
 static NEXT: AtomicU32 = AtomicU32::new(1);
 
@@ -21,6 +24,8 @@ static NEXT: AtomicU32 = AtomicU32::new(1);
 #[derive(Debug)]
 pub struct WatchedLock<T> {
     number: u32,
+    /// A thread has waited for [`STUCK_AFTER`] in vain, and none has had the lock since.
+    is_stuck: AtomicBool,
     value: Mutex<T>,
 }
 
@@ -30,7 +35,8 @@ pub struct WatchedGuard<'a, T>(MutexGuard<'a, T>);
 impl<T> WatchedLock<T> {
     /// A lock that nobody holds.
     pub fn new(value: T) -> Self {
-        Self { number: NEXT.fetch_add(1, Ordering::Relaxed), value: Mutex::new(value) }
+        let number = NEXT.fetch_add(1, Ordering::Relaxed);
+        Self { number, is_stuck: AtomicBool::new(false), value: Mutex::new(value) }
     }
 
     /// Its number; no other lock of this process has it.
@@ -46,15 +52,37 @@ impl<T> WatchedLock<T> {
             let soon = self.value.try_lock_for(USUAL_WAIT);
             soon.unwrap_or_else(|| run_blocking_in_place(|| self.value.lock()))
         });
-        thread_work::begin(WorkKind::Lock, work, self.number);
-        WatchedGuard(guard)
+        self.watched(guard, work)
+    }
+
+    /// As [`Self::lock`], but gives up after a second. From then on it gives up at once, until the
+    /// holder lets go.
+    pub fn lock_unless_stuck(&self, work: Work) -> Option<WatchedGuard<'_, T>> {
+        if let Some(guard) = self.try_lock(work) {
+            return Some(guard);
+        }
+        if self.is_stuck.load(Ordering::Relaxed) {
+            return None;
+        }
+        thread_work::begin(WorkKind::Lock, Work::Wait, self.number);
+        let soon = self.value.try_lock_for(USUAL_WAIT);
+        let guard = soon.or_else(|| run_blocking_in_place(|| self.value.try_lock_for(STUCK_AFTER)));
+        if guard.is_none() {
+            self.is_stuck.store(true, Ordering::Relaxed);
+            thread_work::end(WorkKind::Lock);
+        }
+        Some(self.watched(guard?, work))
     }
 
     /// Takes the lock if nobody holds it.
     pub fn try_lock(&self, work: Work) -> Option<WatchedGuard<'_, T>> {
-        let guard = self.value.try_lock()?;
+        Some(self.watched(self.value.try_lock()?, work))
+    }
+
+    fn watched<'a>(&self, guard: MutexGuard<'a, T>, work: Work) -> WatchedGuard<'a, T> {
+        self.is_stuck.store(false, Ordering::Relaxed);
         thread_work::begin(WorkKind::Lock, work, self.number);
-        Some(WatchedGuard(guard))
+        WatchedGuard(guard)
     }
 }
 

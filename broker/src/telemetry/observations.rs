@@ -44,6 +44,7 @@ impl Observed {
         let mut noticed = self.noticed.lock().clone();
         let told = Arc::make_mut(&mut noticed);
         told.stalls = self.stalls.now();
+        told.stalled_seconds = self.stalls.longest().as_secs();
         told.wall_clock_ms = WallClock.now().0;
         noticed
     }

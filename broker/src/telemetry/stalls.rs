@@ -83,6 +83,14 @@ impl StallBoard {
         now.map(|stall| stall.told(stall.since.elapsed())).collect()
     }
 
+    /// For how long the oldest of the stalls of now has lasted; zero if there is none.
+    #[must_use]
+    pub fn longest(&self) -> Duration {
+        let Some(stalls) = self.0.try_lock_for(PATIENCE) else { return Duration::ZERO };
+        let lasting = stalls.now.iter().filter(|stall| stall.lasts);
+        lasting.map(|stall| stall.since.elapsed()).max().unwrap_or_default()
+    }
+
     /// What stood still and moves again, the latest first: marked sentences, each with how long ago
     /// it ended.
     #[must_use]

@@ -151,17 +151,17 @@ impl Partition {
         }
     }
 
-    /// How many acknowledged offsets of its leader it lacks; none where it follows no leader, or
-    /// the leader has not told yet.
+    /// How many acknowledged offsets of its leader it lacks; none where it follows no leader, the
+    /// leader has not told yet, or its lock is stuck.
     #[must_use]
     pub fn fetch_lag(&self) -> Option<i64> {
-        let state = self.state.lock(Work::Follow);
+        let state = self.state.lock_unless_stuck(Work::Follow)?;
         state.following()?.lag(state.log.log_end_offset())
     }
 
     /// Why it does not follow its leader, where it cannot.
     #[must_use]
     pub fn failure(&self) -> Option<ErrorCode> {
-        self.state.lock(Work::Follow).following()?.failed
+        self.state.lock_unless_stuck(Work::Follow)?.following()?.failed
     }
 }

@@ -1,4 +1,7 @@
 //! A leader and its followers: their fetches, who of them is in sync, and how far each is behind.
+//!
+//! A fetch, the leaders' clock and the metrics each visit all partitions of the broker. They pass
+//! over a partition whose lock is stuck, so that the others go on.
 
 use std::time::Duration;
 
@@ -8,8 +11,10 @@ use milena_cluster::time::MonotonicTime;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, Offset};
 
+use super::super::replica_state::ReplicaState;
 use super::Partition;
 use crate::system::thread_work::Work;
+use crate::system::watched_lock::WatchedGuard;
 
 /// A partition as its leader sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,13 +27,15 @@ pub struct LeadView {
 
 impl Partition {
     /// Counts a follower's fetch. The follower's log agrees with this one up to the offset that it
-    /// asks for.
+    /// asks for. While the partition's lock is stuck the fetch does not count; the next one does.
     ///
     /// # Errors
     /// NOT_LEADER_OR_FOLLOWER, FENCED_LEADER_EPOCH or UNKNOWN_LEADER_EPOCH where the fetch is for
     /// another leader or another epoch, or is from before the follower's broker registered anew.
     pub fn fetched_by(&self, fetch: FollowerFetch) -> Result<(), ErrorCode> {
-        let mut state = self.state.lock(Work::ServeFollower);
+        let Some(mut state) = self.state.lock_unless_stuck(Work::ServeFollower) else {
+            return Ok(());
+        };
         let leader = state.leader()?;
         leader.check_fetch(&fetch)?;
         let starts_later = leader.followers().any(|(id, known)| {
@@ -46,10 +53,8 @@ impl Partition {
     /// back.
     #[must_use]
     pub fn gates_high_watermark(&self, follower: NodeId) -> bool {
-        self.state
-            .lock(Work::ServeFollower)
-            .leader()
-            .is_ok_and(|leader| leader.is_waited_for(follower))
+        let state = self.state.lock_unless_stuck(Work::ServeFollower);
+        state.is_some_and(|state| state.leader().is_ok_and(|it| it.is_waited_for(follower)))
     }
 
     /// The replica that a consumer should rather read this offset from, if not here (KIP-392).
@@ -59,24 +64,29 @@ impl Partition {
         fetch_offset: Offset,
         choose: impl FnOnce(&[ReadReplica]) -> Option<NodeId>,
     ) -> Option<NodeId> {
-        let replicas =
-            self.state.lock(Work::ServeFollower).leader().ok()?.read_replicas(fetch_offset);
+        let state = self.state.lock_unless_stuck(Work::ServeFollower)?;
+        let replicas = state.leader().ok()?.read_replicas(fetch_offset);
+        drop(state);
         choose(&replicas)
     }
 
     /// Takes the controller's answer to a proposal of this leader, or an error where none will
     /// come.
     pub fn answered(&self, proposal: ProposalId, answer: Result<CommittedIsr, ErrorCode>) {
-        self.step_leader(LeaderInput::Answered { proposal, answer });
+        let state = self.state.lock(Work::ServeFollower);
+        self.step_leader(state, LeaderInput::Answered { proposal, answer });
     }
 
     /// Lets the leader look at the clock. Answers when it has to do so next.
     pub fn tick(&self) -> Option<MonotonicTime> {
-        self.step_leader(LeaderInput::Tick)
+        self.step_leader(self.state.lock_unless_stuck(Work::ServeFollower)?, LeaderInput::Tick)
     }
 
-    fn step_leader(&self, input: LeaderInput) -> Option<MonotonicTime> {
-        let mut state = self.state.lock(Work::ServeFollower);
+    fn step_leader(
+        &self,
+        mut state: WatchedGuard<'_, ReplicaState>,
+        input: LeaderInput,
+    ) -> Option<MonotonicTime> {
         let has_moved = state.step(&self.context, input);
         let deadline = state.leader().ok().and_then(|leader| leader.deadline());
         drop(state);
@@ -119,10 +129,11 @@ impl Partition {
         slow.collect()
     }
 
-    /// The partition as its leader sees it; none where this broker does not lead it.
+    /// The partition as its leader sees it; none where this broker does not lead it, or its lock
+    /// is stuck.
     #[must_use]
     pub fn lead_view(&self) -> Option<LeadView> {
-        let state = self.state.lock(Work::ServeFollower);
+        let state = self.state.lock_unless_stuck(Work::ServeFollower)?;
         let leader = state.leader().ok()?;
         let end = state.log.log_end_offset();
         let lag = |offset: Offset| end.0.saturating_sub(offset.0).max(0);

@@ -358,21 +358,9 @@ impl ReplicationCluster {
                 value: Some((*value).into()),
             })
         };
-        let nodes = [1, 2, 3].map(NodeId).to_vec();
         let topic = TopicRecord { name: TOPIC.into(), topic_id: TOPIC_ID };
-        let partition = PartitionRecord {
-            partition_id: PARTITION,
-            topic_id: TOPIC_ID,
-            replicas: nodes.clone(),
-            directories: vec![Uuid::UNASSIGNED_DIRECTORY; 3],
-            isr: nodes,
-            leader: NodeId(1),
-            leader_epoch: LeaderEpoch(0),
-            partition_epoch: 0,
-            ..Default::default()
-        };
         let mut records: Vec<MetadataRecord> = configs.iter().map(config).collect();
-        records.extend([topic.into(), partition.into()]);
+        records.extend([topic.into(), partition_record(PARTITION).into()]);
         cluster.world.write(&records);
         cluster
     }
@@ -554,6 +542,22 @@ impl ReplicationCluster {
     pub fn ends(&self, node: i32) -> (Offset, Offset) {
         let offsets = self.partition(node).reader().offsets();
         (offsets.log_end_offset, offsets.high_watermark)
+    }
+}
+
+/// A new partition of the topic, with a replica on each broker, led by 1.
+pub fn partition_record(index: PartitionIndex) -> PartitionRecord {
+    let nodes = [1, 2, 3].map(NodeId).to_vec();
+    PartitionRecord {
+        partition_id: index,
+        topic_id: TOPIC_ID,
+        replicas: nodes.clone(),
+        directories: vec![Uuid::UNASSIGNED_DIRECTORY; 3],
+        isr: nodes,
+        leader: NodeId(1),
+        leader_epoch: LeaderEpoch(0),
+        partition_epoch: 0,
+        ..Default::default()
     }
 }
 
