@@ -99,6 +99,31 @@ struct Line {
     profile: Option<ProfileName>,
 }
 
+/// The arguments that run a broker, without the other commands and without help.
+#[derive(Debug, Parser)]
+#[command(disable_help_flag = true, disable_help_subcommand = true)]
+struct ServeLine {
+    #[command(subcommand)]
+    command: Option<ServeCommand>,
+    #[command(flatten)]
+    serve: Serve,
+}
+
+#[derive(Debug, Subcommand)]
+enum ServeCommand {
+    Serve(Serve),
+}
+
+impl Line {
+    /// Reads the program's arguments, or ends it with help or an error. The parser of all commands
+    /// takes 0.7 MB of memory that a broker would keep, so it runs only if they are not a broker's.
+    fn of_process() -> Self {
+        let Ok(ServeLine { command, serve }) = ServeLine::try_parse() else { return Self::parse() };
+        let command = command.map(|ServeCommand::Serve(serve)| Command::Serve(serve));
+        Self { command, serve, profile: None }
+    }
+}
+
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Run a broker.
@@ -233,7 +258,7 @@ fn main() -> ExitCode {
     #[cfg(target_env = "musl")]
     let _ = nix::sys::prctl::set_thp_disable(true);
     let began = Instant::now();
-    let line = Line::parse();
+    let line = Line::of_process();
     if let Some(profile) = &line.profile
         && !line.command.as_ref().is_some_and(Command::takes_profile)
     {
