@@ -141,10 +141,12 @@ impl GroupHistory {
         self.generations.push_back(generation);
     }
 
-    /// How often it has shared out its partitions in the last minutes, if that is often.
+    /// How often it has shared out its partitions in the last minutes, if that is often and has not
+    /// ended.
     fn rebalances(&self) -> Option<i32> {
         let (first, last) = (self.generations.front()?, self.generations.back()?);
-        Some(last.saturating_sub(*first)).filter(|count| *count >= MANY_REBALANCES)
+        let has_settled = self.generations.iter().nth_back(1) == Some(last);
+        Some(last.saturating_sub(*first)).filter(|count| *count >= MANY_REBALANCES && !has_settled)
     }
 }
 
@@ -291,6 +293,7 @@ mod tests {
             history.rebalances()
         };
         assert_eq!(after(&[3, 3, 6, 8, 8]), None, "its members were restarted once");
+        assert_eq!(after(&[3, 20, 40, 49, 49]), None, "its many members have come or gone");
         assert_eq!(after(&[3, 20, 31, 40, 52, 66]), Some(46));
     }
 }
