@@ -50,3 +50,15 @@ fn a_node_that_is_only_a_controller_writes_its_events() {
     assert!(create(&mut cluster.connect(), "orders", 1, &[]).is_none());
     assert_eq!(creation(&cluster, "orders")["node"], 1);
 }
+
+/// The events of a cluster that began with one node would be lost with that node.
+#[test]
+fn nodes_that_join_take_copies_of_the_topic() {
+    let mut cluster = Cluster::alone(&[SETTING]);
+    assert!(create(&mut cluster.connect(), "before", 1, &[]).is_none());
+    creation(&cluster, "before");
+    cluster.grow(2, &[SETTING]);
+    until("the topic has three copies", || {
+        topic(&mut cluster.connect(), "audit").partitions[0].isr_nodes.len() == 3
+    });
+}

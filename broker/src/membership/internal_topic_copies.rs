@@ -1,14 +1,14 @@
-//! Gives the coordinators' topics more replicas as a cluster grows. These topics are created with
-//! as many replicas as there are brokers. In a cluster that begins with one node that is one, and
-//! all groups would be lost with that node. So a node that is new in its cluster adds itself to
-//! each of their partitions that has too few replicas.
+//! Gives the topics that brokers write more replicas as a cluster grows: those of the coordinators,
+//! of the audit log and of clients' metrics. In a cluster that begins with one node they have one
+//! replica, and all groups would be lost with that node. So a node that is new in its cluster adds
+//! itself to each of their partitions that has too few replicas.
 //!
 //! It does so only once, because a replica that is removed later is removed on purpose.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_cluster::configs::broker_keys;
+use milena_cluster::configs::{SAFE_COPIES, broker_keys};
 use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
 use milena_protocol::api::alter_partition_reassignments::{
     AlterPartitionReassignmentsPartition, AlterPartitionReassignmentsRequest,
@@ -33,16 +33,16 @@ const PATIENCE: Duration = Duration::from_secs(60);
 const TIMEOUT_MS: i32 = 30_000;
 
 /// A topic, and the number of replicas that its partitions need.
-type ReplicationTarget = (&'static str, i16);
+type ReplicationTarget<'a> = (&'a str, i16);
 
-/// Adds this node to the replicas of the coordinators' topics where there are too few. Returns once
+/// Adds this node to the replicas of the brokers' own topics where there are too few. Returns once
 /// the reassignments have begun.
 ///
 /// If several nodes are new at the same time, the last request for a partition wins. So each node
 /// checks again after its request.
 pub async fn copy_internal_topics(broker: Arc<Broker>) {
     let config = &broker.config;
-    let wanted: [ReplicationTarget; 3] = [
+    let mut wanted: Vec<ReplicationTarget<'_>> = vec![
         (broker.groups.topic(), config.get(broker_keys::OFFSETS_TOPIC_REPLICATION_FACTOR)),
         (
             broker.transactions.topic(),
@@ -53,6 +53,11 @@ pub async fn copy_internal_topics(broker: Arc<Broker>) {
             config.get(broker_keys::SHARE_COORDINATOR_STATE_TOPIC_REPLICATION_FACTOR),
         ),
     ];
+    let named = [broker_keys::MILENA_AUDIT_TOPIC, broker_keys::MILENA_CLIENT_METRICS_TOPIC];
+    let named = named.map(|key| config.get(key));
+    let copies = config.explicit(broker_keys::DEFAULT_REPLICATION_FACTOR);
+    let copies = copies.map_or(SAFE_COPIES as i16, |it| i16::try_from(it).unwrap_or(i16::MAX));
+    wanted.extend(named.iter().flatten().map(|topic| (topic.as_str(), copies)));
     let deadline = Instant::now() + PATIENCE;
     let mut refused = ErrorCode::NONE;
     let mut quiet_checks = 0;
@@ -68,7 +73,7 @@ pub async fn copy_internal_topics(broker: Arc<Broker>) {
             tracing::warn!(
                 partitions,
                 %refused,
-                "partitions of the coordinators' topics still have too few replicas: reassign them \
+                "partitions of the brokers' own topics still have too few replicas: reassign them \
                  to more brokers"
             );
             return;
@@ -99,7 +104,7 @@ async fn begin(
     if partitions > 0 {
         tracing::info!(
             partitions,
-            "this node becomes a replica of the coordinators' topics, which had too few"
+            "this node becomes a replica of the brokers' own topics, which had too few"
         );
     }
     let refused = codes.into_iter().chain([answer.error_code]).find(|code| !code.is_none());
@@ -110,18 +115,18 @@ async fn begin(
 fn additions(
     image: &MetadataImage,
     node: NodeId,
-    wanted: &[ReplicationTarget],
+    wanted: &[ReplicationTarget<'_>],
 ) -> Vec<AlterPartitionReassignmentsTopic> {
     if !image.broker(node).is_some_and(InternalTopic::may_be_on) {
         return Vec::new();
     }
-    let of_topic = |&(name, copies): &ReplicationTarget| {
+    let of_topic = |&(name, copies): &ReplicationTarget<'_>| {
         let partitions = image.topic(name)?.partitions().filter_map(|(index, partition)| {
             let replicas = Some(with_copy(index, partition, node, copies)?);
             Some(AlterPartitionReassignmentsPartition { partition_index: index, replicas })
         });
         let partitions: Vec<_> = partitions.collect();
-        let name = Text::from_static(name);
+        let name = Text::from(name);
         (!partitions.is_empty()).then_some(AlterPartitionReassignmentsTopic { name, partitions })
     };
     wanted.iter().filter_map(of_topic).collect()
@@ -156,7 +161,7 @@ mod tests {
 
     use super::*;
 
-    const OFFSETS: ReplicationTarget = ("__consumer_offsets", 3);
+    const OFFSETS: ReplicationTarget<'_> = ("__consumer_offsets", 3);
 
     fn ids(nodes: &[i32]) -> Vec<NodeId> {
         nodes.iter().copied().map(NodeId).collect()
@@ -206,7 +211,7 @@ mod tests {
     fn added(
         image: &MetadataImage,
         node: i32,
-        wanted: &[ReplicationTarget],
+        wanted: &[ReplicationTarget<'_>],
     ) -> Vec<(i32, Vec<NodeId>)> {
         let topics = additions(image, NodeId(node), wanted);
         let partitions = topics.into_iter().flat_map(|topic| topic.partitions);
