@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use milena_broker::embedded::EmbeddedNode;
-use milena_client::admin::{Admin, DirectoryMove, LogDir, NewTopic};
+use milena_client::admin::{Admin, DirectoryMove, LogDirStatus, NewTopic};
 use milena_client::client::{Client, ClientOptions};
 use milena_client::consumer::{Consumer, ConsumerOptions, Start};
 use milena_client::producer::{NewRecord, Producer, ProducerOptions};
@@ -72,10 +72,11 @@ async fn ask(admin: &Admin, topic: &str, path: &Path) -> ErrorCode {
 
 /// The directory that has a replica, and the one to which it moves.
 async fn place(admin: &Admin, topic: &str) -> (PathBuf, Option<PathBuf>) {
-    let directories = admin.describe_log_dirs(NODE).await.unwrap();
+    let directories = admin.all_log_dirs(NODE).await.unwrap();
     let find = |is_future: bool| {
-        let has = |it: &&LogDir| {
-            it.replicas.iter().any(|one| one.topic == topic && one.is_future == is_future)
+        let has = |it: &&LogDirStatus| {
+            let replicas = if is_future { &it.future_replicas } else { &it.replicas };
+            replicas.iter().any(|one| one.topic == topic)
         };
         directories.iter().find(has).map(|found| PathBuf::from(&found.path))
     };

@@ -252,3 +252,23 @@ async fn a_refused_record_does_not_block_others() {
     let endless = NewRecord::new("t").value("x".repeat(2 << 20));
     assert!(matches!(producer.send(endless).await, Err(ClientError::Unwritable { .. })));
 }
+
+/// A program that was written for 0.1.0 would not compile: it may build these types, match them
+/// without a wildcard, and pass clients to `catch_unwind`.
+#[test]
+fn types_of_the_first_release_keep_their_shape() {
+    use milena_client::admin::{LogDir, ReplicaSize, Resource};
+
+    fn is_unwind_safe<T: std::panic::UnwindSafe + std::panic::RefUnwindSafe>() {}
+    is_unwind_safe::<milena_client::admin::Admin>();
+    is_unwind_safe::<milena_client::consumer::Consumer>();
+    is_unwind_safe::<milena_client::group::GroupConsumer>();
+    let (topic, partition) = ("t".to_owned(), PartitionIndex(0));
+    let replicas = vec![ReplicaSize { topic, partition, bytes: 0, offset_lag: 0 }];
+    let directory = LogDir { path: String::new(), total_bytes: 0, usable_bytes: 0, replicas };
+    let name = match Resource::Topic(directory.replicas[0].topic.clone()) {
+        Resource::Topic(name) => name,
+        Resource::Broker(_) | Resource::AllBrokers => String::new(),
+    };
+    assert_eq!(name, "t");
+}

@@ -81,6 +81,10 @@ pub struct Leader {
 #[derive(Clone, Debug)]
 pub struct Client(Arc<ClientInner>);
 
+// The settings of TLS hold trait objects, which hide this from the compiler. A panic cannot leave
+// them half changed, and programs pass clients to `catch_unwind`.
+impl std::panic::RefUnwindSafe for ClientInner {}
+
 #[derive(Debug)]
 struct ClientInner {
     options: ClientOptions,

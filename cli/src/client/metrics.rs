@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::Write;
 
 use clap::{Args, Subcommand};
-use milena_client::admin::{Admin, ConfigChange, Resource};
+use milena_client::admin::{Admin, ConfigChange};
 use serde_json::json;
 
 use crate::connect::{Connect, block_on};
@@ -115,8 +115,7 @@ async fn list(shared: &Shared, out: &mut impl Write) -> Result<(), CliError> {
 
 /// The settings of a subscription, with defaults.
 async fn settings(admin: &Admin, name: &str) -> Result<BTreeMap<String, String>, CliError> {
-    let resource = Resource::ClientMetrics(name.to_owned());
-    let entries = admin.describe_configs(&resource, false).await?.into_iter();
+    let entries = admin.describe_metrics_subscription(name).await?.into_iter();
     Ok(entries.map(|entry| (entry.name, entry.value.unwrap_or_default())).collect())
 }
 
@@ -128,8 +127,7 @@ impl Shared {
         out: &mut impl Write,
     ) -> Result<(), CliError> {
         let admin = Admin::new(self.connect.client().await?);
-        let resource = Resource::ClientMetrics(name.to_owned());
-        await_controller(&admin, admin.alter_configs(&resource, &changes, false)).await?;
+        await_controller(&admin, admin.alter_metrics_subscription(name, &changes)).await?;
         if self.json {
             return Ok(write_json(&json!({ "subscription": name, "changed": true }), out)?);
         }

@@ -18,8 +18,6 @@ use crate::error::{ClientError, Refused};
 const TOPIC: i8 = 2;
 /// The type of brokers in requests.
 const BROKER: i8 = 4;
-/// The type of subscriptions to the metrics of clients in requests.
-pub(super) const CLIENT_METRICS: i8 = 16;
 
 /// Something that has a configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,8 +28,6 @@ pub enum Resource {
     Broker(NodeId),
     /// The cluster-wide default of all brokers.
     AllBrokers,
-    /// A subscription to the metrics of clients. It exists as long as it has settings.
-    ClientMetrics(String),
 }
 
 impl Resource {
@@ -40,9 +36,6 @@ impl Resource {
             Self::Topic(name) => (TOPIC, name.clone(), format!("topic {name}")),
             Self::Broker(node_id) => (BROKER, node_id.to_string(), format!("broker {node_id}")),
             Self::AllBrokers => (BROKER, String::new(), "all brokers".to_owned()),
-            Self::ClientMetrics(name) => {
-                (CLIENT_METRICS, name.clone(), format!("subscription {name}"))
-            }
         };
         NamedResource { kind, name, shown }
     }

@@ -18,6 +18,19 @@ use crate::error::{ClientError, Refused};
 pub struct LogDir {
     /// Its path.
     pub path: String,
+    /// The size of its volume in bytes; −1 if the broker does not report it.
+    pub total_bytes: i64,
+    /// The free space of its volume in bytes; −1 if the broker does not report it.
+    pub usable_bytes: i64,
+    /// The replicas in it.
+    pub replicas: Vec<ReplicaSize>,
+}
+
+/// A log directory of a broker, with its state and the replicas that move to it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LogDirStatus {
+    /// Its path.
+    pub path: String,
     /// Whether it is out of service.
     pub is_offline: bool,
     /// Whether it gets no new replicas.
@@ -28,6 +41,8 @@ pub struct LogDir {
     pub usable_bytes: i64,
     /// The replicas in it.
     pub replicas: Vec<ReplicaSize>,
+    /// The copies of replicas that are on their way here from another directory of the broker.
+    pub future_replicas: Vec<ReplicaSize>,
 }
 
 /// The size of one replica in a log directory.
@@ -41,8 +56,6 @@ pub struct ReplicaSize {
     pub bytes: i64,
     /// How many records it is behind the leader, or, on its way, behind the replica.
     pub offset_lag: i64,
-    /// It is on its way here from another directory of the broker.
-    pub is_future: bool,
 }
 
 /// A replica, and the directory of its broker in which it is to be.
@@ -68,14 +81,18 @@ impl Admin {
             let refused = Refused { code: ErrorCode::KAFKA_STORAGE_ERROR, message: None };
             return Err(refused.of(format!("log directories of {node_id}")));
         }
-        Ok(directories)
+        let described = |status: LogDirStatus| {
+            let LogDirStatus { path, total_bytes, usable_bytes, replicas, .. } = status;
+            LogDir { path, total_bytes, usable_bytes, replicas }
+        };
+        Ok(directories.into_iter().map(described).collect())
     }
 
-    /// As [`Self::describe_log_dirs`], with those that are out of service.
+    /// As [`Self::describe_log_dirs`], with those that are out of service, and with moves.
     ///
     /// # Errors
     /// When there is no such broker, or it does not answer.
-    pub async fn all_log_dirs(&self, node_id: NodeId) -> Result<Vec<LogDir>, ClientError> {
+    pub async fn all_log_dirs(&self, node_id: NodeId) -> Result<Vec<LogDirStatus>, ClientError> {
         let request = DescribeLogDirsRequest { topics: None };
         let response = self.client.broker(node_id).await?.ask(&request).await?;
         let refused = |refused: Refused| refused.of(format!("log directories of {node_id}"));
@@ -130,22 +147,27 @@ impl Admin {
     }
 }
 
-fn directory(result: &DescribeLogDirsResult, is_offline: bool) -> LogDir {
-    let replicas = result.topics.iter().flat_map(|topic| {
-        topic.partitions.iter().map(|partition| ReplicaSize {
-            topic: topic.name.to_string(),
-            partition: partition.partition_index,
-            bytes: partition.partition_size,
-            offset_lag: partition.offset_lag,
-            is_future: partition.is_future_key,
-        })
-    });
-    LogDir {
+fn directory(result: &DescribeLogDirsResult, is_offline: bool) -> LogDirStatus {
+    let replicas = |is_future: bool| {
+        let replicas = result.topics.iter().flat_map(|topic| {
+            let partitions =
+                topic.partitions.iter().filter(move |it| it.is_future_key == is_future);
+            partitions.map(|partition| ReplicaSize {
+                topic: topic.name.to_string(),
+                partition: partition.partition_index,
+                bytes: partition.partition_size,
+                offset_lag: partition.offset_lag,
+            })
+        });
+        replicas.collect()
+    };
+    LogDirStatus {
         path: result.log_dir.to_string(),
         is_offline,
         is_cordoned: result.is_cordoned,
         total_bytes: result.total_bytes,
         usable_bytes: result.usable_bytes,
-        replicas: replicas.collect(),
+        replicas: replicas(false),
+        future_replicas: replicas(true),
     }
 }

@@ -36,7 +36,7 @@ pub use cluster::{
 };
 pub use configs::{ConfigChange, ConfigEntry, ConfigSource, Resource};
 pub use described_group::{DescribedGroup, GroupMember, TopicPartition};
-pub use directories::{DirectoryMove, LogDir, ReplicaSize};
+pub use directories::{DirectoryMove, LogDir, LogDirStatus, ReplicaSize};
 pub use elect::{ElectedPartitions, Election};
 pub use features::LevelChange;
 pub use groups::ListedGroup;

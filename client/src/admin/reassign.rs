@@ -148,8 +148,7 @@ impl Admin {
         let mut sizes = ReplicaLogSizes::new();
         for node_id in asked {
             let Ok(directories) = self.describe_log_dirs(node_id).await else { continue };
-            let replicas = directories.into_iter().flat_map(|directory| directory.replicas);
-            for replica in replicas.filter(|replica| !replica.is_future) {
+            for replica in directories.into_iter().flat_map(|directory| directory.replicas) {
                 sizes.insert((node_id, replica.topic, replica.partition), replica.bytes);
             }
         }

@@ -1,6 +1,8 @@
 //! Which replicas of a broker have to move so that its disks are equally full.
 
-use milena_client::admin::{DirectoryMove, LogDir, ReplicaSize};
+use std::collections::{BTreeMap, BTreeSet};
+
+use milena_client::admin::{DirectoryMove, LogDirStatus, ReplicaSize};
 
 /// Disks whose used parts differ by less than this are equally full.
 const WORTH_MOVING: f64 = 0.02;
@@ -18,7 +20,7 @@ pub struct PlannedMove {
 
 /// A disk, and what would be on it.
 struct PlannedDisk<'d> {
-    directory: &'d LogDir,
+    directory: &'d LogDirStatus,
     used_bytes: f64,
     replicas: Vec<&'d ReplicaSize>,
 }
@@ -33,17 +35,23 @@ impl PlannedDisk<'_> {
 /// turn the two around, until they are equally full. Disks that are out of service do not count,
 /// nor do those that do not tell their size; cordoned ones get nothing. Replicas that move already
 /// count where they are going to be.
-pub fn plan(directories: &[LogDir]) -> Vec<PlannedMove> {
-    let is_moving = |one: &ReplicaSize| {
-        let mut others = directories.iter().flat_map(|directory| &directory.replicas);
-        others.any(|it| it.is_future && (&it.topic, it.partition) == (&one.topic, one.partition))
-    };
+pub fn plan(directories: &[LogDirStatus]) -> Vec<PlannedMove> {
+    let key = |one: &ReplicaSize| (one.topic.clone(), one.partition);
+    let copies = directories.iter().flat_map(|directory| &directory.future_replicas);
+    let moving: BTreeSet<_> = copies.map(key).collect();
+    let replicas = directories.iter().flat_map(|directory| &directory.replicas);
+    let sizes: BTreeMap<_, i64> = replicas.map(|one| (key(one), one.bytes)).collect();
     let known = directories.iter().filter(|one| !one.is_offline && one.total_bytes > 0);
     let mut disks: Vec<PlannedDisk<'_>> = known
-        .map(|directory| PlannedDisk {
-            directory,
-            used_bytes: (directory.total_bytes - directory.usable_bytes) as f64,
-            replicas: directory.replicas.iter().filter(|one| !is_moving(one)).collect(),
+        .map(|directory| {
+            let (leaving, replicas): (Vec<_>, _) =
+                directory.replicas.iter().partition(|one| moving.contains(&key(one)));
+            let leaving: i64 = leaving.iter().map(|one| one.bytes).sum();
+            let lacks =
+                |copy: &ReplicaSize| sizes.get(&key(copy)).map_or(0, |all| all - copy.bytes);
+            let arriving: i64 = directory.future_replicas.iter().map(lacks).sum();
+            let used_bytes = directory.total_bytes - directory.usable_bytes - leaving + arriving;
+            PlannedDisk { directory, used_bytes: used_bytes as f64, replicas }
         })
         .collect();
     let mut moves = Vec::new();
@@ -89,21 +97,21 @@ mod tests {
 
     use super::*;
 
-    fn disk(path: &str, (used, total): (i64, i64), sizes: &[i64]) -> LogDir {
+    fn disk(path: &str, (used, total): (i64, i64), sizes: &[i64]) -> LogDirStatus {
         let replica = |(index, bytes): (usize, &i64)| ReplicaSize {
             topic: path.trim_start_matches('/').to_owned(),
             partition: PartitionIndex(index as i32),
             bytes: *bytes,
             offset_lag: 0,
-            is_future: false,
         };
-        LogDir {
+        LogDirStatus {
             path: path.to_owned(),
             is_offline: false,
             is_cordoned: false,
             total_bytes: total,
             usable_bytes: total - used,
             replicas: sizes.iter().enumerate().map(replica).collect(),
+            future_replicas: Vec::new(),
         }
     }
 
@@ -124,9 +132,18 @@ mod tests {
         assert_eq!(told(&moves), ["a-1 300 /a /b", "a-2 90 /a /b", "a-3 10 /a /b"]);
         assert!(plan(&[full.clone(), disk("/b", (890, 1000), &[5])]).is_empty(), "even enough");
         assert!(plan(std::slice::from_ref(&full)).is_empty());
-        let cordoned = LogDir { is_cordoned: true, ..empty.clone() };
+        let cordoned = LogDirStatus { is_cordoned: true, ..empty.clone() };
         assert!(plan(&[full.clone(), cordoned]).is_empty());
-        let offline = LogDir { is_offline: true, ..empty };
+        let offline = LogDirStatus { is_offline: true, ..empty };
         assert!(plan(&[full, offline]).is_empty());
+    }
+
+    /// A second `balance` during the moves of the first would move more, and turn the disks around.
+    #[test]
+    fn a_replica_that_moves_counts_where_it_goes() {
+        let full = disk("/a", (900, 1000), &[400, 300, 200]);
+        let mut empty = disk("/b", (150, 1000), &[100]);
+        empty.future_replicas.push(ReplicaSize { bytes: 50, ..full.replicas[0].clone() });
+        assert_eq!(plan(&[full, empty]), []);
     }
 }

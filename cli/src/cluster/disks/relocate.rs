@@ -39,8 +39,7 @@ impl MoveReplicas {
         let directories = admin.all_log_dirs(broker).await?;
         let replicas = directories.iter().flat_map(|directory| &directory.replicas);
         let is_meant = |index: i32| self.partition.is_empty() || self.partition.contains(&index);
-        let replicas = replicas
-            .filter(|one| one.topic == self.topic && !one.is_future && is_meant(one.partition.0));
+        let replicas = replicas.filter(|one| one.topic == self.topic && is_meant(one.partition.0));
         let moves: Vec<DirectoryMove> = replicas
             .map(|one| DirectoryMove {
                 topic: one.topic.clone(),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::Write;
 use std::time::Duration;
 
-use milena_client::admin::{Admin, LogDir};
+use milena_client::admin::{Admin, LogDirStatus};
 use milena_protocol::ids::{NodeId, PartitionIndex};
 use serde_json::{Value, json};
 use tokio::time::Instant;
@@ -17,7 +17,7 @@ use crate::time::shown;
 /// The time over which the speed of moves is measured.
 const MEASURED_OVER: Duration = Duration::from_secs(1);
 
-type BrokerDirectories = Vec<(NodeId, Vec<LogDir>)>;
+type BrokerDirectories = Vec<(NodeId, Vec<LogDirStatus>)>;
 
 /// A replica that moves.
 struct MovingReplica {
@@ -74,12 +74,12 @@ fn moving(brokers: &BrokerDirectories) -> Vec<MovingReplica> {
     let mut moves = Vec::new();
     for (broker, directories) in brokers {
         for target in directories {
-            for copy in target.replicas.iter().filter(|one| one.is_future) {
+            for copy in &target.future_replicas {
                 let current = directories.iter().find_map(|directory| {
-                    let found = directory.replicas.iter().find(|one| {
-                        !one.is_future
-                            && (&one.topic, one.partition) == (&copy.topic, copy.partition)
-                    });
+                    let found = directory
+                        .replicas
+                        .iter()
+                        .find(|one| (&one.topic, one.partition) == (&copy.topic, copy.partition));
                     Some((directory, found?))
                 });
                 let Some((directory, replica)) = current else { continue };
@@ -99,7 +99,7 @@ fn moving(brokers: &BrokerDirectories) -> Vec<MovingReplica> {
     moves
 }
 
-fn state(directory: &LogDir) -> &'static str {
+fn state(directory: &LogDirStatus) -> &'static str {
     match (directory.is_offline, directory.is_cordoned) {
         (true, _) => "out of service",
         (false, true) => "cordoned",
@@ -107,9 +107,8 @@ fn state(directory: &LogDir) -> &'static str {
     }
 }
 
-fn own(directory: &LogDir) -> (usize, i64) {
-    let own = || directory.replicas.iter().filter(|one| !one.is_future);
-    (own().count(), own().map(|one| one.bytes).sum())
+fn own(directory: &LogDirStatus) -> (usize, i64) {
+    (directory.replicas.len(), directory.replicas.iter().map(|one| one.bytes).sum())
 }
 
 fn write(
@@ -166,7 +165,7 @@ fn write(
 }
 
 fn as_json(brokers: &BrokerDirectories, moves: &[MovingReplica]) -> Value {
-    let directory = |one: &LogDir| {
+    let directory = |one: &LogDirStatus| {
         let (replicas, bytes) = own(one);
         let known = |bytes: i64| (bytes >= 0).then_some(bytes);
         json!({
@@ -178,7 +177,7 @@ fn as_json(brokers: &BrokerDirectories, moves: &[MovingReplica]) -> Value {
             "replica_bytes": bytes,
         })
     };
-    let broker = |(id, directories): &(NodeId, Vec<LogDir>)| {
+    let broker = |(id, directories): &(NodeId, Vec<LogDirStatus>)| {
         let directories: Vec<Value> = directories.iter().map(directory).collect();
         json!({ "id": id.0, "directories": directories })
     };
