@@ -101,26 +101,23 @@ struct Line {
 
 /// The arguments that run a broker, without the other commands and without help.
 #[derive(Debug, Parser)]
-#[command(disable_help_flag = true, disable_help_subcommand = true)]
+#[command(disable_help_flag = true)]
 struct ServeLine {
-    #[command(subcommand)]
-    command: Option<ServeCommand>,
+    /// The word `serve`, which options may stand before and behind.
+    #[arg(value_parser = ["serve"])]
+    _command: Option<String>,
     #[command(flatten)]
     serve: Serve,
-}
-
-#[derive(Debug, Subcommand)]
-enum ServeCommand {
-    Serve(Serve),
 }
 
 impl Line {
     /// Reads the program's arguments, or ends it with help or an error. The parser of all commands
     /// takes 0.7 MB of memory that a broker would keep, so it runs only if they are not a broker's.
     fn of_process() -> Self {
-        let Ok(ServeLine { command, serve }) = ServeLine::try_parse() else { return Self::parse() };
-        let command = command.map(|ServeCommand::Serve(serve)| Command::Serve(serve));
-        Self { command, serve, profile: None }
+        match ServeLine::try_parse() {
+            Ok(line) => Self { command: None, serve: line.serve, profile: None },
+            Err(_) => Self::parse(),
+        }
     }
 }
 
@@ -148,7 +145,7 @@ Examples:
     /// Topics: create, list, describe, alter, delete, produce, consume, trim.
     #[command(subcommand)]
     Topic(TopicCommand),
-    /// Groups: list, describe with their lag, set offsets, delete.
+    /// Groups: list, describe with their lag, set offsets and settings, delete.
     #[command(subcommand)]
     Group(GroupCommand),
     /// Clients: who is connected, who waits, and their metrics.
@@ -234,6 +231,19 @@ struct Serve {
     log_level: Option<String>,
 }
 
+impl Serve {
+    /// These options with those that stand behind the command, which win.
+    fn followed_by(self, later: Self) -> Self {
+        Self {
+            config: later.config.or(self.config),
+            set: [self.set, later.set].concat(),
+            join: later.join.or(self.join),
+            secure: later.secure || self.secure,
+            ..later
+        }
+    }
+}
+
 /// The format of log lines.
 #[derive(Clone, Copy, Debug, Default, ValueEnum)]
 enum LogFormat {
@@ -271,8 +281,10 @@ fn main() -> ExitCode {
     let out = || std::io::stdout().lock();
     let result = match line.command {
         None => serve(line.serve, began),
-        Some(Command::Serve(serve_line)) => serve(serve_line, began),
-        Some(Command::Config(ConfigCommand::Explain(explain))) => {
+        Some(Command::Serve(serve_line)) => serve(line.serve.followed_by(serve_line), began),
+        Some(Command::Config(ConfigCommand::Explain(mut explain))) => {
+            explain.config = explain.config.or(line.serve.config);
+            explain.set = [line.serve.set, explain.set].concat();
             return exit_code_of(config_explain::run(explain, &mut out()));
         }
         Some(Command::Watch(watch)) => return exit_code_of(watch::run(&watch)),
