@@ -98,3 +98,20 @@ async fn a_kill_while_they_go_back_repeats_none() {
     let values: BTreeSet<_> = records.iter().filter_map(|one| one.value.clone()).collect();
     assert_eq!((records.len(), values.len()), (COUNT, COUNT));
 }
+
+/// An empty record would be written in place of one that a share group did not copy, and the letter
+/// would count as sent.
+#[tokio::test]
+async fn a_letter_without_its_record_stays() {
+    let directory = tempfile::tempdir().unwrap();
+    let (broker, client) = start(directory.path(), 1).await;
+    let producer = Producer::new(client.clone(), ProducerOptions::default());
+    let letter = NewRecord::new("dlq").header("__dlq.errors.topic", "orders");
+    producer.send(letter).await.unwrap().wait().await.unwrap();
+    let output = command(&broker, &["--send-back"]).output().unwrap();
+    assert_eq!((output.status.code(), &*output.stdout), (Some(1), &b"1 record sent back\n"[..]));
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(said.contains("errors.deadletterqueue.copy.record.enable=true"), "{said}");
+    assert_eq!(returned(&client).await.len(), 1);
+    assert_eq!(run(&broker, &[]).matches("orders").count(), 1, "it still waits");
+}

@@ -22,6 +22,7 @@ use milena_protocol::ids::{Offset, Uuid};
 pub use self::notes::NOTES_TOPIC;
 use self::notes::Sent;
 pub use self::origin::Origin;
+use self::origin::SHARE_PREFIX;
 use self::ranges::SentRanges;
 use crate::client::Client;
 use crate::consumer::{ConsumedRecord, Start};
@@ -56,6 +57,15 @@ impl DeadLetter {
             || self.origin.reason.contains(text)
     }
 
+    /// Whether it has the record. A share group copies key and value only if its setting
+    /// `errors.deadletterqueue.copy.record.enable` is true.
+    #[must_use]
+    pub fn has_copy(&self) -> bool {
+        let ConsumedRecord { key, value, headers, .. } = &self.record;
+        let is_of_share_group = headers.iter().any(|(name, _)| name.starts_with(SHARE_PREFIX));
+        key.is_some() || value.is_some() || !is_of_share_group
+    }
+
     /// The record as it was, for the partition that it came from.
     fn resent(&self, partitions: usize) -> NewRecord {
         let ConsumedRecord { topic, partition, offset, key, value, headers, .. } = &self.record;
@@ -74,6 +84,16 @@ impl DeadLetter {
             ..NewRecord::new(self.origin.topic.as_str())
         }
     }
+}
+
+/// What became of the dead letters that were chosen to be sent back.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SentBack {
+    /// How many were sent.
+    pub sent: usize,
+    /// How many were not, because they [have no copy](DeadLetter::has_copy) of their record.
+    pub without_copy: usize,
 }
 
 /// A topic with dead letters.
@@ -113,15 +133,15 @@ impl DeadLetterTopic {
         Ok(found)
     }
 
-    /// Sends the chosen dead letters back to the topics that they came from, each once. Returns how
-    /// many were sent. Another program that does the same at this moment is stopped.
+    /// Sends the chosen dead letters back to the topics that they came from, each once. Another
+    /// program that does the same at this moment is stopped.
     ///
     /// # Errors
     /// When a record cannot be written. Those that were sent before stay sent, and are noted.
     pub async fn send_back(
         &self,
         mut is_chosen: impl FnMut(&DeadLetter) -> bool,
-    ) -> Result<usize, ClientError> {
+    ) -> Result<SentBack, ClientError> {
         notes::create_topic(&self.client).await?;
         let options = ProducerOptions {
             transactional_id: Some(format!("milena-dead-letters-{}", self.name)),
@@ -133,10 +153,12 @@ impl DeadLetterTopic {
         producer.init_transactions().await?;
         let topic = self.client.topic(&self.name, false).await?;
         let mut sent = notes::read(&self.client, topic.id).await?;
-        let mut chosen = Vec::new();
+        let (mut chosen, mut without_copy) = (Vec::new(), 0);
         self.read(&topic, &sent, |letter| {
-            if is_chosen(&letter) {
-                chosen.push(letter);
+            match (is_chosen(&letter), letter.has_copy()) {
+                (true, true) => chosen.push(letter),
+                (true, false) => without_copy += 1,
+                (false, _) => {}
             }
             true
         })
@@ -145,7 +167,7 @@ impl DeadLetterTopic {
             self.send_together(&producer, letters, topic.id, &mut sent).await?;
         }
         producer.close().await;
-        Ok(chosen.len())
+        Ok(SentBack { sent: chosen.len(), without_copy })
     }
 
     async fn send_together(

@@ -4,7 +4,8 @@ use std::io::Write;
 
 use bytes::Bytes;
 use clap::Args;
-use milena_client::dead_letters::{DeadLetter, DeadLetterTopic};
+use milena_client::dead_letters::{DeadLetter, DeadLetterTopic, SentBack};
+use milena_protocol::error_code::ErrorCode;
 use serde_json::{Value, json};
 
 use crate::connect::{Connect, block_on};
@@ -51,14 +52,7 @@ pub fn run(arguments: &DeadLetters, out: &mut impl Write) -> Result<(), CliError
             && letter.contains(&arguments.search)
     };
     if arguments.send_back {
-        let sent = block_on(async {
-            let client = arguments.connect.client().await?;
-            Ok(DeadLetterTopic::new(&client, &arguments.name).send_back(chooses).await?)
-        })?;
-        if arguments.json {
-            return Ok(write_json(&json!({ "name": arguments.name, "sent_back": sent }), out)?);
-        }
-        return Ok(writeln!(out, "{} sent back", counted(sent, "record"))?);
+        return send_back(arguments, chooses, out);
     }
     let letters = block_on(async {
         let client = arguments.connect.client().await?;
@@ -88,6 +82,40 @@ pub fn run(arguments: &DeadLetters, out: &mut impl Write) -> Result<(), CliError
     }
     table.write("", out)?;
     Ok(writeln!(out, "\n`--send-back` sends them back to where they came from")?)
+}
+
+fn send_back(
+    arguments: &DeadLetters,
+    chooses: impl FnMut(&DeadLetter) -> bool,
+    out: &mut impl Write,
+) -> Result<(), CliError> {
+    let SentBack { sent, without_copy, .. } = block_on(async {
+        let client = arguments.connect.client().await?;
+        let sent = DeadLetterTopic::new(&client, &arguments.name).send_back(chooses).await;
+        sent.map_err(|error| match error.code() {
+            Some(ErrorCode::INVALID_PRODUCER_EPOCH | ErrorCode::PRODUCER_FENCED) => {
+                let why = "another program has begun to send these records back. None is sent \
+                           twice: run the command again for those that are left";
+                CliError::Cannot(why.to_owned())
+            }
+            _ => error.into(),
+        })
+    })?;
+    if arguments.json {
+        let name = &arguments.name;
+        write_json(&json!({ "name": name, "sent_back": sent, "without_copy": without_copy }), out)?;
+    } else {
+        writeln!(out, "{} sent back", counted(sent, "record"))?;
+    }
+    if without_copy == 0 {
+        return Ok(());
+    }
+    Err(CliError::Cannot(format!(
+        "{} left, without key and value: the share group did not copy them. `milena topic consume \
+         TOPIC -p PARTITION -o OFFSET -c 1` reads such a record where it came from. For later \
+         ones: `milena group config GROUP --set errors.deadletterqueue.copy.record.enable=true`",
+        counted(without_copy, "letter")
+    )))
 }
 
 fn text(bytes: Option<&Bytes>) -> Option<String> {

@@ -16,8 +16,8 @@ use crate::producer::NewRecord;
 
 /// The topic with the notes.
 pub const NOTES_TOPIC: &str = "__milena_dead_letters";
-/// How long one look for records lasts.
-const POLL: Duration = Duration::from_millis(100);
+/// How long one look for records lasts. At the end of a topic it lasts that long.
+const POLL: Duration = Duration::from_millis(10);
 
 /// What was sent back of each partition of one topic.
 pub(super) type Sent = BTreeMap<PartitionIndex, SentRanges>;
@@ -79,6 +79,7 @@ pub(super) async fn read_to_end(
     let options = ConsumerOptions {
         isolation: Isolation::ReadCommitted,
         reset: Reset::Beginning,
+        max_wait: POLL,
         ..ConsumerOptions::default()
     };
     let mut consumer = Consumer::new(client, options);

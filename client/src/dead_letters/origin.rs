@@ -21,8 +21,10 @@ const HEADERS: [[&str; 4]; 3] = [
         "kafka_dlt-exception-message",
     ],
 ];
+/// The beginning of the headers that share groups add.
+pub(super) const SHARE_PREFIX: &str = "__dlq.errors.";
 /// The beginnings of all headers that these programs add.
-const PREFIXES: [&str; 3] = ["__connect.errors.", "__dlq.errors.", "kafka_dlt-"];
+const PREFIXES: [&str; 3] = ["__connect.errors.", SHARE_PREFIX, "kafka_dlt-"];
 
 /// Where a dead letter came from.
 #[derive(Clone, Debug, PartialEq, Eq)]

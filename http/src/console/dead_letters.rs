@@ -1,6 +1,7 @@
 //! Records that programs could not process: which ones wait, and a button that sends them back.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use maud::{Markup, html};
 use milena_broker::peers::{BrokerConnector, PeerPurpose};
@@ -9,6 +10,7 @@ use milena_client::ClientError;
 use milena_client::dead_letters::{DeadLetter, DeadLetterTopic};
 use milena_protocol::api::ApiKey;
 use serde::Deserialize;
+use tokio::time::timeout;
 
 use super::command;
 use super::fields::{ConsoleQuery, NameInPath};
@@ -19,6 +21,8 @@ use crate::request_context::HttpRequestContext;
 
 /// The most records on the page.
 const ROWS: usize = 100;
+/// How long the page reads.
+const TIME_LIMIT: Duration = Duration::from_secs(2);
 
 /// Which records to show or to send back.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -78,9 +82,18 @@ pub async fn show(
     NameInPath(name): NameInPath,
     ConsoleQuery(query): ConsoleQuery<DeadLetterQuery>,
 ) -> PageResult {
-    let topic = open(&at, &name).await?;
-    let found = topic.waiting(ROWS, |letter| query.chooses(letter)).await;
-    let letters = found.map_err(|error| failed(&error))?;
+    let read = async {
+        let topic = open(&at, &name).await?;
+        topic.waiting(ROWS, |letter| query.chooses(letter)).await.map_err(|error| failed(&error))
+    };
+    let letters = timeout(TIME_LIMIT, read).await.map_err(|_| {
+        Failure::not_ready(format!(
+            "The letters were not read within {} s: a node does not answer, or there are very \
+             many. This command waits longer: {}",
+            TIME_LIMIT.as_secs(),
+            command(&name, &query, "")
+        ))
+    })??;
     Ok(page(
         &name,
         &query,
@@ -168,7 +181,12 @@ pub async fn send_back(
         &name,
         &query,
         &html! {
-            p.good role="status" { (number(sent)) " records were sent back." }
+            p.good role="status" { (number(sent.sent)) " records were sent back." }
+            @if sent.without_copy > 0 {
+                p.problem role="alert" { (number(sent.without_copy)) " were not: their share group "
+                    "did not copy key and value. It does with its setting "
+                    code { "errors.deadletterqueue.copy.record.enable=true" } "." }
+            }
             @if !refused.is_empty() {
                 p.problem role="alert" { "You may not write to " (refused.join(", "))
                     ", so its records still wait." }
