@@ -184,6 +184,42 @@ async fn a_move_can_be_taken_back_and_redirected() {
     assert_eq!(fixture.logs("t-0").len(), 1);
 }
 
+/// A restart would forget the moves that wait for their turn, and the space of the old logs would
+/// stay taken for a minute.
+#[tokio::test(flavor = "multi_thread")]
+async fn moves_that_wait_for_their_turn_survive_a_restart() {
+    let slow = "replica.alter.log.dirs.io.max.bytes.per.second=1";
+    let mut fixture = Fixture::start(&[slow, "num.replica.alter.log.dirs.threads=1"]);
+    let client = fixture.client().await;
+    let admin = Admin::new(client.clone());
+    let producer = Producer::new(client, ProducerOptions::default());
+    let mut targets = Vec::new();
+    for topic in ["first", "second", "taken-back"] {
+        create(&admin, topic).await;
+        let record = NewRecord::new(topic).value(vec![7; 100_000]);
+        producer.send(record).await.unwrap().wait().await.unwrap();
+        let (source, _) = place(&admin, topic).await;
+        let [target, _] = others(&fixture, &admin, topic).await;
+        assert_eq!(ask(&admin, topic, &target).await, ErrorCode::NONE);
+        targets.push((topic, if topic == "taken-back" { source } else { target }));
+    }
+    assert_eq!(ask(&admin, "taken-back", &targets[2].1).await, ErrorCode::NONE);
+    fixture.restart(&["log.segment.delete.delay.ms=3600000"]);
+    let admin = Admin::new(fixture.client().await);
+    for (topic, target) in &targets {
+        until_settled(&admin, topic, target).await;
+    }
+    let has_old_log = |name| {
+        let entries = std::fs::read_dir(fixture.path(name)).unwrap();
+        entries.flatten().any(|entry| entry.file_name().to_string_lossy().ends_with("-delete"))
+    };
+    let deadline = std::time::Instant::now() + Duration::from_secs(60);
+    while ["a", "b", "c"].into_iter().any(has_old_log) {
+        assert!(std::time::Instant::now() < deadline, "the old logs are still there");
+        tokio::task::yield_now().await;
+    }
+}
+
 /// All partitions would be on the first disk, which is full while the others are empty.
 #[tokio::test(flavor = "multi_thread")]
 async fn new_partitions_are_spread_over_the_directories() {

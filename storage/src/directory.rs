@@ -513,6 +513,19 @@ impl LogDirectory {
         Ok(())
     }
 
+    /// As [`Self::delete_log`], for a log that is in another directory now. It is unlinked without
+    /// the delay: its space is what the move was for.
+    pub(crate) fn delete_moved_log(
+        &self,
+        topic: &str,
+        partition: PartitionIndex,
+    ) -> Result<(), StorageError> {
+        if let Some((path, _)) = self.rename_log_directory(topic, partition, "delete")? {
+            self.registry.unlink_directory(path, Duration::ZERO);
+        }
+        Ok(())
+    }
+
     /// Puts a log aside that no committed record knows: renamed, never deleted.
     ///
     /// # Errors

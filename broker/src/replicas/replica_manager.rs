@@ -46,6 +46,8 @@ pub struct ReplicaManager {
     directories: DataDirectories,
     moves: ActiveMoves,
     wishes: DirectoryWishes,
+    /// The targets of the moves, for the next process.
+    move_targets: DirectoryWishes,
     registry: PartitionRegistry,
     shared: Arc<ReplicaContext>,
     lanes: Arc<FetcherManager>,
@@ -93,7 +95,8 @@ impl ReplicaManager {
         Self {
             node,
             moves: ActiveMoves::default(),
-            wishes: DirectoryWishes::load(&directories),
+            wishes: DirectoryWishes::of_new_replicas(&directories),
+            move_targets: DirectoryWishes::of_moves(&directories),
             directories: DataDirectories::new(directories),
             registry: PartitionRegistry::default(),
             shared: Arc::new(shared),
@@ -239,6 +242,7 @@ impl ReplicaManager {
             }
             self.failed.write().retain(|(id, _)| id != topic_id);
             self.wishes.forget(|(id, _)| id == topic_id);
+            self.move_targets.forget(|(id, _)| id == topic_id);
             self.configs.forget_topic(name);
             for hosted in self.registry.remove_topic(*topic_id) {
                 self.discard(&hosted, name);

@@ -111,7 +111,7 @@ impl LogRelocation {
                 environment.health.classify_sync_failure("sync a directory", &error)
             })
         })?;
-        self.source_directory.delete_log(topic, partition)?;
+        self.source_directory.delete_moved_log(topic, partition)?;
         self.source_directory.sync_names()?;
         unless_deleted(&|| self.target.forget_move(topic, partition))
     }

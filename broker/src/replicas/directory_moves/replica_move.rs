@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use milena_protocol::ids::{Timestamp, Uuid};
-use milena_storage::{LogDirectory, LogRelocation, MoveError};
+use milena_storage::{LogDirectory, LogRelocation, MoveError, StorageError};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -100,6 +100,10 @@ impl ReplicaMove {
     /// [`MoveError`]. Unless the error is a passing one, the next call begins anew.
     pub fn copy(&self, max_bytes: usize, now: Timestamp) -> Result<u64, MoveError> {
         let mut stage = self.stage.lock();
+        // Before the first step it is not known how much an earlier process has copied.
+        if matches!(*stage, MoveStage::Copying(_)) && !self.has_room_for_the_rest() {
+            return Err(MoveError::Target(StorageError::Full));
+        }
         if matches!(*stage, MoveStage::Waiting) {
             let (source, target) = (Arc::clone(&self.source), Arc::clone(&self.target));
             let reader = self.partition.reader();
@@ -117,6 +121,14 @@ impl ReplicaMove {
             Err(_) => *stage = MoveStage::Waiting,
         }
         copied
+    }
+
+    /// Whether the copy can be completed. One that cannot would take the space that the other
+    /// replicas on its disk need.
+    fn has_room_for_the_rest(&self) -> bool {
+        let space = self.target.usage().space;
+        let bytes_left = self.progress().bytes_left;
+        space.is_none_or(|space| space.usable_bytes >= space.reserved_bytes() + bytes_left)
     }
 
     /// Gets the copy ready to take over. To be called when it has caught up and the controller

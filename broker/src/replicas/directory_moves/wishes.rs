@@ -1,8 +1,12 @@
-//! Directories for replicas that this broker does not have yet, as AlterReplicaLogDirs names them
-//! before a reassignment.
+//! The directories that AlterReplicaLogDirs has named for replicas, kept in the first data
+//! directory so that a restart does not forget them.
 //!
-//! Kept in `wished-directories` in the first data directory, so that a restart does not forget
-//! them: a checkpoint with the lines `topicId partition directoryId`.
+//! | file | replicas |
+//! |---|---|
+//! | `wished-directories` | those that this broker does not have yet, before a reassignment |
+//! | `directory-moves` | those that move, or wait for their turn |
+//!
+//! Each is a checkpoint with the lines `topicId partition directoryId`.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -15,23 +19,30 @@ use parking_lot::Mutex;
 
 use super::super::opening_queue::TopicIdPartition;
 
-const FILE: &str = "wished-directories";
-
-/// Where replicas are to be made.
+/// Where replicas are to be.
 pub(crate) struct DirectoryWishes {
     place: Option<(Arc<LogDirectory>, PathBuf)>,
     wishes: Mutex<BTreeMap<TopicIdPartition, Uuid>>,
 }
 
 impl DirectoryWishes {
-    /// The wishes of the process before.
-    pub(crate) fn load(directories: &[Arc<LogDirectory>]) -> Self {
-        let place = directories.first().map(|first| (Arc::clone(first), first.path().join(FILE)));
+    /// Where the process before was to make new replicas.
+    pub(crate) fn of_new_replicas(directories: &[Arc<LogDirectory>]) -> Self {
+        Self::load(directories, "wished-directories")
+    }
+
+    /// Where the process before was to move replicas.
+    pub(crate) fn of_moves(directories: &[Arc<LogDirectory>]) -> Self {
+        Self::load(directories, "directory-moves")
+    }
+
+    fn load(directories: &[Arc<LogDirectory>], file: &str) -> Self {
+        let place = directories.first().map(|first| (Arc::clone(first), first.path().join(file)));
         let text = place.as_ref().and_then(|(_, path)| std::fs::read_to_string(path).ok());
         Self { place, wishes: Mutex::new(text.map(|text| parse(&text)).unwrap_or_default()) }
     }
 
-    /// The directory that a replica is to be made in.
+    /// The directory that a replica is to be in.
     pub(crate) fn find(&self, replica: TopicIdPartition) -> Option<Uuid> {
         self.wishes.lock().get(&replica).copied()
     }
@@ -44,7 +55,7 @@ impl DirectoryWishes {
         }
     }
 
-    /// Forgets the directories of replicas: those that were made, or whose topic is gone. Blocks if
+    /// Forgets the directories of replicas: those that are there, or whose topic is gone. Blocks if
     /// there were any.
     pub(crate) fn forget(&self, is_over: impl Fn(&TopicIdPartition) -> bool) {
         let mut wishes = self.wishes.lock();
@@ -64,7 +75,7 @@ impl DirectoryWishes {
         let disk = &**directory.disk();
         let survives = DurabilityLevel::PowerLoss;
         if let Err(error) = checkpoint::replace_atomically(disk, path, text.as_bytes(), survives) {
-            tracing::warn!(%error, "a restart would forget the directories of replicas to come");
+            tracing::warn!(%error, "a restart would forget the directories to which replicas are to go");
         }
     }
 }

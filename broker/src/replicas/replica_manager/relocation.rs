@@ -70,6 +70,8 @@ impl ReplicaManager {
         }
         if partition.directory_id() != target.id() {
             self.begin_move(&partition, target.id());
+            // Only now, or the end of the move before would forget it.
+            self.move_targets.keep((topic_id, index), target.id());
         }
         Ok(())
     }
@@ -88,6 +90,9 @@ impl ReplicaManager {
             self.announce(moving.partition(), moving.partition().directory_id());
         }
         self.moves.remove(moving);
+        let key = (moving.partition().topic_id(), moving.partition().index());
+        // Another move of the replica may have begun since.
+        self.move_targets.forget(|replica| *replica == key && self.moves.find(key).is_none());
     }
 
     /// Has the controller told that a replica is in a directory, or is about to be there.

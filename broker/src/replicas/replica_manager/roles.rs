@@ -288,6 +288,12 @@ impl ReplicaManager {
             }
             hosted.compaction().expect_copy(true);
             self.begin_move(&hosted, target);
+        } else if let Some(target) = self.move_targets.find(key) {
+            // The move had to wait for its turn, or had just ended.
+            match target == directory_id {
+                true => self.move_targets.forget(|replica| *replica == key),
+                false => self.begin_move(&hosted, target),
+            }
         }
         self.try_apply_role(&hosted, assignment)?;
         Ok(hosted)

@@ -27,8 +27,8 @@ pub struct Disks {
 
 #[derive(Clone, Debug, Subcommand)]
 enum Change {
-    /// Move replicas of a topic to another directory of their broker. Naming the directory in which
-    /// they are takes a move back.
+    /// Move replicas of a topic to another directory of the broker that --broker names. Naming the
+    /// directory in which they are takes a move back.
     #[command(after_help = "\
 Examples:
   milena cluster disks move orders --broker 2 --to /disk2

@@ -3,13 +3,13 @@
 use std::io::Write;
 
 use clap::Args;
-use milena_client::admin::{Admin, DirectoryMove};
+use milena_client::admin::{Admin, DirectoryMove, ReplicaSize};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 use serde_json::json;
 
 use super::super::arguments::SelectedBrokers;
-use crate::output::{CliError, counted, write_json};
+use crate::output::{CliError, counted, shown_bytes, write_json};
 
 /// The arguments of `milena cluster disks move`.
 #[derive(Args, Clone, Debug)]
@@ -37,10 +37,28 @@ impl MoveReplicas {
             return Err(CliError::Usage(why));
         };
         let directories = admin.all_log_dirs(broker).await?;
+        let is_meant = |one: &&ReplicaSize| {
+            one.topic == self.topic
+                && (self.partition.is_empty() || self.partition.contains(&one.partition.0))
+        };
+        let bytes = |replicas: &[ReplicaSize]| -> i64 {
+            replicas.iter().filter(is_meant).map(|one| one.bytes).sum()
+        };
+        if let Some(target) = directories.iter().find(|one| one.path == self.to) {
+            let all: i64 = directories.iter().map(|one| bytes(&one.replicas)).sum();
+            let needed = all - bytes(&target.replicas) - bytes(&target.future_replicas);
+            if (0..needed).contains(&target.usable_bytes) {
+                return Err(CliError::Cannot(format!(
+                    "the replicas need {}, and {} has {} free: move fewer with --partition",
+                    shown_bytes(needed),
+                    self.to,
+                    shown_bytes(target.usable_bytes)
+                )));
+            }
+        }
         let replicas = directories.iter().flat_map(|directory| &directory.replicas);
-        let is_meant = |index: i32| self.partition.is_empty() || self.partition.contains(&index);
-        let replicas = replicas.filter(|one| one.topic == self.topic && is_meant(one.partition.0));
         let moves: Vec<DirectoryMove> = replicas
+            .filter(is_meant)
             .map(|one| DirectoryMove {
                 topic: one.topic.clone(),
                 partition: one.partition,
