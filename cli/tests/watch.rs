@@ -86,6 +86,21 @@ fn a_broker_that_ends_or_hangs_is_started_again() {
     assert!(!serves(), "the broker has stopped with its watchdog");
 }
 
+/// Another broker would answer for the watched one, whose hang would never be noticed.
+#[test]
+fn the_address_of_another_broker_is_refused() {
+    let directory = tempfile::tempdir().unwrap();
+    let other = Process::start(directory.path(), &[]);
+    let several = format!("{},127.0.0.1:{}", other.address, free_ports(1)[0]);
+    for (bootstrap, code) in [(&other.address, 1), (&several, 2)] {
+        let arguments = ["watch", "--bootstrap", bootstrap, "--", "true"];
+        let output = Command::new(MILENA).args(arguments).output().unwrap();
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(code), "{said}");
+        assert!(said.contains("the broker to be watched"), "{said}");
+    }
+}
+
 /// systemd would kill a broker that works, or keep one that hangs.
 #[test]
 fn the_service_manager_hears_that_the_broker_works() {

@@ -61,7 +61,7 @@ enum RunEnd {
 /// Watches the command until it ends in order, or the watchdog is stopped.
 ///
 /// # Errors
-/// If the command cannot be run.
+/// If the command cannot be run, or another broker would answer in its place.
 pub fn run(watch: &Watch) -> Result<(), CliError> {
     block_on(watch.supervise())
 }
@@ -72,6 +72,7 @@ fn tell(what: impl std::fmt::Display) {
 
 impl Watch {
     async fn supervise(&self) -> Result<(), CliError> {
+        probe::check_address(&self.connect).await?;
         let mut policy = RestartPolicy::default();
         loop {
             let run = self.run_once(policy.is_restart()).await?;

@@ -4,10 +4,39 @@ use std::time::Duration;
 
 use milena_client::client::{Client, ClientOptions};
 use milena_client::connection::Transport;
+use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::address::bootstrap;
 use crate::connect::{Connect, THIS_MACHINE};
+use crate::output::CliError;
+
+/// How long another broker may take to answer at the address of the one that is not started yet.
+const OTHER_BROKER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Checks, before the broker is started, that no other one would answer in its place.
+///
+/// # Errors
+/// What to do if one would.
+pub async fn check_address(connect: &Connect) -> Result<(), CliError> {
+    // The files of a secure node are made by its first start.
+    let Ok(servers) = servers(connect) else { return Ok(()) };
+    let advice = "name the address of the broker to be watched, and only that, with --bootstrap";
+    if servers.contains(',') {
+        return Err(CliError::Usage(format!("any of {servers} would answer: {advice}")));
+    }
+    let connected = timeout(OTHER_BROKER_TIMEOUT, TcpStream::connect(&servers)).await;
+    if matches!(connected, Ok(Ok(_))) && ask(connect, OTHER_BROKER_TIMEOUT).await.is_ok() {
+        let why = format!("a broker answers at {servers} already: stop it, or {advice}");
+        return Err(CliError::Cannot(why));
+    }
+    Ok(())
+}
+
+fn servers(connect: &Connect) -> Result<String, String> {
+    let settings = connect.settings().map_err(|error| error.to_string())?;
+    bootstrap(settings.bootstrap().unwrap_or(THIS_MACHINE))
+}
 
 /// Connects as a client does, with the log-in that is configured for clients.
 ///
@@ -16,8 +45,7 @@ use crate::connect::{Connect, THIS_MACHINE};
 pub async fn ask(connect: &Connect, limit: Duration) -> Result<(), String> {
     let settings = connect.settings().map_err(|error| error.to_string())?;
     let security = settings.security().map_err(|error| error.to_string())?;
-    let servers = bootstrap(settings.bootstrap().unwrap_or(THIS_MACHINE))?;
-    let mut options = ClientOptions::new(&servers);
+    let mut options = ClientOptions::new(&servers(connect)?);
     options.patience = limit;
     options.connection.request_timeout = limit;
     options.connection.connect_timeout = limit;
