@@ -8,7 +8,8 @@ use std::net::TcpListener;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Timestamp;
 use milena_protocol::record::{BatchBuilder, BatchOptions};
-use process::broker::Broker;
+use process::broker::{Broker, produce_request};
+use process::cluster::topic;
 use serde_json::Value;
 
 /// A collector that takes everything.
@@ -93,8 +94,11 @@ fn a_collector_gets_metrics_and_the_spans_of_a_producers_trace() {
     let mut builder = BatchBuilder::new(BatchOptions::default());
     let headers = [("traceparent", Some(header.as_bytes()))];
     builder.append(Timestamp(1), None, Some(b"value"), &headers);
-    let answer = broker.produce("orders", builder.build().unwrap());
-    assert_eq!(answer.error_code, ErrorCode::NONE);
+    // The newest version names the topic by its id.
+    let mut request = produce_request("", builder.build().unwrap(), -1);
+    request.topic_data[0].topic_id = topic(&mut broker.connection, "orders").topic_id;
+    let answer = broker.connection.ask(&request, 13).responses.remove(0);
+    assert_eq!(answer.partition_responses[0].error_code, ErrorCode::NONE);
     let records = broker.fetch("orders", 0).records;
     assert!(records.is_some_and(|records| !records.0.is_empty()));
     let spans = collector.spans_until("deliver orders");

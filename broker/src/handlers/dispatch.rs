@@ -333,7 +333,10 @@ fn start_produce(
     let IncomingRequest { context, body, .. } = request;
     let mut time = HandlingTime::new(broker);
     let request = time.run(|| context.decode::<ProduceRequest>(body))?;
-    let span = broker.tracer.as_ref().and_then(|tracer| tracer.produce(&context, &request));
+    let span = broker
+        .tracer
+        .as_ref()
+        .and_then(|tracer| tracer.produce(&context, &request, &broker.metadata));
     let started = stages::run(span.as_ref(), || begin_produce(broker, context, request, time));
     Ok(match span {
         Some(span) => with_span(started, span),

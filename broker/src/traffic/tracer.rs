@@ -6,13 +6,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use milena_protocol::api::ApiKey;
-use milena_protocol::api::produce::ProduceRequest;
+use milena_protocol::api::produce::{ProduceRequest, ProduceTopicData};
 use milena_protocol::ids::NodeId;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
 use crate::limits::log_suppressor::LogSuppressor;
+use crate::metadata::MetadataCache;
 use crate::request::RequestContext;
 use crate::telemetry::otlp::endpoint::{CollectorEndpoint, attribute, number, resource};
 use crate::telemetry::otlp::span::{Delivery, FinishedSpan, MAX_MESSAGES, OpenSpan, SpanKind};
@@ -97,14 +98,24 @@ impl Tracer {
     }
 
     /// Begins the span of a produce, if its producer's trace is recorded or it is one of the part.
-    pub fn produce(&self, context: &RequestContext, request: &ProduceRequest) -> Option<OpenSpan> {
+    pub fn produce(
+        &self,
+        context: &RequestContext,
+        request: &ProduceRequest,
+        metadata: &MetadataCache,
+    ) -> Option<OpenSpan> {
         let topic = request.topic_data.first();
         let records = topic.and_then(|topic| topic.partition_data.first()?.records.as_ref());
         let parent = records.and_then(|records| recorded_parents(&records.0).next());
         if parent.is_none() && !self.is_sampled() {
             return None;
         }
-        let topic = topic.map(|topic| topic.name.to_string()).unwrap_or_default();
+        // From version 13 on, the request has only the topic's id.
+        let name = |topic: &ProduceTopicData| match metadata.image().topic_by_id(topic.topic_id) {
+            Some(known) => known.name().to_string(),
+            None => topic.name.to_string(),
+        };
+        let topic = topic.map(name).unwrap_or_default();
         let span = self.span_of(context, format!("publish {topic}"), parent);
         span.note(attribute("messaging.destination.name", &topic));
         Some(span)
