@@ -150,8 +150,11 @@ fn a_certificate_that_ends_is_a_warning() {
 fn a_node_that_hangs_is_named() {
     let mut cluster = filled();
     page(cluster.node(1), "/console/nodes");
-    let hung = cluster.node(3).pause();
-    for path in ["/console", "/console/nodes", "/console/nodes/3"] {
+    let leader = topic(&mut cluster.connect(), "orders").partitions[0].leader_id.0;
+    let hung = cluster.node(leader).pause();
+    let records = page(cluster.node(1), "/console/topics/orders/records");
+    assert!(records.contains("does not answer"), "{records}");
+    for path in ["/console", "/console/nodes", &format!("/console/nodes/{leader}")] {
         // For a moment it may only be slow.
         until(path, || page(cluster.node(1), path).contains("not answer"));
     }

@@ -13,6 +13,8 @@ use tokio::time::{Instant, sleep, timeout};
 
 /// How long a page waits for an answer.
 pub const PATIENCE: Duration = Duration::from_millis(80);
+/// How long a page waits for what another node may have to read from its disk.
+pub const RECORDS_PATIENCE: Duration = Duration::from_millis(500);
 /// The time after which a node that has not answered counts as silent. Until then it may be slow.
 const SLOW: Duration = Duration::from_millis(1500);
 /// The pause after a question that failed.

@@ -70,17 +70,9 @@ impl OffsetRanges {
         Self { isolation, found }
     }
 
-    /// The ranges of partitions of a topic: from the local replicas, else from the leaders.
+    /// The ranges of partitions of a topic: from the local replicas, else from the leaders that
+    /// answer within `patience`.
     pub async fn of_topic(
-        broker: &Broker,
-        topic: &MetadataTopic,
-        partitions: impl Iterator<Item = PartitionIndex>,
-    ) -> BTreeMap<PartitionIndex, (Offset, Offset)> {
-        Self::of_topic_within(broker, topic, partitions, LEADER_TIMEOUT).await
-    }
-
-    /// As [`OffsetRanges::of_topic`], with this much time for the leaders.
-    pub async fn of_topic_within(
         broker: &Broker,
         topic: &MetadataTopic,
         partitions: impl Iterator<Item = PartitionIndex>,

@@ -8,6 +8,7 @@ use axum::http::header::{
 };
 use axum::response::{IntoResponse, Response};
 use maud::{DOCTYPE, Markup, html};
+use milena_broker::text::controls::escape_controls;
 use milena_broker::text::counts::shown_count;
 
 use super::command;
@@ -162,6 +163,7 @@ pub fn size(bytes: u64) -> String {
 
 /// Text of a user in a cell. What is too long for it can be opened.
 pub fn cell(text: &str) -> Markup {
+    let text = &*escape_controls(text, "\n\r\t");
     match text.char_indices().nth(CELL_CHARACTERS) {
         None => html! { span.text { (text) } },
         Some((end, _)) => {

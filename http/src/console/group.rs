@@ -2,6 +2,7 @@
 //! with a preview of what will be read again or skipped.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Extension;
 use axum::response::{IntoResponse, Redirect};
@@ -9,6 +10,7 @@ use maud::{Markup, html};
 use milena_broker::text::timestamp;
 use serde::Deserialize;
 use serde_json::json;
+use tokio::time::timeout;
 
 use super::command;
 use super::fields::{NameInPath, read_offset, read_time};
@@ -26,6 +28,8 @@ use crate::request_context::HttpRequestContext;
 
 /// The most partitions in a table, those that are furthest behind.
 const PARTITIONS: usize = 200;
+/// How long the page waits for the coordinators and the leaders of partitions.
+const TIME_LIMIT: Duration = Duration::from_secs(2);
 
 /// What a group is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -162,7 +166,12 @@ pub async fn show(
     NameInPath(id): NameInPath,
 ) -> PageResult {
     let past = history.of_group(&id);
-    let progress = GroupProgress::of(&at, &id).await?;
+    let progress = timeout(TIME_LIMIT, GroupProgress::of(&at, &id)).await.map_err(|_| {
+        Failure::not_ready(format!(
+            "A node that knows of group {id} has not answered for {} s. The overview names it.",
+            TIME_LIMIT.as_secs()
+        ))
+    })??;
     // Several members of a share group may read a partition.
     let readers = |place: &TopicPartition| -> Vec<&GroupMember> {
         progress.members.iter().filter(|member| member.assigned.contains(place)).collect()

@@ -63,7 +63,10 @@ pub async fn show(
     };
     Ok(frame.with(&html! {
         @for migration in history.migrations.all() { (migration_box(&migration)) }
-        @if count == 0 { p { "No partition moves." } } @else {
+        @if count == 0 {
+            p { "No partition moves. " code { "milena cluster disks" }
+                " shows moves between the disks of a broker." }
+        } @else {
             p { strong { (number(count as i64)) " partitions move" }
                 @if let Some(total) = total { ": " (copied_text(&total))
                     @if measured < count { ", of " (number(measured as i64)) " of them" } } }

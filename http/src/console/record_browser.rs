@@ -19,6 +19,7 @@ use super::frame::{PageFrame, PageResult, cell, choice, field, number, path_of, 
 use super::newest;
 use crate::body;
 use crate::error::Failure;
+use crate::last_answers::RECORDS_PATIENCE;
 use crate::ranges::OffsetRanges;
 use crate::records::new_record::NewRecord;
 use crate::records::produce::TopicProducer;
@@ -149,7 +150,8 @@ pub async fn show(
     {
         return Err(Failure::no_partition(&name, chosen).into());
     }
-    let known = OffsetRanges::of_topic(&at.broker, &topic, indexes.iter().copied()).await;
+    let known =
+        OffsetRanges::of_topic(&at.broker, &topic, indexes.iter().copied(), RECORDS_PATIENCE).await;
     let silent: Vec<String> =
         indexes.iter().filter(|one| !known.contains_key(one)).map(ToString::to_string).collect();
     let ranges = known.into_iter().map(|known| query.range(&at, &name, known));

@@ -129,7 +129,7 @@ async fn partitions(
     let page = page.min(last_page(PAGE_SIZE, topic.partitions.len()));
     let shown = topic.partitions.iter().skip(page * PAGE_SIZE).take(PAGE_SIZE);
     let indexes = shown.clone().map(|one| one.partition_index);
-    let ranges = OffsetRanges::of_topic_within(&at.broker, topic, indexes, PATIENCE).await;
+    let ranges = OffsetRanges::of_topic(&at.broker, topic, indexes, PATIENCE).await;
     let image = at.broker.metadata.image_owned();
     let ids =
         |nodes: &[NodeId]| nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");

@@ -2,16 +2,18 @@
 //! goes over the network.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Instant;
 
-use milena_protocol::ids::Timestamp;
+use milena_protocol::ids::{NodeId, PartitionIndex, Timestamp};
 use serde::Deserialize;
 use serde_json::Value;
+use tokio::time::timeout;
 
-use super::read::MAX_LIMIT;
+use super::read::{MAX_LIMIT, ReadRequest, RecordPage};
 use super::shown_record::ShownRecord;
 use crate::error::Failure;
+use crate::last_answers::RECORDS_PATIENCE;
 use crate::request_context::HttpRequestContext;
 
 /// The characters that are kept of a key, a value and the headers.
@@ -125,6 +127,8 @@ pub struct SearchResult {
     pub failures: Vec<(i32, Failure)>,
     /// The time of the first record that was read in each partition.
     pub began_at: BTreeMap<i32, Timestamp>,
+    /// Leaders that did not answer in time, and are not asked again.
+    silent: BTreeSet<NodeId>,
 }
 
 impl SearchResult {
@@ -159,6 +163,7 @@ impl HttpRequestContext {
         for range in ranges {
             let mut wanted = request.in_partition(range.partition);
             wanted.offset = range.from;
+            let leader = self.other_leader(topic, PartitionIndex(range.partition));
             while wanted.offset < range.until {
                 if result.records.len() >= limit || Instant::now() >= deadline {
                     result.next = Some((range.partition, wanted.offset));
@@ -169,7 +174,8 @@ impl HttpRequestContext {
                 if filter.is_empty() {
                     wanted.limit = wanted.limit.min(limit - result.records.len());
                 }
-                let page = match self.read(&wanted).await {
+                let page = match self.read_unless_silent(&wanted, leader, &mut result.silent).await
+                {
                     Ok(page) if page.next_offset > wanted.offset => page,
                     Ok(_) => break,
                     Err(failure) => {
@@ -196,6 +202,29 @@ impl HttpRequestContext {
             }
         }
         Ok(())
+    }
+
+    /// The leader of a partition, if it is another node.
+    fn other_leader(&self, topic: &str, index: PartitionIndex) -> Option<NodeId> {
+        let leader = self.broker.metadata.image().topic(topic)?.partition(index)?.leader;
+        (![self.broker.node_id, NodeId::NONE].contains(&leader)).then_some(leader)
+    }
+
+    /// Reads a page, and gives up if it is asked of another node that does not answer.
+    async fn read_unless_silent(
+        &self,
+        wanted: &ReadRequest,
+        leader: Option<NodeId>,
+        silent: &mut BTreeSet<NodeId>,
+    ) -> Result<RecordPage, Failure> {
+        let Some(leader) = leader else { return self.read(wanted).await };
+        if !silent.contains(&leader)
+            && let Ok(read) = timeout(RECORDS_PATIENCE, self.read(wanted)).await
+        {
+            return read;
+        }
+        silent.insert(leader);
+        Err(Failure::not_ready(format!("its leader, node {leader}, does not answer")))
     }
 }
 
