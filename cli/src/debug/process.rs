@@ -235,8 +235,10 @@ fn marked_command(command: &str) -> String {
             return "(hidden)".to_owned();
         }
         match argument.split_once('=') {
-            Some((name, _)) if is_of_secret(name) => format!("{}=(hidden)", marked_key(name)),
-            Some((name, value)) => format!("{}={}", marked_key(name), marked_value(value)),
+            Some(("--set", setting)) if let Some((name, value)) = setting.split_once('=') => {
+                format!("--set={}", marked_setting(name, value))
+            }
+            Some((name, value)) => marked_setting(name, value),
             None if argument.starts_with("--") || at == 1 && argument == "serve" => {
                 argument.to_owned()
             }
@@ -244,6 +246,11 @@ fn marked_command(command: &str) -> String {
         }
     });
     arguments.collect::<Vec<_>>().join(" ")
+}
+
+fn marked_setting(name: &str, value: &str) -> String {
+    let value = if is_of_secret(name) { "(hidden)".to_owned() } else { marked_value(value) };
+    format!("{}={value}", marked_key(name))
 }
 
 /// The name of an option or a setting, marked unless Milena knows it.
@@ -285,6 +292,7 @@ mod tests {
             "--join",
             "canary-token",
             "--join=canary",
+            "--set=ssl.key.password=canary",
         ];
         let marked = marked_command(&(command.join("\0") + "\0"));
         let shown = with_names(&marked);
@@ -294,7 +302,7 @@ mod tests {
         assert_eq!(
             hidden,
             "… serve --set ssl.keystore.password=(hidden) --set log.dirs=… --set num.partitions=7 \
-             --set …=1 --join (hidden) --join=(hidden)"
+             --set …=1 --join (hidden) --join=(hidden) --set=ssl.key.password=(hidden)"
         );
     }
 
