@@ -206,6 +206,43 @@ fn groups_are_moved_and_forgotten() {
     assert_eq!(shell.json("group list --json").as_array().unwrap().len(), 0);
 }
 
+/// A queue could not be set up before its first member comes, or only with Apache Kafka's tools.
+#[test]
+fn a_share_group_is_prepared() {
+    let shell = CliFixture::start();
+    shell.out("topic create t");
+    shell.fed("topic produce t", "a\nb\n");
+    shell.out("group seek workers --share --topic t --to 1");
+    assert_eq!(shell.out("topic consume t --share workers -c 1"), "b\n");
+    let limit = || {
+        let all = shell.json("group config workers --json");
+        let is_limit = |it: &&Value| it["name"] == "share.delivery.count.limit";
+        let found = all.as_array().unwrap().iter().find(is_limit).unwrap().clone();
+        (found["value"].clone(), found["source"].clone())
+    };
+    shell.out("group config workers --set share.delivery.count.limit=3");
+    assert_eq!(limit(), (json!("3"), json!("group")));
+    shell.out("group config workers --unset share.delivery.count.limit");
+    assert_eq!(limit().0, "5");
+    assert!(shell.error("group config workers --set share.delivery=3").contains("share.delivery"));
+}
+
+/// A broker would start without the options that stand before `serve`: without its file, in a
+/// cluster of its own, or in plaintext.
+#[test]
+fn options_count_before_the_command_too() {
+    let shell = CliFixture::start();
+    let (data, missing) = (shell.file("other"), shell.file("missing.properties"));
+    let own = format!("--set log.dirs={data} --set listeners=PLAINTEXT://127.0.0.1:0");
+    // An option that stands twice takes another way through the parsers.
+    for twice in ["", "--log-level off"] {
+        let line = format!("{twice} --config {missing} serve {own} --set http.listeners= {twice}");
+        assert!(shell.error(&line).contains("missing.properties"), "{line}");
+    }
+    let explained = shell.out("--set num.partitions=77 config explain num.partitions");
+    assert!(explained.contains("77"), "{explained}");
+}
+
 /// A stuck group would look as if it were only slightly behind, or a group with only transaction
 /// markers left would look stuck.
 #[test]

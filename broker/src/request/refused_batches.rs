@@ -3,8 +3,8 @@
 //!
 //! A producer has up to five batches of a partition under way. If one is refused and the cause ends
 //! before the next one arrives, the log sees a gap in the sequences. Apache Kafka answers
-//! OUT_OF_ORDER_SEQUENCE_NUMBER then. librdkafka reacts with a new epoch for all its partitions, and
-//! sends every unacknowledged batch again under that epoch: those that were written are then in
+//! OUT_OF_ORDER_SEQUENCE_NUMBER then. librdkafka reacts with a new epoch for all its partitions,
+//! and sends every unacknowledged batch again under that epoch: those that were written are then in
 //! their logs twice. So a batch that follows a refused one gets the same error as that one, and the
 //! producer sends both again as they are.
 //!

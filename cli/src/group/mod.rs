@@ -1,6 +1,7 @@
 //! `milena group …`: one file per subcommand.
 
 mod age;
+mod config;
 mod delete;
 mod describe;
 mod list;
@@ -29,6 +30,12 @@ Examples:
   milena group seek readers --topic orders --to beginning --dry-run
   milena group seek readers --topic orders --ago 2h")]
     Seek(seek::Seek),
+    /// Show or change the settings of a group, also before it exists.
+    #[command(after_help = "\
+Examples:
+  milena group config workers
+  milena group config workers --set share.auto.offset.reset=earliest")]
+    Config(config::Config),
     /// Delete groups without members and their offsets.
     #[command(after_help = "Example:\n  milena group delete readers")]
     Delete(delete::Delete),
@@ -43,6 +50,7 @@ pub fn run(command: GroupCommand, out: &mut impl Write) -> Result<(), CliError> 
         GroupCommand::List(arguments) => list::run(&arguments, out),
         GroupCommand::Describe(arguments) => describe::run(&arguments, out),
         GroupCommand::Seek(arguments) => seek::run(&arguments, out),
+        GroupCommand::Config(arguments) => config::run(&arguments, out),
         GroupCommand::Delete(arguments) => delete::run(&arguments, out),
     }
 }

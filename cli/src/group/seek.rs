@@ -36,6 +36,9 @@ pub struct Seek {
     partition: Option<i32>,
     #[command(flatten)]
     place: Place,
+    /// Makes a group that does not exist a share group, not a consumer group.
+    #[arg(long)]
+    share: bool,
     /// Only shows the new offsets.
     #[arg(long)]
     dry_run: bool,
@@ -52,8 +55,10 @@ type CommitResults = Vec<(TopicPartition, Result<(), Refused>)>;
 pub fn run(arguments: &Seek, out: &mut impl Write) -> Result<(), CliError> {
     let (wanted, each) = block_on(async {
         let admin = Admin::new(arguments.connect.client().await?);
-        // A group that does not exist becomes a consumer group.
-        let kind = admin.describe_group(&arguments.group).await.map_or("", |group| group.kind);
+        let kind = match arguments.share {
+            true => SHARE,
+            false => admin.describe_group(&arguments.group).await.map_or("", |group| group.kind),
+        };
         let wanted = wanted(&admin, arguments, kind).await?;
         let each = match arguments.dry_run {
             true => Vec::new(),

@@ -1,4 +1,4 @@
-//! Configurations of topics and brokers.
+//! Configurations of topics, brokers and groups.
 
 use std::collections::BTreeMap;
 
@@ -18,6 +18,8 @@ use crate::error::{ClientError, Refused};
 const TOPIC: i8 = 2;
 /// The type of brokers in requests.
 const BROKER: i8 = 4;
+/// The type of groups in requests.
+const GROUP: i8 = 32;
 
 /// Something that has a configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -276,6 +278,32 @@ impl Admin {
         };
         resource.named().alter(&connection, changes, validate_only).await
     }
+
+    /// The settings of a group, with defaults. The group need not exist.
+    ///
+    /// # Errors
+    /// When no broker answers, or refuses.
+    pub async fn describe_group_configs(&self, id: &str) -> Result<Vec<ConfigEntry>, ClientError> {
+        let connection = self.client.any().await?;
+        group(id).describe(&connection, false).await
+    }
+
+    /// Changes settings of a group, all or none. The group need not exist.
+    ///
+    /// # Errors
+    /// When no broker answers, or the change is refused.
+    pub async fn alter_group_configs(
+        &self,
+        id: &str,
+        changes: &[ConfigChange],
+    ) -> Result<(), ClientError> {
+        let connection = self.client.controller().await?;
+        group(id).alter(&connection, changes, false).await
+    }
+}
+
+fn group(id: &str) -> NamedResource {
+    NamedResource { kind: GROUP, name: id.to_owned(), shown: format!("group {id}") }
 }
 
 fn entry(config: &DescribeConfigsConfig) -> ConfigEntry {

@@ -3,14 +3,10 @@
 use std::time::Duration;
 
 use milena_client::ClientError;
-use milena_client::admin::Admin;
+use milena_client::admin::{Admin, ConfigChange};
 use milena_client::client::Client;
 use milena_client::producer::{NewRecord, Producer, ProducerOptions};
 use milena_client::share::{Acknowledgement, ShareConsumer, ShareOptions, SharedRecord};
-use milena_protocol::api::incremental_alter_configs::{
-    IncrementalAlterConfigsConfig, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResource,
-};
-use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::PartitionIndex;
 use tokio::time::Instant;
 
@@ -24,11 +20,6 @@ const QUEUED_RECORDS: usize = 400_000;
 const PATIENCE: Duration = Duration::from_secs(30);
 /// A record is released so often. Then it is accepted, before its deliveries are used up.
 const RELEASES: i16 = 4;
-/// The type of groups among the resources with settings.
-const GROUP: i8 = 32;
-/// What is done with a setting.
-const SET: i8 = 0;
-const UNSET: i8 = 1;
 
 /// A share group on a topic.
 pub struct PreparedQueue {
@@ -106,22 +97,12 @@ impl PreparedQueue {
 
     /// Sets or unsets where a group begins.
     async fn set_start(&self, group: &str, value: Option<&str>) -> Result<(), ClientError> {
-        let change = IncrementalAlterConfigsConfig {
-            name: "share.auto.offset.reset".into(),
-            config_operation: if value.is_some() { SET } else { UNSET },
-            value: value.map(Into::into),
+        let key = "share.auto.offset.reset".to_owned();
+        let change = match value {
+            Some(value) => ConfigChange::Set(key, value.to_owned()),
+            None => ConfigChange::Delete(key),
         };
-        let resource = IncrementalAlterConfigsResource {
-            resource_type: GROUP,
-            resource_name: group.into(),
-            configs: vec![change],
-        };
-        let request =
-            IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() };
-        let response = self.client.ask_any(&request).await?;
-        let code = response.responses.first().map(|response| response.error_code);
-        milena_client::Refused::check(code.unwrap_or(ErrorCode::UNKNOWN_SERVER_ERROR), None)
-            .map_err(|refused| refused.of(format!("group {group}")))
+        Admin::new(self.client.clone()).alter_group_configs(group, &[change]).await
     }
 
     /// Ends a group without a trace.

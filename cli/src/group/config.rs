@@ -1,0 +1,69 @@
+//! `milena group config`.
+
+use std::io::Write;
+
+use clap::Args;
+use milena_client::admin::{Admin, ConfigChange, ConfigEntry, ConfigSource};
+use serde_json::json;
+
+use crate::connect::{Connect, block_on};
+use crate::outage::await_controller;
+use crate::output::{CliError, counted, write_json};
+use crate::setting::{setting, shown_value};
+use crate::table::Table;
+
+/// The source of a setting that is set for its group, by Kafka's number.
+const OF_GROUP: ConfigSource = ConfigSource::Other(8);
+
+/// The arguments of `milena group config`.
+#[derive(Args, Clone, Debug)]
+pub struct Config {
+    /// The group.
+    group: String,
+    /// Sets a setting.
+    #[arg(short, long, value_name = "KEY=VALUE", value_parser = setting)]
+    set: Vec<(String, String)>,
+    /// Removes a setting, so that the default applies.
+    #[arg(short, long, value_name = "KEY")]
+    unset: Vec<String>,
+    /// Prints JSON.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+pub fn run(arguments: &Config, out: &mut impl Write) -> Result<(), CliError> {
+    let Config { group, set, unset, json, connect } = arguments;
+    let set = set.iter().cloned().map(|(key, value)| ConfigChange::Set(key, value));
+    let changes: Vec<_> = set.chain(unset.iter().cloned().map(ConfigChange::Delete)).collect();
+    block_on(async {
+        let admin = Admin::new(connect.client().await?);
+        if changes.is_empty() {
+            return show(admin.describe_group_configs(group).await?, *json, out);
+        }
+        await_controller(&admin, admin.alter_group_configs(group, &changes)).await?;
+        if *json {
+            return Ok(write_json(&json!({ "group": group, "changed": changes.len() }), out)?);
+        }
+        Ok(writeln!(out, "{group}: {} changed", counted(changes.len(), "setting"))?)
+    })
+}
+
+fn show(mut entries: Vec<ConfigEntry>, json: bool, out: &mut impl Write) -> Result<(), CliError> {
+    entries.sort_by(|one, other| one.name.cmp(&other.name));
+    let source = |entry: &ConfigEntry| match entry.source {
+        OF_GROUP => "group",
+        other => other.name(),
+    };
+    if json {
+        let told =
+            |it: &ConfigEntry| json!({ "name": it.name, "value": it.value, "source": source(it) });
+        return Ok(write_json(&entries.iter().map(told).collect::<Vec<_>>(), out)?);
+    }
+    let mut table = Table::new(&["KEY", "VALUE", "SOURCE"]);
+    for entry in &entries {
+        table.row([entry.name.clone(), shown_value(entry), source(entry).to_owned()]);
+    }
+    Ok(table.write("", out)?)
+}
