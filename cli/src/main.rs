@@ -232,6 +232,16 @@ struct Serve {
 }
 
 impl Serve {
+    /// Whether the command line has an option that only a broker uses. Variables do not count: a
+    /// broker in another process has them too.
+    fn is_given(&self) -> bool {
+        let is_unset = |variable| std::env::var_os(variable).is_none();
+        self.config.is_some()
+            || !self.set.is_empty()
+            || (self.join.is_some() && is_unset("MILENA_JOIN"))
+            || (self.secure && is_unset("MILENA_SECURE"))
+    }
+
     /// These options with those that stand behind the command, which win.
     fn followed_by(self, later: Self) -> Self {
         Self {
@@ -286,6 +296,10 @@ fn main() -> ExitCode {
             explain.config = explain.config.or(line.serve.config);
             explain.set = [line.serve.set, explain.set].concat();
             return exit_code_of(config_explain::run(explain, &mut out()));
+        }
+        Some(Command::Watch(_)) if line.serve.is_given() => {
+            print_failure("the broker's options belong to its command: milena watch -- milena …");
+            return ExitCode::from(2);
         }
         Some(Command::Watch(watch)) => return exit_code_of(watch::run(&watch)),
         Some(Command::Debug(debug)) => return exit_code_of(debug::run(&debug, &mut out())),
