@@ -307,7 +307,18 @@ fn run_nemesis(run: &Run) -> Result<bool, CommandError> {
     } else {
         println!("{outcome}");
     }
+    if !outcome.is_good() {
+        keep_evidence(scratch, &plan);
+    }
     Ok(outcome.is_good())
+}
+
+/// Keeps the files of a run that failed: a rare violation may not come again.
+fn keep_evidence(scratch: TempDir, plan: &RunPlan) {
+    if plan.directory == scratch.path() {
+        drop(scratch.keep());
+    }
+    eprintln!("the files of this run are kept in {}", plan.directory.display());
 }
 
 fn run_kill9(kill9: &Kill9) -> Result<bool, CommandError> {
@@ -330,6 +341,7 @@ fn run_kill9(kill9: &Kill9) -> Result<bool, CommandError> {
         let outcome = run::run(&plan)?;
         println!("{outcome}\n");
         if !outcome.is_good() {
+            keep_evidence(scratch, &plan);
             return Ok(false);
         }
     }

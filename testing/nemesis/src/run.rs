@@ -102,7 +102,7 @@ pub struct RunPlan {
     pub settings: Vec<String>,
     /// Where the nodes keep their files.
     pub directory: PathBuf,
-    /// Where the history is written.
+    /// Where the history is written. Without it, that of a run that fails goes into `directory`.
     pub history: Option<PathBuf>,
 }
 
@@ -162,7 +162,7 @@ pub fn run(plan: &RunPlan) -> Result<RunOutcome, RunError> {
         file::write(path, &history)?;
     }
     let rounds = rounds?;
-    Ok(RunOutcome {
+    let outcome = RunOutcome {
         setting: RunParameters {
             broker: plan.broker.name(),
             nodes: plan.nodes,
@@ -180,7 +180,11 @@ pub fn run(plan: &RunPlan) -> Result<RunOutcome, RunError> {
         ended_by_itself: rounds.iter().map(|round| round.ended.len()).sum(),
         figures: AcknowledgementTimes::of(&history, changes).figures(&rounds),
         rounds,
-    })
+    };
+    if plan.history.is_none() && !outcome.is_good() {
+        file::write(&plan.directory.join("history"), &history)?;
+    }
+    Ok(outcome)
 }
 
 /// Makes the nodes and what connects them, and starts none.
