@@ -75,7 +75,7 @@ impl DirectoryWishes {
         let disk = &**directory.disk();
         let survives = DurabilityLevel::PowerLoss;
         if let Err(error) = checkpoint::replace_atomically(disk, path, text.as_bytes(), survives) {
-            tracing::warn!(%error, "a restart would forget the directories to which replicas are to go");
+            tracing::warn!(%error, "a restart would forget where replicas are to go");
         }
     }
 }
