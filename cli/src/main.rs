@@ -232,16 +232,6 @@ struct Serve {
 }
 
 impl Serve {
-    /// Whether the command line has an option that only a broker uses. Variables do not count: a
-    /// broker in another process has them too.
-    fn is_given(&self) -> bool {
-        let is_unset = |variable| std::env::var_os(variable).is_none();
-        self.config.is_some()
-            || !self.set.is_empty()
-            || (self.join.is_some() && is_unset("MILENA_JOIN"))
-            || (self.secure && is_unset("MILENA_SECURE"))
-    }
-
     /// These options with those that stand behind the command, which win.
     fn followed_by(self, later: Self) -> Self {
         Self {
@@ -297,7 +287,7 @@ fn main() -> ExitCode {
             explain.set = [line.serve.set, explain.set].concat();
             return exit_code_of(config_explain::run(explain, &mut out()));
         }
-        Some(Command::Watch(_)) if line.serve.is_given() => {
+        Some(Command::Watch(_)) if has_broker_option_before("watch") => {
             print_failure("the broker's options belong to its command: milena watch -- milena …");
             return ExitCode::from(2);
         }
@@ -324,6 +314,15 @@ fn main() -> ExitCode {
             ExitCode::FAILURE
         }
     }
+}
+
+/// Whether an option that only a broker uses stands before a command. The parsed values cannot
+/// tell: some may come from variables, which a broker in another process has too.
+fn has_broker_option_before(command: &str) -> bool {
+    std::env::args_os().skip(1).take_while(|word| word != command).any(|word| {
+        let word = word.to_string_lossy();
+        matches!(word.split('=').next(), Some("--config" | "--set" | "--join" | "--secure"))
+    })
 }
 
 /// The exit code of a client command. A closed pipe, as after `head`, is not a failure.

@@ -241,7 +241,8 @@ fn options_count_before_the_command_too() {
     }
     let explained = shell.out("--set num.partitions=77 config explain num.partitions");
     assert!(explained.contains("77"), "{explained}");
-    assert!(shell.error("--secure watch -- true").contains("belong to its command"));
+    let watch = shell.command("--secure watch -- true").env("MILENA_SECURE", "false").output();
+    assert!(String::from_utf8_lossy(&watch.unwrap().stderr).contains("belong to its command"));
 }
 
 /// A stuck group would look as if it were only slightly behind, or a group with only transaction
