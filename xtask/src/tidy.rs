@@ -152,9 +152,10 @@ fn file_violations(source: &SourceFile, faults: &mut Vec<String>) {
             fault("unwrap and todo are allowed only in tests");
         }
         let waits_by_the_clock =
-            ["sleep(", "sleep_until("].iter().any(|wait| is_called(code, wait));
+            ["sleep(", "sleep_until("].iter().any(|wait| is_called(code, wait))
+                && !code.contains("sleep(POLL_PAUSE)");
         if in_tests && waits_by_the_clock && !is_example && !source.name.starts_with("testing/") {
-            fault("a test must not sleep: wait for the event instead");
+            fault("a test must not sleep: poll for the condition, with `sleep(POLL_PAUSE)`");
         }
     }
 }
@@ -256,6 +257,7 @@ mod tests {
         assert_eq!(found("broker/tests/a.rs", "tokio::time::sleep(second).await;"), 1);
         assert_eq!(found("broker/tests/a.rs", "    sleep_until(at).await;"), 1);
         assert_eq!(found("broker/tests/a.rs", "fell_asleep(log); fn sleep() {}"), 0);
+        assert_eq!(found("broker/tests/a.rs", "std::thread::sleep(POLL_PAUSE);"), 0);
         assert_eq!(found("broker/src/a.rs", &"x".repeat(101)), 1);
     }
 

@@ -133,12 +133,15 @@ pub fn alter(
     connection.ask(&request, 1).responses[0].error_code
 }
 
-/// Retries until a condition holds. Panics with `what` after a time limit.
+/// The pause between two checks of a condition, which leaves the cores to the brokers.
+pub const POLL_PAUSE: Duration = Duration::from_millis(5);
+
+/// Polls until a condition holds. Panics with `what` after a time limit.
 pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(20);
     while !holds() {
         assert!(Instant::now() < deadline, "never came: {what}");
-        std::thread::yield_now();
+        std::thread::sleep(POLL_PAUSE);
     }
 }
 
