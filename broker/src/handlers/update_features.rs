@@ -90,8 +90,14 @@ async fn change(
     let checked = of_quorum.first().map(|update| check_kraft_version(update, current, node));
     let is_refused = matches!(checked, Some(Err(_)));
     let dry = validate_only || is_refused;
+    let voters: Vec<_> = broker.controller.quorum().members.iter().map(|it| it.key.id).collect();
     let mut results = client_change::decide(broker, context, move |controller, _| {
-        controller.update_features(&others, dry)
+        let rejected = others.iter().find_map(|update| {
+            Some((update.name.clone(), Err(controller.check_voters(update, &voters).err()?)))
+        });
+        let mut decision = controller.update_features(&others, dry || rejected.is_some());
+        decision.answer.extend(rejected);
+        decision
     })
     .await?;
     let is_good = results.iter().all(|(_, result)| result.is_ok());

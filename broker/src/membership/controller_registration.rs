@@ -14,8 +14,8 @@ use crate::metadata::MetadataCache;
 /// The pause after an attempt.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Keeps the endpoints of this node's controller up to date in the metadata, while it votes
-/// together with others. `directory_id` is the directory of its metadata log.
+/// Keeps the endpoints and features of this node's controller up to date in the metadata, while it
+/// votes together with others. `directory_id` is the directory of its metadata log.
 pub async fn keep_registered(
     registration: ControllerRegistration,
     directory_id: Uuid,
@@ -47,6 +47,10 @@ fn is_registered(image: &MetadataImage, registration: &ControllerRegistration) -
     let known = image.controllers().find(|known| known.controller_id == registration.id);
     known.is_some_and(|known| {
         let endpoints = registration.endpoints.iter().map(|at| (&at.name, &at.host, at.port));
+        let features = registration.features.iter().map(|(name, min, max)| (name, *min, *max));
+        let known_features = (known.features.iter())
+            .map(|it| (&it.name, it.min_supported_version, it.max_supported_version));
         known.end_points.iter().map(|at| (&at.name, &at.host, at.port)).eq(endpoints)
+            && known_features.eq(features)
     })
 }

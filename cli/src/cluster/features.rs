@@ -33,6 +33,7 @@ enum Change {
     #[command(after_help = "\
 Examples:
   milena cluster features upgrade --all --dry-run
+  milena cluster features upgrade milena.version=1
   milena cluster features upgrade kraft.version=1")]
     Upgrade(Upgrade),
     /// Lower levels, before nodes go back to an older version.
@@ -49,8 +50,8 @@ struct Upgrade {
     /// The new levels.
     #[arg(value_name = "FEATURE=LEVEL", value_parser = level, group = "which")]
     levels: Vec<(String, i16)>,
-    /// Every feature, to the highest level that all live brokers support. Excludes kraft.version,
-    /// which cannot be lowered again.
+    /// Every feature except kraft.version, to the highest level that all live brokers support.
+    /// metadata.version and milena.version cannot be lowered again.
     #[arg(long, group = "which")]
     all: bool,
     /// Only checks whether the change is possible.
@@ -126,8 +127,8 @@ async fn supported_features(
     Ok((features, parts.ensure_complete("what it supports is not considered")))
 }
 
-/// Every feature that can be raised, with its highest level. Excludes the one that cannot be
-/// lowered again.
+/// Every feature that can be raised, with its highest level. Excludes `kraft.version`, which
+/// changes how the voters are configured.
 fn highest_levels(features: &[Feature]) -> Vec<(String, i16)> {
     let is_lower = |one: &&Feature| {
         one.finalized.unwrap_or(0) < one.supported.max && one.name != KRAFT_VERSION

@@ -24,6 +24,10 @@ pub const GROUP_VERSION: &str = "group.version";
 /// The feature that determines which metadata records may be written.
 pub use crate::metadata::image::METADATA_VERSION;
 
+/// The feature for Milena's own formats. A new cluster starts at 0, because a broker of Apache
+/// Kafka cannot register once a feature that it does not know is finalized.
+pub use crate::metadata::image::MILENA_VERSION;
+
 /// The feature for the protocol of the metadata quorum.
 pub const KRAFT_VERSION: &str = "kraft.version";
 
@@ -55,6 +59,7 @@ pub const SUPPORTED: &[FeatureSupport] = &[
     FeatureSupport { name: GROUP_VERSION, min_level: 0, max_level: 1, initial_level: 1 },
     FeatureSupport { name: KRAFT_VERSION, min_level: 0, max_level: 1, initial_level: 0 },
     FeatureSupport { name: METADATA_VERSION, min_level: 7, max_level: 33, initial_level: 33 },
+    FeatureSupport { name: MILENA_VERSION, min_level: 0, max_level: 1, initial_level: 0 },
     FeatureSupport { name: SHARE_VERSION, min_level: 0, max_level: 2, initial_level: 2 },
     FeatureSupport { name: STREAMS_VERSION, min_level: 0, max_level: 1, initial_level: 1 },
     FeatureSupport { name: "transaction.version", min_level: 0, max_level: 2, initial_level: 2 },
@@ -199,6 +204,34 @@ impl Controller {
         };
         refuse(update, format!("Broker {} {supported}. Upgrade it first.", broker.id))
     }
+
+    /// Checks that the voters which are no brokers support a new level of `milena.version`.
+    /// [`Controller::update_features`] checks the brokers.
+    ///
+    /// # Errors
+    /// INVALID_UPDATE_VERSION, naming the first voter that has not registered its support.
+    pub fn check_voters(
+        &self,
+        update: &FeatureUpdate,
+        voters: &[NodeId],
+    ) -> Result<(), ControllerError> {
+        if update.name != MILENA_VERSION || update.level <= self.image.milena_version() {
+            return Ok(());
+        }
+        let has_support = |id: NodeId| {
+            let registered = self.image.controllers().filter(|it| it.controller_id == id);
+            let mut features = registered.flat_map(|it| &it.features);
+            features.any(|it| it.name == MILENA_VERSION && it.max_supported_version >= update.level)
+        };
+        let mut others = voters.iter().filter(|id| **id != self.node);
+        match others.find(|id| self.image.broker(**id).is_none() && !has_support(**id)) {
+            Some(id) => refuse(
+                update,
+                format!("Controller {id} does not support this level. Upgrade it first."),
+            ),
+            None => Ok(()),
+        }
+    }
 }
 
 /// Checks a change of `kraft.version` and returns whether it changes anything. The quorum keeps
@@ -273,6 +306,11 @@ fn check_direction(
             if *level > current =>
         {
             refuse(update, "Can't downgrade to a newer version.")
+        }
+        FeatureUpgradeType::SafeDowngrade | FeatureUpgradeType::UnsafeDowngrade
+            if name == MILENA_VERSION && is_downgrade =>
+        {
+            refuse(update, "It cannot be lowered: data may already be stored in the new formats.")
         }
         // The log may hold records of the newer level, which the older one cannot write.
         FeatureUpgradeType::SafeDowngrade if name == METADATA_VERSION && is_downgrade => {

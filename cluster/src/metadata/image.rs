@@ -18,6 +18,9 @@ use milena_protocol::metadata_record::{
 use crate::authorization::AclIndex;
 use crate::sorted_map::SortedMap;
 
+/// The feature that enables Milena's own changes to the meaning of stored or exchanged data.
+pub const MILENA_VERSION: &str = "milena.version";
+
 /// The feature that determines which records may be written, and in which versions.
 pub const METADATA_VERSION: &str = "metadata.version";
 /// The level of `metadata.version` if no record sets one: 3.3-IV3.
@@ -226,6 +229,14 @@ impl MetadataImage {
     #[must_use]
     pub fn metadata_version(&self) -> i16 {
         self.feature(METADATA_VERSION).max(MINIMUM_METADATA_VERSION)
+    }
+
+    /// The level of `milena.version`. At 0, which is also the level of a new cluster, nodes of
+    /// earlier releases and of Apache Kafka may be in the cluster or take over its directories.
+    /// From 1 on they cannot register. The level never decreases.
+    #[must_use]
+    pub fn milena_version(&self) -> i16 {
+        self.feature(MILENA_VERSION)
     }
 
     /// The first producer id that has not been allocated.
