@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use milena_protocol::api::header::ResponseHeader;
 use milena_protocol::api::{ApiKey, Request, response_header_version};
-use milena_protocol::codec::{DecodeError, EncodeError, Reader, Text, Writer};
+use milena_protocol::codec::{DecodeError, EncodeError, Reader, Records, Text, Writer};
 use milena_protocol::ids::{BrokerEpoch, NodeId};
 use milena_protocol::message::Message;
 use parking_lot::Mutex;
@@ -155,6 +155,8 @@ pub enum RequestRejection {
     NotLoggedIn(ApiKey),
     /// A produce with acks=0 failed: closing is the only way to tell the client.
     UnacknowledgedFailure,
+    /// A segment became unreadable while its records were copied into the response.
+    UnreadableRecords,
 }
 
 impl fmt::Display for RequestRejection {
@@ -168,6 +170,7 @@ impl fmt::Display for RequestRejection {
             Self::Unwritable(key, error) => write!(f, "cannot write a {key:?} answer: {error}"),
             Self::NotLoggedIn(key) => write!(f, "{key:?} before the client has logged in"),
             Self::UnacknowledgedFailure => f.write_str("a produce with acks=0 failed"),
+            Self::UnreadableRecords => f.write_str("a segment became unreadable"),
         }
     }
 }
@@ -225,6 +228,16 @@ pub enum ResponseAction {
 }
 
 impl ResponseAction {
+    /// Closes the connection unless the records that were encoded into this response are intact.
+    /// Encoding copies small views of a log; large ones are checked when they are sent.
+    #[must_use]
+    pub fn if_intact<'a>(self, mut records: impl Iterator<Item = &'a Records>) -> Self {
+        match records.all(|records| milena_storage::is_intact(&records.0)) {
+            true => self,
+            false => Self::Close(RequestRejection::UnreadableRecords),
+        }
+    }
+
     /// Lets a span last until the answer is sent, if there is one.
     #[must_use]
     pub fn traced(self, span: Option<OpenSpan>) -> Self {

@@ -16,12 +16,24 @@ use crate::admission::{self, AdmittedBatch, AppendOrigin};
 use crate::disk::OpenMode;
 use crate::environment::LogNumber;
 use crate::error::{AppendError, StorageError};
+use crate::health;
 use crate::map::{MapError, MapWriter};
 use crate::segment::{Segment, SegmentFileKind, TimestampOffset};
 use crate::state::{LogState, LogTail, SegmentList};
 
 /// Batches from this size on are written to the file instead of copied into the map.
 pub(crate) const WRITE_FROM_BYTES: usize = 8 << 10;
+
+/// A write through the map, one with a system call, and one with the emergency reserve.
+const WRITE_ATTEMPTS: usize = 3;
+
+/// How a write to a segment ended. Unless it was written, part of the batch may be in the file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum WriteOutcome {
+    Written,
+    Faulted,
+    NoSpace,
+}
 
 /// A batch that is ready to be stored.
 #[derive(Clone, Copy, Debug)]
@@ -99,9 +111,8 @@ impl LogState {
             segment = self.active();
         }
         let position = usize::try_from(segment.size()).unwrap_or(usize::MAX);
-        self.make_room(tail, &segment, position, bytes, incoming.is_internal)?;
         segment.observe(incoming.record_count);
-        self.copy(tail, &segment, incoming, position)?;
+        self.store(tail, &segment, incoming, position)?;
         debug_assert!(
             reads_back(tail, incoming, position),
             "what was written at byte {position} of segment {} reads differently",
@@ -189,6 +200,7 @@ impl LogState {
             if let Ok(Some(batch)) = batch {
                 timestamp = batch.max_timestamp();
             }
+            segment.ensure_intact(&self.environment, &map)?;
         }
         tail.first_timestamp = Some(timestamp);
         Ok(timestamp)
@@ -249,13 +261,42 @@ impl LogState {
         Ok(Arc::new(segment))
     }
 
-    fn copy(
+    /// Writes a batch to its segment. A copy-on-write file system can run out of space within
+    /// blocks that are allocated: that is a full disk like any other.
+    fn store(
         &self,
         tail: &mut LogTail,
         segment: &Segment,
         incoming: IncomingBatch<'_>,
         position: usize,
     ) -> Result<(), StorageError> {
+        let environment = &self.environment;
+        for _ in 0..WRITE_ATTEMPTS {
+            self.make_room(tail, segment, position, incoming.total_bytes(), incoming.is_internal)?;
+            let outcome = self.copy(tail, segment, incoming, position)?;
+            if outcome == WriteOutcome::Written {
+                return Ok(());
+            }
+            tail.writer = None;
+            segment.note_failed_write();
+            // After a fault the next attempt uses system calls, which return the cause.
+            let may_succeed = outcome == WriteOutcome::Faulted
+                || incoming.is_internal && environment.reserve.release(&*environment.disk);
+            if !may_succeed {
+                break;
+            }
+        }
+        segment.remove_partial_batch(environment)?;
+        Err(StorageError::Full)
+    }
+
+    fn copy(
+        &self,
+        tail: &mut LogTail,
+        segment: &Segment,
+        incoming: IncomingBatch<'_>,
+        position: usize,
+    ) -> Result<WriteOutcome, StorageError> {
         let environment = &self.environment;
         let disk = &*environment.disk;
         let parts = [incoming.head, incoming.body];
@@ -267,20 +308,24 @@ impl LogState {
             let what = format_args!("segment {base} has {position} bytes, its file {published}");
             return Err(self.refuse_contradiction("append a batch", what));
         }
-        let result = if incoming.total_bytes() >= WRITE_FROM_BYTES {
+        let result = if incoming.total_bytes() >= WRITE_FROM_BYTES || writer.avoids_mapped_writes {
             let file = environment.check_io("open a segment", segment.file(environment))?;
             writer.append_by_write(disk, &file, parts)
         } else {
             writer.append(disk, parts)
         };
-        result.map_err(|error| match error {
-            // Whatever the code: it is not known what is behind the published end now.
-            MapError::Io(error) => environment.health.take_offline("write a batch", &error),
-            MapError::CapacityExceeded => {
+        match result {
+            Ok(()) => Ok(WriteOutcome::Written),
+            Err(MapError::Faulted) => Ok(WriteOutcome::Faulted),
+            Err(MapError::Io(error)) => match health::transient_error("write a batch", &error) {
+                Some(StorageError::Full) => Ok(WriteOutcome::NoSpace),
+                _ => Err(environment.health.take_offline("write a batch", &error)),
+            },
+            Err(MapError::CapacityExceeded) => {
                 let what = format_args!("{} bytes were not reserved", incoming.total_bytes());
-                self.refuse_contradiction("write a batch", what)
+                Err(self.refuse_contradiction("write a batch", what))
             }
-        })
+        }
     }
 }
 
@@ -289,10 +334,11 @@ impl LogState {
 fn reads_back(tail: &LogTail, incoming: IncomingBatch<'_>, position: usize) -> bool {
     let map = tail.writer.as_ref().map(MapWriter::map);
     let written = map.and_then(|map| map.bytes(position..position + incoming.total_bytes()));
-    written.is_some_and(|written| {
+    let is_equal = written.is_some_and(|written| {
         written.strip_prefix(incoming.head) == Some(incoming.body)
             && Batch::parse(written).is_ok_and(|(_, rest)| rest.is_empty())
-    })
+    });
+    is_equal || map.is_some_and(|map| map.fault_position().is_some())
 }
 
 /// A stable number of milliseconds below `jitter_ms`, different from log to log and from segment

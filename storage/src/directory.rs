@@ -33,6 +33,7 @@ use crate::config::LogConfig;
 use crate::disk::{Disk, DiskSpace, OpenMode, create_data_directory};
 use crate::environment::DirectoryEnvironment;
 use crate::error::{OpenDirectoryError, OpenLogError, StorageError};
+use crate::failure::StorageFailure;
 use crate::health;
 use crate::ledger::{CheckpointFile, CheckpointStore, KernelIdentity, TailMark};
 use crate::log::Log;
@@ -147,6 +148,15 @@ impl LogDirectory {
         let last = previous.as_ref().filter(|last| last.is_of_same_kernel(&now));
         let witness = last.cloned().unwrap_or(now);
         let space = disk.space(path).map_err(at(path))?;
+        // A checkpoint that cannot be read would count as empty: deleted records would return.
+        for file in CheckpointFile::ALL.map(|file| path.join(file.name())) {
+            match File::open(&file) {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                    return Err(OpenDirectoryError::Io { path: file, error });
+                }
+                _ => {}
+            }
+        }
         let ledger = CheckpointStore::load(path.to_owned(), kernel);
         // Before anything is written: the disk may be full.
         let reserve = EmergencyReserve::find(path, space, &*disk);
@@ -575,7 +585,7 @@ impl LogDirectory {
         let environment = &self.registry.environment;
         DirectoryUsage {
             space: environment.disk.space(&environment.root).ok().flatten(),
-            offline_reason: environment.health.offline_reason().map(str::to_owned),
+            offline_reason: environment.health.offline_reason(),
         }
     }
 
@@ -588,7 +598,19 @@ impl LogDirectory {
     /// Whether a failed write or sync put the directory out of service.
     #[must_use]
     pub fn is_offline(&self) -> bool {
-        self.registry.environment.health.offline_reason().is_some()
+        self.registry.environment.health.is_offline()
+    }
+
+    /// Why the directory is offline; if it is online, why some of its logs are not.
+    #[must_use]
+    pub fn failures(&self) -> Vec<StorageFailure> {
+        self.registry.environment.health.failures()
+    }
+
+    /// Calls `listener` once when the directory or one of its logs goes offline, on the thread that
+    /// met the failure and possibly under its locks. Only the first listener is kept.
+    pub fn on_failure(&self, listener: impl Fn(&StorageFailure) + Send + Sync + 'static) {
+        self.registry.environment.health.listen(listener);
     }
 
     /// Does now what the directory's threads do regularly: sync, save, release what logs hold that

@@ -2,6 +2,7 @@
 //! through which a log asks the directory's threads for work.
 
 use std::collections::{HashMap, HashSet, VecDeque};
+use std::io::Read as _;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -51,7 +52,7 @@ impl DirectoryEnvironment {
         vouchers: Vec<PathBuf>,
     ) -> Self {
         Self {
-            health: DirectoryHealth::new(Arc::clone(&disk), vouchers),
+            health: DirectoryHealth::new(root.clone(), Arc::clone(&disk), vouchers),
             disk,
             root,
             descriptors: DescriptorCache::new(descriptors),
@@ -95,6 +96,16 @@ impl DirectoryEnvironment {
     pub(crate) fn is_full(&self) -> bool {
         let space = self.disk.space(&self.root);
         space.is_ok_and(|space| space.is_some_and(|space| space.is_full()))
+    }
+
+    /// Takes the directory offline if its disk has failed or was unmounted, which a directory
+    /// without traffic would not notice.
+    pub(crate) fn probe(&self) {
+        if !self.health.is_offline() {
+            let opened = std::fs::File::open(self.root.join("meta.properties"));
+            let read = opened.and_then(|mut file| file.read(&mut [0]));
+            let _ = self.check_io("read meta.properties", read);
+        }
     }
 
     /// Turns an error of the disk into a [`StorageError`], as [`DirectoryHealth`] classifies it.

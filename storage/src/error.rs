@@ -20,8 +20,8 @@ pub enum StorageError {
         /// The system's words.
         reason: String,
     },
-    /// A write or sync failed, now or before, or would have contradicted a log. The whole directory
-    /// is out of service until the process starts anew.
+    /// The directory or the log is offline until the process restarts: an I/O error, a write that
+    /// would have contradicted the log, or a file that another program truncated.
     Offline {
         /// The first failure.
         reason: String,
@@ -37,6 +37,13 @@ impl StorageError {
     pub fn is_transient(&self) -> bool {
         matches!(self, Self::Full | Self::Exhausted { .. })
     }
+
+    /// Whether the log or its directory is offline. The cause was reported when that began, to the
+    /// listener of [`LogDirectory::on_failure`](crate::LogDirectory::on_failure).
+    #[must_use]
+    pub fn is_offline(&self) -> bool {
+        matches!(self, Self::Offline { .. })
+    }
 }
 
 impl fmt::Display for StorageError {
@@ -45,7 +52,7 @@ impl fmt::Display for StorageError {
             Self::Full => f.write_str("no space left on the disk of the log directory"),
             Self::Exhausted { operation, reason } => write!(f, "{operation}: {reason}"),
             Self::Offline { reason } => {
-                write!(f, "log directory is offline until the broker restarts: {reason}")
+                write!(f, "the log is offline until the broker restarts: {reason}")
             }
             Self::Deleted => f.write_str("the log was deleted"),
         }
@@ -195,6 +202,14 @@ pub enum ReadError {
     },
     /// The disk refused.
     Storage(StorageError),
+}
+
+impl ReadError {
+    /// See [`StorageError::is_offline`].
+    #[must_use]
+    pub fn is_offline(&self) -> bool {
+        matches!(self, Self::Storage(error) if error.is_offline())
+    }
 }
 
 impl fmt::Display for ReadError {

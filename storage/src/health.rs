@@ -3,24 +3,43 @@
 //! The first failed write, sync or unmap takes the directory offline: after such a failure it is
 //! not known what the pages of a file hold (the kernel marks them clean), so nothing is tried again
 //! until the process starts anew and recovers. So does a write that would contradict the log. A
-//! full disk is not such a failure.
+//! full disk is not such a failure. A file that another program truncated takes only its log
+//! offline.
 //!
 //! The kernel reports a page that it could not write only once. So the files that vouch for
 //! unsynced pages across a restart are removed at once: the next process must not rely on them.
 
-use std::io;
+use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::{fmt, io};
 
+use parking_lot::RwLock;
 use rustix::io::Errno;
 
 use crate::disk::Disk;
 use crate::error::StorageError;
+use crate::failure::{FailureScope, StorageFailure, describe_cause};
+
+/// Is called once for each failure.
+struct FailureListener(Box<dyn Fn(&StorageFailure) + Send + Sync>);
+
+impl fmt::Debug for FailureListener {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("FailureListener")
+    }
+}
 
 /// The state of one data directory, shared by everything that lives in it.
 #[derive(Debug)]
 pub(crate) struct DirectoryHealth {
-    offline: OnceLock<String>,
+    root: PathBuf,
+    offline: OnceLock<StorageFailure>,
+    /// Logs that are offline on their own, by their numbers.
+    offline_logs: RwLock<BTreeMap<u64, StorageFailure>>,
+    has_offline_logs: AtomicBool,
+    listener: OnceLock<FailureListener>,
     disk: Arc<dyn Disk>,
     /// Files that vouch for the page cache. They are false after a failure.
     vouchers: Vec<PathBuf>,
@@ -28,13 +47,45 @@ pub(crate) struct DirectoryHealth {
 
 impl DirectoryHealth {
     /// A sound directory. The vouchers are removed when it goes offline.
-    pub(crate) fn new(disk: Arc<dyn Disk>, vouchers: Vec<PathBuf>) -> Self {
-        Self { offline: OnceLock::new(), disk, vouchers }
+    pub(crate) fn new(root: PathBuf, disk: Arc<dyn Disk>, vouchers: Vec<PathBuf>) -> Self {
+        Self {
+            root,
+            offline: OnceLock::new(),
+            offline_logs: RwLock::default(),
+            has_offline_logs: AtomicBool::new(false),
+            listener: OnceLock::new(),
+            disk,
+            vouchers,
+        }
+    }
+
+    /// Sets the listener, unless there is one.
+    pub(crate) fn listen(&self, listener: impl Fn(&StorageFailure) + Send + Sync + 'static) {
+        self.listener.get_or_init(|| FailureListener(Box::new(listener)));
+    }
+
+    fn notify(&self, failure: &StorageFailure) {
+        if let Some(FailureListener(listener)) = self.listener.get() {
+            listener(failure);
+        }
+    }
+
+    /// The failure of the directory, else those of its logs.
+    pub(crate) fn failures(&self) -> Vec<StorageFailure> {
+        match self.offline.get() {
+            Some(failure) => vec![failure.clone()],
+            None => self.offline_logs.read().values().cloned().collect(),
+        }
+    }
+
+    #[inline]
+    pub(crate) fn is_offline(&self) -> bool {
+        self.offline.get().is_some()
     }
 
     /// Why the directory is offline, if it is.
-    pub(crate) fn offline_reason(&self) -> Option<&str> {
-        self.offline.get().map(String::as_str)
+    pub(crate) fn offline_reason(&self) -> Option<String> {
+        self.offline.get().map(reason)
     }
 
     /// Refuses work in an offline directory.
@@ -42,8 +93,45 @@ impl DirectoryHealth {
     pub(crate) fn ensure_online(&self) -> Result<(), StorageError> {
         match self.offline.get() {
             None => Ok(()),
-            Some(reason) => Err(StorageError::Offline { reason: reason.clone() }),
+            Some(failure) => Err(StorageError::Offline { reason: reason(failure) }),
         }
+    }
+
+    /// Rejects work on a log that is offline on its own.
+    #[inline]
+    pub(crate) fn ensure_log_online(&self, log: u64) -> Result<(), StorageError> {
+        if !self.has_offline_logs.load(Ordering::Acquire) {
+            return Ok(());
+        }
+        let reason = self.offline_logs.read().get(&log).map(reason);
+        reason.map_or(Ok(()), |reason| Err(StorageError::Offline { reason }))
+    }
+
+    /// Takes one log offline. The first failure of a log is the one that is kept.
+    pub(crate) fn take_log_offline(
+        &self,
+        log: u64,
+        path: PathBuf,
+        operation: &'static str,
+        cause: String,
+    ) -> StorageError {
+        let mut logs = self.offline_logs.write();
+        let is_first = !logs.contains_key(&log);
+        let failure = StorageFailure { scope: FailureScope::Log, path, operation, cause };
+        let failure = logs.entry(log).or_insert(failure).clone();
+        self.has_offline_logs.store(true, Ordering::Release);
+        drop(logs);
+        if is_first {
+            self.notify(&failure);
+        }
+        StorageError::Offline { reason: reason(&failure) }
+    }
+
+    /// Forgets the failure of a log that was deleted.
+    pub(crate) fn forget_log(&self, log: u64) {
+        let mut logs = self.offline_logs.write();
+        logs.remove(&log);
+        self.has_offline_logs.store(!logs.is_empty(), Ordering::Release);
     }
 
     /// Classifies a failed operation: space and descriptors become free again; every other error
@@ -71,17 +159,26 @@ impl DirectoryHealth {
 
     /// Takes the directory offline, whatever the code.
     pub(crate) fn take_offline(&self, operation: &'static str, error: &io::Error) -> StorageError {
-        let reason = format!("{operation}: {error}");
+        let mut is_first = false;
         let first = self.offline.get_or_init(|| {
             for voucher in &self.vouchers {
                 // The disk is failing: if the file cannot be removed either, nothing more can be
                 // done.
                 let _ = self.disk.remove_file(voucher);
             }
-            reason
+            is_first = true;
+            let (path, cause) = (self.root.clone(), describe_cause(&self.root, error));
+            StorageFailure { scope: FailureScope::Directory, path, operation, cause }
         });
-        StorageError::Offline { reason: first.clone() }
+        if is_first {
+            self.notify(first);
+        }
+        StorageError::Offline { reason: reason(first) }
     }
+}
+
+fn reason(failure: &StorageFailure) -> String {
+    format!("{}: {}", failure.operation, failure.cause)
 }
 
 /// An error that goes away by itself: no space, descriptors or memory.

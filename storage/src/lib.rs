@@ -8,9 +8,9 @@
 //!
 //! | module | what |
 //! |---|---|
-//! | `config`, `error` | settings and failures as values |
+//! | `config`, `error`, `failure` | settings and failures as values |
 //! | `disk` | the trait, the real disk, one that fails on purpose |
-//! | `map` | mapped files, the only unsafe code |
+//! | `map` | mapped files and their faults, the only unsafe code |
 //! | `descriptors`, `checkpoint`, `ledger`, `health` | open files, small files, what is remembered of all logs, whether the directory is sound |
 //! | `index`, `epochs`, `producers` | what is derived from a log |
 //! | `reserve`, `growth` | space that is there when there is none; how fast a log grows |
@@ -37,6 +37,7 @@ pub mod disk;
 mod environment;
 mod epochs;
 mod error;
+mod failure;
 mod flush;
 mod growth;
 mod health;
@@ -77,10 +78,12 @@ pub use epochs::EpochEntry;
 pub use error::{
     AppendError, CompactError, OpenDirectoryError, OpenLogError, ReadError, StorageError,
 };
+pub use failure::{FailureScope, StorageFailure};
 pub use flush::FlushHandle;
 pub use index::AbortedTransaction;
 pub use log::{AppendContext, AppendInfo, Log};
 pub use loss_witness::LossWitness;
+pub use map::views::{ensure_intact, is_intact, send_views};
 pub use move_mark::MoveMark;
 pub use producers::{ActiveProducer, ProducerBatch};
 pub use reader::{FoundOffset, LogOffsets, LogReader, ReadLimit, ReadSlice};

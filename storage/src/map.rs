@@ -6,40 +6,94 @@
 //! 1. A map has one writer ([`MapWriter`] is not `Clone`, and its methods take `&mut self`). It
 //!    writes only at and beyond `published`, then moves `published` up with a release store.
 //! 2. References are given out only to bytes below `published`, read with an acquire load.
-//! 3. The file has blocks for every byte below `allocated` before the writer touches it, so a full
-//!    disk is an error of `allocate` and never a fault. The file is never cut below `published`
-//!    while there is a map of it: truncation of a log waits until the last map is dropped, or
-//!    starts a new file; trimming keeps what is published.
-//! 4. The directory is locked against other processes (`.lock`); a program that ignores the lock
-//!    and rewrites or cuts the files breaks the invariant, as it would for every program that maps
-//!    a file.
+//! 3. The file has blocks for every byte below `allocated` before the writer touches it. The file
+//!    is never cut below `published` while there is a map of it: truncation of a log waits until
+//!    the last map is dropped, or starts a new file; trimming keeps what is published.
+//! 4. The directory is locked against other processes (`.lock`).
+//!
+//! A failing disk, a full copy-on-write file system or a program that ignores the lock can still
+//! take pages away. The map is then marked as faulted, for good, and those pages read as zeros
+//! (`sigbus`). So a result counts only if the map is intact after it was read or written.
+
+mod registry;
+mod sigbus;
+pub(crate) mod views;
 
 use std::fs::File;
 use std::io::{self, IoSlice, Write};
 use std::ops::Range;
+use std::os::unix::fs::FileExt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering, fence};
 
 use bytes::Bytes;
 use memmap2::{Advice, MmapOptions, MmapRaw};
 
 use crate::disk::{Disk, is_unsupported};
+use crate::error::StorageError;
+use registry::Registration;
+use views::PAGE_BYTES;
 
 /// Bytes that are populated in one call: about half a millisecond of new pages.
 const POPULATE_STEP_BYTES: usize = 256 << 10;
-/// The smallest page of any machine.
-const PAGE_BYTES: usize = 4096;
 /// Pages that one call reads: a byte of each fits into the smallest pipe.
 const PAGES_AT_ONCE: usize = 1024;
+/// How often a read is attempted while maps keep faulting.
+const READ_ATTEMPTS: usize = 16;
 
 /// A mapped file, of which the first `published` bytes may be read.
 #[derive(Debug)]
 pub(crate) struct SegmentMap {
+    /// Declared before `raw`: the addresses must be unregistered before they can be reused.
+    registration: Registration,
     raw: MmapRaw,
     published: AtomicUsize,
+    is_writable: bool,
+    sentinel: AtomicUsize,
+}
+
+/// The last published byte that is not zero, or the last byte if a whole page of zeros ends the
+/// file. Truncation within a page zeroes the rest of that page without a fault; any truncation that
+/// changes a published byte zeroes this one or makes it fault.
+#[derive(Clone, Copy)]
+struct Sentinel(usize);
+
+impl Sentinel {
+    const NONE: Self = Self(0);
+
+    /// For a file whose last bytes, up to position `end`, are `parts`.
+    #[inline]
+    fn of(parts: [&[u8]; 2], end: usize) -> Self {
+        let backwards = parts[1].iter().rev().chain(parts[0].iter().rev());
+        match backwards.take(PAGE_BYTES).position(|byte| *byte != 0) {
+            Some(zeros) => Self((end - zeros) << 1 | 1),
+            None => Self(end << 1),
+        }
+    }
+
+    #[inline]
+    fn position(self) -> Option<usize> {
+        (self.0 >> 1).checked_sub(1)
+    }
+
+    #[inline]
+    fn is_non_zero(self) -> bool {
+        self.0 & 1 == 1
+    }
 }
 
 impl SegmentMap {
+    fn new(raw: MmapRaw, published: usize, is_writable: bool) -> Arc<Self> {
+        sigbus::install();
+        Arc::new(Self {
+            registration: Registration::new(raw.as_ptr().addr(), raw.len()),
+            raw,
+            published: AtomicUsize::new(published),
+            is_writable,
+            sentinel: AtomicUsize::new(Sentinel::NONE.0),
+        })
+    }
+
     /// Maps a whole file that is not written any more.
     pub(crate) fn read_only(file: &File, len: usize) -> io::Result<Arc<Self>> {
         let file_len = file.metadata()?.len();
@@ -47,7 +101,66 @@ impl SegmentMap {
             return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "file is shorter than told"));
         }
         let raw = MmapOptions::new().len(len).map_raw_read_only(file)?;
-        Ok(Arc::new(Self { raw, published: AtomicUsize::new(len) }))
+        Ok(Self::new(raw, len, false))
+    }
+
+    /// Lets [`is_intact`](Self::is_intact) notice a truncation of the mapped file that causes no
+    /// fault. Blocks; best effort.
+    pub(crate) fn watch_for_truncation(&self, file: &File) {
+        let end = self.published();
+        let mut page = [0; PAGE_BYTES];
+        let last = page.get_mut(..end.min(PAGE_BYTES)).unwrap_or_default();
+        let start = end - last.len();
+        if file.read_exact_at(last, start as u64).is_ok() {
+            self.sentinel.store(Sentinel::of([&[], last], end).0, Ordering::Release);
+        }
+    }
+
+    /// Whether everything read from the map so far was the file's content.
+    #[inline]
+    pub(crate) fn is_intact(&self) -> bool {
+        let sentinel = Sentinel(self.sentinel.load(Ordering::Acquire));
+        if self.fault_position().is_none()
+            && let Some(position) = sentinel.position()
+            && self.touch(position) == Some(0)
+            && sentinel.is_non_zero()
+        {
+            self.registration.mark_faulted(position);
+        }
+        self.fault_position().is_none()
+    }
+
+    /// [`is_intact`](Self::is_intact) as an error.
+    pub(crate) fn ensure_intact(&self) -> io::Result<()> {
+        if self.is_intact() {
+            return Ok(());
+        }
+        let position = self.fault_position().unwrap_or(0);
+        let cause = "I/O error, or another program truncated the file";
+        Err(io::Error::other(format!("byte {position} of a segment cannot be read: {cause}")))
+    }
+
+    /// The position of the first fault, if there was one.
+    #[inline]
+    pub(crate) fn fault_position(&self) -> Option<usize> {
+        // Earlier accesses to the map must not move behind the check.
+        fence(Ordering::AcqRel);
+        self.registration.fault_position()
+    }
+
+    /// Whether it serves a segment that had `size` bytes before the map was looked up.
+    #[inline]
+    pub(crate) fn matches_size(&self, size: usize) -> bool {
+        let published = self.published();
+        published == size || published > size && self.is_writable
+    }
+
+    /// Reads a byte that nobody is writing: a published one, or any for the writer itself.
+    #[inline]
+    fn touch(&self, position: usize) -> Option<u8> {
+        // SAFETY: the position is inside the mapping, and a fault on it is handled.
+        (position < self.raw.len())
+            .then(|| unsafe { self.raw.as_ptr().add(position).read_volatile() })
     }
 
     /// How many bytes may be read.
@@ -108,8 +221,31 @@ impl SegmentMap {
     }
 }
 
+/// Runs a read again if any map faulted meanwhile, since it may have seen zeros. The next attempt
+/// finds the mark when it looks up the map.
+#[inline]
+pub(crate) fn retry_on_fault<T, E: From<StorageError>>(
+    mut read: impl FnMut() -> Result<T, E>,
+) -> Result<T, E> {
+    for _ in 0..READ_ATTEMPTS {
+        let faults = registry::fault_count();
+        let result = read();
+        fence(Ordering::Acquire);
+        if registry::fault_count() == faults {
+            return result;
+        }
+    }
+    Err(interrupted_read().into())
+}
+
+/// The retriable error of a read that met a fault although its file is fine.
+pub(crate) fn interrupted_read() -> StorageError {
+    let reason = "a memory mapping faulted".to_owned();
+    StorageError::Exhausted { operation: "read a segment", reason }
+}
+
 /// Reads pages of a map into memory by having the kernel copy a byte of each into a pipe: where the
-/// disk cannot give a page, the copy fails, while touching the page would end the process.
+/// disk cannot give a page, the copy fails, while touching the page would fault.
 fn read_pages(bytes: &[u8]) -> io::Result<()> {
     let last = bytes.last_chunk::<1>().map(|byte| &byte[..]);
     let firsts = bytes.chunks(PAGE_BYTES).filter_map(|page| page.get(..1));
@@ -139,6 +275,8 @@ impl AsRef<[u8]> for MappedBytes {
 pub(crate) enum MapError {
     /// The disk refused.
     Io(io::Error),
+    /// The map has faulted. Nothing was published, and the writer cannot be used any more.
+    Faulted,
     /// The bytes do not fit into the mapping; the caller should have rolled.
     CapacityExceeded,
 }
@@ -150,6 +288,8 @@ pub(crate) struct MapWriter {
     allocated: usize,
     /// Pages below were asked for already.
     populated: usize,
+    /// Small batches are written with system calls too.
+    pub(crate) avoids_mapped_writes: bool,
 }
 
 impl MapWriter {
@@ -161,9 +301,20 @@ impl MapWriter {
             return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "file is shorter than told"));
         }
         let raw = MmapOptions::new().len(capacity.max(1)).map_raw(file)?;
-        let map = Arc::new(SegmentMap { raw, published: AtomicUsize::new(published) });
+        let map = SegmentMap::new(raw, published, true);
+        map.watch_for_truncation(file);
         // Blocks beyond the published end may be holes; `reserve` gives them blocks.
-        Ok(Self { map, allocated: published, populated: published })
+        Ok(Self { map, allocated: published, populated: published, avoids_mapped_writes: false })
+    }
+
+    /// Whether the map has not faulted and the file still reaches its last allocated page. A write
+    /// to a truncated file would extend it and leave zeros in place of the lost records.
+    #[inline]
+    pub(crate) fn is_intact(&self) -> bool {
+        if let Some(last) = self.allocated.checked_sub(1) {
+            self.map.touch(last);
+        }
+        self.map.fault_position().is_none()
     }
 
     /// The map, for readers.
@@ -208,6 +359,8 @@ impl MapWriter {
         if end > self.allocated {
             disk.allocate(file, self.allocated as u64, end as u64)?;
             self.allocated = end;
+            // `is_intact` touches this page. A page fault would read far more than the one page.
+            let _ = file.read_at(&mut [0], end as u64 - 1);
         }
         Ok(())
     }
@@ -236,7 +389,10 @@ impl MapWriter {
         if first + second < len {
             return Err(MapError::Io(io::Error::other("the copy was cut short")));
         }
-        self.map.published.store(end, Ordering::Release);
+        if !self.map.is_intact() {
+            return Err(MapError::Faulted);
+        }
+        self.publish(parts, end);
         Ok(())
     }
 
@@ -258,67 +414,16 @@ impl MapWriter {
         // In order, as in `append`: recovery concludes from zeros where a head belongs that
         // nothing is behind them.
         disk.write_parts_at(file, parts, start as u64).map_err(MapError::Io)?;
-        self.map.published.store(end, Ordering::Release);
+        self.publish(parts, end);
         Ok(())
+    }
+
+    #[inline]
+    fn publish(&mut self, parts: [&[u8]; 2], end: usize) {
+        self.map.sentinel.store(Sentinel::of(parts, end).0, Ordering::Release);
+        self.map.published.store(end, Ordering::Release);
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::disk::RealDisk;
-
-    fn file() -> File {
-        tempfile::tempfile().unwrap()
-    }
-
-    /// Readers would see bytes that are still being written, or none at all.
-    #[test]
-    fn views_end_where_publishing_ended() {
-        let file = file();
-        let mut writer = MapWriter::open(&file, 1 << 20, 0).unwrap();
-        assert!(matches!(writer.append(&RealDisk, [b"a", b""]), Err(MapError::CapacityExceeded)));
-        writer.reserve(&RealDisk, &file, 4096).unwrap();
-        writer.append(&RealDisk, [b"head", b"body"]).unwrap();
-        let view = writer.map().view(0..8).unwrap();
-        writer.append_by_write(&RealDisk, &file, [b"HEAD", b"BODY"]).unwrap();
-        assert_eq!(&view[..], b"headbody");
-        assert_eq!(writer.map().bytes(0..16).unwrap(), b"headbodyHEADBODY");
-        assert!(writer.map().view(8..17).is_none());
-        let map = Arc::clone(writer.map());
-        drop(writer);
-        file.set_len(16).unwrap();
-        assert_eq!(&map.view(4..12).unwrap()[..], b"bodyHEAD");
-    }
-
-    /// On an old kernel every read would fail, or a bad page end the process.
-    #[test]
-    fn pages_are_read_where_the_kernel_does_not_offer_it() {
-        let file = file();
-        let len = 3 * PAGES_AT_ONCE * PAGE_BYTES;
-        file.set_len(len as u64).unwrap();
-        let map = SegmentMap::read_only(&file, len).unwrap();
-        read_pages(map.bytes(0..len).unwrap()).unwrap();
-        read_pages(map.bytes(100..100).unwrap()).unwrap();
-        // Pages behind the end of the file stand for pages that the disk cannot read.
-        file.set_len((len - PAGE_BYTES) as u64).unwrap();
-        for start in [0, len - PAGE_BYTES - 1, len - 1] {
-            assert!(read_pages(map.bytes(start..len).unwrap()).is_err(), "from {start}");
-            assert!(map.fault_in(start..len).is_err(), "from {start}");
-        }
-        read_pages(map.bytes(1..len - PAGE_BYTES).unwrap()).unwrap();
-    }
-
-    /// A view would dangle once its segment is deleted.
-    #[test]
-    fn views_outlive_their_map() {
-        let file = file();
-        RealDisk.write_at(&file, b"0123456789", 0).unwrap();
-        let map = SegmentMap::read_only(&file, 10).unwrap();
-        assert!(SegmentMap::read_only(&file, 11).is_err());
-        let view = map.view(3..6).unwrap();
-        drop(map);
-        drop(file);
-        assert_eq!(&view[..], b"345");
-    }
-}
+mod tests;

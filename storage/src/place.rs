@@ -6,6 +6,7 @@ use std::sync::Arc;
 use arc_swap::{ArcSwap, Guard};
 
 use crate::error::StorageError;
+use crate::map::retry_on_fault;
 use crate::state::LogState;
 
 /// The state of a log, wherever it lies. The holder of the partition's lock moves it.
@@ -25,6 +26,14 @@ impl LogPlace {
     /// Shows everyone the log's new state.
     pub(crate) fn move_to(&self, state: Arc<LogState>) {
         self.0.store(state);
+    }
+
+    /// As [`Self::with`], for work that reads mapped segments and can be repeated.
+    pub(crate) fn read<T, E: From<StorageError> + PartialEq>(
+        &self,
+        mut read: impl FnMut(&Arc<LogState>) -> Result<T, E>,
+    ) -> Result<T, E> {
+        retry_on_fault(|| self.with(&mut read))
     }
 
     /// Runs `work` on the log; again where the log has moved meanwhile, and the work met the old

@@ -11,7 +11,7 @@ use crate::environment::DirectoryEnvironment;
 use crate::epochs::EpochEntry;
 use crate::error::{AppendError, ReadError, StorageError};
 use crate::index::AbortedTransaction;
-use crate::map::SegmentMap;
+use crate::map::{self, SegmentMap};
 use crate::place::LogPlace;
 use crate::segment::{BatchPosition, Segment, TimestampOffset};
 use crate::state::LogState;
@@ -70,6 +70,18 @@ pub struct ReadSlice {
 }
 
 impl ReadSlice {
+    /// Call this after parsing or copying the records and before acting on the result: if their
+    /// file fails or is truncated, they read as zeros.
+    ///
+    /// # Errors
+    /// A retriable error if that has happened. The next read of the log finds the cause.
+    pub fn ensure_intact(&self) -> Result<(), ReadError> {
+        match map::views::is_intact(&self.records) {
+            true => Ok(()),
+            false => Err(map::interrupted_read().into()),
+        }
+    }
+
     fn empty(first_offset: Offset) -> Self {
         Self { records: Bytes::new(), first_offset }
     }
@@ -139,6 +151,12 @@ impl LogReader {
         }
     }
 
+    /// Whether the log is offline on its own, because another program truncated one of its files.
+    #[must_use]
+    pub fn has_failed(&self) -> bool {
+        self.place.load().has_failed()
+    }
+
     /// Bytes of all batches in the log.
     #[must_use]
     pub fn size_bytes(&self) -> u64 {
@@ -185,7 +203,7 @@ impl LogReader {
         limit: ReadLimit,
         waits: BlockingMode,
     ) -> Result<Option<ReadSlice>, ReadError> {
-        self.place.with(|state| read_state(state, from, limit, waits))
+        self.place.read(|state| read_state(state, from, limit, waits))
     }
 
     /// Whether reading at `from` may have to wait, for the disk or for checksums, so that it should
@@ -220,7 +238,7 @@ impl LogReader {
         timestamp: Timestamp,
         upper: Offset,
     ) -> Result<Option<FoundOffset>, ReadError> {
-        self.place.with(|state| offset_for_timestamp(state, timestamp, upper))
+        self.place.read(|state| offset_for_timestamp(state, timestamp, upper))
     }
 
     /// The first record from `from` on and before `upper` that consumers are shown: in no control
@@ -245,16 +263,18 @@ impl LogReader {
                 return Ok(None);
             }
             let slice = self.read_blocking(next, limit)?;
-            let Ok((batch, _)) = Batch::parse(&slice.records) else { return Ok(None) };
-            if !batch.attributes().is_control()
-                && !is_hidden(&batch)
-                && let Some((offset, timestamp)) = first_record_from(&batch, next)
-            {
+            let Ok((batch, _)) = Batch::parse(&slice.records) else {
+                return slice.ensure_intact().map(|()| None);
+            };
+            let is_visible = !batch.attributes().is_control() && !is_hidden(&batch);
+            let found = is_visible.then(|| first_record_from(&batch, next)).flatten();
+            (next, passed_at) = (batch.next_offset(), batch.max_timestamp());
+            slice.ensure_intact()?;
+            if let Some((offset, timestamp)) = found {
                 return Ok(
                     (offset < upper).then(|| found_in(&self.place.load(), offset, timestamp))
                 );
             }
-            (next, passed_at) = (batch.next_offset(), batch.max_timestamp());
         }
         Ok((next < upper).then(|| found_in(&self.place.load(), next, passed_at)))
     }
@@ -264,7 +284,7 @@ impl LogReader {
     /// # Errors
     /// When a segment cannot be read.
     pub fn max_timestamp_offset(&self) -> Result<Option<FoundOffset>, ReadError> {
-        self.place.with(|state| max_timestamp_offset(state))
+        self.place.read(|state| max_timestamp_offset(state))
     }
 
     /// Where a log whose last epoch is `epoch` has to end to agree with this one (KIP-279), and the

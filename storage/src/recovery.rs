@@ -444,7 +444,7 @@ impl LogRecovery<'_> {
             visitor(self, &batch);
             position += batch.total_bytes();
         }
-        Ok(())
+        segment.ensure_intact(self.environment, &map)
     }
 
     fn update_producer_state(&mut self, batch: &Batch<'_>) -> Option<AbortedTransaction> {
@@ -560,6 +560,8 @@ impl LogRecovery<'_> {
             *next_offset = batch.next_offset();
             position += batch.total_bytes();
         }
+        // The log must not be cut at a page that could not be read.
+        segment.ensure_intact(self.environment, &map)?;
         segment.set_checked_from(from);
         Ok(position as u64)
     }
@@ -609,6 +611,7 @@ impl LogRecovery<'_> {
                 damage.insert(begin_damage(segment, end, next_offset)).observe(kept);
                 disk.sync_data(&aside)?;
             }
+            map.ensure_intact()?;
             drop(map);
             disk.set_len(&file, end)?;
             if is_sealed {
@@ -762,6 +765,7 @@ fn rebuild(
         since += batch.total_bytes();
         position += batch.total_bytes();
     }
+    map.ensure_intact()?;
     segment.note_time(largest);
     segment.persist_indexes(environment)?;
     segment.release_index_memory();

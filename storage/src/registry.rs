@@ -93,7 +93,9 @@ impl LogRegistry {
     fn by_numbers(&self, numbers: &[LogNumber]) -> Vec<Arc<LogState>> {
         let logs = self.logs.lock();
         let of = |number: &LogNumber| logs.by_number.get(number).and_then(Weak::upgrade);
-        numbers.iter().filter_map(of).filter(|state| !state.is_deleted()).collect()
+        // A log that is offline must not keep the others from being synced and saved.
+        let is_usable = |state: &Arc<LogState>| !state.is_deleted() && !state.has_failed();
+        numbers.iter().filter_map(of).filter(is_usable).collect()
     }
 
     fn active_logs(&self) -> Vec<Arc<LogState>> {
@@ -293,6 +295,7 @@ impl LogRegistry {
                     let is_ledgers = ticks.is_multiple_of(LEDGER_TICKS);
                     let _ = self.sync(is_ledgers);
                     if is_ledgers {
+                        self.environment.probe();
                         self.keep_reserve();
                     }
                     tick_at = Instant::now() + SYNC_INTERVAL;

@@ -85,17 +85,15 @@ impl LogState {
         let environment = &self.environment;
         let end = position + bytes;
         let capacity = (self.config.load().segment_bytes as usize).max(end);
-        // A mapping made under a smaller `segment.bytes` is left to its readers.
-        if tail.writer.as_ref().is_some_and(|writer| writer.capacity() < end) {
+        // A faulted mapping, or one for a smaller `segment.bytes`, is left to its readers.
+        if tail.writer.as_ref().is_some_and(|it| it.capacity() < end || !it.is_intact()) {
             tail.writer = None;
         }
         let writer = match &mut tail.writer {
             Some(writer) => writer,
             empty => {
-                let file = environment.check_io("open a segment", segment.file(environment))?;
-                let opened = MapWriter::open(&file, capacity, position);
-                let writer = environment.check_io("map a segment", opened)?;
-                segment.attach_map(writer.map());
+                let open = || segment.open_writer(environment, capacity);
+                let writer = if is_internal { environment.with_reserve(open)? } else { open()? };
                 tail.is_trimmed = false;
                 environment.maintenance.mark_active(self.number);
                 empty.insert(writer)
@@ -123,6 +121,7 @@ impl LogState {
                 // It is no error if only the space ahead of need is missing. Otherwise try again
                 // with just what this batch needs.
                 match error {
+                    StorageError::Offline { .. } => Err(error),
                     _ if end <= allocated => Ok(()),
                     StorageError::Full => self.grow(writer, segment, needed, is_internal),
                     error => Err(error),
@@ -139,6 +138,7 @@ impl LogState {
             tail.pace.took(writer.allocated() - allocated, now);
         }
         if bytes < WRITE_FROM_BYTES
+            && !writer.avoids_mapped_writes
             && let Some(range) = writer.take_unpopulated(end, SMALLEST_CHUNK, LARGEST_CHUNK)
         {
             let map = Arc::downgrade(writer.map());
@@ -164,6 +164,7 @@ impl LogState {
             return Err(StorageError::Full);
         }
         let file = environment.check_io("open a segment", segment.file(environment))?;
+        segment.ensure_not_truncated(environment, &file)?;
         environment.check_io("allocate", writer.reserve(&*environment.disk, &file, end))
     }
 

@@ -55,6 +55,9 @@ impl LogState {
                 continue;
             }
             let is_sealed = segment.sealed.load(Ordering::Acquire);
+            if is_sealed && let Ok(file) = segment.file(environment) {
+                segment.ensure_not_truncated(environment, &file)?;
+            }
             let saved = segment
                 .persist_indexes(environment)
                 .and_then(|()| if is_sealed { self.finalize_segment(segment) } else { Ok(()) });
@@ -201,10 +204,10 @@ impl LogState {
         self.drop_prepared(&mut tail);
         tail.writer = None;
         if !tail.is_trimmed && !self.config.load().preallocate {
-            let trimmed = active
-                .file(environment)
-                .and_then(|file| environment.disk.set_len(&file, active.size()));
-            environment.check_io("trim a segment", trimmed)?;
+            let file = environment.check_io("trim a segment", active.file(environment))?;
+            active.ensure_not_truncated(environment, &file)?;
+            environment
+                .check_io("trim a segment", environment.disk.set_len(&file, active.size()))?;
             tail.is_trimmed = true;
         }
         active.unmap_idle(u32::MAX, 0);

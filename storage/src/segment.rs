@@ -26,6 +26,8 @@ use crate::health;
 use crate::index::{OffsetEntry, OffsetIndex, TimeEntry, TimeIndex, TransactionIndex};
 use crate::map::SegmentMap;
 
+mod faults;
+
 /// The kinds of files that belong to a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum SegmentFileKind {
@@ -170,6 +172,10 @@ pub(crate) struct Segment {
     /// A batch without records was seen in it. Every byte that a reader gets was appended,
     /// recovered or verified by this process before, so none is missed.
     has_empty_batches: AtomicBool,
+    /// A write failed for lack of space, or faulted.
+    has_failed_write: AtomicBool,
+    /// Part of that write may still be in the file.
+    has_partial_batch: AtomicBool,
 }
 
 /// A batch's place in a segment.
@@ -208,6 +214,8 @@ impl Segment {
             finished: AtomicBool::new(false),
             replaced: AtomicBool::new(false),
             has_empty_batches: AtomicBool::new(false),
+            has_failed_write: AtomicBool::new(false),
+            has_partial_batch: AtomicBool::new(false),
         }
     }
 
@@ -369,21 +377,28 @@ impl Segment {
         is_idle
     }
 
-    /// The map, or `None` when nothing is published.
+    /// The map, or `None` when nothing is published. It is intact now; a caller checks that again
+    /// after reading, with [`Self::ensure_intact`] or [`crate::map::retry_on_fault`].
     pub(crate) fn map(
         &self,
         environment: &DirectoryEnvironment,
     ) -> Result<Option<Arc<SegmentMap>>, StorageError> {
         self.used_at.store(environment.seconds(), Ordering::Relaxed);
-        if let Some(map) = self.map.load_full() {
-            return Ok(Some(map));
-        }
         let size = usize::try_from(self.size()).unwrap_or(usize::MAX);
+        if let Some(map) = self.map.load_full() {
+            if map.matches_size(size) && map.is_intact() {
+                return Ok(Some(map));
+            }
+            self.discard_map(environment, &map)?;
+        }
+        environment.health.ensure_log_online(self.log.0)?;
         if size == 0 {
             return Ok(None);
         }
         let opened = environment.disk.open(&self.path(SegmentFileKind::Log), OpenMode::Read);
-        let mapped = opened.and_then(|file| SegmentMap::read_only(&file, size));
+        let mapped = opened.and_then(|file| {
+            SegmentMap::read_only(&file, size).inspect(|map| map.watch_for_truncation(&file))
+        });
         if self.is_replaced() {
             // The file that was mapped may belong to the new segment.
             return Err(StorageError::Deleted);
@@ -406,7 +421,8 @@ impl Segment {
         // The writer may have attached its own map since; that one reaches further.
         let previous = self.map.compare_and_swap(&None::<Arc<SegmentMap>>, Some(Arc::clone(&map)));
         environment.maintenance.mark_mapped(self.log);
-        Ok(Some((*previous).clone().unwrap_or(map)))
+        let previous = (*previous).clone();
+        Ok(Some(previous.filter(|it| it.matches_size(size) && it.is_intact()).unwrap_or(map)))
     }
 
     /// Published bytes of a map, as far as this segment counts them.
@@ -520,7 +536,11 @@ impl Segment {
         let path = self.path(SegmentFileKind::OffsetIndex);
         let start = index.floor(&path, &*environment.disk, self.relative(offset)).position as usize;
         let end = start.saturating_add(max_bytes).min(self.limit(map));
-        self.read_into_memory(map, start.min(end)..end)
+        self.read_into_memory(map, start.min(end)..end).or_else(|error| {
+            // A whole disk that has failed is not damage of this segment.
+            self.check_readable(environment, self.limit(map))?;
+            Err(error)
+        })
     }
 
     /// Reads a range into memory. Blocks. A page that the disk cannot read counts as damage; a lack
@@ -664,10 +684,12 @@ impl Segment {
             None => {
                 let mut largest = TimestampOffset::NONE;
                 if let Some(map) = self.map(environment)? {
-                    self.visit(&map, 0..self.limit(&map), |_, batch| {
+                    let visited = self.visit(&map, 0..self.limit(&map), |_, batch| {
                         largest.observe(batch.max_timestamp(), batch.last_offset());
                         true
-                    })?;
+                    });
+                    self.ensure_intact(environment, &map)?;
+                    visited?;
                 }
                 largest
             }

@@ -349,6 +349,7 @@ impl LogState {
 
     pub(crate) fn set_deleted(&self) {
         self.deleted.store(true, Ordering::Release);
+        self.environment.health.forget_log(self.number.0);
         for segment in self.segments.load().iter() {
             self.environment.descriptors.close(segment.file_id);
         }
@@ -362,12 +363,18 @@ impl LogState {
         checkpoint::replace_atomically(&*self.environment.disk, &path, text.as_bytes(), survives)
     }
 
-    /// Refuses work on a log that is gone or whose directory is offline.
+    /// Whether this log is offline on its own.
+    pub(crate) fn has_failed(&self) -> bool {
+        self.environment.health.ensure_log_online(self.number.0).is_err()
+    }
+
+    /// Rejects work on a log that is deleted or offline.
     pub(crate) fn ensure_available(&self) -> Result<(), StorageError> {
         if self.is_deleted() {
             return Err(StorageError::Deleted);
         }
-        self.environment.health.ensure_online()
+        self.environment.health.ensure_online()?;
+        self.environment.health.ensure_log_online(self.number.0)
     }
 
     /// Shows readers a batch that is in its segment, and has it synced and saved in time.

@@ -179,7 +179,9 @@ fn end_of_swap(directory: &Path, base: Offset) -> io::Result<Option<Offset>> {
     for batch in batches.by_ref() {
         end = end.max(batch.next_offset());
     }
-    Ok((batches.tail() == Tail::Clean).then_some(end))
+    let is_complete = batches.tail() == Tail::Clean;
+    map.ensure_intact()?;
+    Ok(is_complete.then_some(end))
 }
 
 fn rename_if_there(disk: &dyn Disk, from: &Path, to: &Path) -> io::Result<()> {

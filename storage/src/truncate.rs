@@ -260,6 +260,7 @@ impl LogState {
                 visitor(batch);
                 true
             });
+            segment.ensure_intact(&self.environment, &map)?;
             visited.map_err(|error| damaged(&self.environment, &error))?;
         }
         Ok(())
@@ -361,6 +362,7 @@ impl LogState {
         if !stays.is_empty() {
             disk.write_at(&file, stays, 0)?;
         }
+        crate::map::views::ensure_intact(&[io::IoSlice::new(stays)])?;
         disk.sync_data(&file).map_err(health::as_data_loss)?;
         disk.rename(&temporary, &path)
     }
@@ -372,7 +374,9 @@ impl LogState {
         map: &crate::map::SegmentMap,
         end: Offset,
     ) -> Result<(usize, Offset), StorageError> {
-        match segment.locate(&self.environment, map, end) {
+        let located = segment.locate(&self.environment, map, end);
+        segment.ensure_intact(&self.environment, map)?;
+        match located {
             Ok(Some(at)) => Ok((at.position, at.base_offset.min(end).max(segment.base_offset))),
             Ok(None) => Ok((segment.limit(map), end)),
             Err(ReadError::Storage(error)) => Err(error),

@@ -1,5 +1,5 @@
 //! `cargo xtask tidy`: checks a few rules of the source tree. Crates depend on each other only as
-//! allowed, files and folders do not import each other, unsafe code is in one file, nothing is
+//! allowed, files and folders do not import each other, unsafe code is in one module, nothing is
 //! unwrapped or unimplemented outside of tests, and lines are short.
 
 use std::fs;
@@ -10,8 +10,8 @@ use crate::cycles::ModuleGraph;
 
 /// The most columns of a line.
 const MAX_COLUMNS: usize = 100;
-/// The only file with unsafe code.
-const UNSAFE_FILE: &str = "storage/src/map.rs";
+/// The only files with unsafe code.
+const UNSAFE_FILES: [&str; 2] = ["storage/src/map.rs", "storage/src/map/sigbus.rs"];
 /// The directory of each crate, with the crates of this workspace on which it may depend.
 const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("protocol", &[]),
@@ -145,8 +145,8 @@ fn file_violations(source: &SourceFile, faults: &mut Vec<String>) {
             ["unsafe {", "unsafe fn ", "unsafe impl ", "unsafe extern "].iter().any(|start| {
                 code.trim_start().starts_with(start) || code.contains(&format!(" {start}"))
             });
-        if is_unsafe && source.name != UNSAFE_FILE {
-            fault("unsafe code is allowed only in storage/src/map.rs");
+        if is_unsafe && !UNSAFE_FILES.contains(&&*source.name) {
+            fault("unsafe code is allowed only in storage/src/map.rs and map/sigbus.rs");
         }
         if !in_tests && (code.contains(".unwrap()") || code.contains("todo!(")) {
             fault("unwrap and todo are allowed only in tests");
@@ -252,7 +252,7 @@ mod tests {
         assert_eq!(found("broker/src/a.rs", "let a = b.unwrap();"), 1);
         assert_eq!(found("broker/src/a.rs", "#[cfg(test)]\nlet a = b.unwrap();"), 0);
         assert_eq!(found("broker/src/a.rs", "unsafe { f() }"), 1);
-        assert_eq!(found(UNSAFE_FILE, "unsafe { f() }"), 0);
+        assert_eq!(found(UNSAFE_FILES[0], "unsafe { f() }"), 0);
         assert_eq!(found("broker/tests/a.rs", "std::thread::sleep(second)"), 1);
         assert_eq!(found("broker/tests/a.rs", "tokio::time::sleep(second).await;"), 1);
         assert_eq!(found("broker/tests/a.rs", "    sleep_until(at).await;"), 1);

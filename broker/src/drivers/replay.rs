@@ -12,7 +12,7 @@ const READ_BYTES: usize = 4 << 20;
 /// batch, which is before the end of the log if compaction has removed the last offsets. Blocks.
 ///
 /// # Errors
-/// When the log cannot be read, or `take` refuses.
+/// When the log cannot be read, or `take` fails. Whatever `take` has built must be discarded then.
 pub fn each_batch(
     reader: &LogReader,
     from: Offset,
@@ -24,12 +24,15 @@ pub fn each_batch(
         let limit = ReadLimit::new(end, READ_BYTES);
         let read = reader.read(next, limit).map_err(|error| error.to_string())?;
         let before = next;
-        for batch in Batches::new(&read.records) {
+        let taken = Batches::new(&read.records).try_for_each(|batch| {
             if batch.last_offset() >= next {
                 take(&batch)?;
             }
             next = batch.next_offset();
-        }
+            Ok::<(), String>(())
+        });
+        read.ensure_intact().map_err(|error| error.to_string())?;
+        taken?;
         if next == before {
             break;
         }

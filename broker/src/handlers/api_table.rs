@@ -209,7 +209,7 @@ macro_rules! with_api_rows {
             [Describe Group, Describe Topic]
             => answer_later(share_group_describe::handle);
         share_fetch::ShareFetchRequest 1..=2, Broker, [Read Group, Read Topic]
-            => answer_later(share_fetch::handle);
+            => start_share_fetch;
         share_acknowledge::ShareAcknowledgeRequest 1..=2, Broker, [Read Group, Read Topic]
             => answer_later(share_acknowledge::handle);
         initialize_share_group_state::InitializeShareGroupStateRequest 0..=0, Broker,

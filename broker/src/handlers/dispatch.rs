@@ -11,6 +11,7 @@ use bytes::Bytes;
 use milena_protocol::api::fetch::FetchRequest;
 use milena_protocol::api::header::RequestHeader;
 use milena_protocol::api::produce::{ProduceRequest, ProduceResponse};
+use milena_protocol::api::share_fetch::ShareFetchRequest;
 use milena_protocol::api::write_share_group_state::WriteShareGroupStateRequest;
 use milena_protocol::api::{self, ApiKey, Request};
 use milena_protocol::codec::Reader;
@@ -198,22 +199,22 @@ where
 fn finish<R: Request>(
     broker: &Broker,
     context: &RequestContext,
-    response: R::Response,
+    mut response: R::Response,
     time: &HandlingTime,
 ) -> ResponseAction {
-    finish_parts::<R>(broker, context, response, time, ErrorCode::NONE)
+    finish_parts::<R>(broker, context, &mut response, time, ErrorCode::NONE)
 }
 
 /// As [`finish`], for an answer whose parts have errors of their own, of which this is the first.
 fn finish_parts<R: Request>(
     broker: &Broker,
     context: &RequestContext,
-    mut response: R::Response,
+    response: &mut R::Response,
     time: &HandlingTime,
     error_of_part: ErrorCode,
 ) -> ResponseAction {
-    throttle::settle::<R>(broker, context, &mut response, time);
-    let answer = context.answer::<R>(&response);
+    throttle::settle::<R>(broker, context, response, time);
+    let answer = context.answer::<R>(response);
     let has_failed = response.error_code().is_some_and(|code| !code.is_none());
     if has_failed || matches!(answer, ResponseAction::Close(_)) {
         broker.metrics.request_failed(R::KEY);
@@ -320,8 +321,30 @@ fn start_fetch(
     Ok(StartedRequest::Other(Box::pin(async move {
         let fetched = time.drive(fetch::handle(broker.clone(), context.clone(), request)).await;
         let error = fetch::first_error(&fetched.response);
-        finish_parts::<FetchRequest>(&broker, &context, fetched.response, &time, error)
-            .traced(fetched.span)
+        let mut response = fetched.response;
+        let action = finish_parts::<FetchRequest>(&broker, &context, &mut response, &time, error);
+        let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+        action.if_intact(partitions.filter_map(|it| it.records.as_ref())).traced(fetched.span)
+    })))
+}
+
+/// Starts a fetch of a share group.
+fn start_share_fetch(
+    broker: &Arc<Broker>,
+    request: IncomingRequest,
+) -> Result<StartedRequest, RequestRejection> {
+    let IncomingRequest { context, body, .. } = request;
+    let mut time = HandlingTime::new(broker);
+    let request = time.run(|| context.decode::<ShareFetchRequest>(body))?;
+    let broker = broker.clone();
+    Ok(StartedRequest::Other(Box::pin(async move {
+        let fetched = super::share_fetch::handle(broker.clone(), context.clone(), request);
+        let mut response = time.drive(fetched).await;
+        let none = ErrorCode::NONE;
+        let action =
+            finish_parts::<ShareFetchRequest>(&broker, &context, &mut response, &time, none);
+        let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+        action.if_intact(partitions.filter_map(|it| it.records.as_ref()))
     })))
 }
 
@@ -363,9 +386,9 @@ fn begin_produce(
             let broker = broker.clone();
             StartedRequest::Produce(Box::pin(async move {
                 let response = time.drive(waiting.acknowledged()).await;
-                let response = ProduceResponse { throttle_time_ms, ..response };
+                let mut response = ProduceResponse { throttle_time_ms, ..response };
                 let error = produce::first_error(&response);
-                finish_parts::<ProduceRequest>(&broker, &context, response, &time, error)
+                finish_parts::<ProduceRequest>(&broker, &context, &mut response, &time, error)
             }))
         }
         ProduceOutcome::Asking(asking) => {
@@ -383,12 +406,12 @@ fn finish_produce(
     broker: &Broker,
     context: &RequestContext,
     acks: i16,
-    response: ProduceResponse,
+    mut response: ProduceResponse,
     time: &HandlingTime,
 ) -> ResponseAction {
     let error = produce::first_error(&response);
     if acks != 0 {
-        return finish_parts::<ProduceRequest>(broker, context, response, time, error);
+        return finish_parts::<ProduceRequest>(broker, context, &mut response, time, error);
     }
     // acks=0 has no answer: the client learns of an error only when the connection closes.
     let answer = if !error.is_none() {

@@ -12,6 +12,7 @@ use milena_auth::rustls::server::{Accepted, AcceptedAlert, Acceptor, ClientHello
 use milena_auth::rustls::{Error as TlsError, ServerConfig, ServerConnection};
 use milena_auth::tls::subject;
 use milena_client::tcp::TcpStream;
+use milena_storage::{ensure_intact, send_views};
 
 /// Encrypted bytes that may wait for the socket.
 const MAX_UNENCRYPTED_BYTES: usize = 256 * 1024;
@@ -59,9 +60,12 @@ impl ClientStream {
     }
 
     /// Writes as many bytes as fit. With TLS some of them may wait for [`Self::try_flush`].
+    ///
+    /// Fails if a slice is a view of a segment that became unreadable. The connection must then be
+    /// closed without a flush.
     pub fn try_write_vectored(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
         match self {
-            Self::Plain(stream) => stream.try_write_vectored(slices),
+            Self::Plain(stream) => send_views(slices, || stream.try_write_vectored(slices)),
             Self::Tls(stream) => stream.try_write_vectored(slices),
         }
     }
@@ -225,6 +229,7 @@ impl TlsServerStream {
         // Earlier bytes go first, so that at most one buffer waits.
         self.try_flush()?;
         let count = self.tls.writer().write_vectored(slices)?;
+        ensure_intact(slices)?;
         match self.try_flush() {
             Err(error) if !is_temporary(&error) => Err(error),
             _ => Ok(count),

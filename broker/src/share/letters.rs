@@ -110,6 +110,9 @@ impl LiveSharePartition {
                 };
                 let left = at..letters.span.end;
                 let (records, read_to) = given_up_records(&slice.records, &left, route.has_copies);
+                slice
+                    .ensure_intact()
+                    .map_err(|error| format!("the log cannot be read: {error}"))?;
                 let (written, result) =
                     self.context().letters.write(&address, letters, &records).await;
                 if let Err(error) = result {

@@ -49,6 +49,11 @@ impl LogBatches {
         self.batches.is_empty()
     }
 
+    /// Whether the batches were parsed from the log's content. If not, the next read has the error.
+    pub(super) fn is_intact(&self) -> bool {
+        milena_storage::is_intact(&self.records)
+    }
+
     /// The mean size of what is at an offset.
     pub(super) fn record_bytes(&self) -> usize {
         let bytes: usize = self.batches.iter().map(|batch| batch.bytes).sum();

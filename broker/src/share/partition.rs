@@ -164,6 +164,7 @@ impl LiveSharePartition {
                     self.step(ShareInput::LogStart(self.log_start()));
                     continue;
                 }
+                Err(error) if error.is_offline() => return Err(read_code(&error)),
                 Err(error) => {
                     let code = read_code(&error);
                     tracing::error!(partition = %self.partition, %error, "cannot read the log");
@@ -171,7 +172,7 @@ impl LiveSharePartition {
                 }
             };
             let batches = LogBatches::new(slice, &self.partition, upper, self.is_committed_only());
-            if batches.is_empty() {
+            if batches.is_empty() || !batches.is_intact() {
                 return Ok(AcquiredRecords::default());
             }
             self.record_bytes.store(batches.record_bytes(), Ordering::Relaxed);

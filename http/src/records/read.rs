@@ -229,6 +229,9 @@ impl HttpRequestContext {
             let stored = bytes.clone();
             let filled = blocking::spawn(move || page.fill(&stored)).await;
             drop(turn);
+            if !milena_storage::is_intact(&bytes) {
+                return Err(self.refused(wanted, ErrorCode::KAFKA_STORAGE_ERROR).await);
+            }
             let needed_bytes =
                 match filled.unwrap_or_else(|_| Err(fault("the node is stopping")))? {
                     PageOutcome::Whole(shown) => return Ok(shown),

@@ -162,8 +162,9 @@ impl<'p> CompactionPass<'p> {
         let scratch = &mut self.scratch;
         for (index, segment) in dirty.iter().enumerate() {
             let Some(map) = segment.map(environment)? else { continue };
-            let start = segment.locate(environment, &map, from)?;
-            let start = start.map_or(segment.limit(&map), |at| at.position);
+            let start = segment.locate(environment, &map, from);
+            segment.ensure_intact(environment, &map)?;
+            let start = start?.map_or(segment.limit(&map), |at| at.position);
             let mut has_room = true;
             visit_segment_batches(environment, segment, start, &mut self.pacer, |step, _| {
                 let batch = &step.batch;

@@ -176,6 +176,8 @@ impl CompactionHandle {
 /// The timestamp that a segment's age counts from.
 fn first_timestamp(state: &LogState, segment: &Segment) -> Result<Option<Timestamp>, CompactError> {
     let Some(map) = segment.map(&state.environment)? else { return Ok(None) };
-    let batch = segment.batch_at(&map, 0, segment.limit(&map))?;
-    Ok(batch.map(|batch| batch.max_timestamp()))
+    let batch = segment.batch_at(&map, 0, segment.limit(&map));
+    let timestamp = batch.map(|batch| batch.map(|batch| batch.max_timestamp()));
+    segment.ensure_intact(&state.environment, &map)?;
+    Ok(timestamp?)
 }

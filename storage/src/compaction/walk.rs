@@ -8,6 +8,7 @@ use milena_protocol::record::batch::Batch;
 use super::budget::CompactionBudget;
 use crate::environment::DirectoryEnvironment;
 use crate::error::CompactError;
+use crate::map::SegmentMap;
 use crate::segment::Segment;
 
 /// How far a pass has to go before it asks whether it may go on.
@@ -57,26 +58,39 @@ pub(super) fn visit_segment_batches(
     segment: &Segment,
     from: usize,
     reins: &mut IoPacer<'_>,
-    mut visit: impl FnMut(VisitedBatch<'_>, &mut IoPacer<'_>) -> Result<bool, CompactError>,
+    visit: impl FnMut(VisitedBatch<'_>, &mut IoPacer<'_>) -> Result<bool, CompactError>,
 ) -> Result<(), CompactError> {
     let Some(map) = segment.map(environment)? else { return Ok(()) };
-    let limit = segment.limit(&map);
+    let visited = visit_mapped_batches(segment, &map, from, reins, visit);
+    // After a fault the visitor may have copied zeros from a batch that it saw verified.
+    segment.ensure_intact(environment, &map)?;
+    visited
+}
+
+fn visit_mapped_batches(
+    segment: &Segment,
+    map: &SegmentMap,
+    from: usize,
+    reins: &mut IoPacer<'_>,
+    mut visit: impl FnMut(VisitedBatch<'_>, &mut IoPacer<'_>) -> Result<bool, CompactError>,
+) -> Result<(), CompactError> {
+    let limit = segment.limit(map);
     let (mut position, mut present) = (from, from);
     while position < limit {
         let place = SegmentPosition { segment: segment.base_offset, position };
         let damage = || place.damaged();
         if position >= present {
             let end = position.saturating_add(reins.step_bytes).min(limit);
-            segment.read_into_memory(&map, position..end)?;
+            segment.read_into_memory(map, position..end)?;
             present = end;
             reins.read_bytes += (end - position) as u64;
             reins.record_transfer(end - position)?;
         }
-        let batch = segment.batch_at(&map, position, limit).map_err(|_| damage())?;
+        let batch = segment.batch_at(map, position, limit).map_err(|_| damage())?;
         let batch = batch.ok_or_else(damage)?;
         let end = position + batch.total_bytes();
         if end > present {
-            segment.read_into_memory(&map, present..end)?;
+            segment.read_into_memory(map, present..end)?;
             reins.read_bytes += (end - present) as u64;
             reins.record_transfer(end - present)?;
             present = end;

@@ -132,7 +132,13 @@ impl OffsetIndex {
         };
         let (entries, _) = map.bytes(0..map.published())?.as_chunks::<ENTRY_BYTES>();
         let count = entries.partition_point(|entry| decode(*entry).relative_offset <= offset);
-        count.checked_sub(1).and_then(|last| entries.get(last)).map(|entry| decode(*entry))
+        let entry = count.checked_sub(1).and_then(|last| entries.get(last)).copied().map(decode);
+        if !map.is_intact() {
+            // The search starts at the beginning of the segment instead.
+            self.unmap();
+            return None;
+        }
+        entry
     }
 
     /// Drops the map of the file.

@@ -39,7 +39,10 @@ pub(super) fn copy(
         // The log begins within a batch, and the copy with all of it.
         copy.truncate_fully_and_start_at(slice.first_offset, now).map_err(MoveError::Target)?;
     }
-    copy.append_as_follower(&slice.records, now)?;
+    let appended = copy.append_as_follower(&slice.records, now);
+    // Not a transient error: the copy may have taken zeros.
+    slice.ensure_intact().map_err(|error| MoveError::Copy(error.to_string()))?;
+    appended?;
     copy.update_high_watermark(source.high_watermark());
     Ok(slice.records.len() as u64)
 }

@@ -129,7 +129,10 @@ impl MetadataStore {
         };
         let limit = ReadLimit::new(to, max_bytes);
         let read = self.log.reader().read(from, limit).map_err(|error| fatal(&error))?;
-        batch::decode_replicated_batches(&read.records).map_err(|error| fatal(&error))
+        // A copy, because the batches are decoded and sent later, without another check.
+        let records = bytes::Bytes::copy_from_slice(&read.records);
+        read.ensure_intact().map_err(|error| fatal(&error))?;
+        batch::decode_replicated_batches(&records).map_err(|error| fatal(&error))
     }
 
     /// Fills in a piece of a snapshot; false if there is no such snapshot.

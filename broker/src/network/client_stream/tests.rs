@@ -3,16 +3,22 @@ use std::net::Ipv4Addr;
 use std::time::{Duration, SystemTime};
 
 use milena_auth::authority::Authority;
-use milena_auth::rustls::ClientConnection;
 use milena_auth::rustls::pki_types::ServerName;
+use milena_auth::rustls::{ClientConnection, Stream};
 use milena_auth::tls::{Identity, LiveIdentity, pinned_client_config, pinned_server_config};
 use milena_client::tcp::TcpListener;
+use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex, Timestamp, Uuid};
+use milena_protocol::record::{BatchBuilder, BatchOptions};
+use milena_storage::{
+    AppendContext, AppendOrigin, DirectoryOptions, LogConfig, LogDirectory, ReadLimit, RealDisk,
+};
 
 use super::*;
 
-/// One client could keep a core busy for ever, without a login.
-#[tokio::test]
-async fn bytes_after_the_closing_message_of_tls_end_the_connection() {
+/// Accepts a TLS client, which runs `client_work` on a thread after its handshake.
+async fn connect<T: Send + 'static>(
+    client_work: impl FnOnce(&mut ClientConnection, std::net::TcpStream) -> T + Send + 'static,
+) -> (TlsServerStream, std::thread::JoinHandle<T>) {
     let authority = Authority::create(SystemTime::now()).unwrap();
     let names = ["localhost".to_owned()];
     let store = authority.certify_node(&names, SystemTime::now(), Duration::from_secs(600));
@@ -33,6 +39,16 @@ async fn bytes_after_the_closing_message_of_tls_end_the_connection() {
         while tls.is_handshaking() {
             tls.complete_io(&mut socket).unwrap();
         }
+        client_work(&mut tls, socket)
+    });
+    let (socket, _) = listener.accept().await.unwrap();
+    (TlsServerStream::accept(socket, |_| server.clone()).await.unwrap(), client)
+}
+
+/// One client could keep a core busy for ever, without a login.
+#[tokio::test]
+async fn bytes_after_the_closing_message_of_tls_end_the_connection() {
+    let (mut stream, client) = connect(|tls, mut socket| {
         tls.writer().write_all(b"last").unwrap();
         tls.send_close_notify();
         let mut bytes = Vec::new();
@@ -42,10 +58,8 @@ async fn bytes_after_the_closing_message_of_tls_end_the_connection() {
         bytes.extend_from_slice(&[0; 20_000]);
         socket.write_all(&bytes).unwrap();
         socket
-    });
-
-    let (socket, _) = listener.accept().await.unwrap();
-    let mut stream = TlsServerStream::accept(socket, |_| server.clone()).await.unwrap();
+    })
+    .await;
     let _open = client.join().unwrap();
     let mut received = BytesMut::with_capacity(64 * 1024);
     loop {
@@ -57,4 +71,32 @@ async fn bytes_after_the_closing_message_of_tls_end_the_connection() {
         }
     }
     assert_eq!(received, b"last"[..]);
+}
+
+#[tokio::test]
+async fn records_of_a_truncated_segment_are_not_sent_over_tls() {
+    let root = tempfile::tempdir().unwrap();
+    let options = DirectoryOptions { runs_threads: false, ..DirectoryOptions::new(NodeId(1)) };
+    let directory = LogDirectory::open(root.path(), options, Arc::new(RealDisk)).unwrap();
+    let (id, config) = (Uuid::from_u128(9 << 64), LogConfig::default());
+    let mut log = directory.open_log("orders", id, PartitionIndex(0), config).unwrap();
+    let mut batch = BatchBuilder::new(BatchOptions::default());
+    batch.append(Timestamp(1), None, Some(&[7; 10_000]), &[]);
+    let (leader_epoch, now, origin) = (LeaderEpoch(0), Timestamp(1), AppendOrigin::Client);
+    let context = AppendContext { leader_epoch, now, origin };
+    log.append_as_leader(&batch.build().unwrap(), context).unwrap();
+    let slice = log.reader().read(Offset(0), ReadLimit::new(Offset(1), 1 << 20)).unwrap();
+
+    let (mut stream, client) = connect(|tls, mut socket| {
+        let mut received = Vec::new();
+        // The server closes without the closing message of TLS.
+        let _ = Stream::new(tls, &mut socket).read_to_end(&mut received);
+        received
+    })
+    .await;
+    std::fs::File::create(root.path().join("orders-0/00000000000000000000.log")).unwrap();
+    let error = stream.try_write_vectored(&[IoSlice::new(&slice.records)]).unwrap_err();
+    assert!(!is_temporary(&error));
+    drop(stream);
+    assert!(client.join().unwrap().is_empty());
 }
