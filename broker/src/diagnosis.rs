@@ -6,6 +6,7 @@
 mod clocks;
 mod finding;
 mod observations;
+mod offline_storage;
 mod title;
 mod unavailable;
 
@@ -26,6 +27,7 @@ use crate::text::names::{NameKind, rewrite_names};
 
 pub use finding::Finding;
 pub use observations::{HeldLetters, NodeObservations, SlowFollower};
+pub use offline_storage::OfflineStorage;
 pub use unavailable::{UnavailableBroker, UnavailableBrokers};
 
 /// Stalls of one node that are told. Others mostly follow from them.
@@ -149,6 +151,7 @@ pub struct ClusterHealthCheck {
     under_min_isr: AffectedItems,
     under_replicated: AffectedItems,
     full_disks: AffectedItems,
+    offline_storage: offline_storage::OfflineStorageCheck,
     /// For each broker, the partitions with missing replicas in which it is not in sync.
     out_of_sync: BTreeMap<NodeId, usize>,
     moving: usize,
@@ -198,6 +201,8 @@ impl ClusterHealthCheck {
         noticed: &NodeObservations,
         may_know: impl Fn(ObservedName<'_>) -> bool,
     ) {
+        let may_describe = |topic: &str| may_know(ObservedName::Topic(topic));
+        self.offline_storage.note(node, &noticed.offline_storage, may_describe);
         for (partition, seconds) in &noticed.held_readers {
             let topic = partition.rsplit_once('-').map_or(&**partition, |(topic, _)| topic);
             let time = shown_duration(Duration::from_secs(*seconds));
@@ -303,6 +308,12 @@ impl ClusterHealthCheck {
         }
     }
 
+    /// Notes a data directory that DescribeLogDirs reports as offline. The cause comes with the
+    /// node's observations.
+    pub fn note_offline_directory(&mut self, node: NodeId, path: &str) {
+        self.offline_storage.note_directory(node, path);
+    }
+
     /// The finding about full disks, if there are any.
     #[must_use]
     pub fn full_disks(self) -> Option<Finding> {
@@ -314,6 +325,7 @@ impl ClusterHealthCheck {
     #[must_use]
     pub fn diagnose(self, missed: &UnavailableBrokers, quorum: Option<&QuorumStatus>) -> Diagnosis {
         let mut findings = Vec::from(missed.findings(quorum));
+        findings.extend(self.offline_storage.findings());
         findings.extend([
             self.hanging_nodes.finding(
                 "nodes that hang",

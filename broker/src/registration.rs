@@ -18,7 +18,7 @@ use milena_cluster::wire::broker_epoch;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{BrokerEpoch, NodeId, Uuid};
-use milena_storage::LogDirectory;
+use milena_storage::{LogDirectory, StorageError};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::config::{is_cordoned, unknown_cordoned_dirs};
@@ -86,9 +86,7 @@ impl BrokerLifecycle {
     /// [`JoinError`].
     pub async fn join(&self) -> Result<BrokerEpoch, JoinError> {
         let epoch = self.register().await?;
-        for directory in &self.directories {
-            directory.persist_broker_epoch(epoch).map_err(JoinError::Storage)?;
-        }
+        self.write_to_directories(|directory| directory.persist_broker_epoch(epoch))?;
         while !self.metadata.image().is_live(self.registration.id) {
             let pause = match self.send_heartbeat(epoch, false).await {
                 Ok(_) => RETRY_INTERVAL,
@@ -110,13 +108,30 @@ impl BrokerLifecycle {
         Ok(epoch)
     }
 
+    /// Writes to every data directory. The broker goes on without those that are offline, except
+    /// the one of the metadata log.
+    fn write_to_directories(
+        &self,
+        write: impl Fn(&LogDirectory) -> Result<(), StorageError>,
+    ) -> Result<(), JoinError> {
+        for directory in &self.directories {
+            let path = directory.path();
+            let is_essential = path == self.metadata_directory || self.directories.len() == 1;
+            match write(directory) {
+                Err(error) if is_essential || !error.is_offline() => {
+                    return Err(JoinError::Storage(path.to_owned(), error));
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
     async fn register(&self) -> Result<BrokerEpoch, JoinError> {
         if !self.is_alone().await {
             // If this run ends before the answer comes, the next run takes the registration over.
-            for directory in &self.directories {
-                let written = directory.persist_incarnation(self.registration.incarnation_id);
-                written.map_err(JoinError::Storage)?;
-            }
+            let incarnation_id = self.registration.incarnation_id;
+            self.write_to_directories(|directory| directory.persist_incarnation(incarnation_id))?;
         }
         let deadline = Instant::now() + self.registration_timeout;
         let mut log_at = Instant::now() + FIRST_LOG_AFTER;

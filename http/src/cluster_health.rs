@@ -12,6 +12,7 @@ use milena_cluster::transaction::TransactionState;
 use milena_protocol::api::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
 use milena_protocol::api::describe_log_dirs::{DescribeLogDirsRequest, DescribeLogDirsResult};
 use milena_protocol::api::list_transactions::ListTransactionsRequest;
+use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 use milena_storage::disk::DiskSpace;
 use serde::de::DeserializeOwned;
@@ -172,7 +173,9 @@ impl HttpRequestContext {
             self.examine_disks(&mut examination);
         }
         for (node, directory) in heard.directories() {
-            if let Some(space) = space(directory) {
+            if directory.error_code == ErrorCode::KAFKA_STORAGE_ERROR {
+                examination.note_offline_directory(node, &directory.log_dir);
+            } else if let Some(space) = space(directory) {
                 examination.check_disk(node, &directory.log_dir, space);
             }
         }

@@ -11,7 +11,7 @@ use utoipa::ToSchema;
 use crate::error::Failure;
 use crate::request_context::HttpRequestContext;
 use crate::state;
-use milena_broker::diagnosis::{ClusterHealthCheck, Finding};
+use milena_broker::diagnosis::{ClusterHealthCheck, Finding, NodeObservations, OfflineStorage};
 use milena_broker::security::{AclOperation, AclResource, RequestedApi};
 use milena_broker::system::blocking;
 use milena_broker::telemetry::metrics::Metrics;
@@ -40,25 +40,34 @@ impl HttpRequestContext {
     ///
     /// # Errors
     /// Why it cannot do its work.
-    fn readiness(&self) -> Result<Vec<Finding>, &'static str> {
+    fn readiness(&self) -> Result<Vec<Finding>, String> {
         let broker = &self.broker;
         let is_broker = broker.config.process_roles.broker;
-        if broker.replicas.directories().iter().any(|directory| directory.is_offline()) {
-            return Err("a data directory is offline; see the log, repair the disk and restart");
+        if let Some((path, cause)) = self.offline_storage().directories.first_key_value() {
+            return Err(format!(
+                "a data directory is offline: {path} ({cause}); fix the cause and restart the node"
+            ));
         }
         if is_broker && !broker.metadata.image().is_live(broker.node_id) {
-            return Err("this node is not registered yet");
+            return Err("this node is not registered yet".to_owned());
         }
         if !is_broker && broker.controller.quorum().leader == NodeId::NONE {
-            return Err("this node knows no leader of the metadata quorum");
+            return Err("this node knows no leader of the metadata quorum".to_owned());
         }
         let mut examination = ClusterHealthCheck::default();
         self.examine_disks(&mut examination);
         Ok(examination.full_disks().into_iter().collect())
     }
 
+    fn offline_storage(&self) -> OfflineStorage {
+        self.broker.replicas.storage_failures().into_iter().collect()
+    }
+
     /// Examines this node's disks.
     pub fn examine_disks(&self, examination: &mut ClusterHealthCheck) {
+        let noticed =
+            NodeObservations { offline_storage: self.offline_storage(), ..Default::default() };
+        examination.note_observations(self.broker.node_id, &noticed, |_| true);
         for directory in self.broker.replicas.directories() {
             if let Some(space) = directory.usage().space {
                 let path = directory.path().to_string_lossy();

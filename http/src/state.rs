@@ -1,6 +1,7 @@
 //! The node's state for a scrape of the metrics.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -9,6 +10,8 @@ use milena_cluster::configs::broker_keys;
 use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
 use milena_cluster::quorum::{QuorumRequest, QuorumResponse, ReplicaDescription, ResponseBody};
 use milena_protocol::ids::NodeId;
+use milena_storage::FailureScope;
+use milena_storage::disk::DiskSpace;
 
 use milena_broker::broker::Broker;
 use milena_broker::config::Config;
@@ -109,20 +112,7 @@ fn without_groups(broker: &Broker, address: Option<String>) -> NodeState {
             voters: quorum.members.len(),
             replicas: Vec::new(),
         },
-        log_directories: broker
-            .replicas
-            .directories()
-            .iter()
-            .map(|directory| {
-                let usage = directory.usage();
-                LogDirectoryState {
-                    path: directory.path().to_owned(),
-                    is_offline: directory.is_offline(),
-                    total_bytes: usage.space.map_or(0, |space| space.total_bytes),
-                    free_bytes: usage.space.map_or(0, |space| space.usable_bytes),
-                }
-            })
-            .collect(),
+        log_directories: log_directories(broker),
         directory_moves: broker.replicas.moves().state(),
         certificates: certificates(&broker.config),
         partitions,
@@ -155,6 +145,26 @@ pub fn certificates(config: &Config) -> Vec<CertificateState> {
 fn count(image: &MetadataImage, holds: impl Fn(&PartitionImage) -> bool) -> usize {
     let partitions = image.topics().flat_map(|topic| topic.partitions());
     partitions.filter(|(_, partition)| holds(partition)).count()
+}
+
+/// The data directories, including those that could not be opened.
+fn log_directories(broker: &Broker) -> Vec<LogDirectoryState> {
+    let failures = broker.replicas.storage_failures();
+    let state = |path: &Path, space: Option<DiskSpace>| {
+        let of = |scope| failures.iter().filter(move |failure| failure.scope == scope);
+        LogDirectoryState {
+            path: path.to_owned(),
+            is_offline: of(FailureScope::Directory).any(|failure| failure.path == path),
+            offline_logs: of(FailureScope::Log).filter(|it| it.path.starts_with(path)).count(),
+            total_bytes: space.map_or(0, |space| space.total_bytes),
+            free_bytes: space.map_or(0, |space| space.usable_bytes),
+        }
+    };
+    let open = broker.replicas.directories().iter();
+    let unusable = broker.replicas.unusable_directories().iter();
+    open.map(|directory| state(directory.path(), directory.usage().space))
+        .chain(unusable.map(|failure| state(&failure.path, None)))
+        .collect()
 }
 
 #[cfg(test)]

@@ -59,6 +59,11 @@ pub async fn open_remaining_logs(broker: Arc<Broker>) {
     }
 }
 
+/// Lets other replicas take over from logs that go offline, until the runtime ends.
+pub async fn report_offline_logs(broker: Arc<Broker>) {
+    broker.replicas.report_offline_logs().await;
+}
+
 /// Reports replicas to the controller that are in other directories than the metadata says, until
 /// the runtime ends (KIP-858).
 pub async fn publish_directory_assignments(broker: Arc<Broker>) {

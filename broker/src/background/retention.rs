@@ -62,6 +62,7 @@ fn apply_retention(broker: &Broker, to_all: bool) -> bool {
                 segments += removed;
                 partitions.insert(partition.to_string());
             }
+            Err(error) if error.is_offline() => {}
             Err(error) => tracing::warn!(%partition, %error, "retention failed"),
         }
     }

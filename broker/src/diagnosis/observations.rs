@@ -6,6 +6,7 @@ use std::time::Duration;
 use milena_protocol::ids::NodeId;
 use serde::{Deserialize, Serialize};
 
+use super::offline_storage::OfflineStorage;
 use crate::system::clock::WallClock;
 use crate::text::counts::counted;
 use crate::text::duration::shown_duration;
@@ -29,6 +30,8 @@ pub struct NodeObservations {
     pub stalled_seconds: u64,
     /// Followers that have lacked records of partitions that the node leads for seconds.
     pub slow_followers: BTreeMap<i32, SlowFollower>,
+    /// Data directories and logs that are offline.
+    pub offline_storage: OfflineStorage,
     /// The time at the node when it answered, in milliseconds since 1970; 0 if it does not tell.
     pub wall_clock_ms: i64,
     /// By how much that was ahead of the clock of who asked.

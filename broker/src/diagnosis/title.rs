@@ -22,6 +22,8 @@ fn singular(word: &str) -> &str {
     match word {
         "brokers" | "certificates" | "clocks" | "disks" | "followers" | "groups" | "nodes"
         | "partitions" | "topics" | "transactions" | "voters" => word.trim_end_matches('s'),
+        "directories" => "directory",
+        "logs" => "log",
         "are" => "is",
         "have" => "has",
         "do" => "does",

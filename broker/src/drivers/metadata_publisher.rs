@@ -94,9 +94,12 @@ impl MetadataPublisher {
     /// and lead in the same leader epoch with other records.
     fn persist_broker_epoch(&self, epoch: BrokerEpoch) {
         for directory in self.targets.replicas.directories() {
-            if let Err(error) = directory.persist_broker_epoch(epoch) {
-                // The directory is offline now, so its partitions get no role.
-                tracing::error!(%error, "cannot write the broker's epoch to a data directory");
+            // The partitions of an offline directory get no role.
+            if let Err(error) = directory.persist_broker_epoch(epoch)
+                && !error.is_offline()
+            {
+                let path = directory.path().display();
+                tracing::error!(%path, %error, "cannot write the broker's epoch to a data directory");
             }
         }
     }

@@ -143,6 +143,10 @@ pub fn observation(broker: &Broker, key: &str) -> Option<String> {
         let clients = broker.clients.with_metrics(broker.metrics.observed.clients.list());
         return serde_json::to_string(&clients).ok();
     }
+    if key == observations::OBSERVATIONS_KEY {
+        let offline = broker.replicas.storage_failures().into_iter().collect();
+        broker.metrics.observed.set_offline_storage(offline);
+    }
     broker.metrics.observed.setting(key)
 }
 

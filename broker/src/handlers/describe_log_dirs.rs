@@ -38,6 +38,15 @@ pub async fn handle(
     let cordoned = registered.and_then(|it| it.cordoned_log_dirs.as_deref()).unwrap_or_default();
     let partitions = broker.replicas.all();
     let moves = broker.replicas.moves().all();
+    let unusable = broker.replicas.unusable_directories().iter();
+    let unusable = unusable.map(|failure| DescribeLogDirsResult {
+        error_code: ErrorCode::KAFKA_STORAGE_ERROR,
+        log_dir: failure.path.to_string_lossy().as_ref().into(),
+        topics: Vec::new(),
+        total_bytes: -1,
+        usable_bytes: -1,
+        is_cordoned: false,
+    });
     let results = broker
         .replicas
         .directories()
@@ -87,6 +96,7 @@ pub async fn handle(
                 is_cordoned: cordoned.contains(&directory.id()),
             }
         })
+        .chain(unusable)
         .collect();
     DescribeLogDirsResponse { results, ..Default::default() }
 }

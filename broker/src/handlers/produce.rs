@@ -176,7 +176,9 @@ impl PendingAppends {
             let error_code = match tokio::time::timeout_at(deadline, acknowledged).await {
                 Ok(Ok(())) => continue,
                 Ok(Err(NotAcknowledged::Storage(error))) => {
-                    tracing::error!(partition = %append.partition, %error, "sync failed");
+                    if !error.is_offline() {
+                        tracing::error!(partition = %append.partition, %error, "sync failed");
+                    }
                     ErrorCode::KAFKA_STORAGE_ERROR
                 }
                 Ok(Err(NotAcknowledged::Refused(code))) => code,

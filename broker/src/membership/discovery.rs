@@ -74,7 +74,7 @@ pub enum JoinError {
         /// The address of the other node.
         server: String,
     },
-    /// The cluster's servers cannot be written to the disk.
+    /// A file in the data directory cannot be read or written. The error names it.
     Io(std::io::Error),
 }
 
@@ -117,7 +117,7 @@ impl fmt::Display for JoinError {
             Self::Io(error) => {
                 write!(
                     f,
-                    "cannot join: the cluster's servers cannot be written to the disk: {error}"
+                    "cannot use the data directory: {error}; fix the cause and start the node again"
                 )
             }
         }

@@ -20,8 +20,12 @@ pub(super) fn read(directory: &Path, name: &str) -> io::Result<Option<String>> {
         {
             Ok(None)
         }
-        Err(error) => Err(error),
+        Err(error) => Err(with_path(directory, name, &error)),
     }
+}
+
+fn with_path(directory: &Path, name: &str, error: &io::Error) -> io::Error {
+    io::Error::new(error.kind(), format!("{}: {error}", directory.join(name).display()))
 }
 
 /// The value of a key.
@@ -35,6 +39,10 @@ pub(super) fn value<'a>(text: &'a str, key: &str) -> Option<&'a str> {
 /// # Errors
 /// When the disk refuses; the old file then remains.
 pub(super) fn replace(directory: &Path, name: &str, text: &str) -> io::Result<()> {
+    write_and_rename(directory, name, text).map_err(|error| with_path(directory, name, &error))
+}
+
+fn write_and_rename(directory: &Path, name: &str, text: &str) -> io::Result<()> {
     create_data_directory(directory)?;
     let temporary = directory.join(format!("{name}.tmp"));
     let mut file = File::create(&temporary)?;
@@ -52,6 +60,6 @@ pub(super) fn remove(directory: &Path, name: &str) -> io::Result<()> {
     match fs::remove_file(directory.join(name)) {
         Ok(()) => File::open(directory)?.sync_all(),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        Err(error) => Err(error),
+        Err(error) => Err(with_path(directory, name, &error)),
     }
 }

@@ -61,7 +61,8 @@ pub(super) fn publish_targets(config: &Config, resources: &NodeResources) -> Pub
         static_values.clone(),
         record_validation(config),
         resources.directories.clone(),
-    );
+    )
+    .with_unusable_directories(resources.unusable_directories.clone());
     PublishTargets {
         replicas: Arc::new(replicas),
         metadata: Arc::new(MetadataCache::new(image)),

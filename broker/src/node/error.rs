@@ -5,6 +5,7 @@ use std::io;
 
 use milena_storage::OpenDirectoryError;
 
+use super::directory_check::next_step;
 use crate::drivers::controller::FatalError;
 use crate::membership;
 use crate::membership::removal_notice::RemovalNotice;
@@ -44,6 +45,9 @@ impl fmt::Display for StartError {
             }
             Self::Directory(error @ OpenDirectoryError::Foreign { .. }) => {
                 write!(f, "{error}; set log.dirs to the right directory, or correct the setting")
+            }
+            Self::Directory(failed @ OpenDirectoryError::Io { error, .. }) => {
+                write!(f, "cannot use the data directory: {failed}; {}", next_step(error))
             }
             Self::Directory(error) => write!(f, "cannot use the data directory: {error}"),
             Self::Bind { key, listener, error } if error.kind() == io::ErrorKind::AddrInUse => {
@@ -110,6 +114,7 @@ impl From<EndOfLife> for ServeError {
 impl fmt::Display for ServeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::Join(error @ JoinError::Storage(..)) => error.fmt(f),
             Self::Join(error) => write!(f, "cannot join the cluster: {error}"),
             Self::Ended(end) => end.fmt(f),
             Self::Removed(removed) => removed.fmt(f),

@@ -1,6 +1,7 @@
 //! A node as a whole: from a configuration to a broker and a controller that serve.
 
 mod broker_state;
+mod directory_check;
 mod error;
 mod join;
 mod ports;

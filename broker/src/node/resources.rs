@@ -8,8 +8,11 @@ use std::sync::Arc;
 use milena_cluster::configs::broker_keys;
 use milena_cluster::controller::brokers::BrokerRegistration;
 use milena_protocol::ids::{BrokerEpoch, NodeId, Uuid};
-use milena_storage::{DirectoryOptions, LogDirectory};
+use milena_storage::{
+    DirectoryOptions, FailureScope, LogDirectory, OpenDirectoryError, StorageFailure,
+};
 
+use super::directory_check::check_directory;
 use super::error::StartError;
 use super::ports::endpoints;
 use crate::config::Config;
@@ -28,6 +31,8 @@ pub(super) struct NodeResources {
     pub(super) cluster_id: String,
     pub(super) bound: Vec<BoundListener>,
     pub(super) directories: Vec<Arc<LogDirectory>>,
+    /// The directories of `log.dirs` that could not be opened. The node runs without them.
+    pub(super) unusable_directories: Vec<StorageFailure>,
     /// The one of `directories` that holds the metadata log.
     pub(super) metadata_directory: Arc<LogDirectory>,
 }
@@ -46,14 +51,22 @@ impl NodeResources {
             .clone()
             .or_else(|| known_property(config, "cluster.id"))
             .unwrap_or_else(|| new_cluster_id(config));
-        let directories = open_directories(config, node_id, &cluster_id, environment)?;
+        let (directories, unusable_directories) =
+            open_directories(config, node_id, &cluster_id, environment)?;
         let metadata_directory = directories
             .iter()
             .find(|directory| directory.path() == config.metadata_log_dir)
             .or(directories.first())
             .cloned()
             .ok_or_else(|| StartError::Unsupported("log.dirs names no directory".into()))?;
-        Ok(Self { node_id, cluster_id, bound, directories, metadata_directory })
+        Ok(Self {
+            node_id,
+            cluster_id,
+            bound,
+            directories,
+            unusable_directories,
+            metadata_directory,
+        })
     }
 
     /// How this run of the broker registers. `registered_as` is the incarnation id of a
@@ -75,10 +88,27 @@ impl NodeResources {
     }
 }
 
-/// A value in the first directory's `meta.properties`.
+/// The directory of `log.dirs` that holds the metadata log. The node cannot run without it.
+fn essential_directory(config: &Config) -> &Path {
+    let named = config.log_dirs.iter().find(|path| **path == config.metadata_log_dir);
+    named.or(config.log_dirs.first()).unwrap_or(&config.metadata_log_dir)
+}
+
+/// Checks the directory in which the node keeps its identity and the metadata log.
+pub(super) fn check_metadata_directory(config: &Config) -> Result<(), StartError> {
+    check_directory(essential_directory(config)).map_err(StartError::Directory)
+}
+
+/// A value in `meta.properties` beside the metadata log. After that disk was replaced, the other
+/// directories still have the node id; the node has to find its cluster again.
 pub(super) fn known_property(config: &Config, key: &str) -> Option<String> {
-    let path = config.log_dirs.first()?.join("meta.properties");
-    let text = std::fs::read_to_string(path).ok()?;
+    let mut others = config.log_dirs.iter().filter(|_| key == "node.id");
+    read_property(essential_directory(config), key)
+        .or_else(|| others.find_map(|directory| read_property(directory, key)))
+}
+
+fn read_property(directory: &Path, key: &str) -> Option<String> {
+    let text = std::fs::read_to_string(directory.join("meta.properties")).ok()?;
     text.lines()
         .filter_map(|line| line.split_once('='))
         .find(|(name, _)| name.trim() == key)
@@ -102,12 +132,13 @@ fn new_cluster_id(config: &Config) -> String {
     uuid_of(&sorted.into_iter().collect::<Vec<_>>().join(",")).to_string()
 }
 
+/// Returns the directories that were opened, and the failures of the others.
 fn open_directories(
     config: &Config,
     node_id: NodeId,
     cluster_id: &str,
     environment: &NodeEnvironment,
-) -> Result<Vec<Arc<LogDirectory>>, StartError> {
+) -> Result<(Vec<Arc<LogDirectory>>, Vec<StorageFailure>), StartError> {
     let count = config.log_dirs.len().max(1);
     let open = |path: &std::path::PathBuf| {
         let mut options = DirectoryOptions::new(node_id);
@@ -117,16 +148,34 @@ fn open_directories(
         options.runs_threads = environment.threads == ThreadingMode::Own;
         open_directory(path, options, environment)
     };
-    config.log_dirs.iter().map(open).collect()
+    let (mut directories, mut unusable) = (Vec::new(), Vec::new());
+    for path in &config.log_dirs {
+        match open(path) {
+            Ok(directory) => directories.push(directory),
+            // A directory that is in use or belongs to another node is a mistake in the settings.
+            Err(error @ (OpenDirectoryError::Io { .. } | OpenDirectoryError::Malformed { .. }))
+                if path != essential_directory(config) =>
+            {
+                unusable.push(StorageFailure {
+                    scope: FailureScope::Directory,
+                    path: path.clone(),
+                    operation: "open the directory",
+                    cause: error.to_string(),
+                });
+            }
+            Err(error) => return Err(StartError::Directory(error)),
+        }
+    }
+    Ok((directories, unusable))
 }
 
 fn open_directory(
     path: &Path,
     options: DirectoryOptions,
     environment: &NodeEnvironment,
-) -> Result<Arc<LogDirectory>, StartError> {
-    let opened = LogDirectory::open(path, options, environment.disk.clone());
-    let directory = opened.map_err(StartError::Directory)?;
+) -> Result<Arc<LogDirectory>, OpenDirectoryError> {
+    check_directory(path)?;
+    let directory = LogDirectory::open(path, options, environment.disk.clone())?;
     for name in directory.quarantined() {
         let path = path.display();
         tracing::warn!(%path, name, "unknown entry in the data directory left alone");

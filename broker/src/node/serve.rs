@@ -221,6 +221,7 @@ fn start_background_tasks(broker: &Arc<Broker>, deleted_topics: UnboundedReceive
     broker
         .tasks
         .spawn("places of logs", log_directories::publish_directory_assignments(broker.clone()));
+    broker.tasks.spawn("offline logs", log_directories::report_offline_logs(broker.clone()));
     broker.tasks.spawn("moves between disks", directory_moves::move_replicas(broker.clone()));
     broker.tasks.spawn("loading of transactions", coordinators::load_transactions(broker.clone()));
     broker.tasks.spawn("loading of share groups", coordinators::load_share_states(broker.clone()));

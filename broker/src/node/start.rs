@@ -22,7 +22,7 @@ use super::error::StartError;
 use super::join::{check_not_removed, check_roles, join_cluster};
 use super::ports::{BoundHttpListener, NodePorts, controller_listener};
 use super::quorum_seat::{QuorumSeat, restore};
-use super::resources::NodeResources;
+use super::resources::{NodeResources, check_metadata_directory};
 use crate::background::certificates::begin_with_valid_certificates;
 use crate::background::log_directories::maintain_directories;
 use crate::broker::Broker;
@@ -64,6 +64,7 @@ impl Node {
     /// # Errors
     /// [`StartError`].
     pub fn start(mut config: Config, began: Instant) -> Result<Self, StartError> {
+        check_metadata_directory(&config)?;
         check_not_removed(&config)?;
         let mut ports = NodePorts::take(&mut config)?;
         begin_with_valid_certificates(&config);
@@ -81,6 +82,7 @@ impl Node {
         mut config: Config,
         began: Instant,
     ) -> Result<Self, StartError> {
+        check_metadata_directory(&config)?;
         check_not_removed(&config)?;
         let mut ports = NodePorts::take(&mut config)?;
         begin_with_valid_certificates(&config);

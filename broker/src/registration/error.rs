@@ -15,8 +15,8 @@ pub enum JoinError {
     Refused(ErrorCode),
     /// No controller answers.
     NoController(ErrorCode),
-    /// Its epoch cannot be written to the disk.
-    Storage(StorageError),
+    /// Its epoch cannot be written to this data directory.
+    Storage(PathBuf, StorageError),
     /// It was registered, and has to leave.
     Ended(EndOfLife),
 }
@@ -99,9 +99,11 @@ impl std::fmt::Display for JoinError {
                 "no active controller answers ({code}); look whether a majority of \
                  controller.quorum.voters runs and can be reached from here"
             ),
-            Self::Storage(error) => {
-                write!(f, "cannot write the broker's epoch to the disk: {error}")
-            }
+            Self::Storage(path, error) => write!(
+                f,
+                "cannot use the data directory {}: {error}; fix the cause and start the node again",
+                path.display()
+            ),
             Self::Ended(end) => end.fmt(f),
         }
     }

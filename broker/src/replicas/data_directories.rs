@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use milena_protocol::ids::{PartitionIndex, Uuid};
-use milena_storage::{Log, LogConfig, LogDirectory, OpenLogError, locate_log};
+use milena_storage::{Log, LogConfig, LogDirectory, OpenLogError, StorageError, locate_log};
 
+use super::disk_failures::DiskFailures;
 use super::full_disks::FullDisks;
 use crate::telemetry::names::PartitionName;
 
@@ -23,12 +24,13 @@ pub(super) struct OpenedLog {
 pub(super) struct DataDirectories {
     all: Vec<Arc<LogDirectory>>,
     full_disks: Arc<FullDisks>,
+    pub(super) failures: DiskFailures,
 }
 
 impl DataDirectories {
     /// Directories that are open.
     pub(super) fn new(all: Vec<Arc<LogDirectory>>) -> Self {
-        Self { all, full_disks: Arc::default() }
+        Self { failures: DiskFailures::watch(&all), all, full_disks: Arc::default() }
     }
 
     /// All of them.
@@ -67,6 +69,9 @@ impl DataDirectories {
         config: &LogConfig,
     ) -> Result<OpenedLog, OpenLogError> {
         let located = locate_log(&self.all, (topic, topic_id, index), named)?;
+        if located.is_none() {
+            self.check_not_on_unusable_disk(named)?;
+        }
         let is_orphan = located.as_ref().is_some_and(|located| located.is_orphan);
         let named = named.and_then(|id| self.find(id)).or_else(|| self.emptiest(is_cordoned));
         let named = named.expect("a broker has at least one data directory");
@@ -97,6 +102,18 @@ impl DataDirectories {
                 another directory takes its place, and may lack the newest records");
         }
         Ok(OpenedLog { log, directory_id: directory.id(), is_orphan })
+    }
+
+    /// A log whose directory is unknown may be in one that could not be opened. An empty log must
+    /// not take its place.
+    fn check_not_on_unusable_disk(&self, named: Option<Uuid>) -> Result<(), StorageError> {
+        let is_unknown = |id| id != Uuid::UNASSIGNED_DIRECTORY && self.find(id).is_none();
+        match self.failures.unusable_directories.first() {
+            Some(unusable) if named.is_some_and(is_unknown) => {
+                Err(StorageError::Offline { reason: unusable.cause.clone() })
+            }
+            _ => Ok(()),
+        }
     }
 
     /// The directory with the fewest logs; one that works and is not cordoned if there is any.

@@ -252,6 +252,9 @@ impl<'a> FollowerStep<'a> {
 
     /// The disk refused. A full disk gets room again, and nothing was changed.
     fn storage_failed(&mut self, error: &StorageError) -> StepEnd {
+        if error.is_offline() {
+            return StepEnd::Failed(ErrorCode::KAFKA_STORAGE_ERROR);
+        }
         if !error.is_transient() {
             return self.failed(error);
         }

@@ -4,6 +4,7 @@ mod append_result;
 pub mod context;
 mod data_directories;
 pub mod directory_moves;
+mod disk_failures;
 pub mod error_codes;
 pub mod event_digest;
 pub mod fetcher;

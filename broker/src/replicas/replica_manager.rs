@@ -27,6 +27,7 @@ use super::registry::PartitionRegistry;
 use super::replication_quotas::ThrottleRates;
 use crate::diagnosis::SlowFollower;
 
+mod failures;
 mod relocation;
 mod roles;
 

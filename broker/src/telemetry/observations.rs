@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use super::client_metrics::ClientMetrics;
 use super::stalls::StallBoard;
 use super::topic_rates::TopicRates;
-use crate::diagnosis::NodeObservations;
+use crate::diagnosis::{NodeObservations, OfflineStorage};
 use crate::system::clock::WallClock;
 
 /// The setting with the [`NodeObservations`].
@@ -34,6 +34,7 @@ pub struct Observed {
     pub stalls: StallBoard,
     /// The metrics of clients.
     pub clients: ClientMetrics,
+    offline_storage: Mutex<OfflineStorage>,
     noticed: Mutex<Arc<NodeObservations>>,
 }
 
@@ -43,10 +44,16 @@ impl Observed {
     pub fn noticed(&self) -> Arc<NodeObservations> {
         let mut noticed = self.noticed.lock().clone();
         let told = Arc::make_mut(&mut noticed);
+        told.offline_storage = self.offline_storage.lock().clone();
         told.stalls = self.stalls.now();
         told.stalled_seconds = self.stalls.longest().as_secs();
         told.wall_clock_ms = WallClock.now().0;
         noticed
+    }
+
+    /// Replaces the list of offline data directories and logs.
+    pub fn set_offline_storage(&self, offline: OfflineStorage) {
+        *self.offline_storage.lock() = offline;
     }
 
     /// Replaces what the node has noticed.

@@ -305,13 +305,20 @@ impl MetricsCollector {
         let families = [
             ("milena_log_directory_total_bytes", "Size of the file system"),
             ("milena_log_directory_free_bytes", "Free space on the file system"),
+            ("milena_log_directory_offline", "1 if the data directory is offline"),
+            ("milena_log_directory_offline_logs", "Logs that are offline in an online directory"),
         ];
         for (index, (name, help)) in families.into_iter().enumerate() {
             let mut family = page.family(name, help, MetricType::Gauge)?;
             for (directory, path) in directories.iter().zip(&paths) {
-                let bytes = if index == 0 { directory.total_bytes } else { directory.free_bytes };
+                let value = match index {
+                    0 => directory.total_bytes,
+                    1 => directory.free_bytes,
+                    2 => u64::from(directory.is_offline),
+                    _ => directory.offline_logs as u64,
+                };
                 let labels = [("path", path.as_ref())];
-                family.encode_family(&labels)?.encode_gauge(&bytes)?;
+                family.encode_family(&labels)?.encode_gauge(&value)?;
             }
         }
         Ok(())

@@ -168,6 +168,8 @@ pub struct LogDirectoryState {
     pub path: PathBuf,
     /// Whether it has failed.
     pub is_offline: bool,
+    /// The logs in it that are offline on their own.
+    pub offline_logs: usize,
     /// The size of the file system.
     pub total_bytes: u64,
     /// The free space on the file system.

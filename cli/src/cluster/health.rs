@@ -8,7 +8,7 @@ use std::time::Duration;
 use clap::Args;
 use futures_util::future::join_all;
 use milena_client::admin::{
-    Admin, ClusterDescription, DescribedBroker, LogDir, QuorumStatus, Reassignment,
+    Admin, ClusterDescription, DescribedBroker, LogDirStatus, QuorumStatus, Reassignment,
     TransactionFilter,
 };
 use milena_client::error::ClientError;
@@ -95,7 +95,7 @@ struct HealthSnapshot {
     /// Partitions that are being reassigned, with their new replicas.
     adding: BTreeMap<(String, PartitionIndex), Vec<NodeId>>,
     /// The log directories of the brokers that answer.
-    directories: Vec<(NodeId, LogDir)>,
+    directories: Vec<(NodeId, LogDirStatus)>,
     /// What the brokers have noticed about themselves.
     observations: Vec<(NodeId, NodeObservations)>,
     /// Brokers that are not fenced and do not answer.
@@ -191,7 +191,9 @@ impl HealthSnapshot {
             examination.note_observations(*node, noticed, |_| true);
         }
         for (node, directory) in &self.directories {
-            if let Some(space) = space(directory) {
+            if directory.is_offline {
+                examination.note_offline_directory(*node, &directory.path);
+            } else if let Some(space) = space(directory) {
                 examination.check_disk(*node, &directory.path, space);
             }
         }
@@ -289,17 +291,16 @@ async fn count_known_voters(admin: &Admin) -> usize {
 async fn directories(
     admin: &Admin,
     cluster: &ClusterDescription,
-) -> (Vec<(NodeId, LogDir)>, Vec<NodeId>) {
+) -> (Vec<(NodeId, LogDirStatus)>, Vec<NodeId>) {
     let active = cluster.brokers.iter().filter(|broker| !broker.is_fenced);
     let asked = active.map(|broker| async move {
-        (broker.node_id, timeout(BROKER_TIMEOUT, admin.describe_log_dirs(broker.node_id)).await)
+        (broker.node_id, timeout(BROKER_TIMEOUT, admin.all_log_dirs(broker.node_id)).await)
     });
     let (mut directories, mut silent) = (Vec::new(), Vec::new());
     for (node_id, answer) in join_all(asked).await {
         match answer {
             Ok(Ok(own)) => directories.extend(own.into_iter().map(|one| (node_id, one))),
-            // The broker answers that a disk has failed or that the caller lacks the right, so it
-            // is alive.
+            // The broker responds that the caller lacks the permission, so it is alive.
             Ok(Err(ClientError::Refused { .. })) => {}
             Ok(Err(_)) | Err(_) => silent.push(node_id),
         }
@@ -308,7 +309,7 @@ async fn directories(
 }
 
 /// The free space of a directory's volume, if the broker reports it.
-fn space(directory: &LogDir) -> Option<DiskSpace> {
+fn space(directory: &LogDirStatus) -> Option<DiskSpace> {
     Some(DiskSpace {
         total_bytes: u64::try_from(directory.total_bytes).ok()?,
         usable_bytes: u64::try_from(directory.usable_bytes).ok()?,

@@ -277,7 +277,7 @@ impl FetchOperation {
             // The leader may have acknowledged records that this follower does not have yet.
             return ErrorCode::OFFSET_NOT_AVAILABLE;
         }
-        if code == ErrorCode::KAFKA_STORAGE_ERROR {
+        if code == ErrorCode::KAFKA_STORAGE_ERROR && !error.is_offline() {
             tracing::error!(%partition, %error, "cannot read the log");
         }
         code

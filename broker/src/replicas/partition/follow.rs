@@ -143,7 +143,9 @@ impl Partition {
                 tracing::warn!(partition = %self, %error, "a follower waits until it can sync");
             }
             Err(NotSynced::Storage(error)) => {
-                tracing::error!(partition = %self, %error, "a follower cannot sync");
+                if !error.is_offline() {
+                    tracing::error!(partition = %self, %error, "a follower cannot sync");
+                }
                 if let Some(following) = self.state.lock(Work::Follow).following_mut() {
                     following.failed = Some(ErrorCode::KAFKA_STORAGE_ERROR);
                 }

@@ -18,7 +18,6 @@ use super::super::opening_queue::{TopicIdPartition, UnopenedLogs};
 use super::super::partition::{Partition, PartitionIdentity};
 use super::super::partition_throttle::ThrottledRoles;
 use super::ReplicaManager;
-use crate::telemetry::names::PartitionName;
 
 /// Threads that open logs side by side.
 const OPENERS: usize = 2;
@@ -116,7 +115,9 @@ impl ReplicaManager {
             }
             return true;
         };
-        tracing::error!(partition = %hosted, %error, "cannot lead or follow");
+        if !error.is_offline() {
+            tracing::error!(partition = %hosted, %error, "cannot lead or follow");
+        }
         self.failed.write().insert(key);
         !error.is_transient()
     }
@@ -130,8 +131,8 @@ impl ReplicaManager {
         let (leader, epoch) = (partition.leader, partition.leader_epoch);
         self.throttle(hosted, config);
         let is_lacking = self.is_lacking(hosted, image, partition);
-        let directory =
-            if is_lacking { Uuid::LOST_DIRECTORY } else { hosted.announced_directory() };
+        let is_lost = is_lacking || hosted.reader().has_failed();
+        let directory = if is_lost { Uuid::LOST_DIRECTORY } else { hosted.announced_directory() };
         if partition.directory_of(self.node) == Some(directory) {
             self.shared.directory_reported(topic.id(), *index);
         } else {
@@ -246,8 +247,7 @@ impl ReplicaManager {
             match self.open_one(assignment) {
                 Ok(partition) => opened.partitions.push(partition),
                 Err(error) => {
-                    let partition = PartitionName(assignment.topic.name(), assignment.index);
-                    tracing::error!(%partition, %error, "cannot open the log");
+                    self.note_open_failure(assignment.topic.name(), assignment.key(), &error);
                     opened.failed.push(assignment.key());
                     if is_out_of_resources(&error) {
                         opened.without_room.push(assignment.key());

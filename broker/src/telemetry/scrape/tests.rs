@@ -45,6 +45,7 @@ fn node() -> NodeState {
             total_bytes: 100,
             free_bytes: 60,
             is_offline: false,
+            offline_logs: 0,
         }],
         certificates: vec![CertificateState {
             path: "/node.pem".into(),

@@ -1,0 +1,61 @@
+//! Data directories and logs that are offline. Each failure is logged once, when it happens.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use milena_storage::{FailureScope, LogDirectory, StorageFailure};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use super::opening_queue::TopicIdPartition;
+
+/// The failures that the open data directories do not keep track of themselves.
+#[derive(Debug, Default)]
+pub(super) struct DiskFailures {
+    /// Directories of `log.dirs` that could not be opened at start.
+    pub(super) unusable_directories: Vec<StorageFailure>,
+    /// Logs that could not be opened in a directory that works.
+    pub(super) unopened_logs: Mutex<BTreeMap<TopicIdPartition, StorageFailure>>,
+    /// Notified when an open log goes offline on its own.
+    pub(super) log_failed: Arc<Notify>,
+}
+
+impl DiskFailures {
+    /// Starts to log the failures of these directories.
+    pub(super) fn watch(directories: &[Arc<LogDirectory>]) -> Self {
+        let failures = Self::default();
+        for directory in directories {
+            let log_failed = Arc::clone(&failures.log_failed);
+            directory.on_failure(move |failure| {
+                log_failure(failure);
+                if failure.scope == FailureScope::Log {
+                    log_failed.notify_one();
+                }
+            });
+        }
+        failures
+    }
+}
+
+/// Writes the one ERROR line of a failure.
+pub(super) fn log_failure(failure: &StorageFailure) {
+    let StorageFailure { scope, path, operation, cause } = failure;
+    let path = path.display();
+    match scope {
+        FailureScope::Directory => tracing::error!(
+            %path,
+            operation,
+            cause,
+            "a data directory is offline, and other replicas take over its partitions; fix the \
+             cause or replace the disk, then restart the node (docs/operations.md, \"A failed \
+             disk\")"
+        ),
+        FailureScope::Log => tracing::error!(
+            %path,
+            operation,
+            cause,
+            "a log is offline, and another replica takes over its partition; fix the cause, then \
+             restart the node (docs/operations.md, \"A failed disk\")"
+        ),
+    }
+}

@@ -1,0 +1,86 @@
+//! Reports offline storage to operators, and offline logs to the controller. Offline directories
+//! reach the controller with the broker's heartbeats.
+
+use std::path::PathBuf;
+
+use milena_cluster::controller::directories::DirectoryAssignment;
+use milena_protocol::ids::Uuid;
+use milena_storage::{FailureScope, OpenLogError, StorageFailure};
+
+use super::super::disk_failures::log_failure;
+use super::super::opening_queue::TopicIdPartition;
+use super::ReplicaManager;
+use crate::telemetry::names::PartitionName;
+
+impl ReplicaManager {
+    /// Adds the data directories that could not be opened at start, and logs them.
+    #[must_use]
+    pub fn with_unusable_directories(mut self, unusable: Vec<StorageFailure>) -> Self {
+        unusable.iter().for_each(log_failure);
+        self.directories.failures.unusable_directories = unusable;
+        self
+    }
+
+    /// The data directories that could not be opened at start.
+    #[must_use]
+    pub fn unusable_directories(&self) -> &[StorageFailure] {
+        &self.directories.failures.unusable_directories
+    }
+
+    /// All data directories and single logs that are offline.
+    #[must_use]
+    pub fn storage_failures(&self) -> Vec<StorageFailure> {
+        let mut failures = self.unusable_directories().to_vec();
+        failures.extend(self.directories().iter().flat_map(|directory| directory.failures()));
+        let failed = self.failed.read();
+        let unopened = self.directories.failures.unopened_logs.lock();
+        let current = unopened.iter().filter(|(replica, _)| failed.contains(replica));
+        failures.extend(current.map(|(_, failure)| failure.clone()));
+        failures
+    }
+
+    /// Reports logs to the controller as they go offline, until the runtime ends.
+    pub async fn report_offline_logs(&self) {
+        loop {
+            self.directories.failures.log_failed.notified().await;
+            for partition in self.all().iter().filter(|it| it.reader().has_failed()) {
+                self.report_lost((partition.topic_id(), partition.index()));
+            }
+        }
+    }
+
+    /// Logs why a log was not opened. If only that log is affected, another replica takes over.
+    pub(super) fn note_open_failure(
+        &self,
+        topic: &str,
+        replica: TopicIdPartition,
+        error: &OpenLogError,
+    ) {
+        let partition = PartitionName(topic, replica.1);
+        match error {
+            OpenLogError::Io { path, error } => {
+                self.note_unopened_log(replica, path.clone(), error.to_string());
+            }
+            OpenLogError::Storage(error) if error.is_offline() => {
+                tracing::debug!(%partition, %error, "cannot open the log");
+            }
+            error => tracing::error!(%partition, %error, "cannot open the log"),
+        }
+    }
+
+    fn note_unopened_log(&self, replica: TopicIdPartition, path: PathBuf, cause: String) {
+        let operation = "open a log";
+        let failure = StorageFailure { scope: FailureScope::Log, path, operation, cause };
+        let known = self.directories.failures.unopened_logs.lock().insert(replica, failure.clone());
+        if known.as_ref() != Some(&failure) {
+            log_failure(&failure);
+        }
+        self.report_lost(replica);
+    }
+
+    /// Takes a replica out of the ISR and the elections, unless no other replica is eligible.
+    fn report_lost(&self, (topic_id, partition): TopicIdPartition) {
+        let directory = Uuid::LOST_DIRECTORY;
+        self.shared.report_directory(DirectoryAssignment { directory, topic_id, partition });
+    }
+}

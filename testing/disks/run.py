@@ -1,0 +1,315 @@
+#!/usr/bin/env python3
+"""Runs nodes on real file systems that fill up or shut down. Needs root and loop devices.
+
+Exits with 0 if all scenarios pass, 1 if one fails, and 2 if something that it needs is missing.
+"""
+
+import argparse
+import contextlib
+import errno
+import fcntl
+import json
+import os
+import shutil
+import struct
+import subprocess
+import sys
+import tempfile
+import time
+import urllib.request
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any
+
+# XFS needs at least 300 MB.
+IMAGE_BYTES = {"ext4": 128 << 20, "xfs": 320 << 20, "btrfs": 256 << 20}
+FS_IOC_SHUTDOWN = 0x8004587D
+SHUTDOWN_WITHOUT_FLUSH = 2
+TIMEOUT_SECONDS = 90
+
+
+class ScenarioError(Exception):
+    """A node did not behave as the manual says."""
+
+
+class UnavailableError(Exception):
+    """This machine cannot run a scenario."""
+
+
+def check(holds: bool, what: str) -> None:
+    if not holds:
+        raise ScenarioError(what)
+
+
+def until(what: str, holds: Callable[[], bool]) -> None:
+    deadline = time.monotonic() + TIMEOUT_SECONDS
+    while not holds():
+        check(time.monotonic() < deadline, f"timed out waiting until {what}")
+        time.sleep(0.3)
+
+
+class Disk:
+    """A file system in an image file."""
+
+    def __init__(self, root: Path, file_system: str) -> None:
+        self.file_system = file_system
+        self.image = root / "image"
+        self.path = root / "disk"
+        self.path.mkdir()
+
+    def format_and_mount(self) -> None:
+        self.image.unlink(missing_ok=True)
+        with self.image.open("wb") as image:
+            image.truncate(IMAGE_BYTES[self.file_system])
+        for command in (
+            [f"mkfs.{self.file_system}", "-q", str(self.image)],
+            ["mount", "-o", "loop", str(self.image), str(self.path)],
+        ):
+            done = subprocess.run(command, capture_output=True, text=True, check=False)
+            if done.returncode != 0:
+                raise UnavailableError(f"{' '.join(command)}: {done.stderr.strip()}")
+
+    def unmount(self) -> None:
+        """Also detaches the loop device. Does nothing if the disk is not mounted."""
+        subprocess.run(["umount", str(self.path)], capture_output=True, check=False)
+
+    def fill(self) -> None:
+        # Delayed allocation gives some space back at each sync.
+        for chunk_bytes in (1 << 20, 4096, 4096):
+            with (self.path / "filler").open("ab", buffering=0) as filler:
+                try:
+                    while True:
+                        filler.write(b"x" * chunk_bytes)
+                except OSError as error:
+                    if error.errno != errno.ENOSPC:
+                        raise
+            self.sync()
+
+    def free(self) -> None:
+        (self.path / "filler").unlink()
+        self.sync()
+
+    def sync(self) -> None:
+        subprocess.run(["sync", "-f", str(self.path)], check=True)
+
+    def shut_down(self) -> None:
+        """Does what the file system does after an I/O error."""
+        self.sync()
+        descriptor = os.open(self.path, os.O_RDONLY)
+        try:
+            fcntl.ioctl(descriptor, FS_IOC_SHUTDOWN, struct.pack("I", SHUTDOWN_WITHOUT_FLUSH))
+        except OSError as error:
+            message = f"this kernel cannot shut down {self.file_system}: {error}"
+            raise UnavailableError(message) from error
+        finally:
+            os.close(descriptor)
+
+
+class Node:
+    """A process of `milena serve`."""
+
+    def __init__(self, run: "Run", node_id: int, directories: list[Path]) -> None:
+        self.binary = run.binary
+        self.address = f"127.0.0.1:{run.first_port + 2 * node_id}"
+        self.http = f"http://127.0.0.1:{run.first_port + 2 * node_id + 1}"
+        self.log = run.root / f"node{node_id}.log"
+        self.settings = [
+            f"node.id={node_id}",
+            f"listeners=PLAINTEXT://{self.address}",
+            f"http.listeners={self.http}",
+            f"log.dirs={','.join(map(str, directories))}",
+        ]
+        self.process: subprocess.Popen[bytes] | None = None
+
+    def start(self, join: "Node | None" = None) -> None:
+        command = [self.binary, "serve", *(f"--set={setting}" for setting in self.settings)]
+        command += ["--join", join.address] if join else []
+        with self.log.open("ab") as log:
+            self.process = subprocess.Popen(command, stdout=log, stderr=log)
+
+    def stop(self) -> None:
+        if self.process:
+            self.process.kill()
+            self.process.wait()
+
+    def exit_status(self) -> int | None:
+        return self.process.poll() if self.process else None
+
+    def check_alive(self) -> None:
+        check(self.exit_status() is None, f"the node ended with status {self.exit_status()}")
+
+    def call(self, line: str, stdin: str = "") -> subprocess.CompletedProcess[str]:
+        command = [self.binary, *line.split(), "-b", self.address]
+        return subprocess.run(command, input=stdin, capture_output=True, text=True, check=False)
+
+    def is_healthy(self, nodes: int) -> bool:
+        return self.call(f"cluster health --brokers {nodes} --voters {nodes}").returncode == 0
+
+    def request(self, path: str, body: bytes | None = None) -> Any:
+        headers = {"Content-Type": "application/json"}
+        request = urllib.request.Request(self.http + path, body, headers)
+        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        with opener.open(request, timeout=TIMEOUT_SECONDS) as response:
+            return json.load(response)
+
+    def try_produce(self, value: str) -> bool:
+        """One attempt, unlike the command line, which retries."""
+        record = json.dumps({"value": {"type": "STRING", "data": value}}).encode()
+        try:
+            cluster = self.request("/v3/clusters")["data"][0]["cluster_id"]
+            report = self.request(f"/v3/clusters/{cluster}/topics/orders/records", record)
+        except OSError:
+            self.check_alive()
+            raise
+        return bool(report["error_code"] == 200)
+
+    def consume(self) -> list[str]:
+        return self.call("topic consume orders --exit").stdout.splitlines()
+
+
+class Run:
+    """The disk and the nodes of one scenario."""
+
+    def __init__(self, binary: str, first_port: int, root: Path, file_system: str) -> None:
+        self.binary, self.first_port, self.root = binary, first_port, root
+        self.disk = Disk(root, file_system)
+        self.nodes: list[Node] = []
+
+    def add_node(self, directories: list[Path]) -> Node:
+        node = Node(self, len(self.nodes) + 1, directories)
+        node.start(join=self.nodes[0] if self.nodes else None)
+        self.nodes.append(node)
+        return node
+
+
+def full_disk(run: Run) -> None:
+    """Another program fills the only disk of a node, and frees it again."""
+    node = run.add_node([run.disk.path / "data"])
+    until("the node is healthy", lambda: node.is_healthy(1))
+    check(node.call("topic create orders --partitions 1").returncode == 0, "no topic")
+    acknowledged: list[str] = []
+
+    def produce(value_bytes: int) -> bool:
+        value = f"{len(acknowledged)}:".ljust(value_bytes, "v")
+        is_acknowledged = node.try_produce(value)
+        acknowledged.extend([value] if is_acknowledged else [])
+        return is_acknowledged
+
+    # Small batches are copied into the mapping, large ones are written with a system call.
+    for value_bytes in (10, 20_000):
+        until("records are accepted", lambda: produce(100_000) and produce(10))
+        run.disk.fill()
+        produce(value_bytes)
+        is_rejected = not all(produce(max(value_bytes, 4_000)) for _ in range(500))
+        check(is_rejected, "a full disk accepted every record")
+        check(node.consume() == acknowledged, "the records differ while the disk is full")
+        node.check_alive()
+        run.disk.free()
+    until("records are accepted again", lambda: produce(10))
+    until("the node is healthy again", lambda: node.is_healthy(1))
+    node.stop()
+    node.start()
+    until("the node is healthy after a restart", lambda: node.is_healthy(1))
+    check(node.consume() == acknowledged, "the records differ after a restart")
+    check(not list(run.disk.path.glob("data/*/*.quarantined")), "a partial batch was left")
+
+
+def replace_disk(run: Run, holds_metadata: bool) -> None:
+    """One of two disks of a node shuts down, and is replaced as docs/operations.md says."""
+    first = run.add_node([run.root / "node1"])
+    until("the first node is healthy", lambda: first.is_healthy(1))
+    run.add_node([run.root / "node2"])
+    data = run.disk.path / "data"
+    node = run.add_node(
+        [data, run.root / "node3"] if holds_metadata else [run.root / "node3", data]
+    )
+    until("the cluster is healthy", lambda: first.is_healthy(3))
+    check(first.call("topic create orders --partitions 6 --replicas 3").returncode == 0, "no topic")
+    acknowledged: list[str] = []
+
+    def produce_to_all(prefix: str) -> None:
+        for partition in range(6):
+            done = first.call(f"topic produce orders -p {partition}", f"{prefix}-{partition}\n")
+            check(done.returncode == 0, f"partition {partition}: {done.stderr}")
+            acknowledged.append(f"{prefix}-{partition}")
+        check(sorted(first.consume()) == sorted(acknowledged), f"the records differ {prefix}")
+
+    produce_to_all("before")
+    run.disk.shut_down()
+    produce_to_all("after")
+    if holds_metadata:
+        until("the node ends", lambda: node.exit_status() is not None)
+        check(node.exit_status() == 1, f"the node ended with status {node.exit_status()}")
+    else:
+        node.check_alive()
+        named = f"{data} of node 3"
+        until("health names the disk", lambda: named in first.call("cluster health").stdout)
+    errors = [line for line in node.log.read_text().splitlines() if "is offline, and" in line]
+    check(len(errors) == 1 and str(data) in errors[0], f"not one line in the log: {errors}")
+
+    node.stop()
+    run.disk.unmount()
+    run.disk.format_and_mount()
+    node.start(join=first)
+    until("the cluster is healthy again", lambda: first.is_healthy(3))
+    check(any(data.glob("orders-*")) or holds_metadata, "the new disk got no replica")
+    produce_to_all("replaced")
+
+
+SCENARIOS: dict[str, Callable[[Run], None]] = {
+    "full": full_disk,
+    "shutdown": lambda run: replace_disk(run, holds_metadata=False),
+    "metadata": lambda run: replace_disk(run, holds_metadata=True),
+}
+
+
+@contextlib.contextmanager
+def mounted(binary: str, first_port: int, file_system: str) -> Iterator[Run]:
+    if not shutil.which(f"mkfs.{file_system}"):
+        raise UnavailableError(f"mkfs.{file_system} is not installed")
+    with tempfile.TemporaryDirectory(prefix="milena-disks-") as root:
+        run = Run(binary, first_port, Path(root), file_system)
+        try:
+            run.disk.format_and_mount()
+            yield run
+        except ScenarioError:
+            for node in run.nodes:
+                print(f"--- {node.log.name}", *node.log.read_text().splitlines()[-15:], sep="\n")
+            raise
+        finally:
+            for node in run.nodes:
+                node.stop()
+            run.disk.unmount()
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--binary", default=os.environ.get("MILENA_BIN", "target/release/milena"))
+    parser.add_argument("--file-system", action="append", choices=list(IMAGE_BYTES))
+    parser.add_argument("--scenario", action="append", choices=list(SCENARIOS))
+    parser.add_argument("--first-port", type=int, default=24100, help="8 ports are used")
+    arguments = parser.parse_args()
+    if os.geteuid() != 0:
+        print("NOT TESTED: mounting loop devices needs root")
+        return 2
+    if not shutil.which(arguments.binary):
+        print(f"NOT TESTED: there is no {arguments.binary}; build it, or name it with --binary")
+        return 2
+    statuses = set()
+    for file_system in arguments.file_system or IMAGE_BYTES:
+        for name in arguments.scenario or SCENARIOS:
+            try:
+                with mounted(arguments.binary, arguments.first_port, file_system) as run:
+                    SCENARIOS[name](run)
+                status, outcome = 0, "ok"
+            except (ScenarioError, OSError) as error:
+                status, outcome = 1, f"FAILED: {error}"
+            except UnavailableError as error:
+                status, outcome = 2, f"NOT TESTED: {error}"
+            print(f"{file_system} {name}: {outcome}", flush=True)
+            statuses.add(status)
+    return 1 if 1 in statuses else max(statuses)
+
+
+if __name__ == "__main__":
+    sys.exit(main())
