@@ -1,5 +1,6 @@
 //! The metadata that is in effect on this broker: an immutable image behind an atomic pointer.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -8,7 +9,9 @@ use milena_cluster::metadata::delta::MetadataChanges;
 use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
 use crate::telemetry::names::{PartitionName, TruncatedList};
 
@@ -21,6 +24,8 @@ pub struct MetadataCache {
     replaced: Notify,
     /// The number of unclean elections since the start.
     unclean_elections: AtomicU64,
+    /// When each registered broker was last seen to become fenced.
+    fenced_at: Mutex<BTreeMap<NodeId, Instant>>,
 }
 
 /// An election of a leader that may lack acknowledged records.
@@ -42,6 +47,7 @@ impl MetadataCache {
             image: ArcSwap::new(image),
             replaced: Notify::new(),
             unclean_elections: AtomicU64::new(0),
+            fenced_at: Mutex::default(),
         }
     }
 
@@ -74,9 +80,23 @@ impl MetadataCache {
             changed.filter_map(|(id, index)| UncleanElection::of(&before, &image, id, index));
         let unclean: Vec<UncleanElection> = unclean.collect();
         self.unclean_elections.fetch_add(unclean.len() as u64, Ordering::Relaxed);
+        self.record_fencings(&before, &image);
         self.image.store(image);
         self.replaced.notify_waiters();
         unclean
+    }
+
+    fn record_fencings(&self, before: &MetadataImage, after: &MetadataImage) {
+        let mut fenced_at = self.fenced_at.lock();
+        fenced_at.retain(|id, _| after.broker(*id).is_some());
+        let fenced = after.brokers().filter(|broker| broker.fenced && before.is_live(broker.id));
+        fenced_at.extend(fenced.map(|broker| (broker.id, Instant::now())));
+    }
+
+    /// When a broker last became fenced; none if that has not happened since this node started.
+    #[must_use]
+    pub fn fenced_at(&self, broker: NodeId) -> Option<Instant> {
+        self.fenced_at.lock().get(&broker).copied()
     }
 
     /// Waits for the next image.

@@ -18,7 +18,7 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, Uuid};
 
-use super::{auto_create, resolve};
+use super::{auto_create, fenced_brokers, resolve};
 use crate::broker::Broker;
 use crate::metadata::MetadataCache;
 use crate::replicas::unreachable_leaders::UnreachableLeaders;
@@ -78,6 +78,7 @@ pub async fn handle(
     MetadataResponse {
         brokers: brokers
             .into_iter()
+            .chain(fenced_brokers::still_listed(&broker, &image, &context.peer))
             .map(|broker| MetadataBroker {
                 node_id: broker.node_id,
                 host: broker.host,

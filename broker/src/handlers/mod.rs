@@ -44,6 +44,7 @@ pub mod dispatch;
 pub mod end_offsets;
 pub mod end_txn;
 pub mod envelope;
+mod fenced_brokers;
 pub mod fetch;
 pub mod find_coordinator;
 pub mod forward;
