@@ -217,6 +217,30 @@ fn follower() -> (MemberFixture, (NodeId, CorrelationId)) {
     (member, fetch)
 }
 
+#[test]
+fn a_follower_does_not_count_its_own_stall_as_silence_of_the_leader() {
+    let (mut member, fetch) = follower();
+    member.answer(&fetch, 5, 1, ErrorCode::NONE, batches(10, Vec::new()));
+    member.now += 10_000;
+    member.step(QuorumInput::Stalled);
+    let timeout = QuorumTimeouts::default().fetch_timeout;
+    assert!(votes(&member.wait(timeout / 2)).is_empty());
+    assert!(!votes(&member.wait(timeout)).is_empty(), "later silence counts");
+}
+
+#[test]
+fn a_leader_does_not_count_its_own_stall_as_silence_of_the_voters() {
+    let mut member = MemberFixture::new(restored(1, &[1, 2, 3]));
+    member.elect(&[2]);
+    member.now += 10_000;
+    member.step(QuorumInput::Stalled);
+    let timeout = QuorumTimeouts::default().leader_quorum_timeout();
+    member.wait(timeout / 2);
+    assert_eq!(member.role(), "leader");
+    member.wait(timeout);
+    assert_ne!(member.role(), "leader", "later silence counts");
+}
+
 /// A duplicate of an old answer would truncate committed records.
 #[test]
 fn a_stale_answer_truncates_nothing() {

@@ -6,6 +6,7 @@ pub mod certificates;
 pub mod client_metrics;
 pub mod coordinators;
 pub mod directory_moves;
+pub mod failure_detection;
 pub mod left_letters;
 pub mod log_cleaner;
 pub mod log_directories;

@@ -89,7 +89,8 @@ impl ActiveController {
         if view.is_leading {
             return Err(ErrorCode::NOT_CONTROLLER);
         }
-        let address = self.address(&view.leader_endpoints).ok_or(ErrorCode::NOT_CONTROLLER)?;
+        let address = listener_address(&view.leader_endpoints, &self.listener)
+            .ok_or(ErrorCode::NOT_CONTROLLER)?;
         let mut known = self.connection.lock().await;
         let is_usable = |known: &&Arc<Connection>| known.address() == address && !known.is_lost();
         if let Some(connection) = known.as_ref().filter(is_usable) {
@@ -102,12 +103,6 @@ impl ActiveController {
         let connection = Arc::new(opened);
         *known = Some(Arc::clone(&connection));
         Ok(connection)
-    }
-
-    fn address(&self, endpoints: &[QuorumEndpoint]) -> Option<String> {
-        let named = |endpoint: &&QuorumEndpoint| endpoint.name.eq_ignore_ascii_case(&self.listener);
-        let endpoint = endpoints.iter().find(named).or(endpoints.first())?;
-        Some(HostPort { host: endpoint.host.clone(), port: endpoint.port }.to_string())
     }
 
     /// Logs once while it goes on that the active controller does not take this node for one of the
@@ -129,4 +124,12 @@ impl ActiveController {
         let _ = tokio::time::timeout(RETRY_INTERVAL, view.changed()).await;
         Instant::now() < deadline
     }
+}
+
+/// The `HOST:PORT` of a controller's listener with this name, else of its first one.
+#[must_use]
+pub fn listener_address(endpoints: &[QuorumEndpoint], listener: &str) -> Option<String> {
+    let named = |endpoint: &&QuorumEndpoint| endpoint.name.eq_ignore_ascii_case(listener);
+    let endpoint = endpoints.iter().find(named).or(endpoints.first())?;
+    Some(HostPort { host: endpoint.host.clone(), port: endpoint.port }.to_string())
 }

@@ -20,7 +20,7 @@ use super::start::Node;
 use super::startup_banner::{StartupBanner, StartupMode};
 use crate::background::{
     audit_topic, broker_liveness, certificates, client_metrics, coordinators, directory_moves,
-    left_letters, log_cleaner, log_directories, retention, stall_watch,
+    failure_detection, left_letters, log_cleaner, log_directories, retention, stall_watch,
 };
 use crate::broker::Broker;
 use crate::debug;
@@ -102,6 +102,7 @@ impl Node {
         broker
             .tasks
             .spawn("liveness of other brokers", broker_liveness::check_all_brokers(broker.clone()));
+        broker.tasks.spawn("failure detection", failure_detection::watch_peers(broker.clone()));
         let candidacy = quorum_seat.and_then(|seat| seat.take(broker.metadata.clone()));
         broker.tasks.spawn("certificates", certificates::keep_certificates(broker.clone()));
         if let Some(files) = &broker.config.secure {

@@ -22,6 +22,10 @@ pub enum PeerPurpose {
     Quorum,
     /// Requests to the active controller.
     ActiveController,
+    /// Probes of an active controller that has become silent.
+    ControllerProbe,
+    /// Probes of a broker that has become silent.
+    BrokerProbe,
     /// Fetches of partitions that this broker follows.
     Replication,
     /// Transaction markers for the leaders of partitions.
@@ -77,6 +81,7 @@ impl PeerPurpose {
             Self::Quorum | Self::ActiveController | Self::VoterCheck | Self::Formation => {
                 &config.peer_security.controllers
             }
+            Self::ControllerProbe => &config.peer_security.controllers,
             // Without `--join` the servers are the controllers that the configuration names.
             Self::Join if config.join.is_none() => &config.peer_security.controllers,
             _ => &config.peer_security.brokers,
@@ -92,6 +97,7 @@ impl PeerPurpose {
         match self {
             Self::Quorum => "milena-quorum".to_owned(),
             Self::ActiveController => format!("milena-broker-{node}"),
+            Self::ControllerProbe | Self::BrokerProbe => format!("broker-{node}-probe"),
             Self::Replication => format!("broker-{node}-fetcher"),
             Self::TxnMarkers => format!("broker-{node}-markers"),
             Self::TxnPartitions => format!("broker-{node}-additions"),
@@ -117,6 +123,7 @@ impl PeerPurpose {
             // A leader waits 10 s itself until markers are replicated.
             Self::TxnMarkers => Duration::from_secs(15),
             Self::TxnPartitions | Self::HttpRequests | Self::Join => Duration::from_secs(5),
+            Self::ControllerProbe | Self::BrokerProbe => Duration::from_secs(5),
             // A coordinator waits 5 s itself until a state is replicated.
             Self::ShareStates => Duration::from_secs(10),
             // The controller may have to be elected first.

@@ -286,7 +286,7 @@ impl Controller {
     }
 
     /// The change records of all partitions that match and get another state.
-    fn change_each(
+    pub(super) fn change_each(
         &self,
         involves: impl Fn(&PartitionImage) -> bool,
         target: impl Fn(&TopicImage, &PartitionImage) -> Option<PartitionTarget>,

@@ -55,9 +55,12 @@ pub enum QuorumInput {
     /// The connection broke before the answer to this request. Without this input the request would
     /// time out.
     Unanswered(NodeId, CorrelationId),
-    /// The process of a node has ended: its connections were reset, and new ones are refused. Its
-    /// followers then need not wait for the fetch timeout.
+    /// The process of a node has ended, or is [unresponsive](crate::liveness). Its followers then
+    /// need not wait for the fetch timeout.
     Gone(NodeId),
+    /// This member took no input for a while, because its process was paused or its disk slow. The
+    /// silence of the others during that time does not count.
+    Stalled,
 }
 
 /// Outputs of the machine, which the driver executes in order.

@@ -23,7 +23,8 @@ pub struct QuorumLeader {
     me: ReplicaKey,
     /// The offset of the first record of its epoch.
     pub epoch_start_offset: Offset,
-    began_at: MonotonicTime,
+    /// Since when the silence of voters counts.
+    listening_since: MonotonicTime,
     voters: BTreeMap<NodeId, ReplicaProgress>,
     observers: BTreeMap<ReplicaKey, ReplicaProgress>,
     waiting: BTreeMap<ReplicaKey, DelayedFetch>,
@@ -84,7 +85,7 @@ impl QuorumLeader {
         let mut leader = Self {
             me,
             epoch_start_offset,
-            began_at: now.instant,
+            listening_since: now.instant,
             voters: BTreeMap::new(),
             observers: BTreeMap::new(),
             waiting: BTreeMap::new(),
@@ -173,11 +174,16 @@ impl QuorumLeader {
         let needed = R::majority(voters.len()).saturating_sub(own);
         let place = needed.checked_sub(1)?;
         let contact = |known: &ReplicaProgress| {
-            known.contact.map_or(self.began_at, |at| at.instant.max(self.began_at))
+            known.contact.map_or(self.listening_since, |at| at.instant.max(self.listening_since))
         };
         let mut contacts: Vec<MonotonicTime> = self.voters.values().map(contact).collect();
         contacts.sort_unstable_by(|a, b| b.cmp(a));
         contacts.get(place).map(|at| at.plus(span))
+    }
+
+    /// Lets the span of [`Self::quorum_deadline`] start now.
+    pub fn restart_quorum_timeout(&mut self, now: MonotonicTime) {
+        self.listening_since = now;
     }
 
     /// The directory id of a voter, from its fetches.

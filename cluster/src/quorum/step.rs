@@ -40,6 +40,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
                 self.on_request_failed(now, node, correlation)
             }
             QuorumInput::Gone(node) => self.leader_gone(now, node),
+            QuorumInput::Stalled => self.restart_timeouts(now),
         }
         self.finish_step(now, outputs);
         self.check_invariants();
@@ -59,6 +60,19 @@ impl<R: QuorumRules> QuorumParticipant<R> {
             QuorumRole::Leader(_) => self.tick_leader(now, outputs),
             QuorumRole::Follower(_) | QuorumRole::Observer(_) => self.tick_follower(now, outputs),
             QuorumRole::Unattached(_) | QuorumRole::Resigned(_) => {}
+        }
+    }
+
+    /// Gives the other members a whole timeout again: their messages may be waiting unread.
+    fn restart_timeouts(&mut self, now: ClockReading) {
+        let fetch_deadline = self.fetch_deadline(now);
+        match &mut self.role {
+            QuorumRole::Leader(leader) => leader.restart_quorum_timeout(now.instant),
+            // One that has not heard from its leader, or knows that it is gone, keeps its deadline.
+            QuorumRole::Follower(follower) if follower.has_fetched => {
+                follower.fetch_deadline = fetch_deadline;
+            }
+            _ => {}
         }
     }
 

@@ -389,14 +389,15 @@ impl<R: ReplicaRules> PartitionLeader<R> {
     }
 
     /// Whether it is caught up enough to join. The high watermark waits for it, else it could never
-    /// join under constant load.
+    /// join under constant load; but not for one that has been silent since it left the ISR.
     fn is_about_to_join(
         &self,
         id: NodeId,
         progress: &FollowerProgress,
         now: MonotonicTime,
     ) -> bool {
-        progress.is_caught_up(self.log_end_offset, now, self.settings.max_lag)
+        R::may_be_joining(progress.has_fetched_since)
+            && progress.is_caught_up(self.log_end_offset, now, self.settings.max_lag)
             && self.is_eligible(id, now)
     }
 

@@ -27,6 +27,13 @@ pub trait ReplicaRules {
         end >= high_watermark && end >= epoch_start
     }
 
+    /// Whether the high watermark may wait for a replica outside the ISR, so that it can join: only
+    /// if it has fetched since it left. Else writes would still wait for a demoted follower.
+    #[must_use]
+    fn may_be_joining(has_fetched_since_leaving: bool) -> bool {
+        has_fetched_since_leaving
+    }
+
     /// Whether a fetch names the leader's epoch. In another epoch the same offset may be another
     /// record.
     #[must_use]

@@ -48,6 +48,15 @@ fn nothing_committed_is_lost_whatever_happens() {
     simulation::holds("QUORUM", SEEDS, run::<KraftRules>(DriverBug::None), &expected);
 }
 
+#[test]
+fn wrong_verdicts_of_the_failure_detector_lose_nothing() {
+    for seed in 0..SEEDS / 2 {
+        let mut world = World::<KraftRules>::new(seed, DriverBug::None, false);
+        world.has_false_verdicts = true;
+        assert_eq!(quietly(|| world.run()), Ok(()), "seed {seed}");
+    }
+}
+
 /// Known failures could return. 2015172: a candidate gets its last vote after a leader of a later
 /// epoch has committed records. It leads without them, and cannot commit anything.
 #[test]

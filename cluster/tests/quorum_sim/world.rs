@@ -106,6 +106,8 @@ pub struct World<R> {
     checks: Checks,
     proposals: u64,
     is_calm: bool,
+    /// Whether members get wrong verdicts on their leaders and on their own stalls.
+    pub has_false_verdicts: bool,
     is_traced: bool,
     /// Whether the report contains all events. Scripts do not need them.
     is_noted: bool,
@@ -147,6 +149,7 @@ impl<R: QuorumRules> World<R> {
             checks: Checks::default(),
             proposals: 0,
             is_calm: false,
+            has_false_verdicts: false,
             is_traced,
             is_noted: true,
             report: Report::default(),

@@ -78,6 +78,16 @@ impl ReplicaRules for AcknowledgedBelowMinimum {
     }
 }
 
+/// The high watermark waits for a follower that left the ISR, as long as it does not lag.
+#[derive(Clone, Debug)]
+pub enum DemotedFollowerAwaited {}
+
+impl ReplicaRules for DemotedFollowerAwaited {
+    fn may_be_joining(_: bool) -> bool {
+        true
+    }
+}
+
 /// Fetches with an older leader epoch count.
 #[derive(Clone, Debug)]
 pub enum OldEpochCounts {}

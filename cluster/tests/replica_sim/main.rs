@@ -8,6 +8,7 @@ mod beginning;
 mod broker;
 mod bugs;
 mod checks;
+mod demotion;
 mod figures;
 mod log;
 mod plan;
@@ -42,6 +43,7 @@ fn nothing_acknowledged_is_lost_whatever_happens() {
     let expected = [
         "acknowledged",
         "cut",
+        "demoted",
         "elected",
         "elected of the eligible",
         "expanded",
@@ -97,6 +99,9 @@ fn planted_bugs_are_found() {
         found::<KafkaReplicaRules>("unsynced records count", Bug::UnsyncedCounts),
         found::<KafkaReplicaRules>("roles without the witness", Bug::RoleWithoutWitness),
         found::<KafkaReplicaRules>("a registration is not noted", Bug::UnnotedRegistration),
+        scripted("writes wait for a demoted follower", |seed| {
+            demotion::frozen_followers::<bugs::DemotedFollowerAwaited>(seed)
+        }),
         scripted("an earlier incarnation counts", |_| {
             figures::earlier_incarnation::<bugs::OldIncarnationCounts>()
         }),
@@ -108,6 +113,14 @@ fn planted_bugs_are_found() {
         }),
     ];
     assert!(found.iter().all(|found| *found), "a planted bug was not found");
+}
+
+#[test]
+fn a_frozen_follower_is_demoted_only_if_writes_continue_without_it() {
+    for seed in 0..20 {
+        let scenario = || demotion::frozen_followers::<KafkaReplicaRules>(seed);
+        assert_eq!(quietly(scenario), Ok(()), "seed {seed}");
+    }
 }
 
 /// Scenarios that random runs reach too rarely would not be tested.

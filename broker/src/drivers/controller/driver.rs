@@ -7,7 +7,7 @@ use std::time::Duration;
 use milena_cluster::controller::{Controller, IdleLogWatch, SyncLinger, features};
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::quorum::{
-    KraftMember, QuorumEnvelope, QuorumInput, QuorumRequest, QuorumResponse,
+    KraftMember, QuorumEnvelope, QuorumInput, QuorumRequest, QuorumResponse, QuorumRole,
 };
 use milena_cluster::time::MonotonicTime;
 use milena_protocol::ids::Timestamp;
@@ -20,12 +20,16 @@ use super::leader_duties::LeaderDuties;
 use super::metadata_store::MetadataStore;
 use super::publish_queue::{PublishCallback, PublishQueue};
 use super::quorum_driver::{QuorumDriver, QuorumOutbox};
+use super::shared_detector::SharedDetector;
 use super::snapshot_schedule::SnapshotRules;
 use super::work_queue::{self, WorkReceiver};
 use crate::system::environment::NodeEnvironment;
 
 /// The longest pause between two looks at whether a snapshot is due.
 const SNAPSHOT_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// The longest wait of a follower, so that it can tell its own pause from a silent leader. A
+/// leader that runs responds sooner, so this adds no wake-ups.
+const FOLLOWER_WAKE_INTERVAL: Duration = Duration::from_millis(600);
 
 /// When the active controller appends and syncs.
 #[derive(Clone, Copy, Debug, Default)]
@@ -41,6 +45,7 @@ pub struct ControllerDriver {
     pub(super) quorum: QuorumDriver,
     /// The duties of the active controller, while this node leads the quorum.
     pub(super) duties: Option<LeaderDuties>,
+    pub(super) detector: Arc<SharedDetector>,
     linger: SyncLinger,
     idle_interval: Option<Duration>,
     /// The records with which the directory was formatted for a new cluster, if there are any.
@@ -68,6 +73,7 @@ impl ControllerDriver {
         Self {
             quorum: QuorumDriver::new(member, store, rules, clock),
             duties: None,
+            detector: Arc::default(),
             linger: SyncLinger::new(timing.linger),
             idle_interval: timing.idle_interval,
             first_records: Vec::new(),
@@ -154,6 +160,7 @@ impl ControllerDriver {
     /// # Errors
     /// [`FatalError`].
     pub fn answered(&mut self, envelope: QuorumEnvelope) -> Result<(), FatalError> {
+        self.detector.record_contact(envelope.peer);
         self.step(QuorumInput::Receive(envelope)).map(drop)
     }
 
@@ -166,6 +173,9 @@ impl ControllerDriver {
         request: QuorumRequest,
         reply: oneshot::Sender<QuorumResponse>,
     ) -> Result<(), FatalError> {
+        if let QuorumRequest::Fetch(fetch) = &request {
+            self.detector.record_contact(fetch.replica.id);
+        }
         let input = self.quorum.open_call(request, reply);
         self.step(input).map(drop)
     }
@@ -246,7 +256,11 @@ impl ControllerDriver {
     pub(super) fn idle_time(&self) -> Duration {
         let duties = self.duties.as_ref().map(LeaderDuties::deadline);
         let deadlines = [self.quorum.member.deadline(), duties, self.linger.deadline()];
-        self.time_until(deadlines.into_iter().flatten().min())
+        let idle_time = self.time_until(deadlines.into_iter().flatten().min());
+        match self.quorum.member.role() {
+            QuorumRole::Follower(_) => idle_time.min(FOLLOWER_WAKE_INTERVAL),
+            _ => idle_time,
+        }
     }
 
     fn time_until(&self, deadline: Option<MonotonicTime>) -> Duration {

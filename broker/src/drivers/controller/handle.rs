@@ -16,6 +16,7 @@ use milena_protocol::metadata_record::MetadataRecord;
 use tokio::sync::{oneshot, watch};
 
 use super::quorum_meter::QuorumMeter;
+use super::shared_detector::SharedDetector;
 use super::work_queue::WorkSender;
 use crate::telemetry::stages;
 use crate::telemetry::state::QuorumPerformance;
@@ -60,6 +61,8 @@ pub(super) enum ControllerEvent {
     Unanswered(NodeId, CorrelationId),
     /// The process of another node has ended.
     ProcessEnded(NodeId),
+    /// A broker is frozen or cut off.
+    BrokerUnresponsive(NodeId),
     /// A task asks for the committed metadata.
     ReadCommitted(oneshot::Sender<Arc<MetadataImage>>),
     /// This node stops, and hands over if it leads.
@@ -161,6 +164,7 @@ pub struct ControllerHandle {
     pub(super) node: NodeId,
     pub(super) view: watch::Receiver<QuorumView>,
     pub(super) meter: Arc<QuorumMeter>,
+    pub(super) detector: Arc<SharedDetector>,
 }
 
 impl ControllerHandle {
@@ -169,7 +173,13 @@ impl ControllerHandle {
     pub fn disconnected(node: NodeId) -> Self {
         let (work, _) = super::work_queue::open(crate::system::environment::ThreadingMode::Own);
         let (_, view) = watch::channel(QuorumView::unknown());
-        Self { inbox: ControllerInbox(work), node, view, meter: Arc::default() }
+        Self {
+            inbox: ControllerInbox(work),
+            node,
+            view,
+            meter: Arc::default(),
+            detector: Arc::default(),
+        }
     }
 
     /// This node.
@@ -267,6 +277,23 @@ impl ControllerHandle {
             .send(ControllerEvent::ReadCommitted(sender))
             .map_err(|_| ErrorCode::NOT_CONTROLLER)?;
         receiver.await.map_err(|_| ErrorCode::NOT_CONTROLLER)
+    }
+
+    /// The failure detector, which knows when each member of the quorum was last in contact.
+    #[must_use]
+    pub fn detector(&self) -> &SharedDetector {
+        &self.detector
+    }
+
+    /// Has an unresponsive broker demoted, if this node's controller is the active one.
+    pub fn report_unresponsive_broker(&self, broker: NodeId) {
+        // The thread is gone only when the process ends.
+        let _ = self.inbox.0.send(ControllerEvent::BrokerUnresponsive(broker));
+    }
+
+    /// Starts an election early, if this node follows the unresponsive one.
+    pub fn report_unresponsive_leader(&self, leader: NodeId) {
+        self.inbox.gone(leader);
     }
 
     /// Raises the level of `kraft.version`, and returns once that is committed.

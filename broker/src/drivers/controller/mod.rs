@@ -18,6 +18,7 @@ mod quorum_driver;
 mod quorum_meter;
 mod recover;
 mod restore;
+mod shared_detector;
 mod snapshot_schedule;
 #[cfg(test)]
 mod tests;
@@ -31,4 +32,5 @@ pub use publish_queue::PublishCallback;
 pub use quorum_driver::{OutgoingRequest, QuorumOutbox};
 pub use recover::OfflineMetadata;
 pub use restore::{RestoreOptions, restore};
+pub use shared_detector::SharedDetector;
 pub use snapshot_schedule::SnapshotRules;

@@ -48,6 +48,7 @@ impl ControllerDriver {
             node,
             view: self.quorum.watch(),
             meter: self.quorum.meter().clone(),
+            detector: self.detector.clone(),
         };
         match events {
             WorkReceiver::Thread(events) => {
@@ -117,10 +118,14 @@ impl ControllerDriver {
         stalls: &mut StallDetector,
     ) -> Result<(), FatalError> {
         let began = self.quorum.now().instant;
-        if let (Some(stall), Some(duties)) = (stalls.stall(began), &mut self.duties) {
-            // Heartbeats of this time are still in the queue.
-            tracing::warn!(stalled_ms = stall.as_millis(), "the controller's thread was held up");
-            duties.extend_sessions(began, stall);
+        if let Some(stall) = stalls.stall(began) {
+            // Heartbeats, fetches and responses of this time are still in the queue.
+            if let Some(duties) = &mut self.duties {
+                let stalled_ms = stall.as_millis();
+                tracing::warn!(stalled_ms, "the controller's thread was held up");
+                duties.extend_sessions(began, stall);
+            }
+            self.step(QuorumInput::Stalled)?;
         }
         self.tick()?;
         let mut count = 0;
@@ -165,7 +170,24 @@ impl ControllerDriver {
                 self.step(QuorumInput::Unanswered(node, correlation)).map(drop)
             }
             ControllerEvent::ProcessEnded(node) => self.step(QuorumInput::Gone(node)).map(drop),
+            ControllerEvent::BrokerUnresponsive(broker) => self.demote_broker(broker),
         }
+    }
+
+    fn demote_broker(&mut self, broker: NodeId) -> Result<(), FatalError> {
+        if self.duties.is_none() {
+            return Ok(());
+        }
+        let partitions = self.decide(|controller| controller.demote_broker(broker))?;
+        if partitions > 0 {
+            tracing::warn!(
+                broker = broker.0,
+                partitions,
+                "demoted: the broker does not respond, so its partitions continue without it; it \
+                 rejoins their ISRs once it has caught up"
+            );
+        }
+        Ok(())
     }
 
     fn fence_expired_brokers(&mut self) -> Result<(), FatalError> {

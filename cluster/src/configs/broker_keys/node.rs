@@ -19,7 +19,8 @@ keys! { NODE_KEYS =>
     /// their own.
     BROKER_RACK: Option<String> = string("broker.rack");
     /// A broker that sends no heartbeat for this long is fenced: it leads no partition until it
-    /// sends one again.
+    /// sends one again. Where this is not set, partitions continue without a frozen broker within
+    /// two seconds.
     BROKER_SESSION_TIMEOUT_MS: Duration = int("broker.session.timeout.ms").default("9000");
     /// The id that a cluster gets at its first start; without it one is generated.
     CLUSTER_ID: Option<String> = string("cluster.id").unlisted();

@@ -41,7 +41,8 @@ keys! { QUORUM_KEYS =>
     /// The most bytes in one fetch of a snapshot.
     CONTROLLER_QUORUM_FETCH_SNAPSHOT_MAX_BYTES: i32 =
         int("controller.quorum.fetch.snapshot.max.bytes").default("1048576").at_least(1);
-    /// A voter that heard nothing from the leader for so long calls an election.
+    /// A voter that heard nothing from the leader for so long calls an election. Where this is not
+    /// set, it does so sooner if the leader does not respond to probes either.
     CONTROLLER_QUORUM_FETCH_TIMEOUT_MS: Duration = int("controller.quorum.fetch.timeout.ms")
         .default("2000").at_least(0);
     /// How long a request between members of the quorum may take.

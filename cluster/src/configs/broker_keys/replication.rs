@@ -56,7 +56,8 @@ keys! { REPLICATION_KEYS =>
     REPLICA_HIGH_WATERMARK_CHECKPOINT_INTERVAL_MS: Duration =
         long("replica.high.watermark.checkpoint.interval.ms").default("5000")
         .without_effect(WITH_MARKS);
-    /// A follower that has not caught up for this long leaves the in-sync replicas.
+    /// A follower that has not caught up for this long leaves the in-sync replicas. Where this is
+    /// not set, a frozen one leaves them within two seconds.
     REPLICA_LAG_TIME_MAX_MS: Duration = long("replica.lag.time.max.ms").default("30000");
     /// From which replica consumers read: the leader, or one in their own rack (KIP-392).
     REPLICA_SELECTOR_CLASS: ReplicaSelector = string("replica.selector.class")

@@ -194,6 +194,7 @@ fn explore(begin: ElectionModel) -> StateGraph {
         if graph.contains_key(&before) {
             continue;
         }
+        check_demotions(&world);
         let mut steps = BTreeMap::new();
         for step in world.moves() {
             let mut next = world.clone();
@@ -213,6 +214,21 @@ fn explore(begin: ElectionModel) -> StateGraph {
         assert_eq!(key.isr, key.live, "a live replica is not in sync: {key:?}");
     }
     graph
+}
+
+/// A demotion is a fencing followed by an unfencing, which this model and `testing/models` explore
+/// in every state. It happens exactly if `min.insync.replicas` remain.
+fn check_demotions(world: &ElectionModel) {
+    let before = world.key();
+    for id in before.live.iter().copied() {
+        let (mut demoted, mut expected) = (world.clone(), world.clone());
+        demoted.replay(&world.controller.demote_broker(id).records);
+        if before.isr.contains(&id) && before.isr.len() > world.min_in_sync {
+            expected.replay(&world.controller.fence_broker(id).records);
+            expected.replay(&expected.controller.unfence_broker(id).records);
+        }
+        assert_eq!(demoted.key(), expected.key(), "demotion of {id} from {before:?}");
+    }
 }
 
 fn check(before: &ElectionState, step: ReplicaFault, after: &ElectionState) {

@@ -31,6 +31,16 @@ impl<R: QuorumRules> World<R> {
         let Some(victim) = self.rng.pick(&ids).copied() else {
             return Ok(());
         };
+        if self.has_false_verdicts {
+            for id in &ids {
+                let accused = self.leaders().first().copied().unwrap_or(victim);
+                match self.rng.below(4) {
+                    0 => self.step(*id, QuorumInput::Gone(accused))?,
+                    1 => self.step(*id, QuorumInput::Stalled)?,
+                    _ => {}
+                }
+            }
+        }
         match kind {
             Some(0) => {
                 let victims = if self.rng.chance(100) { ids } else { vec![victim] };

@@ -36,6 +36,7 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
                 self.note(|_| format!("{victim} stops until {until}"));
                 self.broker(victim).paused_until = until;
             }
+            Some(4) if self.now.is_multiple_of(3) => self.demote(victim),
             Some(4) => self.suspect(victim),
             Some(5) => {
                 let (_, is_changed) =
@@ -76,6 +77,21 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
         self.note(|_| format!("{id} is suspected"));
         let ((), is_changed) = self.register.decide(|machine| machine.fence_broker(id));
         self.decided(is_changed);
+    }
+
+    /// The controller considers a broker unresponsive, rightly or not.
+    pub fn demote(&mut self, id: NodeId) {
+        self.note(|_| format!("{id} is demoted"));
+        let (_, is_changed) = self.register.decide(|machine| machine.demote_broker(id));
+        if is_changed {
+            self.met("demoted");
+        }
+        self.decided(is_changed);
+    }
+
+    /// Pauses a broker for longer than its session.
+    pub fn freeze(&mut self, id: NodeId) {
+        self.broker(id).paused_until = self.now + 2 * self.plan.session;
     }
 
     /// A follower stops, or is cut off from its leader, or both.

@@ -1,0 +1,162 @@
+//! Drives the failure detector of [`milena_cluster::liveness`]: the active controller watches the
+//! brokers, and every other node watches the active controller.
+//!
+//! A probe is a new connection with its ApiVersions request, which every release of Milena and
+//! Apache Kafka serves without its disk. The detector runs on the same runtime as the probes, so
+//! whatever delays their responses on this node also counts as a pause of the detector.
+
+use std::collections::BTreeSet;
+use std::future::pending;
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_cluster::configs::broker_keys;
+use milena_cluster::liveness::{DetectorInput, DetectorOutput};
+use milena_cluster::metadata::image::MetadataImage;
+use milena_protocol::ids::NodeId;
+use tokio::time::{sleep_until, timeout};
+
+use crate::broker::Broker;
+use crate::config::Config;
+use crate::drivers::active_controller::listener_address;
+use crate::drivers::controller::QuorumView;
+use crate::peers::{BrokerConnector, NodeDialer, PeerPurpose};
+
+/// How long a probe stays open. It is shorter than the connection's own timeouts, so that silence
+/// can be told from an error.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The peers that this node watches.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum WatchedPeers {
+    None,
+    /// The other unfenced brokers, while this node is the active controller.
+    Brokers(BTreeSet<NodeId>),
+    /// The last known leader of the quorum, with its address.
+    Leader(NodeId, String),
+}
+
+struct PeerWatch {
+    broker: Arc<Broker>,
+    to_brokers: BrokerConnector,
+    to_leader: NodeDialer,
+    watches_brokers: bool,
+    watches_leader: bool,
+}
+
+/// Watches this node's peers until the runtime ends. Without peers it sets no timer.
+pub async fn watch_peers(broker: Arc<Broker>) {
+    let mut view = broker.controller.watch();
+    let watch = PeerWatch::new(Arc::clone(&broker));
+    let mut watched = WatchedPeers::None;
+    loop {
+        let quorum = view.borrow().clone();
+        let image = broker.metadata.image_owned();
+        let peers = watch.peers(&quorum, &image, &watched);
+        let input =
+            if peers == watched { DetectorInput::Tick } else { DetectorInput::Watch(peers.ids()) };
+        watched = peers;
+        for output in broker.controller.detector().step(input) {
+            watch.execute(output, &watched);
+        }
+        let tick = async {
+            match broker.controller.detector().deadline() {
+                Some(deadline) => sleep_until(deadline).await,
+                None => pending().await,
+            }
+        };
+        let offset = image.offset();
+        // It would keep an outdated image in memory.
+        drop(image);
+        let is_other_leader =
+            |now: &QuorumView| (now.leader, now.epoch) != (quorum.leader, quorum.epoch);
+        let leader_changes = async { view.wait_for(is_other_leader).await.is_ok() };
+        milena_client::select! {
+            () = tick => {}
+            is_running = leader_changes => if !is_running { return },
+            () = broker.metadata.until(|image| image.offset() != offset) => {}
+        }
+    }
+}
+
+impl WatchedPeers {
+    fn ids(&self) -> BTreeSet<NodeId> {
+        match self {
+            Self::None => BTreeSet::new(),
+            Self::Brokers(ids) => ids.clone(),
+            Self::Leader(id, _) => BTreeSet::from([*id]),
+        }
+    }
+}
+
+impl PeerWatch {
+    fn new(broker: Arc<Broker>) -> Self {
+        let config: &Config = &broker.config;
+        let metadata = Arc::clone(&broker.metadata);
+        // An operator who sets a timeout expects no failover before it.
+        let is_default = |key| config.explicit::<Duration>(key).is_none();
+        Self {
+            to_brokers: BrokerConnector::new(PeerPurpose::BrokerProbe, config, metadata),
+            to_leader: NodeDialer::new(PeerPurpose::ControllerProbe, config),
+            watches_brokers: is_default(broker_keys::BROKER_SESSION_TIMEOUT_MS)
+                && is_default(broker_keys::REPLICA_LAG_TIME_MAX_MS),
+            watches_leader: is_default(broker_keys::CONTROLLER_QUORUM_FETCH_TIMEOUT_MS),
+            broker: Arc::clone(&broker),
+        }
+    }
+
+    fn peers(
+        &self,
+        quorum: &QuorumView,
+        image: &MetadataImage,
+        before: &WatchedPeers,
+    ) -> WatchedPeers {
+        if quorum.is_leading && self.watches_brokers {
+            let live = image.brokers().filter(|broker| !broker.fenced).map(|broker| broker.id);
+            return WatchedPeers::Brokers(live.filter(|id| *id != self.broker.node_id).collect());
+        }
+        if quorum.is_leading || !self.watches_leader {
+            return WatchedPeers::None;
+        }
+        let address = listener_address(&quorum.leader_endpoints, &self.broker.quorum_link.listener);
+        match (address, before) {
+            (Some(address), _) => WatchedPeers::Leader(quorum.leader, address),
+            // The winner of the election needs the verdict on its predecessor.
+            (None, WatchedPeers::Leader(..)) => before.clone(),
+            (None, _) => WatchedPeers::None,
+        }
+    }
+
+    fn execute(&self, output: DetectorOutput, watched: &WatchedPeers) {
+        let controller = &self.broker.controller;
+        match (output, watched) {
+            (DetectorOutput::Probe(peer), WatchedPeers::Leader(_, address)) => {
+                let (dialer, address) = (self.to_leader.clone(), address.clone());
+                self.probe(peer, async move { drop(dialer.dial(&address).await) });
+            }
+            (DetectorOutput::Probe(peer), _) => {
+                let connector = self.to_brokers.clone();
+                self.probe(peer, async move { drop(connector.dial(peer).await) });
+            }
+            (DetectorOutput::Unresponsive(peer), WatchedPeers::Leader(..)) => {
+                if controller.quorum().leader == peer {
+                    tracing::debug!(node = peer.0, "the active controller does not respond");
+                    controller.report_unresponsive_leader(peer);
+                }
+            }
+            (DetectorOutput::Unresponsive(peer), _) => controller.report_unresponsive_broker(peer),
+        }
+    }
+
+    /// Runs a probe. An error counts as a response: only silence shows that a peer is frozen, while
+    /// a wrong address or password shows nothing about it.
+    fn probe(&self, peer: NodeId, connect: impl Future<Output = ()> + Send + 'static) {
+        tracing::debug!(node = peer.0, "probing a silent node");
+        let controller = self.broker.controller.clone();
+        tokio::spawn(async move {
+            if timeout(PROBE_TIMEOUT, connect).await.is_ok() {
+                controller.detector().record_contact(peer);
+            }
+        });
+    }
+}

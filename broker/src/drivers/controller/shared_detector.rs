@@ -1,0 +1,37 @@
+//! This node's failure detector. The controller's thread records contacts in it, and a task steps
+//! it, so that a slow sync of the metadata log does not delay the probes.
+
+use milena_cluster::liveness::{DetectorInput, DetectorOutput, FailureDetector};
+use milena_protocol::ids::NodeId;
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use crate::system::clock::SteadyClock;
+
+/// A [`FailureDetector`] with its clock.
+#[derive(Debug, Default)]
+pub struct SharedDetector {
+    machine: Mutex<FailureDetector>,
+    clock: SteadyClock,
+}
+
+impl SharedDetector {
+    /// Records a sign of life of a peer.
+    pub fn record_contact(&self, peer: NodeId) {
+        self.machine.lock().record_contact(self.clock.now(), peer);
+    }
+
+    /// Steps the detector, and returns its outputs.
+    #[must_use]
+    pub fn step(&self, input: DetectorInput) -> Vec<DetectorOutput> {
+        let mut outputs = Vec::new();
+        self.machine.lock().step(self.clock.now(), input, &mut outputs);
+        outputs
+    }
+
+    /// When the next tick is due; none while no peer is watched.
+    #[must_use]
+    pub fn deadline(&self) -> Option<Instant> {
+        self.machine.lock().deadline().map(|at| self.clock.at(at))
+    }
+}

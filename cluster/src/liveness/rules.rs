@@ -1,0 +1,36 @@
+//! The rules that prevent false and late failovers.
+//!
+//! [`DefaultDetectorRules`] uses them unchanged. The simulator overrides one at a time to plant a
+//! bug that it must find; the released code contains no such switch.
+
+use std::time::Duration;
+
+/// The rules of a [`FailureDetector`](super::FailureDetector).
+pub trait DetectorRules {
+    /// Whether a step that comes this long after its deadline shows that this node itself did not
+    /// run, or that its clock jumped. The silence of peers until then proves nothing.
+    #[must_use]
+    fn was_paused(lateness: Duration) -> bool {
+        lateness > Duration::from_millis(200)
+    }
+
+    /// Whether peers may be reported while `suspects` of `nodes`, which include this one, are
+    /// silent. A node that misses most of the others is probably the one that is cut off.
+    #[must_use]
+    fn may_report(suspects: usize, nodes: usize) -> bool {
+        2 * suspects <= nodes
+    }
+
+    /// Whether a peer's silence still counts after the set of watched peers has changed. A new
+    /// active controller thus demotes its frozen predecessor without a second wait.
+    #[must_use]
+    fn keeps_silence() -> bool {
+        true
+    }
+}
+
+/// The rules, unchanged.
+#[derive(Clone, Copy, Debug)]
+pub enum DefaultDetectorRules {}
+
+impl DetectorRules for DefaultDetectorRules {}
