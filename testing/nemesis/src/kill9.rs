@@ -34,9 +34,11 @@ pub fn plan(
 ) -> RunPlan {
     RunPlan {
         broker,
+        previous: None,
         nodes: 1,
         wiring: NetworkMode::Loopback,
         faults: vec![Kind::Kill, Kind::KillStart],
+        damages: Vec::new(),
         pace: FaultPace::Rapid,
         seconds: None,
         rounds,
@@ -53,6 +55,7 @@ pub fn plan(
             foreign: foreign.into_iter().collect(),
         },
         has_topic_churn: true,
+        has_compacted_topic: false,
         must_confirm_all: true,
         is_durable: false,
         disk_mib: 0,

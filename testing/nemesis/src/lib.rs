@@ -9,6 +9,7 @@
 //! | [`workload`] | the clients |
 //! | [`report`] | the outcome of a run |
 //! | [`run`] | a run from the start of the cluster to the verdict |
+//! | [`runner`] | one round of faults, and the recovery from it |
 //! | [`kill9`] | the run of `nemesis kill9` |
 //! | [`namespace`], [`tool`] | kernel namespaces, and programs of the system |
 #![forbid(unsafe_code)]
@@ -22,5 +23,6 @@ pub mod network;
 pub mod random;
 pub mod report;
 pub mod run;
+pub mod runner;
 pub mod tool;
 pub mod workload;

@@ -8,6 +8,7 @@ use std::time::{Duration, SystemTime};
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use milena_nemesis::cluster::broker::BrokerProgram;
 use milena_nemesis::cluster::{kafka, process};
+use milena_nemesis::fault::damage::Damage;
 use milena_nemesis::fault::kind::Kind;
 use milena_nemesis::fault::schedule::DurationRange;
 use milena_nemesis::fault::wiring::{NetworkMode, Wish};
@@ -71,9 +72,19 @@ struct Run {
     /// The number of nodes, each broker and controller.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=7))]
     nodes: u8,
-    /// The kinds of faults; they come one at a time.
+    /// The kinds of faults.
     #[arg(long, value_enum, value_delimiter = ',', default_value = "kill")]
     faults: Vec<Kind>,
+    /// The share of rounds with two faults at once, in percent.
+    #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u64).range(0..=100))]
+    overlap: u64,
+    /// The kinds of damage for the fault `damage`; by default all.
+    #[arg(long, value_enum, value_delimiter = ',')]
+    damages: Vec<Damage>,
+    /// The binary of the previous release, for the fault `rollback`. It forms the cluster, which is
+    /// then upgraded under load.
+    #[arg(long, required_if_eq("faults", "rollback"))]
+    previous: Option<PathBuf>,
     /// What connects the nodes.
     #[arg(long, value_enum, default_value = "auto")]
     network: Wish,
@@ -116,6 +127,9 @@ struct Run {
     /// Also create and delete topics all the time.
     #[arg(long)]
     churn: bool,
+    /// Also write a compacted topic, and check that no deleted or aborted value returns.
+    #[arg(long)]
+    compacted: bool,
     /// How long a fault lasts, in seconds.
     #[arg(long, default_value = "1..5", value_parser = span)]
     fault_seconds: DurationRange,
@@ -268,15 +282,23 @@ fn run_nemesis(run: &Run) -> Result<bool, CommandError> {
     let directory = run.directory.clone().unwrap_or_else(|| scratch.path().to_owned());
     let build = |language: &Language| run.programs.build(*language, scratch.path());
     let foreign = run.foreign.iter().map(build).collect::<Result<Vec<_>, _>>()?;
+    let previous = run.previous.as_deref().map(|binary| BrokerProgram::milena(Some(binary)));
+    let damages = if run.damages.is_empty() { Damage::value_variants() } else { &run.damages };
     let plan = RunPlan {
         broker: match run.broker {
             BrokerName::Milena => BrokerProgram::milena(run.programs.binary.as_deref())?,
             BrokerName::Kafka => BrokerProgram::kafka(run.programs.jars.as_deref())?,
         },
+        previous: previous.transpose()?,
         nodes: usize::from(run.nodes),
         wiring,
         faults: run.faults.clone(),
-        pace: FaultPace::Rests { lasting: run.fault_seconds, rest: run.rest_seconds },
+        damages: damages.to_vec(),
+        pace: FaultPace::Rests {
+            lasting: run.fault_seconds,
+            rest: run.rest_seconds,
+            overlap_percent: run.overlap,
+        },
         seconds: Some(run.seconds),
         rounds: run.rounds,
         seed: seed_or_clock(run.seed),
@@ -292,6 +314,7 @@ fn run_nemesis(run: &Run) -> Result<bool, CommandError> {
             foreign,
         },
         has_topic_churn: run.churn,
+        has_compacted_topic: run.compacted,
         must_confirm_all: false,
         is_durable: run.durable,
         disk_mib: run.disk_mib,

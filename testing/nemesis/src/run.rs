@@ -1,5 +1,5 @@
-//! A run: starts a cluster and clients, injects faults one after the other, reads everything at the
-//! end, and judges the history.
+//! A run: starts a cluster and clients, injects rounds of faults, reads everything at the end, and
+//! judges the history.
 
 use std::error::Error;
 use std::path::{Path, PathBuf};
@@ -8,20 +8,21 @@ use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 
 use crate::cluster::broker::BrokerProgram;
-use crate::cluster::members::NodeProcesses;
-use crate::cluster::plan::{self, ClusterNode, NodeId};
-use crate::cluster::properties::min_in_sync;
+use crate::cluster::clock;
+use crate::cluster::members::{LaunchOptions, NodeProcesses};
+use crate::cluster::plan::{self, ClusterNode};
+use crate::cluster::properties::{QuorumKind, min_in_sync};
 use crate::cluster::watch::ClusterWatcher;
+use crate::fault::damage::Damage;
 use crate::fault::injector::FaultInjector;
 use crate::fault::kills::KillSchedule;
 use crate::fault::kind::Kind;
-use crate::fault::schedule::{DurationRange, FaultSchedule, FaultTarget, PlannedFault};
+use crate::fault::schedule::{DurationRange, FaultSchedule, PlannedFault};
 use crate::fault::wiring::NetworkMode;
 use crate::fault::{disk, sync};
 use crate::history::check::facts::HistoryIndex;
 use crate::history::check::verdict::HistoryVerdict;
 use crate::history::file;
-use crate::history::operation::PartitionKey;
 use crate::history::queue::QueueRecorder;
 use crate::history::recorder::HistoryRecorder;
 use crate::namespace;
@@ -32,6 +33,7 @@ use crate::random::SeededRng;
 use crate::report::figures::AcknowledgementTimes;
 use crate::report::outcome::{self, RunOutcome, RunParameters};
 use crate::report::rounds::FaultRound;
+use crate::runner::{FaultRunner, describe_round};
 use crate::workload::clients::{ClientCounts, ClientThreads};
 use crate::workload::probe::ControllerProbe;
 use crate::workload::queue::{finish, setup};
@@ -41,10 +43,10 @@ use crate::workload::{churn, final_read, topics};
 /// Why a run could not be made.
 pub type RunError = Box<dyn Error + Send + Sync>;
 
-/// How long a cluster may take to recover from a fault.
-const RECOVERY: Duration = Duration::from_secs(120);
-/// How often the state of the cluster is checked.
-const LOOK: Duration = Duration::from_millis(10);
+/// Settings for runs with damage or a compacted topic: many sealed segments, and a cleaner and a
+/// scrubber that come to them within a round.
+const BUSY_STORAGE: [&str; 3] =
+    ["log.roll.ms=10000", "log.cleaner.backoff.ms=200", "milena.scrub.interval.ms=3000"];
 /// How long clients run before the first fault, once each partition has a record, and after the
 /// last one.
 const CALM: Duration = Duration::from_secs(2);
@@ -58,6 +60,8 @@ pub enum FaultPace {
         lasting: DurationRange,
         /// How long the cluster is left alone before it.
         rest: DurationRange,
+        /// The share of rounds with two faults at once.
+        overlap_percent: u64,
     },
     /// A node is killed again as soon as it has served for a moment: see [`KillSchedule`].
     Rapid,
@@ -68,13 +72,17 @@ pub enum FaultPace {
 pub struct RunPlan {
     /// The broker under test.
     pub broker: BrokerProgram,
+    /// Its previous release, for rollbacks.
+    pub previous: Option<BrokerProgram>,
     /// The number of nodes.
     pub nodes: usize,
     /// What connects them.
     pub wiring: NetworkMode,
     /// The kinds of faults.
     pub faults: Vec<Kind>,
-    /// When they come.
+    /// The kinds of damage to files.
+    pub damages: Vec<Damage>,
+    /// When the faults come.
     pub pace: FaultPace,
     /// For how many seconds they go on; without it, until all rounds are done.
     pub seconds: Option<u64>,
@@ -92,6 +100,8 @@ pub struct RunPlan {
     pub counts: ClientCounts,
     /// Whether topics are created and deleted all the time.
     pub has_topic_churn: bool,
+    /// Whether a compacted topic is written and audited.
+    pub has_compacted_topic: bool,
     /// Whether every record that a producer sends must be acknowledged, and with its offset.
     pub must_confirm_all: bool,
     /// Whether brokers sync each record before they acknowledge it.
@@ -133,17 +143,25 @@ pub fn run(plan: &RunPlan) -> Result<RunOutcome, RunError> {
     if plan.has_topic_churn {
         churn::begin(runtime.handle(), &settings.bootstrap);
     }
-    let mut stage = NemesisRunner { plan, injector, watch, recorder: recorder.clone() };
-    stage.wait_until_whole();
+    let is_milena = matches!(plan.broker, BrokerProgram::Milena { .. });
+    let checks_health = is_milena && plan.pace != FaultPace::Rapid;
+    let mut runner = FaultRunner { injector, watch, recorder: recorder.clone(), checks_health };
+    runner.await_full_replication();
     let mut chance = random.fork();
-    let clients =
+    let mut clients =
         ClientThreads::start(&settings, &recorder, &queue, &plan.counts, plan.rate, &mut chance);
-    stage.wait_until_busy();
+    let table =
+        plan.has_compacted_topic.then(|| clients.start_table(&settings, &recorder, chance.fork()));
+    runner.await_records(plan.partitions);
+    if plan.previous.is_some() {
+        upgrade_all(&mut runner)?;
+    }
     std::thread::sleep(CALM);
-    let rounds = stage.run_schedule(random.fork());
+    let rounds = run_schedule(plan, &mut runner, random.fork());
     std::thread::sleep(CALM);
     clients.stop()?;
     let was_read_to_the_end = final_read::run(&settings, &recorder)?;
+    let table = table.map(|table| table.finish(&settings)).transpose()?;
     let changes = probe.acknowledged();
     let history = recorder.take();
     let verdict = has_queue.then(|| {
@@ -152,8 +170,8 @@ pub fn run(plan: &RunPlan) -> Result<RunOutcome, RunError> {
     });
     let queue = verdict.transpose()?;
     runtime.shutdown_background();
-    let nodes = stage.injector.members.nodes().to_vec();
-    drop(stage);
+    let nodes = runner.injector.members.nodes().to_vec();
+    drop(runner);
     if plan.faults.contains(&Kind::DiskFull) {
         nodes.iter().for_each(|node| namespace::unmount(&node.directory));
     }
@@ -174,6 +192,7 @@ pub fn run(plan: &RunPlan) -> Result<RunOutcome, RunError> {
         },
         verdict: HistoryVerdict::of(&history),
         queue,
+        table,
         was_read_to_the_end,
         unconfirmed: plan.must_confirm_all.then(|| outcome::count_unconfirmed(&history)),
         not_whole: rounds.iter().filter(|round| round.whole.is_none()).count(),
@@ -194,20 +213,30 @@ fn prepare(
     random: &mut SeededRng,
 ) -> Result<FaultInjector, RunError> {
     let is_behind_proxies = plan.wiring == NetworkMode::Proxies;
-    let mut nodes = plan::nodes(plan.nodes, &plan.directory, is_behind_proxies)?;
+    let has_spare = plan.faults.contains(&Kind::Address);
+    if has_spare && is_behind_proxies {
+        return Err("address changes do not work behind proxies: use `--network namespaces`".into());
+    }
+    let addresses = plan.nodes + usize::from(has_spare);
+    let mut nodes = plan::nodes(addresses, &plan.directory, is_behind_proxies)?;
     std::fs::create_dir_all(&plan.directory)?;
     let has_wires = plan.wiring == NetworkMode::Namespaces;
     let wires = has_wires.then(|| VethNetwork::create_networks(&mut nodes)).transpose()?;
-    let members = members(plan, nodes)?;
+    let spare = nodes.split_off(plan.nodes).pop();
+    let members = members(plan, nodes, spare)?;
     // A seed must give the same faults whatever connects the nodes.
     let is_disturbed = plan.faults.iter().any(|kind| kind.is_of_network());
     let mut chance = if is_disturbed { random.fork() } else { random.clone() };
     let proxies = is_behind_proxies.then(|| ProxyNetwork::begin(runtime, &members, &mut chance));
     let network = wires.map(FaultyNetwork::Wires).or(proxies.map(FaultyNetwork::Proxies));
-    Ok(FaultInjector::new(members, network))
+    Ok(FaultInjector::new(members, network, plan.damages.clone()))
 }
 
-fn members(plan: &RunPlan, nodes: Vec<ClusterNode>) -> Result<NodeProcesses, RunError> {
+fn members(
+    plan: &RunPlan,
+    nodes: Vec<ClusterNode>,
+    spare: Option<ClusterNode>,
+) -> Result<NodeProcesses, RunError> {
     if plan.faults.contains(&Kind::Fsync) {
         sync::require_strace()?;
     }
@@ -217,7 +246,17 @@ fn members(plan: &RunPlan, nodes: Vec<ClusterNode>) -> Result<NodeProcesses, Run
             disk::mount_small(directory, plan.disk_mib)?;
         }
     }
-    Ok(NodeProcesses::prepare(plan.broker.clone(), nodes, &plan.settings)?)
+    let is_dynamic = plan.faults.iter().any(|kind| kind.needs_dynamic_quorum());
+    let is_storage_busy = plan.has_compacted_topic || plan.faults.contains(&Kind::Damage);
+    let storage = BUSY_STORAGE.iter().filter(|_| is_storage_busy).map(ToString::to_string);
+    let options = LaunchOptions {
+        broker: plan.broker.clone(),
+        previous: plan.previous.clone(),
+        quorum: if is_dynamic { QuorumKind::Dynamic } else { QuorumKind::Static },
+        settings: storage.chain(plan.settings.iter().cloned()).collect(),
+        clock_library: plan.faults.contains(&Kind::Clock).then(clock::find_library).transpose()?,
+    };
+    Ok(NodeProcesses::prepare(options, nodes, spare)?)
 }
 
 /// Says why the cluster did not start, with the last lines that each node printed.
@@ -227,158 +266,56 @@ fn startup_failure(members: &NodeProcesses, why: &str) -> String {
     format!("the cluster did not start: {why}\n{}", words.join("\n"))
 }
 
-struct NemesisRunner<'a> {
-    plan: &'a RunPlan,
-    injector: FaultInjector,
-    watch: ClusterWatcher,
-    recorder: HistoryRecorder,
+/// Upgrades the nodes of a cluster that the previous release has formed, one after the other.
+fn upgrade_all(runner: &mut FaultRunner) -> Result<(), RunError> {
+    for node in runner.injector.node_ids() {
+        runner.injector.switch_release(node, false)?;
+        runner.watch.forget(node);
+        runner.injector.start()?;
+        runner.await_full_replication();
+    }
+    Ok(())
 }
 
-impl NemesisRunner<'_> {
-    fn run_schedule(&mut self, random: SeededRng) -> Result<Vec<FaultRound>, RunError> {
-        let plan = self.plan;
-        let schedule: Box<dyn Iterator<Item = PlannedFault>> = match plan.pace {
-            FaultPace::Rapid => Box::new(KillSchedule::from_seed(plan.seed)),
-            FaultPace::Rests { lasting, rest } => Box::new(FaultSchedule {
+fn run_schedule(
+    plan: &RunPlan,
+    runner: &mut FaultRunner,
+    random: SeededRng,
+) -> Result<Vec<FaultRound>, RunError> {
+    let mut schedule: Box<dyn Iterator<Item = Vec<PlannedFault>>> = match plan.pace {
+        FaultPace::Rapid => Box::new(KillSchedule::from_seed(plan.seed).map(|kill| vec![kill])),
+        FaultPace::Rests { lasting, rest, overlap_percent } => {
+            let mut schedule = FaultSchedule {
                 kinds: plan.faults.clone(),
                 nodes: plan.nodes,
                 partitions: plan.partitions,
                 fault_duration: lasting,
                 rest,
                 random,
-            }),
-        };
-        let deadline = plan.seconds.map(|seconds| Instant::now() + Duration::from_secs(seconds));
-        let mut rounds = Vec::new();
-        for planned in schedule.take(plan.rounds) {
-            std::thread::sleep(planned.rest);
-            if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
-                break;
-            }
-            let round = self.round(&planned)?;
-            eprintln!("{}", describe_round(rounds.len() + 1, &round));
-            let is_whole = round.whole.is_some();
-            rounds.push(round);
-            // A cluster that did not recover would not recover from one more fault either.
-            if !is_whole {
-                return Ok(rounds);
-            }
+            };
+            Box::new(std::iter::from_fn(move || schedule.next_round(overlap_percent)))
         }
-        if let Some(deadline) = deadline.filter(|_| plan.faults.is_empty()) {
-            std::thread::sleep(deadline.saturating_duration_since(Instant::now()));
-        }
-        Ok(rounds)
-    }
-
-    fn victim(&self, target: FaultTarget) -> NodeId {
-        let nth = |index: usize| {
-            let nodes = self.injector.members.nodes();
-            nodes.get(index).or(nodes.first()).map_or(NodeId(1), |node| node.id)
-        };
-        let found = match target {
-            FaultTarget::Leader(partition) => {
-                self.watch.leader(i32::try_from(partition).unwrap_or(0))
-            }
-            FaultTarget::Controller => self.watch.controller(None),
-            FaultTarget::Node(index) => Some(nth(index)),
-        };
-        found.unwrap_or_else(|| nth(0))
-    }
-
-    fn round(&mut self, planned: &PlannedFault) -> Result<FaultRound, RunError> {
-        let node = self.victim(planned.target);
-        let keys = |indexes: Vec<i32>| {
-            indexes
-                .into_iter()
-                .filter_map(|index| u32::try_from(index).ok().map(PartitionKey))
-                .collect()
-        };
-        let mut round = FaultRound {
-            kind: planned.kind,
-            node,
-            led: keys(self.watch.led_by(node)),
-            followed: keys(self.watch.followed_by(node)),
-            was_controller: self.watch.controller(None) == Some(node),
-            began: self.recorder.now(),
-            elected: None,
-            healed: self.recorder.now(),
-            in_sync: None,
-            whole: None,
-            ended: Vec::new(),
-        };
-        self.injector.inject(planned, node)?;
-        self.watch.forget(node);
-        let over = Instant::now() + planned.duration;
-        while Instant::now() < over {
-            self.observe(&mut round)?;
-            std::thread::sleep(LOOK);
-        }
-        round.healed = self.recorder.now();
-        self.injector.heal(planned.kind, node)?;
-        let deadline = Instant::now() + RECOVERY;
-        while Instant::now() < deadline && round.whole.is_none() {
-            std::thread::sleep(LOOK);
-            self.observe(&mut round)?;
-            self.injector.start()?;
-            if round.in_sync.is_none() && self.watch.is_in_sync(node) {
-                round.in_sync = Some(self.recorder.now());
-            }
-            if self.watch.is_fully_replicated(self.plan.nodes) {
-                round.whole = Some(self.recorder.now());
-            }
-        }
-        Ok(round)
-    }
-
-    fn observe(&mut self, round: &mut FaultRound) -> Result<(), RunError> {
-        for (node, status) in self.injector.members.take_exited()? {
-            round.ended.push((node, status.to_string()));
-        }
-        if round.elected.is_none() && round.was_controller {
-            let controller = self.watch.controller(Some(round.node));
-            if controller.is_some_and(|controller| controller != round.node) {
-                round.elected = Some(self.recorder.now());
-            }
-        }
-        Ok(())
-    }
-
-    /// Waits until each partition has a record. The figures of an earlier fault would include the
-    /// time that clients take to start.
-    fn wait_until_busy(&self) {
-        let deadline = Instant::now() + RECOVERY;
-        while self.recorder.acknowledged().len() < self.plan.partitions as usize
-            && Instant::now() < deadline
-        {
-            std::thread::sleep(LOOK * 10);
-        }
-    }
-
-    fn wait_until_whole(&self) {
-        let deadline = Instant::now() + RECOVERY;
-        while !self.watch.is_fully_replicated(self.plan.nodes) && Instant::now() < deadline {
-            std::thread::sleep(LOOK);
-        }
-    }
-}
-
-fn describe_round(number: usize, round: &FaultRound) -> String {
-    let seconds = |from: u64, to: u64| to.saturating_sub(from) as f64 / 1e9;
-    let healed = round.healed.0;
-    let after = |at: Option<crate::history::operation::HistoryInstant>| match at {
-        Some(at) => format!("{:.2} s", seconds(healed, at.0)),
-        None => "NEVER".to_owned(),
     };
-    let led: Vec<String> = round.led.iter().map(|key| key.0.to_string()).collect();
-    format!(
-        "{number}: {} of node {} (leads {}{}) for {:.1} s; in sync after {}, whole after {}{}",
-        round.kind.name(),
-        round.node.0,
-        led.join(" "),
-        if round.was_controller { ", controller" } else { "" },
-        seconds(round.began.0, healed),
-        after(round.in_sync),
-        after(round.whole),
-        if round.ended.is_empty() { String::new() } else { format!("; ended: {:?}", round.ended) }
-    )
+    let deadline = plan.seconds.map(|seconds| Instant::now() + Duration::from_secs(seconds));
+    let mut rounds: Vec<FaultRound> = Vec::new();
+    while rounds.len() < plan.rounds
+        && let Some(faults) = schedule.next()
+    {
+        std::thread::sleep(faults.first().map_or(Duration::ZERO, |first| first.rest));
+        if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
+            break;
+        }
+        for round in runner.run_round(&faults)? {
+            eprintln!("{}: {}", rounds.len() + 1, describe_round(&round));
+            rounds.push(round);
+        }
+        // A cluster that did not recover would not recover from one more fault either.
+        if rounds.last().is_some_and(|round| round.whole.is_none()) {
+            return Ok(rounds);
+        }
+    }
+    if let Some(deadline) = deadline.filter(|_| plan.faults.is_empty()) {
+        std::thread::sleep(deadline.saturating_duration_since(Instant::now()));
+    }
+    Ok(rounds)
 }

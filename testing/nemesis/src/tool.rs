@@ -24,7 +24,7 @@ pub fn find(name: &str) -> Command {
 pub fn run(command: &mut Command, text: &str) -> io::Result<()> {
     let name = command.get_program().to_owned();
     let failed = |why: &dyn Display| io::Error::other(format!("{}: {why}", name.display()));
-    command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().map_err(|error| failed(&error))?;
     if let Some(mut input) = child.stdin.take() {
         // A program that does not read to the end fails, which is handled below.
@@ -34,8 +34,8 @@ pub fn run(command: &mut Command, text: &str) -> io::Result<()> {
     if output.status.success() {
         return Ok(());
     }
-    let said = String::from_utf8_lossy(&output.stderr);
-    Err(failed(&said.trim()))
+    let printed = [output.stdout, output.stderr].concat();
+    Err(failed(&String::from_utf8_lossy(&printed).trim()))
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::plan::ClusterNode;
-use super::{kafka, milena, properties};
+use super::{kafka, milena};
 
 /// The program that the nodes run.
 #[derive(Clone, Debug)]
@@ -24,23 +24,21 @@ pub enum BrokerProgram {
 }
 
 impl BrokerProgram {
-    /// Writes the files that a node needs before its first start.
-    ///
-    /// # Errors
-    /// When they cannot be written.
-    pub fn prepare(
-        &self,
-        node: &ClusterNode,
-        nodes: &[ClusterNode],
-        settings: &[String],
-    ) -> io::Result<()> {
-        fs::create_dir_all(node.data())?;
-        let own = match self {
+    /// Settings of a node that only this broker knows.
+    #[must_use]
+    pub fn settings(&self, node: &ClusterNode) -> Vec<String> {
+        match self {
             Self::Milena { .. } => milena::settings(node),
             Self::Kafka { .. } => Vec::new(),
-        };
-        let text = properties::text(node, nodes, &[&own, settings].concat());
-        fs::write(node.properties(), text)?;
+        }
+    }
+
+    /// Creates the data directory of a node whose settings file exists.
+    ///
+    /// # Errors
+    /// When it cannot be written.
+    pub fn format(&self, node: &ClusterNode) -> io::Result<()> {
+        fs::create_dir_all(node.data())?;
         match self {
             Self::Milena { .. } => Ok(()),
             Self::Kafka { class_path } => kafka::format(class_path, node),

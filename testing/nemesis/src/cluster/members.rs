@@ -1,43 +1,128 @@
 //! The processes of a cluster: starts, kills, and nodes that ended by themselves.
 
-use std::collections::BTreeMap;
-use std::io;
-use std::process::ExitStatus;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::process::{Command, ExitStatus};
 use std::sync::Arc;
+use std::{fs, io};
 
 use parking_lot::Mutex;
 
 use super::broker::BrokerProgram;
+use super::clock;
 use super::plan::{ClusterNode, NodeId};
 use super::process::ChildProcess;
-use crate::namespace;
+use super::properties::{self, QuorumKind};
+use crate::{namespace, tool};
 
 /// The process ids of the running nodes.
 pub type NodePids = Arc<Mutex<BTreeMap<NodeId, u32>>>;
 
+/// How the nodes of a cluster are started.
+#[derive(Clone, Debug)]
+pub struct LaunchOptions {
+    /// The broker under test.
+    pub broker: BrokerProgram,
+    /// Its previous release, if nodes are rolled back.
+    pub previous: Option<BrokerProgram>,
+    /// How nodes find the metadata quorum.
+    pub quorum: QuorumKind,
+    /// More settings, as `KEY=VALUE`.
+    pub settings: Vec<String>,
+    /// The path of libfaketime, if clocks jump.
+    pub clock_library: Option<PathBuf>,
+}
+
 /// The nodes with their processes.
 #[derive(Debug)]
 pub struct NodeProcesses {
-    broker: BrokerProgram,
+    options: LaunchOptions,
     nodes: Vec<ClusterNode>,
+    /// An address that no node has, if nodes change their addresses.
+    spare: Option<ClusterNode>,
+    /// The nodes that start with the previous release.
+    rolled_back: BTreeSet<NodeId>,
     running: BTreeMap<NodeId, ChildProcess>,
     ids: NodePids,
 }
 
 impl NodeProcesses {
-    /// Writes the files that the nodes need. It starts none of them.
+    /// Writes the files that the nodes need. It starts none of them. All nodes begin with the
+    /// previous release if there is one, so that the cluster has that release's feature levels.
     ///
     /// # Errors
     /// When they cannot be written.
     pub fn prepare(
-        broker: BrokerProgram,
+        options: LaunchOptions,
         nodes: Vec<ClusterNode>,
-        settings: &[String],
+        spare: Option<ClusterNode>,
     ) -> io::Result<Self> {
-        for node in &nodes {
-            broker.prepare(node, &nodes, settings)?;
+        let rolled_back = nodes.iter().map(|node| node.id).collect();
+        let (running, ids) = (BTreeMap::new(), NodePids::default());
+        let members = Self { options, nodes, spare, rolled_back, running, ids };
+        for node in &members.nodes {
+            fs::create_dir_all(&node.directory)?;
+            members.write_settings(node)?;
+            members.options.broker.format(node)?;
+            clock::set_offset(node, 0)?;
         }
-        Ok(Self { broker, nodes, running: BTreeMap::new(), ids: NodePids::default() })
+        Ok(members)
+    }
+
+    fn write_settings(&self, node: &ClusterNode) -> io::Result<()> {
+        let more = [self.options.broker.settings(node), self.options.settings.clone()].concat();
+        fs::write(
+            node.properties(),
+            properties::text(node, &self.nodes, self.options.quorum, &more),
+        )
+    }
+
+    /// The node with an id.
+    ///
+    /// # Errors
+    /// When there is none.
+    pub fn node(&self, id: NodeId) -> io::Result<&ClusterNode> {
+        let node = self.nodes.iter().find(|node| node.id == id);
+        node.ok_or_else(|| io::Error::other(format!("no node {}", id.0)))
+    }
+
+    /// Chooses between the previous and the current release for the next start of a node.
+    pub fn set_rolled_back(&mut self, id: NodeId, is_rolled_back: bool) {
+        if is_rolled_back {
+            self.rolled_back.insert(id);
+        } else {
+            self.rolled_back.remove(&id);
+        }
+    }
+
+    /// Swaps the address of a stopped node with that of another one, or with the unused address.
+    pub fn swap_addresses(&mut self, id: NodeId, other: Option<NodeId>) {
+        let is_chosen = |node: &&mut ClusterNode| node.id == id || Some(node.id) == other;
+        let mut chosen = self.nodes.iter_mut().filter(is_chosen).chain(&mut self.spare);
+        if let (Some(first), Some(second)) = (chosen.next(), chosen.next()) {
+            first.swap_addresses(second);
+        }
+    }
+
+    /// Runs a command of `milena` against the cluster.
+    ///
+    /// # Errors
+    /// When it fails, with its output, or when the broker under test is not Milena.
+    pub fn administer(&self, arguments: &[&str]) -> io::Result<()> {
+        tool::run(&mut self.admin_command(arguments)?, "")
+    }
+
+    /// The command of [`Self::administer`].
+    ///
+    /// # Errors
+    /// When the broker under test is not Milena.
+    pub fn admin_command(&self, arguments: &[&str]) -> io::Result<Command> {
+        let BrokerProgram::Milena { binary } = &self.options.broker else {
+            return Err(io::Error::other("this fault needs `--broker milena`"));
+        };
+        let mut command = Command::new(binary);
+        command.args(arguments).args(["-b", &self.bootstrap()]);
+        Ok(command)
     }
 
     /// The nodes.
@@ -56,7 +141,7 @@ impl NodeProcesses {
     #[must_use]
     pub fn bootstrap(&self) -> String {
         let address = |node: &ClusterNode| node.client_address().to_string();
-        self.nodes.iter().map(address).collect::<Vec<_>>().join(",")
+        self.nodes.iter().chain(&self.spare).map(address).collect::<Vec<_>>().join(",")
     }
 
     /// Starts a node unless it runs. The calling thread must outlive the node.
@@ -64,13 +149,17 @@ impl NodeProcesses {
     /// # Errors
     /// When its program cannot be run.
     pub fn start(&mut self, id: NodeId) -> io::Result<()> {
-        let Some(node) = self.nodes.iter().find(|node| node.id == id) else {
-            return Err(io::Error::other(format!("no node {}", id.0)));
-        };
+        let node = self.node(id)?;
         if self.running.contains_key(&id) {
             return Ok(());
         }
-        let command = self.broker.command(node);
+        self.write_settings(node)?;
+        let previous = self.options.previous.as_ref().filter(|_| self.rolled_back.contains(&id));
+        let command = previous.unwrap_or(&self.options.broker).command(node);
+        let command = match &self.options.clock_library {
+            Some(library) => clock::with_own_clock(library, node, &command),
+            None => command,
+        };
         let command = match &node.network {
             Some(network) => namespace::inside(network, &command),
             None => command,
@@ -135,7 +224,7 @@ impl NodeProcesses {
         let Some(node) = self.nodes.iter().find(|node| node.id == id) else {
             return String::new();
         };
-        let text = std::fs::read(node.log()).unwrap_or_default();
+        let text = fs::read(node.log()).unwrap_or_default();
         let text = String::from_utf8_lossy(&text);
         let lines: Vec<&str> = text.lines().collect();
         lines[lines.len().saturating_sub(LINES)..].join("\n")

@@ -1,6 +1,7 @@
 //! Brokers as processes: their settings, their start and end, and what they report.
 
 pub mod broker;
+pub mod clock;
 pub mod kafka;
 pub mod members;
 pub mod milena;

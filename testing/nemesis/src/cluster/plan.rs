@@ -37,6 +37,8 @@ pub struct ClusterNode {
     pub address: Ipv4Addr,
     /// The file of the network that it lives in, if it has one of its own.
     pub network: Option<PathBuf>,
+    /// The id by which the network knows this address: the node's own, until it changes address.
+    pub link: NodeId,
     /// The port for clients and other brokers.
     pub clients: NodeEndpoint,
     /// The port for the metadata quorum.
@@ -50,6 +52,19 @@ impl ClusterNode {
     #[must_use]
     pub fn client_address(&self) -> SocketAddrV4 {
         SocketAddrV4::new(self.address, self.clients.advertised)
+    }
+
+    /// The address that it advertises to the metadata quorum.
+    #[must_use]
+    pub fn controller_address(&self) -> SocketAddrV4 {
+        SocketAddrV4::new(self.address, self.controllers.advertised)
+    }
+
+    /// Takes the address, network and ports of another node, and gives it its own.
+    pub fn swap_addresses(&mut self, other: &mut Self) {
+        std::mem::swap(self, other);
+        std::mem::swap(&mut self.id, &mut other.id);
+        std::mem::swap(&mut self.directory, &mut other.directory);
     }
 
     /// Its data directory.
@@ -93,6 +108,7 @@ pub fn nodes(count: usize, below: &Path, is_behind_proxies: bool) -> io::Result<
             directory,
             address: Ipv4Addr::LOCALHOST,
             network: None,
+            link: NodeId(id),
             clients,
             controllers,
             http_port,

@@ -8,13 +8,29 @@ use super::plan::ClusterNode;
 /// under test.
 const INTERNAL_PARTITIONS: usize = 8;
 
+/// How nodes find the metadata quorum.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum QuorumKind {
+    /// `controller.quorum.voters`.
+    Static,
+    /// `controller.quorum.bootstrap.servers`: voters and their addresses can change.
+    Dynamic,
+}
+
 /// The text of a node's settings file. `more` are lines to add.
 #[must_use]
-pub fn text(node: &ClusterNode, nodes: &[ClusterNode], more: &[String]) -> String {
+pub fn text(
+    node: &ClusterNode,
+    nodes: &[ClusterNode],
+    quorum: QuorumKind,
+    more: &[String],
+) -> String {
     let host = node.address;
     let (clients, controllers) = (node.clients, node.controllers);
-    let voter = |node: &ClusterNode| {
-        format!("{}@{}:{}", node.id.0, node.address, node.controllers.advertised)
+    let quorum_key = if quorum == QuorumKind::Static { "voters" } else { "bootstrap.servers" };
+    let voter = |node: &ClusterNode| match quorum {
+        QuorumKind::Static => format!("{}@{}", node.id.0, node.controller_address()),
+        QuorumKind::Dynamic => node.controller_address().to_string(),
     };
     let voters = nodes.iter().map(voter).collect::<Vec<_>>().join(",");
     let copies = nodes.len().min(3);
@@ -22,7 +38,7 @@ pub fn text(node: &ClusterNode, nodes: &[ClusterNode], more: &[String]) -> Strin
     let mut text = format!(
         "process.roles=broker,controller\n\
          node.id={id}\n\
-         controller.quorum.voters={voters}\n\
+         controller.quorum.{quorum_key}={voters}\n\
          listeners=PLAINTEXT://{host}:{port},CONTROLLER://{host}:{controller_port}\n\
          advertised.listeners=PLAINTEXT://{host}:{advertised},\
          CONTROLLER://{host}:{controller_advertised}\n\
@@ -72,7 +88,7 @@ mod tests {
     #[test]
     fn others_are_told_of_the_proxies() {
         let nodes = plan::nodes(3, Path::new("/x"), true).unwrap();
-        let text = text(&nodes[1], &nodes, &["a=b".to_owned()]);
+        let text = text(&nodes[1], &nodes, QuorumKind::Static, &["a=b".to_owned()]);
         let line = |key: &str| text.lines().find(|line| line.starts_with(key)).unwrap().to_owned();
         let port = nodes[1].clients;
         assert!(line("listeners").contains(&format!("PLAINTEXT://127.0.0.1:{}", port.port)));
@@ -90,7 +106,7 @@ mod tests {
         for (node, last) in nodes.iter_mut().zip(1_u8..) {
             node.address = [10, 0, 0, last].into();
         }
-        let text = text(&nodes[1], &nodes, &[]);
+        let text = text(&nodes[1], &nodes, QuorumKind::Static, &[]);
         let (port, voter) = (nodes[1].clients.port, nodes[2].controllers.port);
         assert!(text.contains(&format!("\nlisteners=PLAINTEXT://10.0.0.2:{port},")));
         assert!(text.contains(&format!("\nadvertised.listeners=PLAINTEXT://10.0.0.2:{port},")));

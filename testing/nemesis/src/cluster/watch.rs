@@ -50,6 +50,7 @@ pub struct ClusterWatcher {
     views: Arc<Mutex<BTreeMap<NodeId, ClusterView>>>,
     /// When a fault hit a node. Answers to questions from before do not count.
     forgotten_at: Arc<Mutex<BTreeMap<NodeId, Instant>>>,
+    addresses: Arc<Mutex<BTreeMap<NodeId, String>>>,
 }
 
 impl ClusterWatcher {
@@ -57,11 +58,17 @@ impl ClusterWatcher {
     #[must_use]
     pub fn begin(runtime: &Handle, nodes: &[ClusterNode], topic: &str) -> Self {
         let watch = Self::default();
+        watch.update_addresses(nodes);
         for node in nodes {
-            let address = node.client_address().to_string();
-            runtime.spawn(follow(watch.clone(), node.id, address, topic.to_owned()));
+            runtime.spawn(follow(watch.clone(), node.id, topic.to_owned()));
         }
         watch
+    }
+
+    /// Sets the addresses for new connections to the nodes.
+    pub fn update_addresses(&self, nodes: &[ClusterNode]) {
+        let addresses = nodes.iter().map(|node| (node.id, node.client_address().to_string()));
+        *self.addresses.lock() = addresses.collect();
     }
 
     /// Drops what a node said so far, because a fault has hit it.
@@ -162,7 +169,7 @@ impl ClusterWatcher {
     }
 }
 
-async fn follow(watch: ClusterWatcher, id: NodeId, address: String, topic: String) {
+async fn follow(watch: ClusterWatcher, id: NodeId, topic: String) {
     let options = ConnectionOptions {
         client_id: "nemesis".to_owned(),
         connect_timeout: PATIENCE,
@@ -170,6 +177,7 @@ async fn follow(watch: ClusterWatcher, id: NodeId, address: String, topic: Strin
         ..Default::default()
     };
     loop {
+        let address = watch.addresses.lock().get(&id).cloned().unwrap_or_default();
         if let Ok(connection) = Connection::open(&address, options.clone()).await {
             loop {
                 let asked_at = Instant::now();

@@ -5,9 +5,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::cuts::disturbance;
+use super::damage::{self, Damage, DamagedReplica};
 use super::kind::Kind;
 use super::schedule::PlannedFault;
 use super::{disk, sync};
+use crate::cluster::clock;
 use crate::cluster::members::NodeProcesses;
 use crate::cluster::plan::NodeId;
 use crate::cluster::process::ChildProcess;
@@ -17,7 +19,11 @@ use crate::random::SeededRng;
 /// The longest time into a start at which a node is killed, in milliseconds.
 const STARTING_MS: u64 = 40;
 
-/// The nodes, the network between them, and the fault that is active.
+/// The sizes of clock jumps, in seconds. All are below `producer.id.expiration.ms`, beyond which
+/// a broker forgets producers as Apache Kafka does.
+const CLOCK_JUMPS: [i64; 6] = [-21_600, -600, -5, 5, 600, 21_600];
+
+/// The nodes, the network between them, and the faults that are active.
 #[derive(Debug)]
 pub struct FaultInjector {
     /// The nodes.
@@ -25,13 +31,34 @@ pub struct FaultInjector {
     network: Option<FaultyNetwork>,
     ballast: Option<PathBuf>,
     tracer: Option<ChildProcess>,
+    /// The kinds of damage to choose from.
+    damages: Vec<Damage>,
+    /// The replica that was damaged last, until it is repaired.
+    damaged: Option<DamagedReplica>,
+    /// The node that was removed from the voters, until it is a voter again.
+    removed_voter: Option<NodeId>,
+    /// The node that is being drained, and the command that began it.
+    draining: Option<(NodeId, ChildProcess)>,
 }
 
 impl FaultInjector {
     /// Nodes without a fault.
     #[must_use]
-    pub fn new(members: NodeProcesses, network: Option<FaultyNetwork>) -> Self {
-        Self { members, network, ballast: None, tracer: None }
+    pub fn new(
+        members: NodeProcesses,
+        network: Option<FaultyNetwork>,
+        damages: Vec<Damage>,
+    ) -> Self {
+        Self {
+            members,
+            network,
+            ballast: None,
+            tracer: None,
+            damages,
+            damaged: None,
+            removed_voter: None,
+            draining: None,
+        }
     }
 
     /// Starts the nodes that do not run.
@@ -45,49 +72,77 @@ impl FaultInjector {
         self.members.start_missing()
     }
 
-    /// Injects a fault into a node.
+    /// Injects a fault into a node, and returns details for the log of the run.
     ///
     /// # Errors
     /// When this machine cannot do it.
-    pub fn inject(&mut self, planned: &PlannedFault, victim: NodeId) -> io::Result<()> {
+    pub fn inject(&mut self, planned: &PlannedFault, victim: NodeId) -> io::Result<String> {
+        let mut random = SeededRng::of(planned.random_seed);
+        let node = self.members.node(victim)?.clone();
         match planned.kind {
-            Kind::Kill => self.kill(victim),
-            Kind::KillStart => {
-                self.kill(victim)?;
-                self.members.start(victim)?;
-                if let Some(process) = self.members.process(victim) {
-                    process.wait_for_exec()?;
-                }
-                let into_start = planned.random_seed % (STARTING_MS + 1);
-                std::thread::sleep(Duration::from_millis(into_start));
-                self.members.kill(victim)
-            }
-            Kind::Pause => match self.members.process(victim) {
-                Some(process) => process.pause(),
-                None => Ok(()),
-            },
-            Kind::DiskFull => {
-                let node = self.members.nodes().iter().find(|node| node.id == victim);
-                let data = node.map(crate::cluster::plan::ClusterNode::data).unwrap_or_default();
-                self.ballast = Some(disk::fill(&data)?);
-                Ok(())
-            }
+            Kind::Kill => self.kill(victim)?,
+            Kind::KillStart => self.kill_during_start(victim, planned.random_seed)?,
+            Kind::KillAll => self.node_ids().into_iter().try_for_each(|id| self.kill(id))?,
+            Kind::Pause => self.members.process(victim).map_or(Ok(()), ChildProcess::pause)?,
+            Kind::DiskFull => self.ballast = Some(disk::fill(&node.data())?),
             Kind::Fsync => {
                 if let Some(process) = self.members.process(victim) {
                     self.tracer = Some(sync::inject_sync_errors(process.id())?);
                 }
-                Ok(())
             }
-            kind => {
-                let nodes: Vec<NodeId> = self.members.nodes().iter().map(|node| node.id).collect();
-                let mut random = SeededRng::of(planned.random_seed);
-                let disturbance = disturbance(kind, victim, &nodes, &mut random);
-                match &mut self.network {
-                    Some(network) => network.disturb(&disturbance, random),
-                    None => Ok(()),
+            Kind::Damage => {
+                self.kill(victim)?;
+                self.damaged = damage::inject(&node.data(), &self.damages, &mut random)?;
+                return Ok(self.damaged.iter().map(|it| it.description.as_str()).collect());
+            }
+            Kind::Wipe => {
+                self.kill(victim)?;
+                std::fs::remove_dir_all(node.data())?;
+            }
+            Kind::Rollback => {
+                self.switch_release(victim, true)?;
+                self.restart(victim)?;
+            }
+            Kind::Address => return self.change_address(victim, &mut random),
+            Kind::Voter => {
+                self.members.administer(&["cluster", "voters", "remove", &victim.0.to_string()])?;
+                self.removed_voter = Some(victim);
+            }
+            Kind::Drain => {
+                let id = victim.0.to_string();
+                let command = self.members.admin_command(&["cluster", "drain", &id])?;
+                let log = node.directory.join("drain.log");
+                self.draining = Some((victim, ChildProcess::start(&command, &log)?));
+            }
+            Kind::Clock => {
+                let seconds = CLOCK_JUMPS[random.position(CLOCK_JUMPS.len())];
+                clock::set_offset(&node, seconds)?;
+                return Ok(format!("by {seconds} s"));
+            }
+            kind @ (Kind::Partition | Kind::Oneway | Kind::Bridge | Kind::Loss | Kind::Delay) => {
+                let links: Vec<NodeId> = self.members.nodes().iter().map(|it| it.link).collect();
+                let disturbance = disturbance(kind, node.link, &links, &mut random);
+                if let Some(network) = &mut self.network {
+                    network.disturb(&disturbance, random)?;
                 }
             }
         }
+        Ok(String::new())
+    }
+
+    /// Stops a node. It starts next with the previous release, or with the current one.
+    ///
+    /// # Errors
+    /// When it cannot be killed.
+    pub fn switch_release(&mut self, node: NodeId, is_previous: bool) -> io::Result<()> {
+        self.members.set_rolled_back(node, is_previous);
+        self.kill(node)
+    }
+
+    /// The ids of the nodes.
+    #[must_use]
+    pub fn node_ids(&self) -> Vec<NodeId> {
+        self.members.nodes().iter().map(|node| node.id).collect()
     }
 
     fn kill(&mut self, victim: NodeId) -> io::Result<()> {
@@ -97,7 +152,32 @@ impl FaultInjector {
         self.members.kill(victim)
     }
 
-    /// Heals a fault. Nodes that do not run start, and a paused one goes on.
+    fn restart(&mut self, victim: NodeId) -> io::Result<()> {
+        if let Some(network) = &self.network {
+            network.up(victim);
+        }
+        self.members.start(victim)
+    }
+
+    fn kill_during_start(&mut self, victim: NodeId, seed: u64) -> io::Result<()> {
+        self.kill(victim)?;
+        self.members.start(victim)?;
+        if let Some(process) = self.members.process(victim) {
+            process.wait_for_exec()?;
+        }
+        std::thread::sleep(Duration::from_millis(seed % (STARTING_MS + 1)));
+        self.members.kill(victim)
+    }
+
+    fn change_address(&mut self, victim: NodeId, random: &mut SeededRng) -> io::Result<String> {
+        let nodes = self.node_ids();
+        let other = nodes.get(random.position(nodes.len())).copied().filter(|id| *id != victim);
+        [victim].into_iter().chain(other).try_for_each(|id| self.kill(id))?;
+        self.members.swap_addresses(victim, other);
+        Ok(other.map_or("to an unused one".into(), |it| format!("swapped with node {}", it.0)))
+    }
+
+    /// Ends a fault. Nodes that it stopped run again after [`Self::start`].
     ///
     /// # Errors
     /// When it cannot be healed.
@@ -111,16 +191,36 @@ impl FaultInjector {
         if let Some(mut tracer) = self.tracer.take() {
             sync::stop_sync_errors(&mut tracer)?;
         }
-        if kind == Kind::Pause
-            && let Some(process) = self.members.process(victim)
-        {
-            process.resume()?;
+        match kind {
+            Kind::Pause => self.members.process(victim).map_or(Ok(()), ChildProcess::resume),
+            // After a failed sync only a new process knows the state of the files.
+            Kind::Fsync => self.members.kill(victim),
+            Kind::Rollback => self.switch_release(victim, false),
+            Kind::Clock => clock::set_offset(self.members.node(victim)?, 0),
+            _ => Ok(()),
         }
-        if kind == Kind::Fsync {
-            // After a failed sync the state of the files is unknown until a new process recovers
-            // them.
-            self.members.kill(victim)?;
+    }
+
+    /// The part of a recovery that needs a running cluster: adds a removed voter again, finishes a
+    /// drain, and checks that damaged files are repaired.
+    ///
+    /// # Errors
+    /// While one of these is not done; the caller retries.
+    pub fn complete_recovery(&mut self) -> io::Result<()> {
+        if let Some(voter) = self.removed_voter {
+            let address = self.members.node(voter)?.controller_address().to_string();
+            let id = voter.0.to_string();
+            self.members.administer(&["cluster", "voters", "add", &id, "--address", &address])?;
+            self.removed_voter = None;
         }
-        self.start()
+        if let Some((node, command)) = &mut self.draining {
+            // The command may have failed under a second fault. It continues when it is run again.
+            command.kill()?;
+            self.members.administer(&["cluster", "drain", &node.0.to_string()])?;
+            self.draining = None;
+        }
+        self.damaged.as_ref().map_or(Ok(()), DamagedReplica::verify)?;
+        self.damaged = None;
+        Ok(())
     }
 }

@@ -27,6 +27,22 @@ pub enum Kind {
     DiskFull,
     /// Syncs of a node fail with an IO error.
     Fsync,
+    /// kill -9 of all nodes.
+    KillAll,
+    /// kill -9, damage to the files of one replica, and a start afterwards.
+    Damage,
+    /// kill -9, and a start on an empty disk.
+    Wipe,
+    /// A node is rolled back to the previous release, and upgraded again afterwards.
+    Rollback,
+    /// A node restarts at an unused address, or two nodes restart at each other's.
+    Address,
+    /// A node is removed from the voters, and added again afterwards.
+    Voter,
+    /// All replicas of a node are reassigned to the others. Needs more than three nodes.
+    Drain,
+    /// The wall clock of a node jumps by up to six hours, and back afterwards.
+    Clock,
 }
 
 impl Kind {
@@ -49,6 +65,28 @@ impl Kind {
         matches!(self, Self::DiskFull | Self::Fsync)
     }
 
+    /// Whether it needs a quorum whose voters and addresses can change.
+    #[must_use]
+    pub fn needs_dynamic_quorum(self) -> bool {
+        matches!(self, Self::Wipe | Self::Address | Self::Voter)
+    }
+
+    /// Whether a cluster of three must survive `second` while this fault is active on another node.
+    #[must_use]
+    pub fn can_overlap(self, second: Self) -> bool {
+        let destroys = |kind| matches!(kind, Self::Damage | Self::Wipe | Self::Fsync);
+        // The previous release does not repair damage, two voters have no replica to spare, and a
+        // replica that moves away cannot be checked.
+        let weakens = |kind| matches!(kind, Self::Rollback | Self::Voter | Self::Drain);
+        let conflicts = |one, other| destroys(one) && (destroys(other) || weakens(other));
+        self != second
+            // A change of voters needs a healthy quorum.
+            && second != Self::Voter
+            && !(self.is_of_network() && second.is_of_network())
+            && !conflicts(self, second)
+            && !conflicts(second, self)
+    }
+
     /// Its name on the command line.
     #[must_use]
     pub fn name(self) -> &'static str {
@@ -63,6 +101,14 @@ impl Kind {
             Self::Delay => "delay",
             Self::DiskFull => "disk-full",
             Self::Fsync => "fsync",
+            Self::KillAll => "kill-all",
+            Self::Damage => "damage",
+            Self::Wipe => "wipe",
+            Self::Rollback => "rollback",
+            Self::Address => "address",
+            Self::Voter => "voter",
+            Self::Drain => "drain",
+            Self::Clock => "clock",
         }
     }
 }

@@ -1,6 +1,7 @@
 //! The faults: their kinds, their schedules, and how they are injected.
 
 pub mod cuts;
+pub mod damage;
 pub mod disk;
 pub mod injector;
 pub mod kills;

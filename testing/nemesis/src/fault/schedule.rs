@@ -65,6 +65,19 @@ impl DurationRange {
     }
 }
 
+impl FaultSchedule {
+    /// The faults of the next round: one, or in `overlap_percent` of the rounds two at once.
+    pub fn next_round(&mut self, overlap_percent: u64) -> Option<Vec<PlannedFault>> {
+        let first = self.next()?;
+        let has_partner = self.kinds.iter().any(|kind| first.kind.can_overlap(*kind));
+        let overlaps = overlap_percent > 0 && self.random.below(100) < overlap_percent;
+        if !has_partner || !overlaps {
+            return Some(vec![first]);
+        }
+        Some(vec![first, self.find(|second| first.kind.can_overlap(second.kind))?])
+    }
+}
+
 impl Iterator for FaultSchedule {
     type Item = PlannedFault;
 
@@ -111,6 +124,16 @@ mod tests {
             |seed| schedule(seed, &[Kind::Kill, Kind::Pause]).take(100).collect::<Vec<_>>();
         assert_eq!(faults(7), faults(7));
         assert_ne!(faults(7), faults(8));
+    }
+
+    #[test]
+    fn faults_overlap_but_never_destroy_two_replicas() {
+        let mut schedule = schedule(1, &[Kind::Damage, Kind::Wipe, Kind::Kill]);
+        for _ in 0..100 {
+            let round = schedule.next_round(100).unwrap();
+            assert_eq!(round.len(), 2);
+            assert_eq!(round.iter().filter(|fault| fault.kind == Kind::Kill).count(), 1);
+        }
     }
 
     /// A kind of fault or a node would never be chosen, or a fault would last too long.

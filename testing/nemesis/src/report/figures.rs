@@ -96,14 +96,16 @@ impl AcknowledgementTimes {
         by_kind.into_iter().map(|(kind, rounds)| (kind, self.of_rounds(&rounds))).collect()
     }
 
-    fn of_rounds(&self, rounds: &[&FaultRound]) -> RecoveryStats {
+    fn of_rounds(&self, all: &[&FaultRound]) -> RecoveryStats {
+        // The times of two faults at once belong to neither kind.
+        let rounds: Vec<&FaultRound> = all.iter().copied().filter(|it| !it.overlaps).collect();
         let gaps = |of: fn(&FaultRound) -> &[PartitionKey]| {
             let gap = |round: &FaultRound, key| {
                 let times = self.records.get(key).map_or(&[][..], Vec::as_slice);
                 longest_gap(times, round.began, round.end())
             };
             let mut spans = Vec::new();
-            for round in rounds {
+            for round in &rounds {
                 spans.extend(of(round).iter().map(|key| gap(round, key)));
             }
             DurationSummary::of(spans)
@@ -113,7 +115,7 @@ impl AcknowledgementTimes {
         let whole = |round: &&FaultRound| Some(between(round.healed, round.whole?));
         let elected = |round: &&FaultRound| Some(between(round.began, round.elected?));
         RecoveryStats {
-            rounds: rounds.len(),
+            rounds: all.len(),
             write_gap: gaps(|round| &round.led),
             follower_gap: gaps(|round| &round.followed),
             back_in_sync: DurationSummary::of(rounds.iter().filter_map(back).collect()),
@@ -207,6 +209,8 @@ mod tests {
         let round = FaultRound {
             kind: Kind::Kill,
             node: NodeId(1),
+            detail: String::new(),
+            overlaps: false,
             led: vec![PartitionKey(0)],
             followed: vec![PartitionKey(1)],
             was_controller: true,

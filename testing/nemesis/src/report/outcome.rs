@@ -8,6 +8,7 @@ use super::figures::RecoveryStats;
 use super::rounds::FaultRound;
 use crate::fault::kind::Kind;
 use crate::history::check::queue::QueueVerdict;
+use crate::history::check::table::TableVerdict;
 use crate::history::check::verdict::HistoryVerdict;
 use crate::history::operation::{ClientAction, ClientOperation, OperationOutcome};
 
@@ -39,6 +40,8 @@ pub struct RunOutcome {
     pub verdict: HistoryVerdict,
     /// The verdict on the queue, if there was one.
     pub queue: Option<QueueVerdict>,
+    /// The verdict on the compacted topic, if there was one.
+    pub table: Option<TableVerdict>,
     /// Whether the last read came to the end of every partition.
     pub was_read_to_the_end: bool,
     /// Records that a producer gave up, or that were acknowledged without an offset; not counted
@@ -60,6 +63,7 @@ impl RunOutcome {
     pub fn is_good(&self) -> bool {
         self.verdict.is_good()
             && self.queue.as_ref().is_none_or(QueueVerdict::is_good)
+            && self.table.as_ref().is_none_or(TableVerdict::is_good)
             && self.was_read_to_the_end
             && self.unconfirmed.unwrap_or(0) == 0
             && self.crashes() == 0

@@ -13,6 +13,10 @@ pub struct FaultRound {
     pub kind: Kind,
     /// The node that it hit.
     pub node: NodeId,
+    /// What exactly was done, such as the file that was damaged; may be empty.
+    pub detail: String,
+    /// Whether another fault was active at the same time.
+    pub overlaps: bool,
     /// The partitions that the node led.
     pub led: Vec<PartitionKey>,
     /// The partitions that it followed.

@@ -78,7 +78,8 @@ impl fmt::Display for RunOutcome {
         if let Some(queue) = &self.queue {
             writeln!(f, "{queue}")?;
         }
-        write!(f, "{}", self.verdict)
+        write!(f, "{}", self.verdict)?;
+        self.table.as_ref().map_or(Ok(()), |table| write!(f, "\n{table}"))
     }
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 
+use super::compacted::CompactedTable;
 use super::foreign::ProducerCommand;
 use super::queue::member;
 use super::settings::ClientSettings;
@@ -85,6 +86,24 @@ impl ClientThreads {
             });
         }
         clients
+    }
+
+    /// Starts the writer and the auditor of the compacted topic.
+    pub fn start_table(
+        &mut self,
+        settings: &ClientSettings,
+        recorder: &HistoryRecorder,
+        random: SeededRng,
+    ) -> CompactedTable {
+        let table = CompactedTable::default();
+        let (writer, auditor) = (table.clone(), table.clone());
+        self.spawn(settings, recorder, move |settings, _, is_over| {
+            writer.write(settings, random, is_over)
+        });
+        self.spawn(settings, recorder, move |settings, _, is_over| {
+            auditor.audit_until(settings, is_over)
+        });
+        table
     }
 
     fn spawn<E: Into<Box<dyn Error + Send + Sync>>>(

@@ -2,6 +2,7 @@
 
 pub mod churn;
 pub mod clients;
+pub mod compacted;
 pub mod consumer;
 pub mod final_read;
 pub mod foreign;

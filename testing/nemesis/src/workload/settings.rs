@@ -7,6 +7,11 @@ pub const TOPIC: &str = "nemesis";
 /// The topic whose setting is changed to see whether the controller works.
 pub const PROBE_TOPIC: &str = "nemesis-probe";
 
+/// The compacted topic.
+pub const COMPACTED_TOPIC: &str = "nemesis-table";
+/// Partitions of the compacted topic.
+pub const COMPACTED_PARTITIONS: u32 = 3;
+
 /// The settings that all clients share.
 #[derive(Clone, Debug)]
 pub struct ClientSettings {

@@ -7,7 +7,7 @@ use milena_client::admin::{Admin, NewTopic};
 use milena_client::client::{Client, ClientOptions};
 use milena_protocol::error_code::ErrorCode;
 
-use super::settings::{ClientSettings, PROBE_TOPIC, TOPIC};
+use super::settings::{COMPACTED_PARTITIONS, COMPACTED_TOPIC, ClientSettings, PROBE_TOPIC, TOPIC};
 
 /// How long the cluster may take to start.
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -60,7 +60,13 @@ async fn attempt(
         }
         topic
     };
-    let topics = [topic(TOPIC, settings.partitions), topic(PROBE_TOPIC, 1)];
+    // Tombstones and markers expire sooner than most faults end.
+    let compacted = topic(COMPACTED_TOPIC, COMPACTED_PARTITIONS)
+        .config("cleanup.policy", "compact")
+        .config("delete.retention.ms", "500")
+        .config("min.cleanable.dirty.ratio", "0.01")
+        .config("segment.ms", "500");
+    let topics = [topic(TOPIC, settings.partitions), topic(PROBE_TOPIC, 1), compacted];
     for (name, created) in admin.create_topics(&topics, false).await? {
         match created {
             Ok(_) => {}

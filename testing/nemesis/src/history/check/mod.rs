@@ -16,4 +16,5 @@ pub mod offsets;
 pub mod polls;
 pub mod queue;
 pub mod sends;
+pub mod table;
 pub mod verdict;

@@ -1,0 +1,131 @@
+//! Checks a compacted topic against a model: no value is lost, and no deleted or aborted one shows.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use serde::Serialize;
+
+/// The last value of each key that a consumer read.
+pub type TableContents = BTreeMap<u64, u64>;
+
+/// What the writer knows of the table.
+#[derive(Clone, Debug, Default)]
+pub struct TableModel {
+    /// The value of each key whose last change has a known outcome; `None` if it has no value.
+    values: BTreeMap<u64, Option<u64>>,
+    /// The number of the last transaction that committed.
+    pub last_committed: u64,
+}
+
+impl TableModel {
+    /// Marks the keys of a transaction as unknown, and returns their values for [`Self::abort`].
+    /// A key that is not in the model must be new.
+    pub fn begin(&mut self, changes: &[(u64, Option<u64>)]) -> Vec<(u64, Option<u64>)> {
+        changes.iter().map(|(key, _)| (*key, self.values.remove(key).flatten())).collect()
+    }
+
+    /// Applies a transaction that committed.
+    pub fn commit(&mut self, number: u64, changes: &[(u64, Option<u64>)]) {
+        self.values.extend(changes.iter().copied());
+        self.last_committed = number;
+    }
+
+    /// Restores the values from before a transaction that will never commit.
+    pub fn abort(&mut self, before: &[(u64, Option<u64>)]) {
+        self.values.extend(before.iter().copied());
+    }
+
+    /// The number of keys with a known state.
+    #[must_use]
+    pub fn key_count(&self) -> usize {
+        self.values.len()
+    }
+
+    /// Describes the keys that were read wrongly. `self` is the model from before the read, `after`
+    /// that from after it; keys that changed in between are not judged.
+    #[must_use]
+    pub fn differences(&self, after: &Self, read: &TableContents) -> BTreeMap<u64, String> {
+        let stable = self.values.iter().filter(|(key, value)| after.values.get(key) == Some(value));
+        let describe = |(key, expected): (&u64, &Option<u64>)| {
+            let difference = match (*expected, read.get(key).copied()) {
+                (None, Some(found)) => format!("is deleted or aborted, but has the value {found}"),
+                (Some(expected), None) => format!("has lost its value {expected}"),
+                (Some(expected), Some(found)) if expected != found => {
+                    format!("has the value {found} in place of {expected}")
+                }
+                _ => return None,
+            };
+            Some((*key, difference))
+        };
+        stable.filter_map(describe).collect()
+    }
+}
+
+/// The verdict on all audits of a compacted topic.
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct TableVerdict {
+    /// The number of keys with a known state at the end.
+    pub keys: usize,
+    /// How often the whole topic was compared with the model.
+    pub audits: usize,
+    /// Whether the audit after the last fault could read the topic.
+    pub was_read_to_the_end: bool,
+    /// What was wrong, by key.
+    pub differences: BTreeMap<u64, String>,
+}
+
+impl TableVerdict {
+    /// Whether the topic always matched the model.
+    #[must_use]
+    pub fn is_good(&self) -> bool {
+        self.was_read_to_the_end && self.differences.is_empty()
+    }
+}
+
+impl fmt::Display for TableVerdict {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let wrong = self.differences.len();
+        write!(f, "compacted topic: {} keys, {} audits, {wrong} wrong", self.keys, self.audits)?;
+        if let Some((key, difference)) = self.differences.first_key_value() {
+            write!(f, "\nVIOLATION: key {key} {difference}")?;
+        }
+        if !self.was_read_to_the_end {
+            write!(f, "\nVIOLATION: the last audit could not read the compacted topic")?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Key 1 has a value, 2 is deleted, and 3 was written by an aborted transaction.
+    fn model() -> TableModel {
+        let mut model = TableModel::default();
+        model.commit(1, &[(1, Some(1)), (2, Some(1))]);
+        model.commit(2, &[(2, None)]);
+        let before = model.begin(&[(1, None), (3, Some(3))]);
+        model.abort(&before);
+        model
+    }
+
+    fn wrong_keys(after: &TableModel, read: &[(u64, u64)]) -> Vec<u64> {
+        model().differences(after, &read.iter().copied().collect()).into_keys().collect()
+    }
+
+    #[test]
+    fn lost_stale_deleted_and_aborted_values_are_found() {
+        assert!(wrong_keys(&model(), &[(1, 1)]).is_empty());
+        assert_eq!(wrong_keys(&model(), &[]), [1]);
+        assert_eq!(wrong_keys(&model(), &[(1, 9)]), [1]);
+        assert_eq!(wrong_keys(&model(), &[(1, 1), (2, 1), (3, 3)]), [2, 3]);
+    }
+
+    #[test]
+    fn a_key_that_changes_during_the_read_is_not_judged() {
+        let mut after = model();
+        after.begin(&[(1, None)]);
+        assert!(wrong_keys(&after, &[]).is_empty());
+    }
+}
