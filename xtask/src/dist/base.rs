@@ -1,4 +1,4 @@
-//! Adds a shell and small tools to the image, from packages of Debian.
+//! Adds a shell, small tools and CA certificates to the image, from packages of Debian.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,7 +16,7 @@ const PROGRAMS: [(&str, &str, &str); 2] = [
     ("bash-static", "bin/bash-static", "usr/bin/bash"),
 ];
 
-/// Adds the shells, the tools and their licences.
+/// Adds the shells, the tools, the CA bundle and their licences.
 ///
 /// # Errors
 /// When the packages cannot be downloaded.
@@ -38,7 +38,26 @@ pub fn add(tree: &mut FileTree, product: &ReleaseBuild) -> TaskResult {
             tree.link(&path, "/usr/bin/busybox");
         }
     }
-    Ok(())
+    add_ca_bundle(tree, product)
+}
+
+/// Adds the certificates with which a node verifies identity providers and collectors. Debian joins
+/// them into one file when it installs their package.
+fn add_ca_bundle(tree: &mut FileTree, product: &ReleaseBuild) -> TaskResult {
+    let files = download_package("ca-certificates", &product.out)?;
+    let folder = files.join("usr/share/ca-certificates/mozilla");
+    let reading = || TaskError::context(format!("cannot read {}", folder.display()));
+    let entries = fs::read_dir(&folder).map_err(reading())?;
+    let mut paths: Vec<PathBuf> = entries.filter_map(Result::ok).map(|it| it.path()).collect();
+    paths.sort();
+    let mut bundle = String::new();
+    for path in paths {
+        bundle.push_str(fs::read_to_string(path).map_err(reading())?.trim_end());
+        bundle.push('\n');
+    }
+    tree.file("etc/ssl/certs/ca-certificates.crt", 0o644, bundle);
+    let copyright = "usr/share/doc/ca-certificates/copyright";
+    tree.copy(copyright, 0o644, &files.join(copyright))
 }
 
 /// Downloads a Debian package and returns the directory of its files.

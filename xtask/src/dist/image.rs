@@ -110,7 +110,8 @@ fn configuration(product: &ReleaseBuild, layer: &str) -> Value {
         "architecture": architecture(),
         "os": "linux",
         "config": {
-            "User": "appuser",
+            // Kubernetes can check `runAsNonRoot` only against a number.
+            "User": USER.to_string(),
             "ExposedPorts": { "9092/tcp": {}, "9644/tcp": {} },
             "Env": ["PATH=/usr/bin:/usr/sbin:/opt/kafka/bin"],
             "Cmd": [format!("/{RUN}")],
@@ -159,6 +160,10 @@ fn files(product: &ReleaseBuild) -> TaskResult<FileTree> {
         ["etc/confluent", "etc/kafka", "home/appuser", "mnt/shared", "opt/kafka", "var/lib/kafka"]
     {
         tree.chown_recursive(path, USER);
+    }
+    // OpenShift runs a container with an arbitrary user id in group 0.
+    for path in ["home/appuser", "var/lib/kafka", "var/lib/kafka/data"] {
+        tree.share_with_root_group(path);
     }
     Ok(tree)
 }

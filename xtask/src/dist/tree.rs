@@ -25,6 +25,7 @@ struct TreeEntry {
     content: EntryContent,
     mode: u32,
     owner: u64,
+    group: u64,
 }
 
 #[derive(Debug)]
@@ -72,8 +73,16 @@ impl FileTree {
         let inside = format!("{directory}/");
         for (path, entry) in &mut self.entries {
             if path == directory || path.starts_with(&inside) {
-                entry.owner = owner;
+                (entry.owner, entry.group) = (owner, owner);
             }
+        }
+    }
+
+    /// Gives the group of root the permissions that the owner has on a path.
+    pub fn share_with_root_group(&mut self, path: &str) {
+        if let Some(entry) = self.entries.get_mut(path) {
+            entry.group = ROOT;
+            entry.mode |= (entry.mode & 0o700) >> 3;
         }
     }
 
@@ -97,7 +106,7 @@ impl FileTree {
             let mut header = Header::new_gnu();
             header.set_mode(entry.mode);
             header.set_uid(entry.owner);
-            header.set_gid(entry.owner);
+            header.set_gid(entry.group);
             header.set_mtime(changed_at);
             header.set_size(0);
             let added = match &entry.content {
@@ -121,10 +130,15 @@ impl FileTree {
 
     fn add(&mut self, path: &str, mode: u32, content: EntryContent) {
         for (end, _) in path.match_indices('/') {
-            let above = TreeEntry { content: EntryContent::Directory, mode: 0o755, owner: ROOT };
+            let above = TreeEntry {
+                content: EntryContent::Directory,
+                mode: 0o755,
+                owner: ROOT,
+                group: ROOT,
+            };
             self.entries.entry(path[..end].to_owned()).or_insert(above);
         }
-        self.entries.insert(path.to_owned(), TreeEntry { content, mode, owner: ROOT });
+        self.entries.insert(path.to_owned(), TreeEntry { content, mode, owner: ROOT, group: ROOT });
     }
 }
 
