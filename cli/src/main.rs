@@ -27,6 +27,7 @@ mod quorum;
 mod quota;
 mod secure_start;
 mod setting;
+mod stop_signals;
 mod table;
 mod time;
 mod token;
@@ -54,6 +55,7 @@ use crate::profile::ProfileCommand;
 use crate::quorum::QuorumCommand;
 use crate::quota::QuotaCommand;
 use crate::secure_start::{FirstLogin, JoinTarget};
+use crate::stop_signals::StopSignals;
 use crate::token::TokenCommand;
 use crate::topic::TopicCommand;
 use crate::txn::TxnCommand;
@@ -68,6 +70,7 @@ use milena_broker::system::descriptors;
 use milena_broker::system::service_manager;
 use milena_broker::telemetry::logging;
 use milena_client::settings::ProfileName;
+use milena_http::StartupServer;
 
 #[cfg(target_env = "musl")]
 #[global_allocator]
@@ -351,6 +354,12 @@ fn serve(line: Serve, began: Instant) -> Result<(), String> {
     logging::init(line.log_format.into(), line.log_level.as_deref())
         .map_err(|error| text(&error))?;
     descriptors::raise_limit();
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .enable_all()
+        .build()
+        .map_err(|error| text(&error))?;
+    let entered = runtime.enter();
+    let signals = StopSignals::listen().map_err(|error| text(&error))?;
     let sources = ConfigSources::of_process(line.config, line.set);
     let config =
         secure_start::load(&sources, line.secure, line.join).map_err(|error| text(&error))?;
@@ -358,12 +367,7 @@ fn serve(line: Serve, began: Instant) -> Result<(), String> {
     for warning in config.warnings() {
         warning.log();
     }
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build()
-        .map_err(|error| text(&error))?;
-    let entered = runtime.enter();
-    let mut node = match Node::start(config, began) {
+    let mut node = match Node::start(config, began, StartupServer::spawn) {
         Ok(node) => node,
         Err(StartError::Removed(removed)) => {
             tracing::error!("{removed}");
@@ -377,6 +381,7 @@ fn serve(line: Serve, began: Instant) -> Result<(), String> {
     milena_http::serve(&mut node);
     drop(entered);
     let show = |screen: &StartupBanner| {
+        signals.defer_to_node();
         service_manager::notify_ready();
         // The node also runs if its output is closed.
         let mut out = std::io::stdout();
@@ -384,9 +389,16 @@ fn serve(line: Serve, began: Instant) -> Result<(), String> {
             Some(login) => write!(out, "{login}"),
             None => Ok(()),
         });
+        if !out.is_terminal() {
+            let _ = out.write_all(screen.kafka_start_lines().as_bytes());
+        }
         let _ = out.flush();
     };
-    let served = runtime.block_on(node.serve(show));
+    let stop = || async {
+        signals.next().await;
+        Ok(())
+    };
+    let served = runtime.block_on(node.serve_until(stop, show));
     // Nothing on disk depends on an orderly stop, so waiting for tasks would only delay it.
     runtime.shutdown_background();
     match served {

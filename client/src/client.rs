@@ -3,6 +3,9 @@
 //! A [`Client`] is a handle: clones share connections and metadata. A request that a broker may
 //! hold back, such as a fetch, delays every later request on its connection. Use [`Client::apart`]
 //! for such requests: it returns a client with connections of its own.
+//!
+//! A client stays with the cluster that it reached first. An address that leads to another cluster,
+//! or to another broker than intended, counts as unreachable.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -315,8 +318,9 @@ impl Client {
     /// # Errors
     /// When the broker is unknown or cannot be reached.
     pub async fn broker(&self, node_id: NodeId) -> Result<Arc<Connection>, ClientError> {
-        match self.metadata().brokers.get(&node_id) {
-            Some(broker) => self.connect_to(&broker.address).await,
+        let known = self.metadata();
+        match known.brokers.get(&node_id) {
+            Some(broker) => self.checked_connection(&broker.address, &known, Some(node_id)).await,
             None => Err(ClientError::Unreachable {
                 tried: vec![(
                     format!("node {node_id}"),
@@ -507,18 +511,47 @@ impl Client {
         Some(Arc::clone(connection))
     }
 
+    /// A connection to whichever broker of this cluster has an address.
     pub(crate) async fn connect_to(&self, address: &str) -> Result<Arc<Connection>, ClientError> {
+        self.checked_connection(address, &self.metadata(), None).await
+    }
+
+    /// The connection to an address, if it leads to the cluster of `known`, and there to `broker`.
+    /// Otherwise it is dropped, so that the next attempt resolves the name again.
+    async fn checked_connection(
+        &self,
+        address: &str,
+        known: &Metadata,
+        broker: Option<NodeId>,
+    ) -> Result<Arc<Connection>, ClientError> {
         let slot = self.slot(address);
         let mut slot = slot.lock().await;
-        if let Some(connection) = slot.as_ref().filter(|connection| !connection.is_lost()) {
+        let open = slot.clone().filter(|connection| !connection.is_lost());
+        let is_verified = |open: &&Arc<Connection>| {
+            broker.is_none() || open.verified_broker.get().copied() == broker
+        };
+        if let Some(connection) = open.as_ref().filter(is_verified) {
             return Ok(Arc::clone(connection));
         }
-        let options = self.0.options.connection.clone();
-        let opened = Connection::open_over(address, options, &self.0.transport).await;
-        self.record_reachability(address, opened.is_ok());
-        let connection = Arc::new(opened?);
-        *slot = Some(Arc::clone(&connection));
-        Ok(connection)
+        let checked = async {
+            let connection = match open {
+                Some(connection) => connection,
+                None => {
+                    let options = self.0.options.connection.clone();
+                    Arc::new(Connection::open_over(address, options, &self.0.transport).await?)
+                }
+            };
+            match (known.cluster_id.as_deref(), broker) {
+                (Some(cluster), Some(broker)) => connection.verify_broker(cluster, broker).await?,
+                (Some(cluster), None) => connection.verify_cluster(cluster).await?,
+                (None, _) => {}
+            }
+            Ok::<_, ClientError>(connection)
+        };
+        let checked = checked.await;
+        self.record_reachability(address, checked.is_ok());
+        *slot = checked.as_ref().ok().cloned();
+        checked
     }
 
     fn patience(&self, what: String) -> RetryDeadline {

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
@@ -17,6 +17,7 @@ use milena_protocol::api::sasl_handshake::SaslHandshakeRequest;
 use milena_protocol::api::{ApiKey, Request, request_header_version, response_header_version};
 use milena_protocol::codec::{Reader, Writer};
 use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::NodeId;
 use milena_protocol::message::{Message, Versions};
 use socket2::SockRef;
 use tokio::time::{Instant, timeout};
@@ -93,6 +94,8 @@ pub struct Connection {
     features: Vec<Feature>,
     /// When the login is about to end.
     renew_at: Option<Instant>,
+    /// The broker that the peer has confirmed to be.
+    pub(crate) verified_broker: OnceLock<NodeId>,
 }
 
 impl Connection {
@@ -138,6 +141,7 @@ impl Connection {
             versions: BTreeMap::new(),
             features: Vec::new(),
             renew_at: None,
+            verified_broker: OnceLock::new(),
         };
         connection.negotiate_versions().await?;
         let lifetime = connection.log_in(&transport.security).await?;

@@ -71,6 +71,7 @@ mod entropy;
 pub mod error;
 pub mod group;
 pub mod https;
+mod identity;
 mod login;
 pub mod metadata;
 mod offsets;

@@ -28,6 +28,7 @@ pub mod machine;
 pub mod metadata;
 pub mod quorum;
 pub mod quota;
+pub mod reachability;
 pub mod replica;
 pub mod share;
 pub mod sorted_map;

@@ -4,7 +4,7 @@ use axum::Json;
 use axum::http::HeaderMap;
 use axum::http::header::{ACCEPT, CONTENT_TYPE};
 use axum::response::IntoResponse;
-use milena_protocol::ids::NodeId;
+use milena_cluster::reachability;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -40,7 +40,7 @@ impl HttpRequestContext {
     ///
     /// # Errors
     /// Why it cannot do its work.
-    fn readiness(&self) -> Result<Vec<Finding>, String> {
+    async fn readiness(&self) -> Result<Vec<Finding>, String> {
         let broker = &self.broker;
         let is_broker = broker.config.process_roles.broker;
         if let Some((path, cause)) = self.offline_storage().directories.first_key_value() {
@@ -48,11 +48,22 @@ impl HttpRequestContext {
                 "a data directory is offline: {path} ({cause}); fix the cause and restart the node"
             ));
         }
-        if is_broker && !broker.metadata.image().is_live(broker.node_id) {
+        if !broker.readiness.is_ready() {
             return Err("this node is not registered yet".to_owned());
         }
-        if !is_broker && broker.controller.quorum().leader == NodeId::NONE {
+        if is_broker && !broker.metadata.image().is_live(broker.node_id) {
+            return Err("this broker is fenced; its log says why its heartbeats fail".to_owned());
+        }
+        if broker.readiness.is_cut_off()
+            || !is_broker && !broker.controller.quorum().has_leader_contact
+        {
             return Err("this node knows no leader of the metadata quorum".to_owned());
+        }
+        let is_checked = reachability::is_checked(&broker.metadata.image(), broker.node_id);
+        if is_checked && !broker.readiness.is_reached().await {
+            return Err("no other broker reaches this one; check its advertised.listeners, name \
+                        resolution and firewalls"
+                .to_owned());
         }
         let mut examination = ClusterHealthCheck::default();
         self.examine_disks(&mut examination);
@@ -86,13 +97,14 @@ pub async fn healthz() -> Json<Health> {
 
 /// Whether the node can do its work.
 ///
-/// Its log directories are online, and it is registered as a broker or, as a controller only, knows
-/// the leader of the metadata quorum. Only callers who may describe the cluster see details.
+/// Its log directories are online and it is in contact with the leader of the metadata quorum. A
+/// broker is also registered, not fenced, and reached by other brokers at its advertised address.
+/// Only callers who may describe the cluster see details.
 #[utoipa::path(get, path = "/readyz", operation_id = "readyz", tag = "Node",
     responses((status = 200, description = "Ready.", body = Ready), Failure))]
 pub async fn readyz(call: HttpRequestContext) -> Result<Json<Ready>, Failure> {
     let status = "ready";
-    match (call.readiness(), call.may_see_state()) {
+    match (call.readiness().await, call.may_see_state()) {
         (Ok(findings), true) => Ok(Json(Ready { status, findings })),
         (Ok(_), false) => Ok(Json(Ready { status, findings: Vec::new() })),
         (Err(reason), true) => Err(Failure::not_ready(reason)),

@@ -43,6 +43,7 @@ mod resource;
 mod rights;
 mod routes;
 mod server;
+mod startup;
 mod state;
 mod tls;
 mod topic_traffic;
@@ -50,3 +51,4 @@ mod topics;
 mod trend;
 
 pub use server::serve;
+pub use startup::StartupServer;

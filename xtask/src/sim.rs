@@ -28,6 +28,13 @@ const SUITES: &[SimulationSuite] = &[
         seeds: 1500,
     },
     SimulationSuite {
+        name: "addresses",
+        target: "quorum_sim",
+        test: "safety_does_not_depend_on_addresses",
+        prefix: "ADDRESSES",
+        seeds: 500,
+    },
+    SimulationSuite {
         name: "replica",
         target: "replica_sim",
         test: "nothing_acknowledged_is_lost_whatever_happens",

@@ -11,6 +11,7 @@ pub mod left_letters;
 pub mod log_cleaner;
 pub mod log_directories;
 mod own_topic;
+pub mod reachability;
 pub mod retention;
 pub mod share_states;
 pub mod stall_watch;

@@ -1,33 +1,77 @@
-//! Whether clients are served. A listener that clients share with the quorum accepts connections
-//! before that.
+//! Whether clients are served, and whether the node is connected with its cluster. A listener that
+//! clients share with the quorum accepts connections before clients are served.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use tokio::sync::watch;
+use tokio::time::{Instant, timeout};
 
-/// Whether clients are served.
+/// How often other brokers check that they reach this one.
+pub const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// How long a check counts: two in a row may be missed.
+const CHECK_VALIDITY: Duration = Duration::from_secs(35);
+/// How long to wait for a check that is due because a broker has just registered.
+const CHECK_WAIT: Duration = Duration::from_millis(500);
+
+/// Whether clients are served, and whether the node is connected with its cluster.
 #[derive(Debug)]
-pub struct Readiness(watch::Sender<bool>);
+pub struct Readiness {
+    serves_clients: watch::Sender<bool>,
+    /// When another broker last connected to this one's advertised address.
+    reached_at: watch::Sender<Option<Instant>>,
+    is_cut_off: AtomicBool,
+}
 
 impl Default for Readiness {
     fn default() -> Self {
-        Self(watch::Sender::new(false))
+        Self {
+            serves_clients: watch::Sender::new(false),
+            reached_at: watch::Sender::new(None),
+            is_cut_off: AtomicBool::new(false),
+        }
     }
 }
 
 impl Readiness {
     /// Lets clients be served from now on.
     pub fn declare(&self) {
-        self.0.send_replace(true);
+        self.serves_clients.send_replace(true);
     }
 
     /// Whether clients are served.
     #[must_use]
     pub fn is_ready(&self) -> bool {
-        *self.0.borrow()
+        *self.serves_clients.borrow()
     }
 
     /// Waits until clients are served.
     pub async fn ready(&self) {
         // The sender lives as long as this.
-        let _ = self.0.subscribe().wait_for(|is_ready| *is_ready).await;
+        let _ = self.serves_clients.subscribe().wait_for(|is_ready| *is_ready).await;
+    }
+
+    /// Records that another broker has connected to this one's advertised address.
+    pub fn mark_reached(&self) {
+        self.reached_at.send_replace(Some(Instant::now()));
+    }
+
+    /// Whether another broker has reached this one recently, or does so within a moment.
+    pub async fn is_reached(&self) -> bool {
+        let is_recent = |at: &Option<Instant>| at.is_some_and(|at| at.elapsed() < CHECK_VALIDITY);
+        let mut reached_at = self.reached_at.subscribe();
+        timeout(CHECK_WAIT, reached_at.wait_for(is_recent)).await.is_ok()
+    }
+
+    /// Records whether the node has been without a leader of the metadata quorum for too long.
+    pub fn set_cut_off(&self, is_cut_off: bool) {
+        self.is_cut_off.store(is_cut_off, Ordering::Relaxed);
+    }
+
+    /// Whether the node has been without a leader of the metadata quorum for too long. It may have
+    /// been fenced without knowing it.
+    #[must_use]
+    pub fn is_cut_off(&self) -> bool {
+        self.is_cut_off.load(Ordering::Relaxed)
     }
 }

@@ -52,6 +52,8 @@ pub struct QuorumConfig {
     pub is_listed: bool,
     /// Whether this node began its cluster: it is then the only voter until its log names others.
     pub has_begun: bool,
+    /// The server in `--join`, also if its name led to this node itself at the start.
+    pub join_server: Option<HostPort>,
 }
 
 /// The configuration of a node.
@@ -60,7 +62,8 @@ pub struct Config {
     /// `node.id`, or `broker.id`. Without it the node has the id in its data directory, or gets
     /// one.
     pub node_id: Option<NodeId>,
-    /// The cluster's id for an empty data directory. Without it the node generates one.
+    /// The cluster's id for an empty data directory. Without it the node generates one. Once the
+    /// directories are open, it is their id.
     pub cluster_id: Option<String>,
     /// `--join`: a server of the cluster to join.
     pub join: Option<HostPort>,
@@ -231,6 +234,7 @@ impl Config {
                     .parsed(broker_keys::CONTROLLER_QUORUM_BOOTSTRAP_SERVERS, listeners::servers),
                 wants_vote: false,
                 is_listed: false,
+                join_server: None,
                 has_begun: false,
             },
             fetch_max_bytes: reading.get(broker_keys::FETCH_MAX_BYTES),

@@ -7,8 +7,10 @@ use std::time::Duration;
 
 use milena_client::connection::Connection;
 use milena_cluster::quorum::QuorumEndpoint;
+use milena_cluster::wire::WireContext;
 use milena_protocol::api::Request;
 use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::NodeId;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
@@ -24,10 +26,11 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 /// requests, so requests that must not wait for others have an `ActiveController` of their own.
 pub struct ActiveController {
     local: ControllerHandle,
-    /// The controllers' listener for brokers.
-    listener: String,
+    /// The cluster id, and the controllers' listener for brokers.
+    link: WireContext,
     dialer: NodeDialer,
-    connection: Mutex<Option<Arc<Connection>>>,
+    /// The connection, and the controller that it has reached.
+    connection: Mutex<Option<(NodeId, Arc<Connection>)>>,
     refusals: parking_lot::Mutex<LogSuppressor>,
 }
 
@@ -37,7 +40,10 @@ impl ActiveController {
     pub fn new(local: ControllerHandle, listener: &str, config: &Config) -> Self {
         Self {
             local,
-            listener: listener.to_owned(),
+            link: WireContext {
+                cluster_id: config.cluster_id.as_deref().unwrap_or_default().into(),
+                listener: listener.to_owned(),
+            },
             dialer: NodeDialer::new(PeerPurpose::ActiveController, config),
             connection: Mutex::default(),
             refusals: parking_lot::Mutex::default(),
@@ -46,7 +52,7 @@ impl ActiveController {
 
     /// One that finds no controller.
     #[cfg(test)]
-    pub fn disconnected(node: milena_protocol::ids::NodeId) -> Self {
+    pub fn disconnected(node: NodeId) -> Self {
         Self::new(ControllerHandle::disconnected(node), "", &Config::default())
     }
 
@@ -78,7 +84,14 @@ impl ActiveController {
         view: &QuorumView,
         request: &R,
     ) -> Result<R::Response, ErrorCode> {
-        let connection = self.connection(view).await?;
+        let mut watch = self.local.watch();
+        let has_moved = |now: &QuorumView| now.leader_endpoints != view.leader_endpoints;
+        let connection = tokio::select! {
+            biased;
+            connection = self.connection(view) => connection?,
+            // Connecting to the address that the leader has left may take until the timeout.
+            _ = watch.wait_for(has_moved) => return Err(ErrorCode::BROKER_NOT_AVAILABLE),
+        };
         connection.ask(request).await.map_err(|error| {
             tracing::debug!(%error, "the active controller did not answer");
             ErrorCode::BROKER_NOT_AVAILABLE
@@ -89,19 +102,23 @@ impl ActiveController {
         if view.is_leading {
             return Err(ErrorCode::NOT_CONTROLLER);
         }
-        let address = listener_address(&view.leader_endpoints, &self.listener)
+        let address = listener_address(&view.leader_endpoints, &self.link.listener)
             .ok_or(ErrorCode::NOT_CONTROLLER)?;
         let mut known = self.connection.lock().await;
-        let is_usable = |known: &&Arc<Connection>| known.address() == address && !known.is_lost();
-        if let Some(connection) = known.as_ref().filter(is_usable) {
+        if let Some((node, connection)) = &*known
+            && *node == view.leader
+            && connection.address() == address
+            && !connection.is_lost()
+        {
             return Ok(Arc::clone(connection));
         }
-        let opened = self.dialer.dial(&address).await.map_err(|error| {
+        let opened = self.dialer.dial_controller(&address, view.leader, &self.link).await;
+        let opened = opened.map_err(|error| {
             tracing::debug!(%error, "cannot connect to the active controller");
             ErrorCode::BROKER_NOT_AVAILABLE
         })?;
         let connection = Arc::new(opened);
-        *known = Some(Arc::clone(&connection));
+        *known = Some((view.leader, Arc::clone(&connection)));
         Ok(connection)
     }
 

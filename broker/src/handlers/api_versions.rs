@@ -6,7 +6,7 @@
 //! From version 5 on a client can name the cluster and the node that it wants to reach (KIP-1242).
 //! Any other node answers REBOOTSTRAP_REQUIRED, so that the client starts again from its bootstrap
 //! servers. `milena.cluster.check.enable=false` switches that off, for networks where one address
-//! leads to several nodes.
+//! leads to several nodes. Other brokers are always checked.
 
 use milena_cluster::configs::broker_keys;
 use milena_cluster::controller::features::{KRAFT_VERSION, SUPPORTED};
@@ -20,6 +20,7 @@ use milena_protocol::message::Message;
 
 use super::api_table;
 use crate::broker::Broker;
+use crate::peers::PeerPurpose;
 use crate::request::{ClientSoftware, ListenerScope, RequestContext};
 
 /// The answer to a version that does not exist; it is written in version 0.
@@ -47,8 +48,16 @@ pub fn handle(
     if let Err(error_code) = check(broker, context, &request) {
         return ApiVersionsResponse { error_code, ..Default::default() };
     }
-    if context.peer.scope != ListenerScope::Controllers {
-        broker.clients.note(context, &request);
+    if &*context.client_id == PeerPurpose::REACHABILITY_CLIENT_ID {
+        if names_this_node(broker, &request) {
+            broker.readiness.mark_reached();
+        }
+    } else if context.peer.scope != ListenerScope::Controllers {
+        // A request that names the node repeats the first one of its connection, unless the client
+        // begins with it.
+        if request.node_id == NodeId::NONE || context.peer.named_software.get().is_none() {
+            broker.clients.note(context, &request);
+        }
         if context.version >= 3 {
             let (name, version) = (&request.client_software_name, &request.client_software_version);
             let software = ClientSoftware { name: name.to_string(), version: version.to_string() };
@@ -106,14 +115,17 @@ fn check(
         return Err(ErrorCode::INVALID_REQUEST);
     }
     // Only brokers compare, as in Apache Kafka.
-    let compares = broker.config.get(broker_keys::MILENA_CLUSTER_CHECK_ENABLE)
+    let compares = (broker.config.get(broker_keys::MILENA_CLUSTER_CHECK_ENABLE)
+        || PeerPurpose::is_broker_client_id(&context.client_id))
         && context.peer.scope != ListenerScope::Controllers;
-    let is_this = request.cluster_id.as_ref() == Some(&broker.cluster_id)
-        && request.node_id == broker.node_id;
-    if names_node && compares && !is_this {
+    if names_node && compares && !names_this_node(broker, request) {
         return Err(ErrorCode::REBOOTSTRAP_REQUIRED);
     }
     Ok(())
+}
+
+fn names_this_node(broker: &Broker, request: &ApiVersionsRequest) -> bool {
+    request.cluster_id.as_ref() == Some(&broker.cluster_id) && request.node_id == broker.node_id
 }
 
 fn is_valid_client(request: &ApiVersionsRequest) -> bool {

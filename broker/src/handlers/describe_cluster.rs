@@ -13,6 +13,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 
 use crate::broker::Broker;
+use crate::peers::PeerPurpose;
 use crate::request::{ConnectionPeer, ListenerScope, RequestContext};
 use crate::security::{AclOperation, AclResource};
 
@@ -37,7 +38,7 @@ pub async fn handle(
         };
     }
     let (controller_id, brokers) = if request.endpoint_type == CONTROLLERS {
-        controllers(&broker, &context.peer)
+        controllers(&broker, &context)
     } else {
         brokers(&broker, &context.peer, request.include_fenced_brokers)
     };
@@ -119,15 +120,22 @@ fn brokers(broker: &Broker, peer: &ConnectionPeer, with_fenced: bool) -> Describ
 }
 
 /// The active controller and all voters. A voter has the address that it registered for this
-/// listener, or else its address in the quorum.
-fn controllers(broker: &Broker, peer: &ConnectionPeer) -> DescribedNodes {
+/// listener, or else its address in the quorum. One that has moved has the address at which this
+/// node found it, from which other voters learn it while there is no leader.
+fn controllers(broker: &Broker, context: &RequestContext) -> DescribedNodes {
+    let peer = &context.peer;
+    // Without a leader the registrations in the image may be older than the voter set.
+    let is_for_quorum = &*context.client_id == PeerPurpose::VOTERS_CLIENT_ID;
     let view = broker.controller.quorum();
     let image = broker.metadata.image_owned();
     let place = |voter: &Voter| {
+        if let Some(moved) = view.moved.get(&voter.key.id).and_then(|moved| moved.first()) {
+            return Some((moved.host.as_str().into(), moved.port));
+        }
         let registered = image.controllers().find(|known| known.controller_id == voter.key.id);
         let endpoints = registered.map_or(&[][..], |known| &known.end_points);
         let named = endpoints.iter().find(|endpoint| *endpoint.name == *peer.listener);
-        match named {
+        match named.filter(|_| !is_for_quorum) {
             Some(endpoint) => Some((endpoint.host.clone(), endpoint.port)),
             None => voter.endpoints.first().map(|at| (at.host.as_str().into(), at.port)),
         }

@@ -12,18 +12,21 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_cluster::quorum::{self, AddVoterRequest, DYNAMIC_VOTERS, RemoveVoterRequest};
+use milena_cluster::quorum::{
+    self, AddVoterRequest, DYNAMIC_VOTERS, RemoveVoterRequest, ReplicaKey,
+};
 use milena_cluster::wire::WireMessage;
 use milena_protocol::api::add_raft_voter::{AddRaftVoterRequest, AddRaftVoterResponse};
 use milena_protocol::api::remove_raft_voter::{RemoveRaftVoterRequest, RemoveRaftVoterResponse};
 use milena_protocol::api::{ApiKey, Request};
 use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::Uuid;
 use tokio::time::{Instant, sleep};
 
 use super::{client_change, forward};
 use crate::broker::Broker;
 use crate::config::HostPort;
-use crate::peers::{NodeDialer, PeerPurpose};
+use crate::peers::{NodeDialer, PeerIdentity, PeerPurpose, identify_controller};
 use crate::request::RequestContext;
 use crate::security::audit::AuditedChange;
 use crate::security::{AclOperation, AclResource};
@@ -92,6 +95,12 @@ async fn check_listener(
         (ErrorCode::REQUEST_TIMED_OUT, format!("cannot reach node {id} at {place}: {error}"))
     })?;
     if connection.served(ApiKey::Vote).is_some() {
+        let member = ReplicaKey { id, directory_id: Uuid::ZERO };
+        let identity = identify_controller(&connection, &broker.quorum_link, member).await;
+        if matches!(identity, Ok(PeerIdentity::Different)) {
+            let message = format!("{place} leads to another node than node {id} of this cluster");
+            return Err((ErrorCode::INVALID_REQUEST, message));
+        }
         return Ok(());
     }
     let message = format!(

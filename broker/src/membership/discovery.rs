@@ -27,7 +27,7 @@ use crate::system::entropy::new_uuid;
 
 /// The endpoint types of DescribeCluster (KIP-919).
 const BROKERS: i8 = 1;
-const CONTROLLERS: i8 = 2;
+pub(super) const CONTROLLERS: i8 = 2;
 /// The pause between two attempts.
 const REST: Duration = Duration::from_millis(100);
 

@@ -15,6 +15,7 @@ pub mod removal_notice;
 mod resolve_cluster;
 mod step_down_policy;
 mod voter_candidacy;
+mod voter_search;
 
 pub use bootstrap_record::BootstrapRecord;
 pub use controller_registration::keep_registered;
@@ -22,3 +23,4 @@ pub use discovery::JoinError;
 pub use internal_topic_copies::copy_internal_topics;
 pub use resolve_cluster::{JoinContext, listen_towards, resolve_cluster};
 pub use voter_candidacy::{VoterCandidacy, run_candidacy};
+pub use voter_search::VoterLocator;

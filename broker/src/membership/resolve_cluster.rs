@@ -76,6 +76,7 @@ pub async fn resolve_cluster(
     config: &mut Config,
     mut joining: JoinContext<'_>,
 ) -> Result<Option<Uuid>, JoinError> {
+    config.quorum.join_server = config.join.clone();
     if config.join.as_ref().is_some_and(|server| is_this_node(server, joining.bound)) {
         // A node that is to join itself is the first one.
         config.join = None;
@@ -198,8 +199,9 @@ async fn check_cluster(config: &Config, ours: &str) -> Result<(), JoinError> {
 fn return_to(config: &mut Config, found: Option<BootstrapRecord>) {
     let Some(found) = found.filter(|found| !found.servers.is_empty()) else { return };
     if config.quorum.voters.is_empty() && config.quorum.bootstrap_servers.is_empty() {
-        config.quorum.bootstrap_servers = found.servers;
-        config.quorum.bootstrap_servers.extend(config.join.clone());
+        // The recorded addresses may all be outdated, so `--join` comes first.
+        config.quorum.bootstrap_servers =
+            config.join.iter().cloned().chain(found.servers).collect();
     }
     config.quorum.wants_vote = found.wants_vote;
     config.quorum.is_listed = found.is_listed;

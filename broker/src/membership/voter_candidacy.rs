@@ -4,16 +4,19 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use milena_client::admin::{QuorumReplica, QuorumStatus};
-use milena_cluster::quorum::{AddVoterRequest, RemoveVoterRequest, ReplicaKey, Voter};
+use milena_cluster::quorum::{
+    AddVoterRequest, DYNAMIC_VOTERS, RemoveVoterRequest, ReplicaKey, Voter,
+};
 use milena_cluster::wire::{WireContext, WireMessage};
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{NodeId, Offset};
+use milena_protocol::ids::{NodeId, Offset, Uuid};
 use tokio::time::Instant;
 
 use super::bootstrap_record::BootstrapRecord;
 use super::discovery::JoinError;
 use super::namesake_watch::NamesakeWatch;
 use super::step_down_policy::{StepDownPolicy, VoterAction, VoterSnapshot};
+use crate::config::HostPort;
 use crate::drivers::active_controller::ActiveController;
 use crate::drivers::controller::QuorumView;
 use crate::system::entropy::new_uuid;
@@ -41,13 +44,19 @@ pub struct VoterCandidacy {
     pub directory: PathBuf,
     /// How long a voter may go without fetching.
     pub fetch_timeout: Duration,
+    /// `controller.quorum.voters`, if the node is a candidate only because these name it: it then
+    /// asks only to replace its own vote on a lost disk, so that a removed voter stays removed.
+    pub configured: Option<Vec<HostPort>>,
 }
 
 /// Asks for a vote until the node has one, or needs none.
 ///
 /// # Errors
-/// [`JoinError::NodeIdTaken`].
+/// [`JoinError::NodeIdTaken`], [`JoinError::Io`].
 pub async fn run_candidacy(candidacy: VoterCandidacy) -> Result<(), JoinError> {
+    if !candidacy.is_needed().await? {
+        return Ok(());
+    }
     let mut progress = CandidacyProgress::new(candidacy.fetch_timeout * SILENT_FETCH_TIMEOUTS);
     loop {
         let outcome = candidacy.advance(&mut progress).await;
@@ -95,6 +104,31 @@ impl CandidacyProgress {
 }
 
 impl VoterCandidacy {
+    /// Whether the node has to ask for a vote. A configured voter votes with any directory, so the
+    /// question arises only once the log has the voters.
+    async fn is_needed(&self) -> Result<bool, JoinError> {
+        let own = |view: &QuorumView| {
+            view.members.iter().map(|voter| voter.key).find(|key| key.id == self.me.key.id)
+        };
+        let is_decided = |view: &QuorumView| {
+            view.kraft_version >= DYNAMIC_VOTERS
+                || own(view).is_none_or(|key| key.directory_id != Uuid::ZERO)
+        };
+        let mut watch = self.channel.local().watch();
+        let Ok(key) = watch.wait_for(is_decided).await.map(|view| own(&view)) else {
+            return Ok(false);
+        };
+        let Some(servers) = self.configured.clone() else { return Ok(true) };
+        if key.is_none_or(|key| key == self.me.key) {
+            return Ok(false);
+        }
+        // After a restart between the removal of the old vote and the addition of the new one,
+        // only this record tells the node from one that an operator has removed.
+        let record = BootstrapRecord { servers, wants_vote: true, is_listed: true, towards: None };
+        record.write(&self.directory).map_err(JoinError::Io)?;
+        Ok(true)
+    }
+
     /// Takes the next step. Returns true once the quorum has committed that this node votes, and
     /// the node keeps its vote.
     async fn advance(&self, progress: &mut CandidacyProgress) -> Result<bool, ErrorCode> {

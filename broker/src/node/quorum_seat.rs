@@ -132,7 +132,7 @@ fn snapshot_rules(config: &Config) -> SnapshotRules {
     }
 }
 
-fn own_voter(config: &Config, resources: &NodeResources) -> Voter {
+pub(super) fn own_voter(config: &Config, resources: &NodeResources) -> Voter {
     let directory_id = resources.metadata_directory.id();
     let key = ReplicaKey { id: resources.node_id, directory_id };
     Voter { endpoints: controller_endpoints(config, resources), ..Voter::bare(key) }
@@ -208,7 +208,8 @@ fn controller_registration(config: &Config, resources: &NodeResources) -> Contro
 
 /// Whether the node asks for a vote. A node that joined a cluster does so while there are fewer
 /// than [`ENOUGH_VOTERS`]. With `controller.quorum.auto.join.enable` (KIP-1186), or if it is one of
-/// `controller.quorum.bootstrap.servers`, it asks however many nodes vote.
+/// `controller.quorum.bootstrap.servers`, it asks however many nodes vote. So does one of
+/// `controller.quorum.voters` that has lost its disk.
 fn candidacy(
     config: &Config,
     resources: &NodeResources,
@@ -216,15 +217,22 @@ fn candidacy(
     channel: ActiveController,
 ) -> Option<VoterCandidacy> {
     let quorum = &config.quorum;
+    let is_configured = !quorum.voters.is_empty();
+    let mut configured = None;
     let limit = match config.explicit(broker_keys::CONTROLLER_QUORUM_AUTO_JOIN_ENABLE) {
         Some(true) => None,
-        _ if quorum.wants_vote && quorum.is_listed => None,
+        _ if quorum.wants_vote && (quorum.is_listed || is_configured) => None,
         None if quorum.wants_vote => Some(ENOUGH_VOTERS),
+        _ if is_configured => {
+            configured = Some(quorum.voters.iter().map(|voter| voter.endpoint.clone()).collect());
+            None
+        }
         _ => return None,
     };
     Some(VoterCandidacy {
         me: own_voter(config, resources),
         limit,
+        configured,
         channel,
         link,
         directory: resources.metadata_directory.path().to_owned(),

@@ -51,6 +51,7 @@ impl NodeResources {
             .clone()
             .or_else(|| known_property(config, "cluster.id"))
             .unwrap_or_else(|| new_cluster_id(config));
+        config.cluster_id = Some(cluster_id.clone());
         let (directories, unusable_directories) =
             open_directories(config, node_id, &cluster_id, environment)?;
         let metadata_directory = directories

@@ -20,7 +20,8 @@ use super::start::Node;
 use super::startup_banner::{StartupBanner, StartupMode};
 use crate::background::{
     audit_topic, broker_liveness, certificates, client_metrics, coordinators, directory_moves,
-    failure_detection, left_letters, log_cleaner, log_directories, retention, stall_watch,
+    failure_detection, left_letters, log_cleaner, log_directories, reachability, retention,
+    stall_watch,
 };
 use crate::broker::Broker;
 use crate::debug;
@@ -33,7 +34,6 @@ use crate::registration::BrokerLifecycle;
 use crate::replicas::fetcher::{self, FetchRules};
 use crate::replicas::isr_changes;
 use crate::request::ListenerScope;
-use crate::system::stop_signal::stop_signal;
 
 /// How long a broker that stops may take to hand over the partitions that it leads.
 const BROKER_HAND_OVER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -43,17 +43,8 @@ const SILENT_HAND_OVER: Duration = Duration::from_secs(1);
 const CONTROLLER_HAND_OVER_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Node {
-    /// Joins the cluster and serves until the process gets SIGTERM or SIGINT. `on_ready` is called
-    /// once clients are served.
-    ///
-    /// # Errors
-    /// [`ServeError`].
-    pub async fn serve(self, on_ready: impl FnOnce(&StartupBanner)) -> Result<(), ServeError> {
-        self.serve_until(stop_signal, on_ready).await
-    }
-
-    /// Serves until a future of `stop` completes. The node then hands over its work; a second
-    /// future ends that at once.
+    /// Joins the cluster and serves until a future of `stop` completes. The node then hands over
+    /// its work; a second future ends that at once. `on_ready` is called once clients are served.
     ///
     /// # Errors
     /// [`ServeError`].
@@ -80,6 +71,7 @@ impl Node {
         for bound in for_quorum {
             tokio::spawn(listener::accept(broker.clone(), bound));
         }
+        broker.tasks.spawn("leader contact", reachability::watch_leader_contact(broker.clone()));
         let mut registration = None;
         let mut heartbeats = None;
         if let Some(lifecycle) = lifecycle.map(Arc::new) {
@@ -216,6 +208,7 @@ fn start_replication(broker: &Arc<Broker>) {
 }
 
 fn start_background_tasks(broker: &Arc<Broker>, deleted_topics: UnboundedReceiver<Vec<Text>>) {
+    broker.tasks.spawn("reachability", reachability::check_other_brokers(broker.clone()));
     broker.tasks.spawn("retention", retention::enforce_retention(broker.clone()));
     broker.tasks.spawn("compaction", log_cleaner::compact(broker.clone()));
     broker.tasks.spawn("opening of logs", log_directories::open_remaining_logs(broker.clone()));

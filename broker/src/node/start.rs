@@ -21,7 +21,7 @@ use super::broker_state::{new_broker, publish_targets};
 use super::error::StartError;
 use super::join::{check_not_removed, check_roles, join_cluster};
 use super::ports::{BoundHttpListener, NodePorts, controller_listener};
-use super::quorum_seat::{QuorumSeat, restore};
+use super::quorum_seat::{QuorumSeat, own_voter, restore};
 use super::resources::{NodeResources, check_metadata_directory};
 use crate::background::certificates::begin_with_valid_certificates;
 use crate::background::log_directories::maintain_directories;
@@ -31,6 +31,7 @@ use crate::drivers::active_controller::ActiveController;
 use crate::drivers::controller::{ControllerDriver, ControllerHandle};
 use crate::drivers::metadata_log;
 use crate::drivers::metadata_publisher::{MetadataPublisher, PublishTargets};
+use crate::membership::VoterLocator;
 use crate::network::listener::BoundListener;
 use crate::quorum_network::QuorumNetwork;
 use crate::registration::BrokerLifecycle;
@@ -38,7 +39,7 @@ use crate::security::initial_users;
 use crate::system::environment::{NodeEnvironment, ThreadingMode};
 use crate::system::private_file::is_open_to_all;
 
-/// A node that holds its ports and its data. It serves clients from [`Node::serve`] on.
+/// A node that holds its ports and its data. It serves clients from [`Node::serve_until`] on.
 pub struct Node {
     pub(super) broker: Arc<Broker>,
     /// None on a node that is only a controller.
@@ -61,13 +62,21 @@ impl Node {
     /// Takes ports and directories, recovers what the disk holds, and starts this node's member of
     /// the quorum, within the current runtime. `began` is when the process started.
     ///
+    /// That may take long: a new node waits for its cluster. `while_starting` gets the bound
+    /// sockets of `http.listeners`, and what it returns is dropped when the start ends.
+    ///
     /// # Errors
     /// [`StartError`].
-    pub fn start(mut config: Config, began: Instant) -> Result<Self, StartError> {
+    pub fn start<G>(
+        mut config: Config,
+        began: Instant,
+        while_starting: impl FnOnce(&Config, &[BoundHttpListener]) -> G,
+    ) -> Result<Self, StartError> {
         check_metadata_directory(&config)?;
         check_not_removed(&config)?;
         let mut ports = NodePorts::take(&mut config)?;
         begin_with_valid_certificates(&config);
+        let _guard = while_starting(&config, &ports.http);
         let joined = join_cluster(&mut config, &mut ports.bound);
         let incarnation_id = tokio::runtime::Handle::current().block_on(joined)?;
         Self::build(config, began, &NodeEnvironment::real(), ports, incarnation_id)
@@ -124,6 +133,8 @@ impl Node {
             listener: controller_listener(&config),
         };
         let controller = start_controller(driver, publisher, &link, &config, resources.node_id)?;
+        let me = own_voter(&config, &resources);
+        tokio::spawn(VoterLocator::new(me, link.clone(), controller.clone(), &config).run());
         let to_controller = || ActiveController::new(controller.clone(), &link.listener, &config);
         let quorum_seat =
             roles.controller.then(|| QuorumSeat::new(&config, &resources, &link, to_controller));
@@ -147,7 +158,7 @@ impl Node {
         })
     }
 
-    /// The broker, which answers requests once [`Node::serve`] has begun.
+    /// The broker, which answers requests once [`Node::serve_until`] has begun.
     #[must_use]
     pub fn broker(&self) -> &Arc<Broker> {
         &self.broker

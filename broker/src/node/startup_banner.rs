@@ -132,6 +132,16 @@ impl StartupBanner {
         format!("curl{login} {}://{}", listener.scheme(), near(&listener.endpoint))
     }
 
+    /// The lines with which Kafka reports its start on standard output, with KRaft and with
+    /// ZooKeeper. Testcontainers for Rust and for Python wait for them.
+    #[must_use]
+    pub fn kafka_start_lines(&self) -> String {
+        let id = self.node_id;
+        format!(
+            "[KafkaRaftServer nodeId={id}] Kafka Server started\n[KafkaServer id={id}] started\n"
+        )
+    }
+
     /// Logs that clients are served, in Kafka's words, because tools wait for them.
     pub fn log_ready(&self) {
         tracing::info!(

@@ -65,13 +65,13 @@ impl BrokerConnector {
             let broker = image.broker(broker).ok_or(BrokerUnreachable::NotRegistered)?;
             self.address(broker).ok_or(BrokerUnreachable::NoListener)?
         };
-        self.dialer.dial(&address).await.map_err(BrokerUnreachable::Client)
+        self.dialer.dial_broker(&address, broker).await.map_err(BrokerUnreachable::Client)
     }
 
     /// A client of the cluster that reaches the brokers in the same way.
     ///
     /// # Errors
-    /// When no broker answers.
+    /// When no broker responds, or one of another cluster does.
     #[expect(clippy::disallowed_methods, reason = "the client connects as the dialer does")]
     pub async fn client(&self) -> Result<Client, ClientError> {
         let image = self.metadata.image_owned();
@@ -81,7 +81,16 @@ impl BrokerConnector {
             connection: self.dialer.options(),
             ..ClientOptions::new("")
         };
-        Client::connect_over(options, self.dialer.transport()).await
+        let client = Client::connect_over(options, self.dialer.transport()).await?;
+        match (client.metadata().cluster_id.as_deref(), self.dialer.cluster_id()) {
+            (Some(theirs), Some(ours)) if theirs != ours => {
+                let why = format!("one of them leads to cluster {theirs}, not to {ours}");
+                Err(ClientError::Unreachable {
+                    tried: vec![(client.options().bootstrap.join(","), why)],
+                })
+            }
+            _ => Ok(client),
+        }
     }
 
     /// Where a broker listens for other brokers. A node that is only a controller may have no

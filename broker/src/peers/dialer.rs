@@ -5,10 +5,16 @@ use std::time::Duration;
 
 use milena_client::connection::{Connection, ConnectionOptions, Transport};
 use milena_client::error::ClientError;
+use milena_cluster::quorum::ReplicaKey;
+use milena_cluster::wire::WireContext;
+use milena_protocol::ids::{NodeId, Uuid};
+use parking_lot::Mutex;
 
 use super::connect_timeouts::ConnectTimeouts;
+use super::identity::{PeerIdentity, identify_controller};
 use super::purpose::PeerPurpose;
 use crate::config::Config;
+use crate::limits::log_suppressor::LogSuppressor;
 
 /// Opens connections to other nodes for one purpose. Clones share what they learn about addresses.
 #[derive(Clone, Debug)]
@@ -16,6 +22,9 @@ pub struct NodeDialer {
     options: ConnectionOptions,
     transport: Transport,
     connect_timeouts: Arc<ConnectTimeouts>,
+    /// None until the node knows its cluster.
+    cluster_id: Option<Arc<str>>,
+    wrong_peers: Arc<Mutex<LogSuppressor>>,
 }
 
 impl NodeDialer {
@@ -26,6 +35,8 @@ impl NodeDialer {
             options: purpose.connection_options(config),
             transport: purpose.transport(config),
             connect_timeouts: Arc::new(ConnectTimeouts::new(config)),
+            cluster_id: config.cluster_id.as_deref().map(Arc::from),
+            wrong_peers: Arc::default(),
         }
     }
 
@@ -45,7 +56,12 @@ impl NodeDialer {
         self.transport.clone()
     }
 
-    /// Connects to the node that listens at `HOST:PORT`.
+    /// The id of this node's cluster, once it is known.
+    pub(super) fn cluster_id(&self) -> Option<&str> {
+        self.cluster_id.as_deref()
+    }
+
+    /// Connects to whichever node listens at `HOST:PORT`.
     ///
     /// # Errors
     /// When it cannot be reached, or does not speak Kafka's protocol.
@@ -56,6 +72,55 @@ impl NodeDialer {
         let opened = Connection::open_over(address, options, &self.transport).await;
         self.connect_timeouts.record(address, opened.is_ok());
         opened
+    }
+
+    /// Connects to a broker of this cluster.
+    ///
+    /// # Errors
+    /// As [`NodeDialer::dial`], and when the address leads to another node.
+    pub async fn dial_broker(
+        &self,
+        address: &str,
+        node: NodeId,
+    ) -> Result<Connection, ClientError> {
+        let connection = self.dial(address).await?;
+        let Some(cluster_id) = self.cluster_id() else { return Ok(connection) };
+        match connection.verify_broker(cluster_id, node).await {
+            Ok(()) => Ok(connection),
+            Err(ClientError::Unreachable { .. }) => Err(self.wrong_peer(address, node)),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Connects to a controller of this cluster.
+    ///
+    /// # Errors
+    /// As [`NodeDialer::dial`], and when the address leads to another node.
+    pub async fn dial_controller(
+        &self,
+        address: &str,
+        node: NodeId,
+        link: &WireContext,
+    ) -> Result<Connection, ClientError> {
+        let connection = self.dial(address).await?;
+        let member = ReplicaKey { id: node, directory_id: Uuid::ZERO };
+        match identify_controller(&connection, link, member).await? {
+            PeerIdentity::Confirmed | PeerIdentity::Unknown => Ok(connection),
+            PeerIdentity::Different => Err(self.wrong_peer(address, node)),
+        }
+    }
+
+    fn wrong_peer(&self, address: &str, node: NodeId) -> ClientError {
+        if self.wrong_peers.lock().is_news() {
+            tracing::warn!(
+                node = node.0,
+                address,
+                "the address of a node leads to another node or cluster; retrying. If this lasts, \
+                 check name resolution and that node's advertised.listeners"
+            );
+        }
+        let why = format!("the node there is not node {node} of this cluster");
+        ClientError::Unreachable { tried: vec![(address.to_owned(), why)] }
     }
 }
 

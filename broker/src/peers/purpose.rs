@@ -50,6 +50,10 @@ pub enum PeerPurpose {
     Metrics,
     /// The check that a new voter answers votes where it says that it listens.
     VoterCheck,
+    /// The search for voters that have moved.
+    VoterSearch,
+    /// The check that another broker can be reached at its advertised address.
+    Reachability,
     /// Questions of a node that wants to join a cluster.
     Join,
     /// Questions to nodes that may be as new as this one.
@@ -59,6 +63,20 @@ pub enum PeerPurpose {
 impl PeerPurpose {
     /// The client id of new nodes that ask each other; they answer no other client.
     pub const FORMATION_CLIENT_ID: &str = "milena-new-node";
+
+    /// The client id of nodes that check or search for voters.
+    pub const VOTERS_CLIENT_ID: &str = "milena-voters";
+
+    /// The client id with which a broker shows another one that it can be reached.
+    pub const REACHABILITY_CLIENT_ID: &str = "milena-reachability";
+
+    /// Whether a client id is one with which a broker connects to another one.
+    #[must_use]
+    pub fn is_broker_client_id(client_id: &str) -> bool {
+        let node = client_id.strip_prefix("broker-").and_then(|rest| rest.split_once('-'));
+        node.is_some_and(|(node, _)| node.parse::<i32>().is_ok())
+            || client_id == Self::REACHABILITY_CLIENT_ID
+    }
 
     pub(super) fn connection_options(self, config: &Config) -> ConnectionOptions {
         let timeout = self.answer_timeout(config);
@@ -78,9 +96,11 @@ impl PeerPurpose {
         let key = broker_keys::REPLICA_SOCKET_RECEIVE_BUFFER_BYTES;
         let is_replication = self == Self::Replication;
         let security = match self {
-            Self::Quorum | Self::ActiveController | Self::VoterCheck | Self::Formation => {
-                &config.peer_security.controllers
-            }
+            Self::Quorum
+            | Self::ActiveController
+            | Self::VoterCheck
+            | Self::VoterSearch
+            | Self::Formation => &config.peer_security.controllers,
             Self::ControllerProbe => &config.peer_security.controllers,
             // Without `--join` the servers are the controllers that the configuration names.
             Self::Join if config.join.is_none() => &config.peer_security.controllers,
@@ -109,7 +129,8 @@ impl PeerPurpose {
             Self::Audit => format!("broker-{node}-audit"),
             Self::DeadLetters => format!("broker-{node}-dead-letters"),
             Self::Metrics => format!("broker-{node}-client-metrics"),
-            Self::VoterCheck => "milena-voters".to_owned(),
+            Self::VoterCheck | Self::VoterSearch => Self::VOTERS_CLIENT_ID.to_owned(),
+            Self::Reachability => Self::REACHABILITY_CLIENT_ID.to_owned(),
             Self::Join => "milena-join".to_owned(),
             Self::Formation => Self::FORMATION_CLIENT_ID.to_owned(),
         }
@@ -122,7 +143,9 @@ impl PeerPurpose {
             Self::Replication => config.get(broker_keys::REPLICA_SOCKET_TIMEOUT_MS),
             // A leader waits 10 s itself until markers are replicated.
             Self::TxnMarkers => Duration::from_secs(15),
-            Self::TxnPartitions | Self::HttpRequests | Self::Join => Duration::from_secs(5),
+            Self::TxnPartitions | Self::HttpRequests | Self::Join | Self::Reachability => {
+                Duration::from_secs(5)
+            }
             Self::ControllerProbe | Self::BrokerProbe => Duration::from_secs(5),
             // A coordinator waits 5 s itself until a state is replicated.
             Self::ShareStates => Duration::from_secs(10),
@@ -134,7 +157,7 @@ impl PeerPurpose {
             | Self::Audit
             | Self::DeadLetters
             | Self::Metrics => Duration::from_secs(15),
-            Self::VoterCheck | Self::Formation => Duration::from_secs(1),
+            Self::VoterCheck | Self::VoterSearch | Self::Formation => Duration::from_secs(1),
         }
     }
 }

@@ -14,6 +14,7 @@ use milena_cluster::wire::WireContext;
 use milena_protocol::ids::NodeId;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::{Sender, channel, error::TrySendError};
+use tokio::task::AbortHandle;
 
 use crate::config::{Config, HostPort};
 use crate::drivers::controller::{ControllerInbox, OutgoingRequest};
@@ -49,7 +50,14 @@ pub struct QuorumNetwork {
     /// `controller.quorum.bootstrap.servers`, which a member asks for the leader while it knows no
     /// other member.
     bootstrap_servers: Vec<HostPort>,
-    senders: BTreeMap<(NodeId, RequestLane), Sender<OutboundRequest>>,
+    senders: BTreeMap<(NodeId, RequestLane), SenderTask>,
+}
+
+/// The task that sends requests to one address.
+struct SenderTask {
+    address: String,
+    queue: Sender<OutboundRequest>,
+    task: AbortHandle,
 }
 
 impl QuorumNetwork {
@@ -74,12 +82,16 @@ impl QuorumNetwork {
             return;
         };
         let lane = RequestLane::of(&request);
-        let outbound = OutboundRequest { to, address, correlation, request };
+        if let Some(old) = self.senders.get(&(to, lane)).filter(|old| old.address != address) {
+            // Requests for the new address must not wait until those for the old one time out.
+            old.task.abort();
+            self.senders.remove(&(to, lane));
+        }
         let sender = self
             .senders
             .entry((to, lane))
-            .or_insert_with(|| spawn_sender(&self.runtime, self.context.clone()));
-        match sender.try_send(outbound) {
+            .or_insert_with(|| spawn_sender(&self.runtime, self.context.clone(), &address));
+        match sender.queue.try_send(OutboundRequest { to, address, correlation, request }) {
             Ok(()) => {}
             Err(TrySendError::Full(_)) => {
                 tracing::debug!(node = to.0, "request dropped: a quorum member is slow");
@@ -103,8 +115,8 @@ impl QuorumNetwork {
     }
 }
 
-fn spawn_sender(runtime: &Handle, context: SenderContext) -> Sender<OutboundRequest> {
-    let (sender, requests) = channel(MAX_QUEUED_REQUESTS);
-    runtime.spawn(PeerSender::new(context).run(requests));
-    sender
+fn spawn_sender(runtime: &Handle, context: SenderContext, address: &str) -> SenderTask {
+    let (queue, requests) = channel(MAX_QUEUED_REQUESTS);
+    let task = runtime.spawn(PeerSender::new(context).run(requests)).abort_handle();
+    SenderTask { address: address.to_owned(), queue, task }
 }

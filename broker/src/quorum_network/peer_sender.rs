@@ -6,7 +6,9 @@ use milena_client::connection::Connection;
 use milena_client::error::ClientError;
 use milena_cluster::quorum::{QuorumEnvelope, QuorumMessage, QuorumRequest, QuorumResponse};
 use milena_cluster::wire::{BadAnswer, WireMessage};
+use milena_protocol::ids::NodeId;
 use tokio::sync::mpsc::Receiver;
+use tokio::time::{Instant, timeout};
 
 use super::outbound_request::{OutboundRequest, SenderContext};
 use crate::peers::is_refused;
@@ -16,6 +18,8 @@ use crate::peers::is_refused;
 const PROBES: usize = 3;
 /// The pause between two probes.
 const PROBE_INTERVAL: Duration = Duration::from_millis(10);
+/// How long a bootstrap server may know no leader before its name is resolved again.
+const BOOTSTRAP_RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Why a request got no answer.
 enum PeerRequestError {
@@ -47,11 +51,12 @@ impl From<ClientError> for PeerRequestError {
 pub(super) struct PeerSender {
     context: SenderContext,
     connection: Option<Connection>,
+    connected_at: Instant,
 }
 
 impl PeerSender {
     pub(super) fn new(context: SenderContext) -> Self {
-        Self { context, connection: None }
+        Self { context, connection: None, connected_at: Instant::now() }
     }
 
     /// Sends requests until the queue is closed.
@@ -62,6 +67,14 @@ impl PeerSender {
                     let (error, epoch) = (response.error, response.epoch.0);
                     let node = outbound.to.0;
                     tracing::trace!(node, %error, epoch, "a quorum member answered");
+                    // A bootstrap server may be any node, so it cannot be verified: its name may
+                    // lead to another cluster, or to this node itself.
+                    if outbound.to < NodeId::NONE
+                        && response.leader == NodeId::NONE
+                        && self.connected_at.elapsed() >= BOOTSTRAP_RECONNECT_INTERVAL
+                    {
+                        self.connection = None;
+                    }
                     self.context.inbox.answered(QuorumEnvelope {
                         peer: outbound.to,
                         correlation: outbound.correlation,
@@ -72,7 +85,9 @@ impl PeerSender {
                     tracing::debug!(node = outbound.to.0, %error, "a quorum member did not answer");
                     self.connection = None;
                     self.context.inbox.unanswered(outbound.to, outbound.correlation);
-                    self.report_if_ended(&outbound, &error).await;
+                    // At an address that nothing responds to, each probe would take this long.
+                    let limit = self.context.dialer.timeout();
+                    let _ = timeout(limit, self.report_if_ended(&outbound, &error)).await;
                 }
             }
         }
@@ -86,7 +101,13 @@ impl PeerSender {
             |known: &Connection| known.address() == outbound.address && !known.is_lost();
         if !self.connection.as_ref().is_some_and(is_usable) {
             self.connection = None;
-            self.connection = Some(self.context.dialer.dial(&outbound.address).await?);
+            let SenderContext { dialer, link, .. } = &self.context;
+            self.connection = Some(if outbound.to < NodeId::NONE {
+                dialer.dial(&outbound.address).await?
+            } else {
+                dialer.dial_controller(&outbound.address, outbound.to, link).await?
+            });
+            self.connected_at = Instant::now();
         }
         match &outbound.request {
             QuorumRequest::Vote(message) => self.exchange(message).await,

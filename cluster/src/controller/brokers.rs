@@ -110,7 +110,14 @@ impl Controller {
         let UncheckedRegistration { registration, features, .. } = application;
         let id = registration.id;
         let before = self.predecessor(registration);
-        if before.is_some_and(|it| sessions.is_live(now, id) && !has_succeeded(application, it)) {
+        // After a restart of all nodes a broker need not wait for the session that the new
+        // controller has given its predecessor: one process at a time has a directory.
+        let is_replaced = |before: &BrokerImage| {
+            let has_its_disks = !before.log_dirs.is_empty()
+                && before.log_dirs.iter().all(|it| registration.log_dirs.contains(it));
+            has_succeeded(application, before) || has_its_disks && !sessions.has_reported(id)
+        };
+        if before.is_some_and(|it| sessions.is_live(now, id) && !is_replaced(it)) {
             let message = format!(
                 "Another broker is registered with that broker id. If broker {id} was restarted, \
                  its old session ends soon; otherwise give one of the two another node.id."

@@ -129,6 +129,13 @@ impl BrokerSessions {
         }
     }
 
+    /// Whether a broker has reported its progress to this controller. Until then its session only
+    /// presumes that it runs.
+    #[must_use]
+    pub fn has_reported(&self, id: NodeId) -> bool {
+        self.brokers.get(&id).is_some_and(|known| known.metadata_offset != Offset::NONE)
+    }
+
     /// Whether the process of an unfenced broker has ended.
     #[must_use]
     pub fn has_ended(&self, id: NodeId) -> bool {

@@ -4,7 +4,7 @@
 //! would vote for it, so a voter that was cut off does not disturb the leader when it reconnects.
 
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{LeaderEpoch, NodeId};
+use milena_protocol::ids::{LeaderEpoch, NodeId, Offset};
 
 use super::follower::{FollowedLeader, QuorumFollower, QuorumObserver};
 use super::input::QuorumOutput;
@@ -94,7 +94,9 @@ impl<R: QuorumRules> QuorumParticipant<R> {
             return;
         }
         match std::mem::take(&mut self.role) {
-            QuorumRole::Prospective(prospective) if is_won => {
+            QuorumRole::Prospective(prospective)
+                if is_won && self.may_elect(self.log.log_end()) =>
+            {
                 self.start_election(now, prospective, outputs)
             }
             QuorumRole::Candidate(candidate) if is_won => {
@@ -117,6 +119,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
             leader_epoch: LeaderEpoch(self.epoch().0.saturating_add(1)),
             voted_id: me.id,
             voted_directory_id: me.directory_id,
+            is_catching_up: false,
         };
         self.persist(state, outputs);
         self.role = QuorumRole::Candidate(prospective.into_candidate(self.tally(now)));
@@ -144,10 +147,11 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         outputs: &mut Vec<QuorumOutput>,
     ) {
         let refused = ResponseBody::Vote { granted: false };
-        if !request.voter.matches(&self.me.key) {
+        if !R::is_addressee(&request.voter, &self.me.key) {
             self.answer(caller, ErrorCode::INVALID_VOTER_KEY, refused, outputs);
             return;
         }
+        self.note_candidate_log(&request);
         if request.epoch < self.epoch() {
             self.answer(caller, ErrorCode::FENCED_LEADER_EPOCH, refused, outputs);
             return;
@@ -164,7 +168,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
 
     fn grants(&self, request: &VoteRequest) -> bool {
         let candidate = (request.last_epoch, request.end_offset);
-        if !R::is_up_to_date(candidate, self.log.log_end()) {
+        if !R::is_up_to_date(candidate, self.log.log_end()) || !self.may_elect(candidate) {
             return false;
         }
         let is_free = self.state.leader_id.0 < 0
@@ -191,6 +195,8 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         let state = QuorumState {
             voted_id: request.candidate.id,
             voted_directory_id: request.candidate.directory_id,
+            // A vote for an empty log founds the cluster: there is nothing to catch up with.
+            is_catching_up: self.state.is_catching_up && request.end_offset > Offset::ZERO,
             ..self.state.clone()
         };
         self.persist(state, outputs);
@@ -255,6 +261,9 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         request: BeginQuorumEpochRequest,
         outputs: &mut Vec<QuorumOutput>,
     ) -> ErrorCode {
+        if let Some(key) = self.voters().voter(request.leader).map(|voter| voter.key) {
+            self.locate(now, key, request.endpoints.clone());
+        }
         if request.epoch == self.epoch() {
             let known = self.state.leader_id;
             if known.0 >= 0 && known != request.leader {

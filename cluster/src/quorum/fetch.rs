@@ -41,6 +41,8 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         let log_end = self.log.end();
         if let QuorumRole::Leader(leader) = &mut self.role {
             leader.fetched(request.replica, end_offset, log_end, now);
+            let span = self.timing.fetch_timeout;
+            leader.adopt_new_directory(request.replica, self.voters.voters(), now.instant, span);
         }
         let body = match position {
             LogComparison::Prefix => return self.enqueue_fetch(now, caller, request, outputs),
@@ -449,6 +451,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
             }
             outputs.push(QuorumOutput::AppendReplicated(batch));
         }
+        self.leader_high_watermark = high_watermark;
         // The leader has checked that this log is a prefix of its own.
         let end = self.log.end();
         if let Some(following) = self.following_mut() {

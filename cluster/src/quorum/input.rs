@@ -7,7 +7,7 @@ use super::batch::{LeaderBatch, ReplicatedBatch};
 use super::log::LogGeneration;
 use super::message::{CorrelationId, QuorumMessage, SnapshotId};
 use super::state::QuorumState;
-use super::voters::QuorumMembership;
+use super::voters::{QuorumEndpoint, QuorumMembership, ReplicaKey};
 
 /// A message with its sender or receiver.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,6 +61,8 @@ pub enum QuorumInput {
     /// This member took no input for a while, because its process was paused or its disk slow. The
     /// silence of the others during that time does not count.
     Stalled,
+    /// A voter responded at these endpoints, with this cluster's id and its directory id.
+    Located(ReplicaKey, Vec<QuorumEndpoint>),
 }
 
 /// Outputs of the machine, which the driver executes in order.

@@ -136,6 +136,28 @@ impl QuorumLeader {
         }
     }
 
+    /// Counts a configured voter that fetches from another directory than before, once it has
+    /// caught up within the last `span` and the old directory has been silent for twice as long.
+    /// Until then it is an observer, as is a second node with the id of a live voter.
+    pub fn adopt_new_directory(
+        &mut self,
+        key: ReplicaKey,
+        voters: &VoterSet,
+        now: MonotonicTime,
+        span: Duration,
+    ) {
+        let is_lost = |known: &ReplicaProgress| {
+            known.contact.is_some_and(|contact| now.since(contact.instant) >= 2 * span)
+        };
+        if voters.contains(&key)
+            && self.voters.get(&key.id).is_some_and(is_lost)
+            && self.is_caught_up(&key, now, span)
+            && let Some(progress) = self.observers.remove(&key)
+        {
+            self.voters.insert(key.id, progress);
+        }
+    }
+
     fn bound_observers(&mut self) {
         if self.observers.len() <= MAX_OBSERVERS {
             return;

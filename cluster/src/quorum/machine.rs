@@ -8,6 +8,7 @@
 //!   with the generation that was current when the sync began.
 //! - It delivers a message at most once. Late and reordered messages are harmless.
 
+use std::collections::BTreeMap;
 use std::marker::PhantomData;
 use std::time::Duration;
 
@@ -23,11 +24,11 @@ use super::message::{
     CorrelationId, QuorumMessage, QuorumRequest, QuorumResponse, ResponseBody, SnapshotId,
 };
 use super::roles::{QuorumRole, ResignedLeader, UnattachedVoter};
-use super::rules::{KraftRules, QuorumRules};
+use super::rules::{KraftRules, LogEnd, QuorumRules};
 use super::state::QuorumState;
 use super::timing::{ElectionJitter, QuorumTimeouts};
 use super::voters::{
-    DYNAMIC_VOTERS, QuorumEndpoint, QuorumMembership, Voter, VoterHistory, VoterSet,
+    DYNAMIC_VOTERS, MovedVoter, QuorumEndpoint, QuorumMembership, Voter, VoterHistory, VoterSet,
 };
 use crate::time::{ClockReading, MonotonicTime};
 
@@ -70,6 +71,11 @@ pub struct QuorumParticipant<R> {
     pub(super) role: QuorumRole,
     pub(super) bootstrap_count: usize,
     pub(super) update_voter_at: MonotonicTime,
+    pub(super) moved: BTreeMap<NodeId, MovedVoter>,
+    /// While this member catches up: the end of each other voter's log, from its last vote request.
+    pub(super) candidate_logs: BTreeMap<NodeId, LogEnd>,
+    /// The last high watermark that a leader reported, which may be beyond this member's log.
+    pub(super) leader_high_watermark: Option<Offset>,
     installing: Option<SnapshotId>,
     next_correlation: u64,
     rules: PhantomData<R>,
@@ -90,7 +96,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         let mut state = restored.state;
         let known = log.last_epoch().max(LeaderEpoch(0));
         if known > state.leader_epoch {
-            state = QuorumState { leader_epoch: known, ..QuorumState::default() };
+            state = state.in_epoch(known);
         }
         let mut dice = ElectionJitter::new(restored.seed, &restored.cluster_id);
         let next_correlation = dice.next_random() >> 1;
@@ -106,6 +112,9 @@ impl<R: QuorumRules> QuorumParticipant<R> {
             role: QuorumRole::default(),
             bootstrap_count: restored.bootstrap_count,
             update_voter_at: now.instant,
+            moved: BTreeMap::new(),
+            candidate_logs: BTreeMap::new(),
+            leader_high_watermark: None,
             installing: None,
             next_correlation,
             rules: PhantomData,
@@ -235,7 +244,8 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         &self.state
     }
 
-    /// The endpoints of a node, from the voter set or from the leader's messages.
+    /// The endpoints of a node: from the leader's messages, where it was found, or from the voter
+    /// set.
     #[must_use]
     pub fn endpoints(&self, id: NodeId) -> &[QuorumEndpoint] {
         if id == self.me.key.id {
@@ -249,7 +259,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         let learned = following.filter(|following| following.leader == id);
         match learned.filter(|following| !following.endpoints.is_empty()) {
             Some(following) => &following.endpoints,
-            None => self.voters().voter(id).map_or(&[], |voter| &voter.endpoints),
+            None => self.voter_endpoints(id),
         }
     }
 
@@ -387,7 +397,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         );
         let leader_id = leader.as_ref().map(|(id, _)| *id);
         assert!(leader_id != Some(self.me.key.id), "this member cannot become its own follower");
-        let before = if is_new { QuorumState::default() } else { self.state.clone() };
+        let before = if is_new { self.state.in_epoch(epoch) } else { self.state.clone() };
         let leader_known = leader_id.unwrap_or(NodeId::NONE);
         self.persist(
             QuorumState { leader_id: leader_known, leader_epoch: epoch, ..before },

@@ -104,6 +104,8 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         request: UpdateVoterRequest,
         outputs: &mut Vec<QuorumOutput>,
     ) {
+        // Also without a leader, which voters that have moved elect only once they meet.
+        self.locate(now, request.voter.key, request.voter.endpoints.clone());
         let body = ResponseBody::UpdateVoter;
         let wanted = self
             .check_leader(request.epoch)
@@ -217,13 +219,18 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         }
     }
 
-    /// Sends UpdateRaftVoter until the log shows this voter's own endpoints and versions.
+    /// Sends UpdateRaftVoter until the log shows this voter's own endpoints and versions. A leader
+    /// appends them itself.
     pub(super) fn update_voter(&mut self, now: ClockReading, outputs: &mut Vec<QuorumOutput>) {
         let known = self.voters().voter(self.me.key.id);
         let is_stale = known.is_some_and(|known| known.key == self.me.key && *known != self.me);
         if !is_stale || self.kraft_version() < DYNAMIC_VOTERS || self.update_voter_at > now.instant
         {
             return;
+        }
+        if self.check_change().is_ok() {
+            let voters = self.voters().with(self.me.clone());
+            return self.append(now, BatchContent::Voters(voters), outputs);
         }
         let Some(leader) = self.leader().filter(|leader| *leader != self.me.key.id) else {
             return;

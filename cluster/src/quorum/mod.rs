@@ -3,7 +3,9 @@
 //! [`KraftMember`] is the machine: `step(now, input, outputs)` and `deadline()`. Its only
 //! randomness comes from a seed. `docs/quorum.md` draws its roles and says what is persisted when.
 
+mod addresses;
 mod batch;
+mod catch_up;
 mod election;
 mod fetch;
 mod follower;
@@ -22,6 +24,7 @@ mod step;
 #[cfg(test)]
 mod tests;
 mod timing;
+mod voter_search;
 mod voters;
 
 pub use batch::{BatchContent, LeaderBatch, MembershipRecord, ReplicatedBatch};
@@ -39,6 +42,7 @@ pub use roles::QuorumRole;
 pub use rules::{KraftRules, LogEnd, QuorumRules};
 pub use state::{BadQuorumState, QuorumState};
 pub use timing::QuorumTimeouts;
+pub use voter_search::{AddressVisit, VoterSearch};
 pub use voters::{
     DYNAMIC_VOTERS, KRAFT_VERSIONS, QuorumEndpoint, QuorumMembership, ReplicaKey, Voter, VoterSet,
 };

@@ -6,6 +6,7 @@
 use milena_protocol::ids::{LeaderEpoch, Offset};
 
 use super::message::CorrelationId;
+use super::voters::ReplicaKey;
 
 /// The end of a log as elections compare it: first by the epoch of the last record, then by the end
 /// offset.
@@ -24,6 +25,19 @@ pub trait QuorumRules {
     #[must_use]
     fn is_up_to_date(candidate: LogEnd, voter: LogEnd) -> bool {
         candidate >= voter
+    }
+
+    /// Whether a vote request is for this member. It may have been sent to an address that another
+    /// voter had before, and would then be counted as that voter's vote.
+    #[must_use]
+    fn is_addressee(addressed: &ReplicaKey, me: &ReplicaKey) -> bool {
+        addressed.matches(me)
+    }
+
+    /// Whether a member holds its vote back because it may have lost records that it acknowledged.
+    #[must_use]
+    fn withholds_vote(is_catching_up: bool) -> bool {
+        is_catching_up
     }
 
     /// Whether a leader may commit up to an offset that a majority holds: only if a record of its

@@ -12,6 +12,7 @@
 //! | `votedId`, `votedDirectoryId` | the candidate voted for in the epoch, −1 none |
 //! | `data_version` | 1; version 0, without directory ids, is read too |
 //! | `crc32` | the checksum; files written by Kafka have none and are accepted |
+//! | `catchingUp` | only while true; outside the checksum, which earlier releases verify |
 
 use milena_protocol::ids::{LeaderEpoch, NodeId, Uuid};
 use serde::{Deserialize, Serialize};
@@ -27,6 +28,8 @@ pub struct QuorumState {
     pub voted_id: NodeId,
     /// The directory id of that candidate.
     pub voted_directory_id: Uuid,
+    /// Whether the member started on an empty disk and has not caught up with a leader since.
+    pub is_catching_up: bool,
 }
 
 impl Default for QuorumState {
@@ -36,6 +39,7 @@ impl Default for QuorumState {
             leader_epoch: LeaderEpoch(0),
             voted_id: NodeId::NONE,
             voted_directory_id: Uuid::ZERO,
+            is_catching_up: false,
         }
     }
 }
@@ -65,6 +69,8 @@ struct QuorumStateJson {
     data_version: i64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     crc32: Option<u32>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    catching_up: Option<bool>,
 }
 
 impl QuorumStateJson {
@@ -77,6 +83,11 @@ impl QuorumStateJson {
 const DATA_VERSION: i64 = 1;
 
 impl QuorumState {
+    /// The state on entering a later epoch: no leader and no vote.
+    pub(super) fn in_epoch(&self, leader_epoch: LeaderEpoch) -> Self {
+        Self { leader_epoch, is_catching_up: self.is_catching_up, ..Self::default() }
+    }
+
     /// The text of the file.
     #[must_use]
     pub fn to_text(&self) -> String {
@@ -87,8 +98,10 @@ impl QuorumState {
             voted_directory_id: Some(self.voted_directory_id.to_string()),
             data_version: DATA_VERSION,
             crc32: None,
+            catching_up: None,
         };
         json.crc32 = Some(crc32fast::hash(json.line().as_bytes()));
+        json.catching_up = self.is_catching_up.then_some(true);
         json.line()
     }
 
@@ -103,6 +116,7 @@ impl QuorumState {
         let mut json: QuorumStateJson = serde_json::from_str(text).map_err(|_| BadQuorumState)?;
         let is_known = (0..=DATA_VERSION).contains(&json.data_version);
         let stored = json.crc32.take();
+        let is_catching_up = json.catching_up.take().unwrap_or_default();
         if !is_known || stored.is_some_and(|crc| crc != crc32fast::hash(json.line().as_bytes())) {
             return Err(BadQuorumState);
         }
@@ -115,6 +129,7 @@ impl QuorumState {
             leader_epoch: LeaderEpoch(json.leader_epoch),
             voted_id: NodeId(json.voted_id),
             voted_directory_id,
+            is_catching_up,
         })
     }
 }
@@ -131,9 +146,16 @@ mod tests {
             leader_epoch: LeaderEpoch(7),
             voted_id: NodeId(1),
             voted_directory_id: Uuid::from_u128(0x1234_5678_9abc_def0_1122_3344_5566_7788),
+            is_catching_up: true,
         };
         assert_eq!(QuorumState::parse(&state.to_text()), Ok(state));
         assert_eq!(QuorumState::parse("{}"), Err(BadQuorumState));
+    }
+
+    #[test]
+    fn the_checksum_holds_for_a_reader_that_ignores_the_catch_up() {
+        let text = QuorumState { is_catching_up: true, ..Default::default() }.to_text();
+        assert_eq!(text.replace(r#","catchingUp":true"#, ""), QuorumState::default().to_text());
     }
 
     /// A damaged vote would be accepted, and the member could vote twice.

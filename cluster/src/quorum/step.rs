@@ -41,6 +41,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
             }
             QuorumInput::Gone(node) => self.leader_gone(now, node),
             QuorumInput::Stalled => self.restart_timeouts(now),
+            QuorumInput::Located(key, endpoints) => self.locate(now, key, endpoints),
         }
         self.finish_step(now, outputs);
         self.check_invariants();
@@ -163,6 +164,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
             return;
         }
         self.advance_high_watermark(outputs);
+        self.conclude_catch_up(outputs);
         self.conclude_change(now, outputs);
         self.reconcile_role(now);
         self.complete_delayed_fetches(now, outputs);

@@ -56,6 +56,14 @@ impl Voter {
     }
 }
 
+/// A voter that was found at other endpoints than the voter set has.
+#[derive(Clone, Debug)]
+pub(super) struct MovedVoter {
+    /// Its entry in the voter set at that time. Any change of the entry is more recent.
+    pub(super) recorded: Voter,
+    pub(super) endpoints: Vec<QuorumEndpoint>,
+}
+
 /// The supported levels of `kraft.version`.
 pub const KRAFT_VERSIONS: (i16, i16) = (0, 1);
 /// The level of `kraft.version` from which the log holds the voters.

@@ -3,7 +3,7 @@
 //! Each overrides one rule, or makes the driver execute one output wrongly. The released code
 //! contains none of them.
 
-use milena_cluster::quorum::{CorrelationId, LogEnd, QuorumRules};
+use milena_cluster::quorum::{CorrelationId, LogEnd, QuorumRules, ReplicaKey};
 use milena_protocol::ids::Offset;
 
 /// A bug of the driver.
@@ -24,6 +24,24 @@ pub enum StaleLogVote {}
 impl QuorumRules for StaleLogVote {
     fn is_up_to_date(_: LogEnd, _: LogEnd) -> bool {
         true
+    }
+}
+
+/// A voter grants a vote request that was meant for another voter.
+pub enum VoteForAnotherVoter {}
+
+impl QuorumRules for VoteForAnotherVoter {
+    fn is_addressee(_: &ReplicaKey, _: &ReplicaKey) -> bool {
+        true
+    }
+}
+
+/// A voter on an empty disk votes before it has caught up.
+pub enum EmptyDiskVotes {}
+
+impl QuorumRules for EmptyDiskVotes {
+    fn withholds_vote(_: bool) -> bool {
+        false
     }
 }
 

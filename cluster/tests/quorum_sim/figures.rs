@@ -7,7 +7,7 @@ use crate::checks::Violation;
 use crate::world::World;
 
 /// Starts all nodes and returns the leader and the others.
-fn begin<R: QuorumRules>(
+pub fn begin<R: QuorumRules>(
     world: &mut World<R>,
     voters: usize,
 ) -> Result<(NodeId, Vec<NodeId>), Violation> {

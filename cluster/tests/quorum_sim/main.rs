@@ -7,6 +7,7 @@ mod checks;
 mod disk;
 mod elections;
 mod figures;
+mod lost_disks;
 mod plan;
 #[path = "../simulation/script.rs"]
 mod script;
@@ -23,6 +24,18 @@ use world::World;
 /// The number of seeds in every `cargo test`.
 const SEEDS: u64 = 200;
 
+/// What the seeds must reach.
+const SITUATIONS: [&str; 8] = [
+    "diverging",
+    "leader",
+    "leader resigned",
+    "snapshot installed",
+    "snapshot taken",
+    "truncated",
+    "voter added",
+    "voter removed",
+];
+
 /// Runs seeds with a bug of the driver.
 fn run<R: QuorumRules>(bug: DriverBug) -> impl Fn(u64, bool) -> Outcome {
     move |seed, is_traced| {
@@ -35,17 +48,19 @@ fn run<R: QuorumRules>(bug: DriverBug) -> impl Fn(u64, bool) -> Outcome {
 /// Two leaders would be elected in one epoch, a vote forgotten, or committed records lost.
 #[test]
 fn nothing_committed_is_lost_whatever_happens() {
-    let expected = [
-        "diverging",
-        "leader",
-        "leader resigned",
-        "snapshot installed",
-        "snapshot taken",
-        "truncated",
-        "voter added",
-        "voter removed",
-    ];
-    simulation::holds("QUORUM", SEEDS, run::<KraftRules>(DriverBug::None), &expected);
+    simulation::holds("QUORUM", SEEDS, run::<KraftRules>(DriverBug::None), &SITUATIONS);
+}
+
+/// Runs seeds in which addresses lead to other nodes than intended.
+fn run_with_changing_addresses<R: QuorumRules>(seed: u64, is_traced: bool) -> Outcome {
+    let mut world = World::<R>::new(seed, DriverBug::None, is_traced).with_changing_addresses();
+    let violation = quietly(|| world.run()).err();
+    (world.report(), violation)
+}
+
+#[test]
+fn safety_does_not_depend_on_addresses() {
+    simulation::holds("ADDRESSES", 60, run_with_changing_addresses::<KraftRules>, &SITUATIONS);
 }
 
 #[test]
@@ -93,6 +108,12 @@ fn planted_bugs_are_found() {
         found::<bugs::OverlappingVoterChange>("overlapping voter changes", DriverBug::None),
         found::<bugs::NoCorrelation>("answers without correlation", DriverBug::None),
         found::<bugs::UnvalidatedFetch>("a fetch is not validated", DriverBug::None),
+        simulation::finds(
+            "QUORUM",
+            "a vote for another voter",
+            run_with_changing_addresses::<bugs::VoteForAnotherVoter>,
+        ),
+        scripted("an empty disk votes", lost_disks::lagging_candidate::<bugs::EmptyDiskVotes>),
         scripted("an older epoch commits", figures::older_epoch::<OlderEpochCommits>),
         scripted("an early voter change", figures::early_voter_change::<EarlyVoterChange>),
     ];

@@ -1,5 +1,6 @@
 //! The machines, disks, network and time of a run.
 
+mod addresses;
 mod driver;
 mod faults;
 mod network;
@@ -102,6 +103,9 @@ pub struct World<R> {
     call_count: u64,
     /// Directed links that lose all messages.
     cut: BTreeSet<(NodeId, NodeId)>,
+    has_changing_addresses: bool,
+    /// The node that the address of another one leads to.
+    routes: BTreeMap<NodeId, NodeId>,
     snapshots: Vec<Snapshot>,
     checks: Checks,
     proposals: u64,
@@ -145,6 +149,8 @@ impl<R: QuorumRules> World<R> {
             calls: BTreeMap::new(),
             call_count: 0,
             cut: BTreeSet::new(),
+            has_changing_addresses: false,
+            routes: BTreeMap::new(),
             snapshots: Vec::new(),
             checks: Checks::default(),
             proposals: 0,
@@ -276,6 +282,9 @@ impl<R: QuorumRules> World<R> {
             Event::Fault => {
                 let pause = self.rng.within(1, 2 * self.plan.fault_interval);
                 self.at(pause, Event::Fault);
+                if self.has_changing_addresses {
+                    self.change_address();
+                }
                 self.fault()
             }
             Event::ChangeVoters(leader) if !self.is_calm => self.change_voters(leader),

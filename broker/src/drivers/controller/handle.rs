@@ -1,5 +1,6 @@
 //! How the tasks of this node reach the controller and the quorum's member.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -7,7 +8,7 @@ use milena_cluster::controller::{BrokerSessions, Controller, ControllerDecision}
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::quorum::{
     CorrelationId, KraftMember, QuorumEndpoint, QuorumEnvelope, QuorumRequest, QuorumResponse,
-    QuorumRole, Voter,
+    QuorumRole, ReplicaKey, Voter,
 };
 use milena_cluster::time::{ClockReading, MonotonicTime};
 use milena_protocol::error_code::ErrorCode;
@@ -63,6 +64,8 @@ pub(super) enum ControllerEvent {
     ProcessEnded(NodeId),
     /// A broker is frozen or cut off.
     BrokerUnresponsive(NodeId),
+    /// A voter was found at these endpoints.
+    Located(ReplicaKey, Vec<QuorumEndpoint>),
     /// A task asks for the committed metadata.
     ReadCommitted(oneshot::Sender<Arc<MetadataImage>>),
     /// This node stops, and hands over if it leads.
@@ -94,6 +97,12 @@ pub struct QuorumView {
     pub log_end_offset: Offset,
     /// The voters with their endpoints.
     pub members: Vec<Voter>,
+    /// The current endpoints of the voters for which `members` has outdated ones.
+    pub moved: BTreeMap<NodeId, Vec<QuorumEndpoint>>,
+    /// Whether this node leads, or has fetched from the leader that it follows.
+    pub has_leader_contact: bool,
+    /// Whether this node started on an empty disk and has not caught up with a leader since.
+    pub is_catching_up: bool,
     /// The level of `kraft.version`: from 1 on the voters are in the log.
     pub kraft_version: i16,
 }
@@ -112,6 +121,9 @@ impl QuorumView {
             known_high_watermark: quorum.known_high_watermark(now).unwrap_or(Offset::NONE),
             log_end_offset: quorum.log_end_offset(),
             members: quorum.voters().iter().cloned().collect(),
+            moved: quorum.moved_voters(),
+            has_leader_contact: quorum.has_leader_contact(),
+            is_catching_up: quorum.state().is_catching_up,
             kraft_version: quorum.kraft_version(),
         }
     }
@@ -130,6 +142,9 @@ impl QuorumView {
             known_high_watermark: Offset::NONE,
             log_end_offset: Offset::ZERO,
             members: Vec::new(),
+            moved: BTreeMap::new(),
+            has_leader_contact: false,
+            is_catching_up: false,
             kraft_version: 0,
         }
     }
@@ -310,6 +325,12 @@ impl ControllerHandle {
         let work = ControllerEvent::Upgrade(level, finish);
         self.inbox.0.send(work).map_err(|_| ErrorCode::NOT_CONTROLLER)?;
         receiver.await.unwrap_or(Err(ErrorCode::NOT_CONTROLLER))
+    }
+
+    /// Sends this node's requests for a voter to these endpoints from now on.
+    pub fn locate(&self, voter: ReplicaKey, endpoints: Vec<QuorumEndpoint>) {
+        // The thread is gone only when the process ends.
+        let _ = self.inbox.0.send(ControllerEvent::Located(voter, endpoints));
     }
 
     /// The level of `kraft.version`.

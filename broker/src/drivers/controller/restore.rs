@@ -9,8 +9,8 @@ use milena_cluster::metadata::batch;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::metadata::snapshot::MetadataSnapshot;
 use milena_cluster::quorum::{
-    EpochStart, KraftMember, MembershipRecord, QuorumMembership, QuorumTimeouts, RestoredLog,
-    RestoredMember, SnapshotId, Voter, VoterSet,
+    EpochStart, KraftMember, MembershipRecord, QuorumMembership, QuorumState, QuorumTimeouts,
+    RestoredLog, RestoredMember, SnapshotId, Voter, VoterSet,
 };
 use milena_cluster::time::ClockReading;
 use milena_protocol::ids::{NodeId, Offset, PartitionIndex, Timestamp, Uuid};
@@ -71,7 +71,7 @@ pub fn restore(options: RestoreOptions<'_>) -> Result<ControllerDriver, FatalErr
     let mut log = open_log(directory, options.segment_bytes, options.segment_span)?;
     // The log has created the directory that also holds the small files.
     let files = QuorumFiles::open(directory).map_err(|error| damaged(&error))?;
-    let state = files.read_state().map_err(|error| damaged(&error))?.unwrap_or_default();
+    let state = files.read_state().map_err(|error| damaged(&error))?;
     let snapshot = files.read_snapshot().map_err(|error| damaged(&error))?;
     let snapshot_id = reconcile(&mut log, &snapshot, (options.clock)())?;
     let first_records = match snapshot_id {
@@ -83,6 +83,8 @@ pub fn restore(options: RestoreOptions<'_>) -> Result<ControllerDriver, FatalErr
         read_tail(&log.reader(), &image).map_err(FatalError)?;
     // Records that a kill left in the page cache must be durable before the quorum counts them.
     log.flush().map_err(|error| damaged(&error))?;
+    let is_catching_up = log.log_end_offset() == Offset::ZERO;
+    let state = state.unwrap_or(QuorumState { is_catching_up, ..QuorumState::default() });
     let configured = QuorumMembership { kraft_version: 0, voters: options.voters };
     let restored = RestoredMember {
         base: membership.unwrap_or(configured),

@@ -165,6 +165,9 @@ impl ControllerDriver {
                 self.is_stopped = true;
                 Ok(())
             }
+            ControllerEvent::Located(voter, endpoints) => {
+                self.step(QuorumInput::Located(voter, endpoints)).map(drop)
+            }
             ControllerEvent::Resign => self.step(QuorumInput::Resign).map(drop),
             ControllerEvent::Unanswered(node, correlation) => {
                 self.step(QuorumInput::Unanswered(node, correlation)).map(drop)

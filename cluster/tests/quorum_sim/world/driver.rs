@@ -114,7 +114,7 @@ impl<R: QuorumRules> World<R> {
                         envelope.peer
                     };
                     let asked_as = envelope.peer;
-                    self.send(id, to, asked_as, &envelope);
+                    self.send(id, self.route(to), asked_as, &envelope);
                     Ok(())
                 }
                 QuorumMessage::Response(_) => self.answer(id, envelope),

@@ -1,0 +1,57 @@
+//! SIGTERM and SIGINT for `milena serve`, from before its configuration is read until it ends.
+//!
+//! The first process of a container receives only the signals for which it has a handler, so the
+//! default action cannot be relied on at any stage.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::Notify;
+
+/// Ends the process on a signal, or passes the signal to the node once that serves.
+#[derive(Debug, Default)]
+pub struct StopSignals {
+    is_serving: AtomicBool,
+    received: Notify,
+}
+
+impl StopSignals {
+    /// Handles both signals in a task of the current runtime.
+    ///
+    /// # Errors
+    /// When the handlers cannot be installed.
+    pub fn listen() -> io::Result<Arc<Self>> {
+        let mut terminate = signal(SignalKind::terminate())?;
+        let mut interrupt = signal(SignalKind::interrupt())?;
+        let signals = Arc::new(Self::default());
+        let shared = Arc::clone(&signals);
+        tokio::spawn(async move {
+            loop {
+                tokio::select! {
+                    Some(()) = terminate.recv() => {}
+                    Some(()) = interrupt.recv() => {}
+                    else => return,
+                }
+                if !shared.is_serving.load(Ordering::SeqCst) {
+                    // Nothing on disk depends on an orderly stop.
+                    tracing::info!("stopped by a signal during the start");
+                    std::process::exit(0);
+                }
+                shared.received.notify_one();
+            }
+        });
+        Ok(signals)
+    }
+
+    /// From now on a signal completes [`StopSignals::next`], so that the node can hand over.
+    pub fn defer_to_node(&self) {
+        self.is_serving.store(true, Ordering::SeqCst);
+    }
+
+    /// Waits for a signal. One that came while nothing waited counts too.
+    pub async fn next(&self) {
+        self.received.notified().await;
+    }
+}

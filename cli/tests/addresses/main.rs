@@ -1,0 +1,11 @@
+//! Nodes whose addresses or disks change, and nodes in containers.
+
+mod clients;
+mod containers;
+mod empty_disks;
+mod moves;
+mod name;
+mod node;
+#[path = "../process/mod.rs"]
+mod process;
+mod swaps;

@@ -1,0 +1,48 @@
+//! A member that started on an empty disk does not vote until it has caught up.
+//!
+//! It may be a voter that lost its disk, and with it records that it had acknowledged. Its vote
+//! could then elect a candidate without these records. Configured voters have no directory id that
+//! would tell the new disk from the old one. There are two exceptions, without which no leader
+//! could be elected:
+//!
+//! - A new cluster: every log that the member has seen is empty.
+//! - The member has seen the logs of all other voters in their vote requests, and the candidate's
+//!   is the most recent one, so it has every committed record that still exists.
+
+use milena_protocol::ids::{NodeId, Offset};
+
+use super::input::QuorumOutput;
+use super::machine::QuorumParticipant;
+use super::message::VoteRequest;
+use super::rules::{LogEnd, QuorumRules};
+use super::state::QuorumState;
+
+impl<R: QuorumRules> QuorumParticipant<R> {
+    /// Records the end of a candidate's log.
+    pub(super) fn note_candidate_log(&mut self, request: &VoteRequest) {
+        let id = request.candidate.id;
+        if self.state.is_catching_up && id != self.me.key.id && self.voters().voter(id).is_some() {
+            self.candidate_logs.insert(id, (request.last_epoch, request.end_offset));
+        }
+    }
+
+    /// Whether this member may help to elect a candidate, which may be itself, with this log.
+    pub(super) fn may_elect(&self, candidate: LogEnd) -> bool {
+        if !R::withholds_vote(self.state.is_catching_up) {
+            return true;
+        }
+        let logs = &self.candidate_logs;
+        let is_seen = |id: NodeId| id == self.me.key.id || logs.contains_key(&id);
+        let has_seen_all = !self.voters().is_empty() && self.voters().ids().all(is_seen);
+        let is_most_recent = logs.values().all(|log| log.1 == Offset::ZERO || candidate >= *log);
+        is_most_recent && (candidate.1 == Offset::ZERO || has_seen_all)
+    }
+
+    /// Ends the catch-up once everything that the leader has committed is on stable storage here.
+    pub(super) fn conclude_catch_up(&mut self, outputs: &mut Vec<QuorumOutput>) {
+        let committed = self.leader_high_watermark;
+        if self.state.is_catching_up && committed.is_some_and(|end| self.log.flushed() >= end) {
+            self.persist(QuorumState { is_catching_up: false, ..self.state.clone() }, outputs);
+        }
+    }
+}

@@ -1,0 +1,37 @@
+//! Which brokers check that a broker can be reached at its advertised address.
+//!
+//! A broker cannot find that out by itself: its own connections work whatever it advertises. So the
+//! live brokers that follow it in the ring of node ids connect to it. Both sides derive who does
+//! from the metadata. Apache Kafka's brokers and earlier releases take no part.
+
+use milena_protocol::ids::NodeId;
+
+use crate::metadata::image::{BrokerImage, MILENA_VERSION, MetadataImage};
+
+/// The number of brokers that check each broker.
+const CHECKERS: usize = 2;
+
+/// The live brokers that make the checks: those that know `milena.version`, at any level.
+fn ring(image: &MetadataImage) -> Vec<&BrokerImage> {
+    let takes_part = |broker: &&BrokerImage| {
+        broker.is_active() && broker.features.keys().any(|name| &**name == MILENA_VERSION)
+    };
+    image.brokers().filter(takes_part).collect()
+}
+
+/// The brokers that `node` connects to.
+#[must_use]
+pub fn brokers_to_check(image: &MetadataImage, node: NodeId) -> Vec<&BrokerImage> {
+    let mut ring = ring(image);
+    let Some(position) = ring.iter().position(|broker| broker.id == node) else {
+        return Vec::new();
+    };
+    ring.rotate_left(position);
+    ring.into_iter().skip(1).rev().take(CHECKERS).collect()
+}
+
+/// Whether other brokers connect to `node`.
+#[must_use]
+pub fn is_checked(image: &MetadataImage, node: NodeId) -> bool {
+    !brokers_to_check(image, node).is_empty()
+}
