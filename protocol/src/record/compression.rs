@@ -143,7 +143,7 @@ pub fn recompress(
     let plain_bytes = plain_bytes(source, compressed, plain_limit_bytes)?;
     let mut decoder = Decoder::begin(source, compressed, plain_limit_bytes)?;
     let (codec, level) = target;
-    let out = Limited { out: Vec::new(), limit_bytes };
+    let out = Limited::new(limit_bytes);
     let ended = |error: io::Error| match error.kind() {
         io::ErrorKind::FileTooLarge => CompressionError::TooLarge { limit_bytes },
         _ => CompressionError::Corrupt(source),
@@ -169,9 +169,19 @@ fn plain_bytes(
 }
 
 /// A vector with a limit on its size.
-struct Limited {
+pub(super) struct Limited {
     out: Vec<u8>,
     limit_bytes: usize,
+}
+
+impl Limited {
+    pub(super) fn new(limit_bytes: usize) -> Self {
+        Self { out: Vec::new(), limit_bytes }
+    }
+
+    pub(super) fn into_bytes(self) -> Vec<u8> {
+        self.out
+    }
 }
 
 impl Write for Limited {
@@ -188,7 +198,7 @@ impl Write for Limited {
 }
 
 /// Compresses the bytes written to it.
-enum Encoder<W: Write> {
+pub(super) enum Encoder<W: Write> {
     None(W),
     Gzip(flate2::write::GzEncoder<W>),
     Snappy(snappy::Stream<W>),
@@ -199,7 +209,7 @@ enum Encoder<W: Write> {
 
 impl<W: Write> Encoder<W> {
     /// Starts to compress. `plain_bytes` must be the exact number of bytes that will be written.
-    fn begin(
+    pub(super) fn begin(
         codec: Compression,
         level: Option<i32>,
         plain_bytes: usize,
@@ -245,7 +255,7 @@ impl<W: Write> Encoder<W> {
         })
     }
 
-    fn finish(self) -> io::Result<W> {
+    pub(super) fn finish(self) -> io::Result<W> {
         match self {
             Self::None(out) => Ok(out),
             Self::Gzip(encoder) => encoder.finish(),

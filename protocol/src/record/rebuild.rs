@@ -21,6 +21,8 @@ use super::compression::{Compression, CompressionError, compress};
 use super::record::{Record, RecordError, Records, put_varint, varint_bytes};
 use crate::ids::Timestamp;
 
+pub mod stream;
+
 const BASE_TIMESTAMP_POSITION: usize = 27;
 const RECORD_COUNT_POSITION: usize = 57;
 
