@@ -91,7 +91,7 @@ pub fn parse(text: &str) -> Option<Vec<Vec<&str>>> {
     }
     let count: usize = lines.next()?.parse().ok()?;
     let rows: Vec<Vec<&str>> = lines.map(|line| line.split(' ').collect()).collect();
-    (rows.len() == count).then_some(rows)
+    (rows.len() == count && text.ends_with('\n')).then_some(rows)
 }
 
 #[cfg(test)]
@@ -106,6 +106,7 @@ mod tests {
         assert_eq!(text, "0\n2\na 0 1\nb 1 2\n");
         assert_eq!(parse(&text), Some(vec![vec!["a", "0", "1"], vec!["b", "1", "2"]]));
         assert_eq!(parse("0\n2\na 0 1\n"), None);
+        assert_eq!(parse("0\n1\na 0 1"), None);
         assert_eq!(parse("1\n0\n"), None);
         assert_eq!(parse(""), None);
     }

@@ -45,6 +45,16 @@ impl LeaderEpochHistory {
         &self.entries
     }
 
+    /// The CRC-32 of the epochs that begin below an offset.
+    pub(crate) fn checksum_below(&self, end: Offset) -> u32 {
+        let mut hasher = crc32fast::Hasher::new();
+        for entry in self.entries.iter().take_while(|entry| entry.start_offset < end) {
+            hasher.update(&entry.epoch.0.to_be_bytes());
+            hasher.update(&entry.start_offset.0.to_be_bytes());
+        }
+        hasher.finalize()
+    }
+
     /// The newest epoch.
     pub(crate) fn latest(&self) -> Option<LeaderEpoch> {
         self.entries.last().map(|entry| entry.epoch)

@@ -16,7 +16,12 @@
 //! partition topicId offset segment position producers timestamp offset`: up to `offset` the log
 //! was whole, which is byte `position` of segment `segment`; producers is 1 if a file of producers
 //! lies at `offset` and 0 if there was no producer; then the segment's largest timestamp and the
-//! last offset of its batch.
+//! last offset of its batch. A second line `topic partition epochs CRC` has the checksum of the
+//! leader epochs below `offset`.
+//!
+//! The files of log start offsets and high watermarks end with the line `__milena_checksum 0 -N`,
+//! where N - 1 is the CRC-32 of the other lines. Kafka and earlier releases accept that line, and
+//! drop it when they write the file, so it is never stale.
 //!
 //! Lines of the first three say nothing of the topic's id. So a log whose name had one before it
 //! may take records only after the older log's lines are gone from the files: see
@@ -32,6 +37,9 @@ use parking_lot::Mutex;
 
 use crate::checkpoint::{self, DurabilityLevel};
 use crate::disk::Disk;
+
+/// Takes the place of the topic in the line that has a file's checksum.
+const CHECKSUM_TOPIC: &str = "__milena_checksum";
 
 /// Which kernel and mount hold our pages.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,6 +83,8 @@ pub(crate) struct TailMark {
     pub(crate) has_producers: bool,
     pub(crate) largest_timestamp: Timestamp,
     pub(crate) largest_offset: Offset,
+    /// Of the leader epochs that begin below `offset`.
+    pub(crate) epochs_checksum: Option<u32>,
 }
 
 /// What the files say of one log.
@@ -114,7 +124,7 @@ impl CheckpointStore {
             } else {
                 Some(&text[..])
             };
-            for row in body.and_then(checkpoint::parse).unwrap_or_default() {
+            for row in body.and_then(checkpoint::parse).and_then(verify_rows).unwrap_or_default() {
                 if let [topic, partition, fields @ ..] = row.as_slice()
                     && let Ok(partition) = partition.parse()
                 {
@@ -198,10 +208,19 @@ impl CheckpointStore {
         survives: DurabilityLevel,
     ) -> io::Result<()> {
         let _alone = self.writing.lock();
-        let body = checkpoint::render(self.marks.lock().iter().filter_map(|(key, marks)| {
-            let line = write_line(page, marks)?;
-            Some(format!("{} {} {line}", key.0, key.1))
-        }));
+        let mut lines = Vec::new();
+        for ((topic, partition), marks) in self.marks.lock().iter() {
+            lines.extend(write_line(page, marks).map(|line| format!("{topic} {partition} {line}")));
+            if page == CheckpointFile::Tail
+                && let Some(checksum) = marks.tail.and_then(|tail| tail.epochs_checksum)
+            {
+                lines.push(format!("{topic} {partition} epochs {checksum}"));
+            }
+        }
+        if matches!(page, CheckpointFile::LogStart | CheckpointFile::HighWatermark) {
+            lines.push(checksum_line(lines.iter()));
+        }
+        let body = checkpoint::render(lines.into_iter());
         let text = if page == CheckpointFile::Tail {
             let KernelIdentity { boot, mount } = &self.kernel;
             format!("milena 1 {boot} {mount} {:08x}\n{body}", crc32fast::hash(body.as_bytes()))
@@ -217,6 +236,23 @@ impl CheckpointStore {
     }
 }
 
+fn checksum_line(lines: impl Iterator<Item = impl AsRef<str>>) -> String {
+    let mut hasher = crc32fast::Hasher::new();
+    for line in lines {
+        hasher.update(line.as_ref().as_bytes());
+        hasher.update(b"\n");
+    }
+    format!("{CHECKSUM_TOPIC} 0 -{}", u64::from(hasher.finalize()) + 1)
+}
+
+/// The rows of a file without its checksum; `None` if it has one that does not match.
+fn verify_rows(mut rows: Vec<Vec<&str>>) -> Option<Vec<Vec<&str>>> {
+    let is_checksum =
+        |row: &mut Vec<&str>| matches!(row[..], [CHECKSUM_TOPIC, _, crc] if crc.starts_with('-'));
+    let Some(stored) = rows.pop_if(is_checksum) else { return Some(rows) };
+    (stored.join(" ") == checksum_line(rows.iter().map(|row| row.join(" ")))).then_some(rows)
+}
+
 fn tail_body<'t>(text: &'t str, kernel: &KernelIdentity) -> Option<&'t str> {
     let (head, body) = text.split_once('\n')?;
     let fields: Vec<&str> = head.split(' ').collect();
@@ -228,6 +264,10 @@ fn tail_body<'t>(text: &'t str, kernel: &KernelIdentity) -> Option<&'t str> {
 
 fn read_line(page: CheckpointFile, fields: &[&str], marks: &mut LogCheckpoints) -> Option<()> {
     if page == CheckpointFile::Tail {
+        if let ["epochs", checksum] = fields {
+            marks.tail.as_mut()?.epochs_checksum = checksum.parse().ok();
+            return Some(());
+        }
         let [topic_id, offset, segment, position, producers, timestamp, at] = fields else {
             return None;
         };
@@ -239,6 +279,7 @@ fn read_line(page: CheckpointFile, fields: &[&str], marks: &mut LogCheckpoints) 
             has_producers: *producers == "1",
             largest_timestamp: Timestamp(timestamp.parse().ok()?),
             largest_offset: Offset(at.parse().ok()?),
+            epochs_checksum: None,
         });
         return Some(());
     }
@@ -303,6 +344,7 @@ mod tests {
                 has_producers: true,
                 largest_timestamp: Timestamp(-1),
                 largest_offset: Offset(-1),
+                epochs_checksum: Some(7),
             }),
         };
         ledger.update("orders", PartitionIndex(3), |slot| *slot = marks);

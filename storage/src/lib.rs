@@ -17,7 +17,9 @@
 //! | `environment` | what the logs of a directory share |
 //! | `segment`, `swap`, `state` | one file with its indexes; one that takes the place of several; one log |
 //! | `place` | where a log lies now |
+//! | `derived` | verifies and rebuilds indexes and epochs |
 //! | `admission`, `append`, `room`, `flush`, `save`, `recovery`, `truncate`, `retention`, `start`, `reader`, `compaction`, `log` | one verb each |
+//! | `copy_source` | which leader a log is being copied from |
 //! | `inspect` | what stands in the small files, for tools |
 //! | `move_mark` | which of two directories has a log |
 //! | `registry`, `directory` | all logs of a directory, its threads, its identity |
@@ -30,7 +32,9 @@ mod append;
 pub mod checkpoint;
 mod compaction;
 mod config;
+mod copy_source;
 mod damage;
+mod derived;
 mod descriptors;
 mod directory;
 pub mod disk;
@@ -70,6 +74,7 @@ pub use compaction::{
     CompactionAssessment, CompactionBudget, CompactionHandle, CompactionStats, IoThrottle,
 };
 pub use config::{LogCleanupPolicy, LogCompression, LogConfig, LogTimestamps, RecordValidation};
+pub use copy_source::CopySource;
 pub use damage::LogDamage;
 pub use directory::future_logs::fits_future_name;
 pub use directory::{DirectoryOptions, DirectoryUsage, FoundPartition, LogDirectory};

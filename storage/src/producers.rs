@@ -220,6 +220,11 @@ impl ProducerStateManager {
         self.by_id.len()
     }
 
+    /// Whether a known producer has used transactions.
+    pub(crate) fn has_transactional_producers(&self) -> bool {
+        !self.open.is_empty() || self.by_id.values().any(|it| it.coordinator_epoch >= 0)
+    }
+
     /// Where the oldest open transaction begins.
     pub(crate) fn first_open_offset(&self) -> Option<Offset> {
         self.open.first_key_value().map(|(offset, _)| *offset)

@@ -7,6 +7,8 @@ use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use milena_protocol::record::batch::{Batch, TimestampType};
 
 use crate::admission::{self, AdmittedBatch, AppendOrigin};
+use crate::derived::aborted::AbortedSearch;
+use crate::derived::lookup_indexes;
 use crate::environment::DirectoryEnvironment;
 use crate::epochs::EpochEntry;
 use crate::error::{AppendError, ReadError, StorageError};
@@ -84,6 +86,10 @@ impl ReadSlice {
 
     fn empty(first_offset: Offset) -> Self {
         Self { records: Bytes::new(), first_offset }
+    }
+
+    fn aborted_search(&self, upper: Offset) -> AbortedSearch<'_> {
+        AbortedSearch { from: self.first_offset, upper, records: Some(&self.records) }
     }
 }
 
@@ -193,6 +199,11 @@ impl LogReader {
     /// # Errors
     /// As [`read`](Self::read) does; `Corrupt` where the disk cannot give the bytes back.
     pub fn read_blocking(&self, from: Offset, limit: ReadLimit) -> Result<ReadSlice, ReadError> {
+        let state = self.state();
+        let segments = state.segments.load_full();
+        if let Some(segment) = segments.get(LogState::segment_index(&segments, from)) {
+            lookup_indexes::check(&state, segment);
+        }
         let slice = self.read_as(from, limit, BlockingMode::ForDisk)?;
         Ok(slice.unwrap_or_else(|| ReadSlice::empty(from)))
     }
@@ -321,18 +332,37 @@ impl LogReader {
         state.epochs.read().epoch_at(offset)
     }
 
-    /// Aborted transactions with records in `from..upper`. May block.
+    /// Aborted transactions with records in `from..upper`. May block. If an index cannot be
+    /// verified, its file is used as it is; use [`aborted_in`](Self::aborted_in) to serve records.
     #[must_use]
     pub fn aborted_transactions(&self, from: Offset, upper: Offset) -> Vec<AbortedTransaction> {
-        let state = self.place.load();
-        let mut found = Vec::new();
-        let segments = state.segments.load_full();
-        for segment in segments.iter().skip(LogState::segment_index(&segments, from)) {
-            if segment.with_transactions(|index| index.collect(from, upper, &mut found)) {
-                break;
-            }
-        }
-        found
+        let search = AbortedSearch { from, upper, records: None };
+        let verified = self.place.read(|state| search.run(state));
+        verified.unwrap_or_else(|_| search.run_unverified(&self.state()))
+    }
+
+    /// The aborted transactions with records in a slice that was read below `upper`, and possibly
+    /// later ones. Blocks while a transaction index is verified or rebuilt.
+    ///
+    /// # Errors
+    /// When an index has to be rebuilt and the batches for it cannot be read.
+    pub fn aborted_in(
+        &self,
+        slice: &ReadSlice,
+        upper: Offset,
+    ) -> Result<Vec<AbortedTransaction>, ReadError> {
+        self.place.read(|state| slice.aborted_search(upper).run(state))
+    }
+
+    /// As [`aborted_in`](Self::aborted_in), for a thread that must not wait: `None` if an index
+    /// has to be verified first.
+    #[must_use]
+    pub fn aborted_in_memory(
+        &self,
+        slice: &ReadSlice,
+        upper: Offset,
+    ) -> Option<Vec<AbortedTransaction>> {
+        slice.aborted_search(upper).run_in_memory(&self.place.load())
     }
 }
 
@@ -353,6 +383,7 @@ fn offset_for_timestamp(
             continue;
         }
         let Some(map) = segment.map(environment)? else { continue };
+        lookup_indexes::check(state, segment);
         let mut found = None;
         let position = segment.floor_of_time(environment, &map, timestamp);
         segment.visit(&map, position..segment.limit(&map), |_, batch| {

@@ -26,6 +26,8 @@ use milena_protocol::record::batch::{Batch, HEADER_BYTES, LOG_OVERHEAD_BYTES, MA
 use crate::admission;
 use crate::config::LogConfig;
 use crate::damage::LogDamage;
+use crate::derived::leader_epochs::UnreadLog;
+use crate::derived::log_start;
 use crate::disk::{DirectoryEntry, Disk, OpenMode};
 use crate::environment::DirectoryEnvironment;
 use crate::epochs::LeaderEpochHistory;
@@ -70,7 +72,7 @@ struct LogRecovery<'r> {
 /// Opens a log whose directory exists.
 pub(crate) fn recover(
     environment: &Arc<DirectoryEnvironment>,
-    target: RecoveryTarget,
+    mut target: RecoveryTarget,
 ) -> Result<LogState, OpenLogError> {
     let directory = Arc::clone(&target.directory);
     let number = environment.next_log();
@@ -78,6 +80,11 @@ pub(crate) fn recover(
     if !target.is_new {
         files = LogFiles::settled(environment, &directory)
             .map_err(|error| io_error(&directory, error))?;
+        if target.marks.log_start.is_none() {
+            let name = (&*target.topic, target.partition);
+            target.marks.log_start =
+                log_start::restore(environment, &directory, name, target.topic_id);
+        }
     }
     let mut segments: Vec<Arc<Segment>> = Vec::with_capacity(files.logs.len().max(1));
     for base_offset in &files.logs {
@@ -117,7 +124,11 @@ pub(crate) fn recover(
         let loaded = load_sealed(environment, segment, recovery.index_interval_bytes);
         environment.check_io("read an index", loaded)?;
     }
-    recovery.load_epochs(&segments, start)?;
+    let log_start = target.marks.log_start.unwrap_or(Offset::ZERO);
+    let unread = UnreadLog { environment, segments: &segments, log_start, end: start.offset };
+    let (epochs, are_epochs_rebuilt) =
+        unread.load_epochs(&directory, start.mark.and_then(|mark| mark.epochs_checksum))?;
+    recovery.epochs = epochs;
     recovery.load_producers(&segments, &files, start)?;
     let (log_end, scanned_bytes) = recovery.scan(&mut segments, start)?;
 
@@ -148,11 +159,12 @@ pub(crate) fn recover(
         producers: recovery.producers,
         producers_changed: scanned_bytes > 0,
         // The file may lack the newest epochs, or not be durable.
-        epochs_changed: recovery
-            .epochs
-            .entries()
-            .last()
-            .is_some_and(|last| last.start_offset >= recovery_point.min(start.offset)),
+        epochs_changed: are_epochs_rebuilt
+            || recovery
+                .epochs
+                .entries()
+                .last()
+                .is_some_and(|last| last.start_offset >= recovery_point.min(start.offset)),
         bytes_since_index: recovery.bytes_since_index,
         largest: recovery.largest,
         first_timestamp: None,
@@ -246,17 +258,23 @@ impl LogFiles {
         directory: &Path,
         entries: Vec<DirectoryEntry>,
     ) -> io::Result<Self> {
-        let mut files = Self::default();
+        let (mut files, mut checks) = (Self::default(), Vec::new());
         for entry in entries {
             match SegmentFileKind::parse(&entry.name) {
                 Some((offset, SegmentFileKind::Log)) => files.logs.push(offset),
                 Some((offset, SegmentFileKind::Snapshot)) => files.snapshots.push(offset),
                 Some((offset, SegmentFileKind::Producers)) => files.windows.push(offset),
+                Some((offset, SegmentFileKind::TransactionCheck)) => checks.push(offset),
                 Some(_) => {}
                 None => remove_leftover(environment, &directory.join(&entry.name), &entry.name)?,
             }
         }
         files.logs.sort_unstable();
+        // A broker that does not know these files leaves them when it removes their segments.
+        for offset in checks.into_iter().filter(|at| files.logs.binary_search(at).is_err()) {
+            let path = SegmentFileKind::TransactionCheck.path(directory, offset);
+            environment.disk.remove_file(&path)?;
+        }
         files.snapshots.sort_unstable();
         files.windows.sort_unstable();
         Ok(files)
@@ -352,29 +370,6 @@ fn may_continue_at(segment: &Segment, mark: &TailMark) -> bool {
 }
 
 impl LogRecovery<'_> {
-    fn load_epochs(
-        &mut self,
-        segments: &[Arc<Segment>],
-        start: ScanStart,
-    ) -> Result<(), StorageError> {
-        let text = std::fs::read_to_string(self.directory.join("leader-epoch-checkpoint"));
-        if let Some(epochs) = text.ok().and_then(|text| LeaderEpochHistory::parse(&text)) {
-            self.epochs = epochs;
-            self.epochs.truncate_to(start.offset);
-            return Ok(());
-        }
-        // The file can be deleted: the batches say the same.
-        for segment in segments {
-            if segment.base_offset >= start.offset {
-                break;
-            }
-            self.visit(segment, start.offset, |recovery, batch| {
-                recovery.epochs.assign(batch.leader_epoch(), batch.base_offset());
-            })?;
-        }
-        Ok(())
-    }
-
     fn load_producers(
         &mut self,
         segments: &[Arc<Segment>],
@@ -701,7 +696,9 @@ fn load_indexes(
     shorten(disk, segment, SegmentFileKind::TimeIndex, bytes.len(), entries * 12)?;
     *segment.time_index.lock() = TimeIndex::with_file(entries, last);
     let transactions = read(SegmentFileKind::TransactionIndex)?;
+    segment.verification.set_inherited_bytes(from);
     if !transactions.is_empty() {
+        let offset = if from == 0 { Offset(i64::MIN) } else { offset };
         *segment.transactions.lock() = Some(TransactionIndex::decode(&transactions, offset));
     }
     Ok(())

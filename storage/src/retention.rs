@@ -33,6 +33,21 @@ pub struct RemovedSegment {
     pub reason: RetentionReason,
 }
 
+/// Reads the timestamps that [`plan`] will need, so that appends do not wait for the disk then.
+pub(crate) fn load_timestamps(state: &LogState, now: Timestamp) {
+    let config = state.config.load_full();
+    if !config.cleanup.delete || config.retention_ms < 0 {
+        return;
+    }
+    let segments = state.segments.load_full();
+    for segment in segments.iter().take(segments.len().saturating_sub(1)) {
+        let largest = segment.largest(&state.environment);
+        if !largest.is_ok_and(|it| now.0.saturating_sub(it.timestamp.0) > config.retention_ms) {
+            break;
+        }
+    }
+}
+
 /// The segments to remove, a prefix of the log's segments.
 pub(crate) fn plan(
     state: &LogState,

@@ -12,6 +12,7 @@ use std::sync::atomic::Ordering;
 use milena_protocol::ids::Offset;
 
 use crate::checkpoint::{self, DurabilityLevel};
+use crate::derived::transaction_check;
 use crate::error::StorageError;
 use crate::health;
 use crate::ledger::TailMark;
@@ -50,6 +51,9 @@ impl LogState {
         saving: &mut SavedSnapshots,
     ) -> Result<(), StorageError> {
         let environment = &self.environment;
+        let (disk, mark) = (&*environment.disk, captured.mark);
+        let producers = captured.producers.as_ref();
+        let has_transactions = producers.is_some_and(|it| it.has_transactional_producers());
         for segment in captured.segments.iter() {
             if segment.finished.load(Ordering::Acquire) {
                 continue;
@@ -60,6 +64,13 @@ impl LogState {
             }
             let saved = segment
                 .persist_indexes(environment)
+                .and_then(|()| match (has_transactions, is_sealed) {
+                    (false, _) => Ok(()),
+                    (true, true) => transaction_check::write_sealed(disk, segment),
+                    (true, false) => {
+                        transaction_check::write(disk, segment, mark.position, mark.offset)
+                    }
+                })
                 .and_then(|()| if is_sealed { self.finalize_segment(segment) } else { Ok(()) });
             match saved {
                 // Removed by retention since the list was read.
@@ -69,7 +80,6 @@ impl LogState {
         }
         let written = self.write_captured(captured, saving);
         environment.check_io("save a log", written)?;
-        let mark = captured.mark;
         self.update_checkpoints(|marks| marks.tail = Some(mark));
         self.saved(captured.unsaved_bytes);
         Ok(())
@@ -90,6 +100,7 @@ impl LogState {
                 has_producers,
                 largest_timestamp: tail.largest.timestamp,
                 largest_offset: tail.largest.offset,
+                epochs_checksum: Some(self.epochs.read().checksum_below(self.log_end())),
             },
             unsaved_bytes: self.unsaved_bytes(),
             producers: has_producers.then(|| tail.producers.clone()),

@@ -10,7 +10,7 @@ use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use milena_protocol::ids::{Offset, Timestamp};
@@ -23,7 +23,9 @@ use crate::disk::OpenMode;
 use crate::environment::{DirectoryEnvironment, LogNumber};
 use crate::error::{ReadError, StorageError};
 use crate::health;
-use crate::index::{OffsetEntry, OffsetIndex, TimeEntry, TimeIndex, TransactionIndex};
+use crate::index::{
+    IndexVerification, OffsetEntry, OffsetIndex, TimeEntry, TimeIndex, TransactionIndex,
+};
 use crate::map::SegmentMap;
 
 mod faults;
@@ -38,16 +40,19 @@ pub(crate) enum SegmentFileKind {
     Snapshot,
     /// All that is known of the producers, in our own format.
     Producers,
+    /// The checksum of the transaction index, in our own format.
+    TransactionCheck,
 }
 
 impl SegmentFileKind {
-    pub(crate) const ALL: [Self; 6] = [
+    pub(crate) const ALL: [Self; 7] = [
         Self::Log,
         Self::OffsetIndex,
         Self::TimeIndex,
         Self::TransactionIndex,
         Self::Snapshot,
         Self::Producers,
+        Self::TransactionCheck,
     ];
 
     pub(crate) fn extension(self) -> &'static str {
@@ -58,6 +63,7 @@ impl SegmentFileKind {
             Self::TransactionIndex => "txnindex",
             Self::Snapshot => "snapshot",
             Self::Producers => "producers",
+            Self::TransactionCheck => "txncheck",
         }
     }
 
@@ -161,6 +167,9 @@ pub(crate) struct Segment {
     pub(crate) offset_index: ArcSwap<OffsetIndex>,
     pub(crate) time_index: Mutex<TimeIndex>,
     pub(crate) transactions: Mutex<Option<TransactionIndex>>,
+    pub(crate) verification: IndexVerification,
+    /// The earliest delete horizon of a batch of records in it, once compaction has read it.
+    pub(crate) earliest_delete_horizon: OnceLock<Timestamp>,
     /// `None` until it is needed and the time index is read.
     pub(crate) largest: Mutex<Option<TimestampOffset>>,
     /// Rolled: nothing is appended any more.
@@ -209,6 +218,8 @@ impl Segment {
             offset_index: ArcSwap::default(),
             time_index: Mutex::default(),
             transactions: Mutex::new(None),
+            verification: IndexVerification::new(size),
+            earliest_delete_horizon: OnceLock::new(),
             largest: Mutex::new(None),
             sealed: AtomicBool::new(false),
             finished: AtomicBool::new(false),
@@ -465,8 +476,12 @@ impl Segment {
         // The index may be that of the segment that replaced this one.
         let position = if self.is_replaced() { 0 } else { entry.position as usize };
         // The index is not trusted: what it points at must be a batch at or before the offset.
+        let is_batch = |batch: &Batch<'_>| {
+            let named = self.base_offset.plus(i64::from(entry.relative_offset));
+            position == 0 || batch.last_offset() == named || batch.verify_crc().is_ok()
+        };
         match self.batch_at(map, position, limit) {
-            Ok(Some(batch)) if batch.base_offset() <= offset => position,
+            Ok(Some(batch)) if batch.base_offset() <= offset && is_batch(&batch) => position,
             _ => 0,
         }
     }
@@ -671,7 +686,8 @@ impl Segment {
         }
     }
 
-    /// The largest timestamp, from memory, else from the time index, else from the batches.
+    /// The largest timestamp, from memory, else from the batches after the last entries of the
+    /// time index, which may be damaged or cut.
     pub(crate) fn largest(
         &self,
         environment: &DirectoryEnvironment,
@@ -679,21 +695,29 @@ impl Segment {
         if let Some(largest) = *self.largest.lock() {
             return Ok(largest);
         }
-        let found = match self.largest_in_index() {
-            Some(largest) => largest,
-            None => {
-                let mut largest = TimestampOffset::NONE;
-                if let Some(map) = self.map(environment)? {
-                    let visited = self.visit(&map, 0..self.limit(&map), |_, batch| {
-                        largest.observe(batch.max_timestamp(), batch.last_offset());
-                        true
-                    });
-                    self.ensure_intact(environment, &map)?;
-                    visited?;
+        let mut found = TimestampOffset::NONE;
+        if let Some(map) = self.map(environment)? {
+            let (limit, latest) = (self.limit(&map), Timestamp(i64::MAX));
+            let last_entries = self.last_time_entries().unwrap_or_default();
+            let from = match TimeIndex::safe_floor(&last_entries, latest) {
+                Some(relative) if !self.is_replaced() => {
+                    let offset = self.base_offset.plus(i64::from(relative));
+                    self.start_of_search(environment, &map, limit, offset)
                 }
-                largest
+                _ => self.floor_of_time(environment, &map, latest),
+            };
+            let visited = self.visit(&map, from..limit, |_, batch| {
+                found.observe(batch.max_timestamp(), batch.last_offset());
+                true
+            });
+            self.ensure_intact(environment, &map)?;
+            if let Err(error) = visited {
+                // Here the batches are damaged, so the index is the better source.
+                let last = TimeIndex::entry_of(&last_entries, 1).filter(|it| it.timestamp.0 > 0);
+                let last = last.ok_or(error)?;
+                found.observe(last.timestamp, self.base_offset.plus(last.relative_offset.into()));
             }
-        };
+        }
         // Only a sealed segment's answer holds for good.
         if self.sealed.load(Ordering::Acquire) {
             *self.largest.lock() = Some(found);
@@ -701,17 +725,12 @@ impl Segment {
         Ok(found)
     }
 
-    fn largest_in_index(&self) -> Option<TimestampOffset> {
+    fn last_time_entries(&self) -> Option<[u8; 24]> {
         let file = File::open(self.path(SegmentFileKind::TimeIndex)).ok()?;
         let entries = TimeIndex::entries_in(file.metadata().ok()?.len());
-        let mut bytes = [0; 12];
-        file.read_exact_at(&mut bytes, entries.checked_sub(1)? as u64 * 12).ok()?;
-        let entry = TimeIndex::entry_of(&bytes, 0)?;
-        let is_zero = entry.timestamp.0 <= 0 && entry.relative_offset == 0;
-        (!is_zero).then(|| TimestampOffset {
-            timestamp: entry.timestamp,
-            offset: self.base_offset.plus(i64::from(entry.relative_offset)),
-        })
+        let mut bytes = [0; 24];
+        file.read_exact_at(&mut bytes, entries.checked_sub(2)? as u64 * 12).ok()?;
+        Some(bytes)
     }
 
     /// The position to look from for the first record at or after a timestamp.

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use milena_protocol::ids::{Offset, Timestamp};
 
 use crate::checkpoint::DurabilityLevel;
+use crate::derived::log_start;
 use crate::error::StorageError;
 use crate::ledger::CheckpointFile;
 use crate::place::LogPlace;
@@ -89,6 +90,7 @@ impl LogState {
         now: Timestamp,
         wanted: impl FnMut(&RemovedSegment) -> bool,
     ) -> Result<Vec<RemovedSegment>, StorageError> {
+        retention::load_timestamps(self, now);
         let _alone = self.replacing.lock();
         let mut tail = self.tail.lock();
         self.ensure_available()?;
@@ -127,6 +129,6 @@ impl LogState {
         })?;
         // A power cut may still take it: the thread that syncs writes it again.
         ledger.mark_log_start_changed();
-        Ok(())
+        start.map_or(Ok(()), |at| log_start::write(environment, &self.directory, self.topic_id, at))
     }
 }

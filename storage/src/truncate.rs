@@ -18,6 +18,7 @@ use milena_protocol::ids::{Offset, Timestamp};
 use milena_protocol::record::batch::Batch;
 
 use crate::checkpoint::DurabilityLevel;
+use crate::derived::log_start;
 use crate::disk::OpenMode;
 use crate::environment::DirectoryEnvironment;
 use crate::error::{ReadError, StorageError};
@@ -167,6 +168,7 @@ impl LogState {
             let mut saving = self.saving.lock();
             let mut tail = self.tail.lock();
             self.ensure_available()?;
+            log_start::remove(&self.environment, &self.directory)?;
             self.lower_checkpoints(start, Some(start))?;
             tail.writer = None;
             let segments = self.segments.load_full();

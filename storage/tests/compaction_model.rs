@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use milena_protocol::ids::{Offset, Timestamp};
+use milena_protocol::record::batch::Batch;
 use milena_protocol::record::compression::Compression;
 use milena_protocol::record::control::ControlType;
 use milena_storage::{CompactionBudget, Log, LogConfig, LogDirectory, RealDisk};
@@ -53,6 +54,9 @@ struct CompactionModel {
     without_tombstones: BTreeSet<i64>,
     /// The last record before the bound of the latest pass, which stays whatever it is.
     last_of_pass: Option<i64>,
+    /// Another replica has the log up to here.
+    replicated_end: i64,
+    markers: BTreeSet<i64>,
 }
 
 impl CompactionModel {
@@ -66,15 +70,21 @@ impl CompactionModel {
         open.map_or(self.end, |entry| entry.found.offset)
     }
 
-    /// A pass went through everything below.
-    fn passed(&mut self, first_dirty: i64, retention: i64) {
+    /// The batches that lie wholly below an offset.
+    fn batches_below(&self, end: i64) -> BTreeSet<i64> {
+        let cut = self.entries.get(&end).map(|entry| entry.batch);
+        let batches = self.entries.range(..end).map(|(_, entry)| entry.batch);
+        batches.filter(|batch| Some(*batch) != cut).collect()
+    }
+
+    /// A pass went through everything below. A small map may have no room for expired tombstones.
+    fn passed(&mut self, first_dirty: i64, retention: i64, has_small_map: bool) {
         self.first_dirty = first_dirty;
         self.last_pass_at = Some(self.now);
-        let batches: BTreeSet<i64> =
-            self.entries.range(..first_dirty).map(|(_, entry)| entry.batch).collect();
-        for batch in batches {
+        let replicated = self.batches_below(self.replicated_end);
+        for batch in self.batches_below(first_dirty) {
             let first = *self.passed_at.entry(batch).or_insert(self.now);
-            if self.now >= first + retention {
+            if self.now >= first + retention && !has_small_map && replicated.contains(&batch) {
                 self.without_tombstones.insert(batch);
             }
         }
@@ -136,7 +146,7 @@ impl ModelFixture {
                 let extension = path.extension().unwrap_or_default().to_str().unwrap().to_owned();
                 // Some snapshots may be left: what they say has to fit what is left of the batches.
                 let goes = match &extension[..] {
-                    "snapshot" => random.below(2) == 0,
+                    "snapshot" | "txnindex" | "txncheck" => random.below(2) == 0,
                     "index" | "timeindex" => true,
                     _ => false,
                 };
@@ -216,6 +226,7 @@ impl ModelFixture {
             }
         }
         assert_eq!(appended.base_offset, Offset(self.model.end));
+        self.model.markers.insert(self.model.end);
         self.model.end += 1;
     }
 
@@ -224,18 +235,25 @@ impl ModelFixture {
             self.log().roll(NOW).unwrap();
         }
         self.directory.as_ref().unwrap().maintain().unwrap();
+        let has_small_map = random.below(3) > 0;
         let budget = CompactionBudget {
-            dedupe_buffer_bytes: 24 * (2 + random.below(40)),
+            dedupe_buffer_bytes: if has_small_map { 24 * (2 + random.below(40)) } else { 1 << 20 },
             io_buffer_bytes: 0,
             ..CompactionBudget::default()
         };
         let now = Timestamp(NOW.0 + self.model.now);
-        let compaction = self.log().compaction();
+        if random.below(4) == 0 {
+            let lag = (self.model.end - self.model.replicated_end) as u64;
+            self.model.replicated_end += random.below(2 * lag + 1).min(lag) as i64;
+        }
+        let replicated_end = Offset(self.model.replicated_end);
+        let compaction = self.log().compaction().with_replicated_end(replicated_end);
         let bound = compaction.assess(now).unwrap().unwrap().first_uncleanable_offset;
         if let Some(done) = compaction.compact(&budget, now, &mut |_| true).unwrap() {
             self.model.last_of_pass = Some(bound.0 - 1);
             assert!(done.after_segments <= done.before_segments);
-            self.model.passed(done.first_dirty_offset.0, self.config.delete_retention_ms);
+            let retention = self.config.delete_retention_ms;
+            self.model.passed(done.first_dirty_offset.0, retention, has_small_map);
         }
     }
 
@@ -295,6 +313,7 @@ impl ModelFixture {
         let max_bytes = 1 + random.below(3000) as usize;
         let found = consume(log, Offset(0), max_bytes, false);
         check_found(model, &found, self.config.delete_retention_ms, at);
+        check_markers(model, log, at);
         let committed = consume(log, Offset(0), max_bytes, true);
         let stable = model.open_from();
         let is_committed = |entry: &ModelRecord| {
@@ -339,11 +358,23 @@ fn check_found(model: &CompactionModel, found: &[Found], retention: i64, at: &st
             assert!(!is_there, "{place} is not the last of its key");
         } else if entry.found.pair.1.is_some() {
             assert!(is_there, "{place} is the last of its key");
+        } else if *offset >= model.replicated_end {
+            assert!(is_there, "{place} is forgotten before another replica has it");
         } else if model.without_tombstones.contains(&entry.batch) {
             assert!(!is_there, "{place} should be forgotten");
         } else if model.last_pass_at.is_some_and(|last| last < entry.written_at + retention) {
             assert!(is_there, "{place} is forgotten too early");
         }
+    }
+}
+
+fn check_markers(model: &CompactionModel, log: &Log, at: &str) {
+    let batches = batches(log);
+    let batches = batches.iter().map(|bytes| Batch::parse(bytes).unwrap().0);
+    let with_records = batches.filter(|batch| batch.record_count() > 0);
+    let found: BTreeSet<i64> = with_records.map(|batch| batch.base_offset().0).collect();
+    for marker in model.markers.range(model.replicated_end.max(model.start)..) {
+        assert!(found.contains(marker), "{at}: marker {marker} is gone before a replica has it");
     }
 }
 

@@ -5,21 +5,28 @@
 //! memory and IO: `log.cleaner.dedupe.buffer.size` and `log.cleaner.io.buffer.size` are divided
 //! among them, `log.cleaner.io.max.bytes.per.second` limits their sum. All settings but
 //! `log.cleaner.enable` can be changed while the broker runs.
+//!
+//! Before each pass the other replicas are queried, so that it keeps the tombstones and transaction
+//! markers that they lack (`milena_cluster::replica::tombstones`).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use milena_cluster::configs::broker_keys;
-use milena_protocol::ids::{PartitionIndex, Uuid};
+use milena_cluster::replica::tombstones::{self, ReplicatedEnd, SafeTombstoneRules};
+use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
 use milena_storage::{
     CompactError, CompactionAssessment, CompactionBudget, CompactionHandle, CompactionStats,
     IoThrottle, StorageError,
 };
 use parking_lot::Mutex;
-use tokio::task::JoinSet;
+use tokio::task::{JoinError, JoinSet};
 
 use crate::broker::Broker;
+use crate::inter_broker::{BrokerConnectionPool, query_replica_positions};
+use crate::peers::{BrokerConnector, PeerPurpose};
+use crate::replicas::partition::Partition;
 use crate::system::blocking;
 use crate::telemetry::names::PartitionName;
 
@@ -35,6 +42,7 @@ type PartitionLogKey = (Uuid, PartitionIndex);
 struct LogCleaner {
     pace: Mutex<IoThrottle>,
     logs: Mutex<CleanerState>,
+    brokers: BrokerConnectionPool,
 }
 
 #[derive(Default)]
@@ -43,6 +51,10 @@ struct CleanerState {
     taken: BTreeSet<PartitionLogKey>,
     /// Logs that cannot be compacted. They are not tried again before the next start.
     uncleanable: BTreeSet<PartitionLogKey>,
+    /// The expired tombstones and markers that the latest pass of a log kept, if any.
+    retained: BTreeMap<PartitionLogKey, u64>,
+    /// Logs whose retained tombstones were logged.
+    warned: BTreeSet<PartitionLogKey>,
 }
 
 /// The current settings, as they apply to one thread.
@@ -79,9 +91,12 @@ pub async fn compact(broker: Arc<Broker>) {
     if !broker.config.get(broker_keys::LOG_CLEANER_ENABLE) {
         return;
     }
+    let metadata = Arc::clone(&broker.metadata);
+    let connector = BrokerConnector::new(PeerPurpose::LogCleaner, &broker.config, metadata);
     let cleaner = Arc::new(LogCleaner {
         pace: Mutex::new(IoThrottle::new(f64::MAX)),
         logs: Mutex::default(),
+        brokers: BrokerConnectionPool::new(connector),
     });
     let mut threads = JoinSet::new();
     loop {
@@ -106,9 +121,7 @@ async fn run_cleaner_thread(broker: Arc<Broker>, cleaner: Arc<LogCleaner>, numbe
         if number >= settings.threads {
             return;
         }
-        let (broker, cleaner) = (broker.clone(), cleaner.clone());
-        let turn = blocking::spawn(move || cleaner.turn(&broker, &settings));
-        match turn.await {
+        match compact_dirtiest(&broker, &cleaner, settings).await {
             Ok(true) => {}
             Ok(false) => tokio::time::sleep(settings.backoff).await,
             Err(error) => {
@@ -119,10 +132,41 @@ async fn run_cleaner_thread(broker: Arc<Broker>, cleaner: Arc<LogCleaner>, numbe
     }
 }
 
+/// Compacts the dirtiest log. Returns whether a log was compacted.
+async fn compact_dirtiest(
+    broker: &Arc<Broker>,
+    cleaner: &Arc<LogCleaner>,
+    settings: CleanerConfig,
+) -> Result<bool, JoinError> {
+    let shared = (broker.clone(), cleaner.clone());
+    let taken = blocking::spawn(move || shared.1.take(&shared.0)).await?;
+    let Some((partition, compaction)) = taken else { return Ok(false) };
+    let replicated = cleaner.query_replicated_end(broker, &partition).await;
+    let (broker, cleaner) = (broker.clone(), cleaner.clone());
+    blocking::spawn(move || cleaner.run_pass(&broker, &settings, compaction, &replicated)).await
+}
+
 impl LogCleaner {
-    /// Compacts the dirtiest log. Returns whether a log was compacted.
-    fn turn(&self, broker: &Broker, settings: &CleanerConfig) -> bool {
-        let Some((key, compaction)) = self.take(broker) else { return false };
+    async fn query_replicated_end(&self, broker: &Broker, partition: &Partition) -> ReplicatedEnd {
+        let image = broker.replicas.image();
+        let Some(assignment) = image.partition(partition.topic_id(), partition.index()) else {
+            return ReplicatedEnd { offset: Offset::ZERO, unconfirmed: Vec::new() };
+        };
+        let others =
+            query_replica_positions(&self.brokers, broker.node_id, partition, assignment).await;
+        tombstones::replicated_end::<SafeTombstoneRules>(&others)
+    }
+
+    /// Compacts a log that was taken, and releases it. Returns whether it was compacted.
+    fn run_pass(
+        &self,
+        broker: &Broker,
+        settings: &CleanerConfig,
+        compaction: CompactionHandle,
+        replicated: &ReplicatedEnd,
+    ) -> bool {
+        let key = (compaction.topic_id(), compaction.partition());
+        let compaction = compaction.with_replicated_end(replicated.offset);
         self.pace.lock().set_limit(settings.bytes_per_second);
         let began = Instant::now();
         let now = broker.clock.now();
@@ -135,6 +179,7 @@ impl LogCleaner {
             Ok(Some(done)) => {
                 log_compaction(&compaction, &done, began.elapsed());
                 broker.metrics.compacted(&done);
+                self.logs.lock().note_retained(&compaction, done.retained_expired, replicated);
                 true
             }
             Ok(None) => false,
@@ -150,9 +195,9 @@ impl LogCleaner {
     }
 
     /// Takes the dirtiest log that is due and that no other thread compacts.
-    fn take(&self, broker: &Broker) -> Option<(PartitionLogKey, CompactionHandle)> {
+    fn take(&self, broker: &Broker) -> Option<(Arc<Partition>, CompactionHandle)> {
         let now = broker.clock.now();
-        let mut dirtiest: Option<(PartitionLogKey, CompactionHandle, f64)> = None;
+        let mut dirtiest: Option<(Arc<Partition>, CompactionHandle, f64)> = None;
         let mut dirtiest_ratio = 0f64;
         let mut there = BTreeSet::new();
         let mut logs = self.logs.lock();
@@ -176,15 +221,18 @@ impl LogCleaner {
             dirtiest_ratio = dirtiest_ratio.max(ratio);
             let is_dirtier = dirtiest.as_ref().is_none_or(|(_, _, most)| ratio > *most);
             if assessment.is_due() && is_dirtier {
-                dirtiest = Some((key, compaction, ratio));
+                dirtiest = Some((Arc::clone(&partition), compaction, ratio));
             }
         }
         logs.uncleanable.retain(|key| there.contains(key));
+        logs.retained.retain(|key, _| there.contains(key));
+        logs.warned.retain(|key| there.contains(key));
+        broker.metrics.set_retained_expired(logs.retained.values().sum());
         broker.metrics.set_uncleanable(logs.uncleanable.len());
         broker.metrics.set_dirtiest(dirtiest_ratio);
-        let (key, compaction, _) = dirtiest?;
-        logs.taken.insert(key);
-        Some((key, compaction))
+        let (partition, compaction, _) = dirtiest?;
+        logs.taken.insert((partition.topic_id(), partition.index()));
+        Some((partition, compaction))
     }
 
     fn failed(&self, key: PartitionLogKey, compaction: &CompactionHandle, error: &CompactError) {
@@ -193,6 +241,28 @@ impl LogCleaner {
 }
 
 impl CleanerState {
+    /// Records the expired tombstones and markers that a pass kept, and warns once if it kept them
+    /// for replicas that are away.
+    fn note_retained(&mut self, log: &CompactionHandle, records: u64, replicated: &ReplicatedEnd) {
+        let key = (log.topic_id(), log.partition());
+        if records == 0 {
+            self.retained.remove(&key);
+            self.warned.remove(&key);
+            return;
+        }
+        self.retained.insert(key, records);
+        if !replicated.unconfirmed.is_empty() && self.warned.insert(key) {
+            let replicas: Vec<i32> = replicated.unconfirmed.iter().map(|node| node.0).collect();
+            tracing::warn!(
+                partition = %PartitionName(log.topic(), log.partition()),
+                records,
+                ?replicas,
+                "keeping expired tombstones and transaction markers for replicas that are out of \
+                 sync or unreachable; restore those replicas or reassign the partition"
+            );
+        }
+    }
+
     /// Logs why a log was not compacted, and remembers logs that never can be.
     fn failed(
         &mut self,

@@ -343,9 +343,20 @@ impl FetchOperation {
             && !self.broker.authorizer.allows(self.context.origin(), operation, resource)
     }
 
+    /// Whether it is a tool's fetch of no bytes, as the log cleaner of another replica sends it.
+    fn is_position_query(&self) -> bool {
+        self.fetcher == FetcherKind::Tool && self.limits.max_bytes == 0
+    }
+
     /// The topic, if the fetcher may read it. Followers may read all.
     fn topic(&self, key: &FetchPartitionKey) -> Result<ResolvedTopic, ErrorCode> {
         let topic = TopicKey::new(self.by_id, &key.topic, key.topic_id);
+        let (operation, resource) = (AclOperation::ClusterAction, AclResource::Cluster);
+        if self.is_position_query()
+            && self.broker.authorizer.allows(self.context.origin(), operation, resource)
+        {
+            return resolve::existing_topic(&self.broker, topic);
+        }
         match self.fetcher {
             FetcherKind::Consumer | FetcherKind::Tool => {
                 resolve::topic(&self.broker, &self.context, AclOperation::Read, topic)

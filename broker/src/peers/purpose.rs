@@ -28,6 +28,8 @@ pub enum PeerPurpose {
     BrokerProbe,
     /// Fetches of partitions that this broker follows.
     Replication,
+    /// Queries of the log cleaner to the other replicas of a partition.
+    LogCleaner,
     /// Transaction markers for the leaders of partitions.
     TxnMarkers,
     /// Partitions of transactions for the coordinators of these.
@@ -119,6 +121,7 @@ impl PeerPurpose {
             Self::ActiveController => format!("milena-broker-{node}"),
             Self::ControllerProbe | Self::BrokerProbe => format!("broker-{node}-probe"),
             Self::Replication => format!("broker-{node}-fetcher"),
+            Self::LogCleaner => format!("broker-{node}-log-cleaner"),
             Self::TxnMarkers => format!("broker-{node}-markers"),
             Self::TxnPartitions => format!("broker-{node}-additions"),
             Self::ShareStates => format!("broker-{node}-share-states"),
@@ -141,6 +144,7 @@ impl PeerPurpose {
             Self::Quorum => config.get(broker_keys::CONTROLLER_QUORUM_REQUEST_TIMEOUT_MS),
             Self::ActiveController => config.get(broker_keys::REQUEST_TIMEOUT_MS),
             Self::Replication => config.get(broker_keys::REPLICA_SOCKET_TIMEOUT_MS),
+            Self::LogCleaner => Duration::from_secs(5),
             // A leader waits 10 s itself until markers are replicated.
             Self::TxnMarkers => Duration::from_secs(15),
             Self::TxnPartitions | Self::HttpRequests | Self::Join | Self::Reachability => {

@@ -15,6 +15,7 @@ use milena_storage::{AppendError, Log, StorageError};
 
 use super::event_digest::PartitionEvent;
 use super::role::{FollowerState, ReplicaFetch, position};
+use crate::system::blocking::run_blocking_in_place;
 use crate::telemetry::names::PartitionName;
 
 /// What is left to do once an answer is in the log, without the partition's lock.
@@ -210,7 +211,30 @@ impl<'a> FollowerStep<'a> {
         EpochEnd { epoch, end_offset }
     }
 
+    /// Empties a compacted log that cannot go on with this leader's records, and fetches again.
+    fn check_initial_copy(&mut self) -> Result<(), StepEnd> {
+        let FollowerState { ask, leader_high_watermark, initial_copy, .. } = &mut *self.following;
+        let (Some(ask), Some(high_watermark)) = (*ask, *leader_high_watermark) else {
+            return Ok(());
+        };
+        let leader = ask.leadership.leader;
+        let admitted = initial_copy.admit(self.log, leader, high_watermark, self.records);
+        if admitted.map_err(|error| self.storage_failed(&error))? {
+            return Ok(());
+        }
+        tracing::warn!(
+            partition = %self.partition(),
+            leader = leader.0,
+            "the leader may have removed tombstones that this replica lacks; copying the log again"
+        );
+        let start = self.log.log_start_offset();
+        run_blocking_in_place(|| self.start_anew(start))?;
+        self.ask_again();
+        Err(StepEnd::Retry)
+    }
+
     fn append(&mut self) -> Result<(), StepEnd> {
+        self.check_initial_copy()?;
         let (start, end) = (self.log.log_start_offset(), self.log.log_end_offset());
         let first = Batch::parse(self.records).map_or(end, |(batch, _)| batch.base_offset());
         if start == end && first < end {

@@ -81,6 +81,7 @@ impl ReplicaState {
         self.role = ReplicaRole::Leading(LeaderState { machine, outputs: Vec::new() });
         self.transactions = TransactionGate::default();
         self.execute(context, &mut outputs);
+        self.step(context, LeaderInput::LogStart(self.log.log_start_offset()));
     }
 
     /// Stops to lead or to follow. Requests that wait are refused: a leader elsewhere may have

@@ -9,6 +9,8 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset};
 use milena_storage::Log;
 
+use super::initial_copy::InitialCopyState;
+
 /// The role of this broker in a partition.
 #[derive(Debug)]
 pub(super) enum ReplicaRole {
@@ -43,6 +45,7 @@ pub(super) struct FollowerState {
     pub(super) failed: Option<ErrorCode>,
     /// What the leader has acknowledged, as far as it told.
     pub(super) leader_high_watermark: Option<Offset>,
+    pub(super) initial_copy: InitialCopyState,
 }
 
 /// What a follower asks its leader for.

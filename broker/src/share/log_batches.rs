@@ -1,12 +1,15 @@
 //! The record batches that were read from a log for a share group.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use milena_cluster::share::partition::{AcquiredRange, LogBatch};
 use milena_protocol::ids::Offset;
 use milena_protocol::record::Batch;
-use milena_storage::{AbortedTransaction, ReadSlice};
+use milena_storage::{AbortedTransaction, ReadError, ReadSlice, StorageError};
 
 use crate::replicas::partition::Partition;
+use crate::system::blocking;
 
 /// A view of the log, and the batches in it.
 pub(super) struct LogBatches {
@@ -17,17 +20,20 @@ pub(super) struct LogBatches {
 impl LogBatches {
     /// The batches of a view that begin before `upper`. The last batch of a view may be cut, and
     /// does not count then.
-    pub(super) fn new(
+    ///
+    /// # Errors
+    /// When the aborted transactions among them cannot be determined.
+    pub(super) async fn new(
         slice: ReadSlice,
         partition: &Partition,
         upper: Offset,
         is_committed_only: bool,
-    ) -> Self {
-        let ReadSlice { records, first_offset } = slice;
-        let aborted = match is_committed_only && !records.is_empty() {
-            true => partition.reader().aborted_transactions(first_offset, upper),
+    ) -> Result<Self, ReadError> {
+        let aborted = match is_committed_only && !slice.records.is_empty() {
+            true => aborted_in(partition, &slice, upper).await?,
             false => Vec::new(),
         };
+        let records = slice.records;
         let mut batches = Vec::new();
         let mut rest: &[u8] = &records;
         while let Ok((batch, next)) = Batch::parse(rest)
@@ -41,7 +47,7 @@ impl LogBatches {
             });
             rest = next;
         }
-        Self { records, batches }
+        Ok(Self { records, batches })
     }
 
     /// Whether there is no whole batch.
@@ -78,6 +84,20 @@ impl LogBatches {
         let end = bytes_while(&|batch| batch.first <= last.last);
         self.records.slice(start..end)
     }
+}
+
+async fn aborted_in(
+    partition: &Partition,
+    slice: &ReadSlice,
+    upper: Offset,
+) -> Result<Vec<AbortedTransaction>, ReadError> {
+    if let Some(aborted) = partition.reader().aborted_in_memory(slice, upper) {
+        return Ok(aborted);
+    }
+    let (reader, slice) = (Arc::clone(partition.reader()), slice.clone());
+    let found = blocking::spawn(move || reader.aborted_in(&slice, upper)).await;
+    // The task is lost only when the broker stops.
+    found.unwrap_or(Err(StorageError::Deleted.into()))
 }
 
 fn is_aborted(batch: &Batch<'_>, aborted: &[AbortedTransaction]) -> bool {

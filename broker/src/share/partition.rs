@@ -157,8 +157,12 @@ impl LiveSharePartition {
             let range = self.state.lock().machine.next_range(now, upper, wish);
             let Some(range) = range else { return Ok(AcquiredRecords::default()) };
             let from = range.offsets.start;
-            let slice = match self.read_range(range.offsets.clone(), upper, limits).await {
-                Ok(slice) => slice,
+            let read = async {
+                let slice = self.read_range(range.offsets.clone(), upper, limits).await?;
+                LogBatches::new(slice, &self.partition, upper, self.is_committed_only()).await
+            };
+            let batches = match read.await {
+                Ok(batches) => batches,
                 // The records were deleted meanwhile.
                 Err(ReadError::OutOfRange { .. }) if from < self.log_start() => {
                     self.step(ShareInput::LogStart(self.log_start()));
@@ -171,7 +175,6 @@ impl LiveSharePartition {
                     return Err(code);
                 }
             };
-            let batches = LogBatches::new(slice, &self.partition, upper, self.is_committed_only());
             if batches.is_empty() || !batches.is_intact() {
                 return Ok(AcquiredRecords::default());
             }

@@ -96,6 +96,7 @@ pub struct CompactionCounts {
     pub removed_bytes: MonotonicCounter,
     uncleanable: AtomicUsize,
     dirtiest_percent: AtomicUsize,
+    retained_expired: AtomicU64,
 }
 
 impl CompactionCounts {
@@ -103,6 +104,12 @@ impl CompactionCounts {
     #[must_use]
     pub fn uncleanable(&self) -> usize {
         self.uncleanable.load(Ordering::Relaxed)
+    }
+
+    /// Tombstones and markers that the latest pass of each log kept beyond `delete.retention.ms`.
+    #[must_use]
+    pub fn retained_expired(&self) -> u64 {
+        self.retained_expired.load(Ordering::Relaxed)
     }
 
     /// The part of the dirtiest log that was never compacted, in percent.
@@ -199,6 +206,11 @@ impl NodeCounters {
     /// Sets the number of logs that cannot be compacted.
     pub fn set_uncleanable(&self, logs: usize) {
         self.compaction.uncleanable.store(logs, Ordering::Relaxed);
+    }
+
+    /// Sets the number of tombstones and markers that are kept beyond `delete.retention.ms`.
+    pub fn set_retained_expired(&self, records: u64) {
+        self.compaction.retained_expired.store(records, Ordering::Relaxed);
     }
 
     /// Sets the part of the dirtiest log that was never compacted, from 0 to 1.

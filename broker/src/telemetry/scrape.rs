@@ -171,6 +171,8 @@ impl MetricsCollector {
         page.gauge(&name, "Logs that cannot be compacted", counts.uncleanable())?;
         let name = format!("{prefix}_max_dirty_percent");
         page.gauge(&name, "The dirty part of the dirtiest log", counts.dirtiest_percent())?;
+        let help = "Tombstones and transaction markers kept beyond delete.retention.ms";
+        page.gauge("milena_compaction_retained_tombstones", help, counts.retained_expired())?;
         for (name, help, count) in [
             ("passes", "Logs that were compacted", &counts.passes),
             ("read_bytes", "Bytes that compaction read", &counts.read_bytes),

@@ -54,6 +54,8 @@ pub struct LeaderSettings {
 pub enum LeaderInput {
     /// The leader appended records; its new log end offset.
     Appended(Offset),
+    /// The leader's log starts here, after DeleteRecords or when the leadership begins.
+    LogStart(Offset),
     /// A follower fetched, and its log is a prefix of the leader's up to the fetch offset. Fetches
     /// that [`PartitionLeader::check_fetch`] refuses are ignored.
     Fetched(FollowerFetch),
@@ -90,6 +92,8 @@ pub struct PartitionLeader<R = KafkaReplicaRules> {
     standing: PartitionEpochState,
     settings: LeaderSettings,
     epoch_start: Offset,
+    /// A follower with earlier records would return deleted ones if it were elected.
+    log_start_offset: Offset,
     log_end_offset: Offset,
     high_watermark: Offset,
     followers: BTreeMap<NodeId, FollowerProgress>,
@@ -115,6 +119,7 @@ impl<R: ReplicaRules> PartitionLeader<R> {
             node,
             settings,
             epoch_start: log_end_offset,
+            log_start_offset: Offset::ZERO,
             log_end_offset,
             high_watermark: high_watermark.min(log_end_offset),
             followers: followers.collect(),
@@ -138,6 +143,9 @@ impl<R: ReplicaRules> PartitionLeader<R> {
         self.stepped_at = self.stepped_at.max(now);
         match input {
             LeaderInput::Appended(end) => self.log_end_offset = self.log_end_offset.max(end),
+            LeaderInput::LogStart(start) => {
+                self.log_start_offset = self.log_start_offset.max(start)
+            }
             LeaderInput::Fetched(fetch) => self.fetched(now, &fetch),
             LeaderInput::Learned(standing) => self.learn(standing),
             LeaderInput::Configured(settings) => self.settings = settings,
@@ -352,6 +360,7 @@ impl<R: ReplicaRules> PartitionLeader<R> {
             .end_offset
             .is_some_and(|end| R::may_join(end, self.high_watermark, self.epoch_start));
         has_enough
+            && progress.log_start_offset >= self.log_start_offset
             && progress.has_fetched_since
             && progress.is_fetching(now, self.settings.max_lag)
             && self.is_eligible(id, now)
@@ -486,6 +495,20 @@ impl<R: ReplicaRules> PartitionLeader<R> {
     #[must_use]
     pub fn is_waited_for(&self, follower: NodeId) -> bool {
         self.is_counted(follower)
+    }
+
+    /// The lowest log start offset of the leader, which is given, and of the followers that are
+    /// live or could be elected. With fewer than `min.insync.replicas` in sync, a replica outside
+    /// the ISR may be eligible (KIP-966), so all count.
+    #[must_use]
+    pub fn low_watermark(&self, log_start_offset: Offset) -> Offset {
+        let counts = |id: NodeId| {
+            !self.has_enough()
+                || self.is_counted(id)
+                || self.peer(id).is_some_and(|it| it.is_active)
+        };
+        let counted = self.followers.iter().filter(|(id, _)| counts(**id));
+        counted.map(|(_, progress)| progress.log_start_offset).fold(log_start_offset, Offset::min)
     }
 
     /// The followers, in sync or not.

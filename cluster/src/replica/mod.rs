@@ -9,6 +9,7 @@ pub mod quota;
 pub mod read_replica;
 mod rules;
 mod throttled;
+pub mod tombstones;
 
 pub use follower::PartitionFollower;
 pub use leader::{LeaderInput, LeaderOutput, LeaderSettings, LeadershipStart, PartitionLeader};

@@ -8,7 +8,8 @@
 //!
 //! A batch that first keeps a tombstone, or a marker whose transaction is gone, is given its
 //! horizon: now and `delete.retention.ms` (KIP-534). A batch of which nothing is left stays without
-//! records if it says the last sequence or epoch of a producer.
+//! records if it says the last sequence or epoch of a producer, or where a leader epoch begins.
+//! `expiry` has the further conditions for removing tombstones and markers.
 //!
 //! The last record before the bound of a pass always stays: the log, or the part of it that
 //! consumers may see, may end there. Replicas reach the end by its batch, and consumers that
@@ -17,19 +18,21 @@
 
 use std::collections::HashMap;
 
-use milena_protocol::ids::{Offset, ProducerId, Timestamp};
+use milena_protocol::ids::{LeaderEpoch, Offset, ProducerId, Timestamp};
 use milena_protocol::record::batch::Batch;
 use milena_protocol::record::compression::{Compression, CompressionError, decompress};
-use milena_protocol::record::rebuild::{self, Kept};
-use milena_protocol::record::record::Records;
+use milena_protocol::record::rebuild::{self, Kept, RebuildError, stream};
+use milena_protocol::record::record::Record;
 
-use super::offsets::{KeyHash, OffsetMap};
+use super::expiry::{ExpiryBounds, delete_horizon, is_expired};
+use super::offsets::OffsetMap;
+use super::selection::{RecordSelection, RecordSummary, UnreadableBatch, outline};
 use super::transactions::TransactionTracker;
 use crate::index::AbortedTransaction;
 use crate::producers::LastTrace;
 
-/// Batches that decompress to more than this stay as they are, and their records replace none. That
-/// costs space and loses nothing.
+/// Batches that decompress to more than this are read one record at a time. A batch with a record
+/// of more than this stays as it is, and so do all later tombstones.
 pub(super) const PLAIN_LIMIT_BYTES: usize = 32 << 20;
 
 /// Memory that is used again from batch to batch.
@@ -42,21 +45,24 @@ pub(super) struct FilterBuffers {
     batch: Vec<u8>,
 }
 
-/// The batch cannot be read, though its checksum matches.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct UnreadableBatch;
-
 /// What decides which records stay.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct FilterContext<'r> {
     pub(super) offsets: &'r OffsetMap,
     pub(super) last_traces: &'r HashMap<ProducerId, LastTrace>,
     pub(super) now: Timestamp,
-    /// Tombstones and markers stay although their horizon has passed.
-    pub(super) keeps_expired: bool,
     pub(super) delete_retention_ms: i64,
     /// Nothing from here on may be compacted now.
     pub(super) bound: Offset,
+}
+
+/// What a pass carries from batch to batch.
+#[derive(Debug)]
+pub(super) struct FilterState {
+    pub(super) transactions: TransactionTracker,
+    pub(super) expiry: ExpiryBounds,
+    /// A batch of a later leader epoch leaves a trace, so that the epochs can be rebuilt.
+    pub(super) last_epoch: LeaderEpoch,
 }
 
 /// What becomes of a batch.
@@ -102,17 +108,58 @@ impl FilterBuffers {
         from: Offset,
         offsets: &mut OffsetMap,
     ) -> Result<bool, UnreadableBatch> {
-        let Some(plain) = Self::plain(&mut self.plain, batch)? else { return Ok(true) };
-        outline(batch, plain, offsets, &mut self.outlines)?;
-        for record in &self.outlines {
+        let mut has_room = true;
+        self.visit_summaries(batch, offsets, |record, offsets| {
             if let Some(key) = record.key
+                && has_room
                 && record.offset >= from
                 && !offsets.put(key, record.offset)
             {
                 offsets.set_end(record.offset);
-                return Ok(false);
+                has_room = false;
             }
+        })?;
+        Ok(has_room)
+    }
+
+    /// Puts the tombstones of a batch into the map, up to half of its capacity, and lowers the
+    /// bound to the first one that does not fit.
+    pub(super) fn record_tombstones(
+        &mut self,
+        batch: &Batch<'_>,
+        offsets: &mut OffsetMap,
+        expiry: &mut ExpiryBounds,
+    ) -> Result<(), UnreadableBatch> {
+        let is_complete = self.visit_summaries(batch, offsets, |record, offsets| {
+            if let Some(key) = record.key
+                && !record.has_value
+                && record.offset < expiry.tombstones
+                && (offsets.is_half_full() || !offsets.put(key, record.offset))
+            {
+                expiry.keep_tombstones_from(record.offset);
+            }
+        })?;
+        if !is_complete {
+            expiry.keep_tombstones_from(batch.base_offset());
         }
+        Ok(())
+    }
+
+    /// Visits the records of a batch. Returns false if one is too large to read on.
+    fn visit_summaries(
+        &mut self,
+        batch: &Batch<'_>,
+        offsets: &mut OffsetMap,
+        mut visit: impl FnMut(RecordSummary, &mut OffsetMap),
+    ) -> Result<bool, UnreadableBatch> {
+        let Some(plain) = Self::plain(&mut self.plain, batch)? else {
+            self.plain = Vec::new();
+            return is_within_limit(stream::visit_records(batch, PLAIN_LIMIT_BYTES, |record| {
+                visit(RecordSummary::of(batch, record, offsets), offsets);
+            }));
+        };
+        outline(batch, plain, offsets, &mut self.outlines)?;
+        self.outlines.iter().for_each(|record| visit(*record, offsets));
         Ok(true)
     }
 
@@ -120,11 +167,14 @@ impl FilterBuffers {
     pub(super) fn filter_batch(
         &mut self,
         batch: &Batch<'_>,
-        transactions: &mut TransactionTracker,
+        walk: &mut FilterState,
         rules: &FilterContext<'_>,
     ) -> Result<FilterResult<'_>, UnreadableBatch> {
+        let FilterState { transactions, expiry, last_epoch } = walk;
         let is_last = batch.next_offset() >= rules.bound;
-        let must_leave_trace = is_last || is_last_trace(batch, rules);
+        let begins_epoch = batch.leader_epoch() > *last_epoch;
+        *last_epoch = batch.leader_epoch().max(*last_epoch);
+        let must_leave_trace = is_last || begins_epoch || is_last_trace(batch, rules);
         if !batch.attributes().is_control() {
             let is_aborted = transactions.records(batch);
             let fate = if is_aborted && is_last && batch.record_count() > 0 {
@@ -133,15 +183,16 @@ impl FilterBuffers {
             } else if is_aborted || batch.record_count() == 0 {
                 self.without_records(batch, must_leave_trace)
             } else {
-                self.keep_last_records(batch, rules, must_leave_trace)?
+                self.keep_last_records(batch, rules, expiry, must_leave_trace)?
             };
             return Ok(FilterResult { retention: fate, aborts: None });
         }
         let marker = transactions.marker(batch);
         let horizon = delete_horizon(batch);
-        let has_passed =
-            !rules.keeps_expired && horizon.is_some_and(|horizon| horizon <= rules.now);
-        let fate = if batch.record_count() == 0 || (marker.may_go && has_passed && !is_last) {
+        let is_due = marker.may_go && is_expired(batch, rules.now) && !is_last;
+        let is_replicated = batch.last_offset() < expiry.markers;
+        expiry.retained += u64::from(is_due && !is_replicated);
+        let fate = if batch.record_count() == 0 || (is_due && is_replicated) {
             self.without_records(batch, must_leave_trace)
         } else if marker.may_go && horizon.is_none() {
             self.set_delete_horizon(batch, rules)?
@@ -197,82 +248,56 @@ impl FilterBuffers {
         &mut self,
         batch: &Batch<'_>,
         rules: &FilterContext<'_>,
+        expiry: &mut ExpiryBounds,
         must_leave_trace: bool,
     ) -> Result<BatchRetention<'_>, UnreadableBatch> {
-        let Some(plain) = Self::plain(&mut self.plain, batch)? else {
+        let mut selection =
+            RecordSelection::new(batch, rules.offsets, rules.now, rules.bound, expiry);
+        let plain = Self::plain(&mut self.plain, batch)?;
+        let summarize = |record: &Record<'_>| RecordSummary::of(batch, record, rules.offsets);
+        if let Some(plain) = plain {
+            outline(batch, plain, rules.offsets, &mut self.outlines)?;
+            self.kept.clear();
+            self.kept.extend(self.outlines.iter().map(|record| selection.select(record)));
+        } else if !is_within_limit(stream::visit_records(batch, PLAIN_LIMIT_BYTES, |record| {
+            selection.select(&summarize(record));
+        }))? {
+            expiry.keep_tombstones_from(batch.base_offset());
             return Ok(BatchRetention::Retain);
-        };
+        }
+        expiry.retained += selection.expired;
         let horizon = delete_horizon(batch);
-        let keeps_tombstones =
-            rules.keeps_expired || horizon.is_none_or(|horizon| rules.now < horizon);
-        outline(batch, plain, rules.offsets, &mut self.outlines)?;
-        self.kept.clear();
-        let (mut count, mut has_tombstones) = (0, false);
-        for record in &self.outlines {
-            let stays = record.should_retain(rules.offsets, keeps_tombstones);
-            has_tombstones |= stays && !record.has_value;
-            count += usize::from(stays);
-            self.kept.push(stays);
-        }
-        if batch.next_offset() >= rules.bound
-            && let Some(last @ false) = self.kept.last_mut()
-        {
-            *last = true;
-            count += 1;
-        }
-        let needs_horizon = has_tombstones && horizon.is_none();
-        if count == 0 {
+        // The time counts from the pass that removes the older values.
+        let needs_horizon = selection.has_tombstones
+            && horizon.is_none()
+            && batch.next_offset() <= rules.offsets.end();
+        if selection.kept == 0 {
             return Ok(self.without_records(batch, must_leave_trace));
         }
-        if count == self.kept.len() && !needs_horizon {
+        if selection.kept == batch.record_count() && !needs_horizon {
             return Ok(BatchRetention::Retain);
         }
         let delete_horizon = if needs_horizon { Some(new_horizon(rules)) } else { horizon };
-        let kept = Kept { records: &self.kept, delete_horizon };
-        rebuild::rebuild(batch, plain, kept, &mut self.records, &mut self.batch)
-            .map_err(|_| UnreadableBatch)?;
+        let rebuilt = if let Some(plain) = plain {
+            let kept = Kept { records: &self.kept, delete_horizon };
+            rebuild::rebuild(batch, plain, kept, &mut self.records, &mut self.batch)
+        } else {
+            let is_kept = |record: &Record<'_>| selection.is_kept(&summarize(record));
+            stream::rebuild(batch, PLAIN_LIMIT_BYTES, is_kept, delete_horizon, &mut self.batch)
+        };
+        if !is_within_limit(rebuilt)? {
+            expiry.keep_tombstones_from(batch.base_offset());
+            return Ok(BatchRetention::Retain);
+        }
         Ok(BatchRetention::Rewrite(&self.batch))
     }
 }
 
-/// What the filter needs of a record.
-#[derive(Clone, Copy, Debug)]
-struct RecordSummary {
-    key: Option<KeyHash>,
-    offset: Offset,
-    has_value: bool,
-}
-
-/// Outlines a batch's records. All of them before the map is asked about the first: the map is
-/// larger than the caches, and so the processor waits for several entries at a time.
-fn outline(
-    batch: &Batch<'_>,
-    plain: &[u8],
-    offsets: &OffsetMap,
-    outlines: &mut Vec<RecordSummary>,
-) -> Result<(), UnreadableBatch> {
-    outlines.clear();
-    let mut records = Records::new(plain, batch.record_count());
-    for record in &mut records {
-        let record = record.map_err(|_| UnreadableBatch)?;
-        outlines.push(RecordSummary {
-            key: record.key.map(|key| offsets.hash(key)),
-            offset: batch.base_offset().plus(i64::from(record.offset_delta)),
-            has_value: record.value.is_some(),
-        });
-    }
-    if records.has_rest() { Err(UnreadableBatch) } else { Ok(()) }
-}
-
-impl RecordSummary {
-    fn should_retain(&self, offsets: &OffsetMap, keeps_tombstones: bool) -> bool {
-        if self.offset >= offsets.end() {
-            return true;
-        }
-        // A log may have been made a compacted one after records without keys were written to it.
-        let Some(key) = self.key else { return false };
-        (self.has_value || keeps_tombstones)
-            && offsets.get(key).is_none_or(|last| self.offset >= last)
+fn is_within_limit(result: Result<(), RebuildError>) -> Result<bool, UnreadableBatch> {
+    match result {
+        Ok(()) => Ok(true),
+        Err(RebuildError::TooLarge) => Ok(false),
+        Err(_) => Err(UnreadableBatch),
     }
 }
 
@@ -284,10 +309,6 @@ fn is_last_trace(batch: &Batch<'_>, rules: &FilterContext<'_>) -> bool {
         }
         None => false,
     }
-}
-
-fn delete_horizon(batch: &Batch<'_>) -> Option<Timestamp> {
-    batch.attributes().has_delete_horizon().then(|| batch.base_timestamp())
 }
 
 fn new_horizon(rules: &FilterContext<'_>) -> Timestamp {

@@ -6,6 +6,8 @@
 //! | `budget` | how much memory a pass may take, and how much IO |
 //! | `offsets` | which offset is the last of each key |
 //! | `transactions` | what is decided about the batch at hand |
+//! | `expiry` | which tombstones and markers may be removed |
+//! | `selection` | which records of a batch stay |
 //! | `filter` | what is left of one batch |
 //! | `walk` | all batches of a segment, read and checked within the budget |
 //! | `output` | the files of a new segment |
@@ -13,12 +15,14 @@
 //! | `run` | the handle through which a log is compacted |
 
 mod budget;
+mod expiry;
 mod filter;
 mod offsets;
 mod output;
 mod pass;
 mod plan;
 mod run;
+mod selection;
 mod transactions;
 mod walk;
 

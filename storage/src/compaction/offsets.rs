@@ -48,6 +48,11 @@ impl OffsetMap {
         self.used
     }
 
+    /// Whether half of its capacity is used.
+    pub(super) fn is_half_full(&self) -> bool {
+        self.used >= self.most / 2
+    }
+
     /// The map covers the log up to this offset.
     pub(super) fn end(&self) -> Offset {
         self.end

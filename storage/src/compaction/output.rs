@@ -8,9 +8,10 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use milena_protocol::ids::Offset;
+use milena_protocol::ids::{Offset, Timestamp};
 use milena_protocol::record::batch::Batch;
 
+use super::expiry::delete_horizon;
 use super::walk::{IoPacer, SegmentPosition};
 use crate::disk::OpenMode;
 use crate::error::{CompactError, StorageError};
@@ -29,6 +30,7 @@ pub(super) struct SegmentWriter<'s> {
     since_index: usize,
     written: usize,
     largest: TimestampOffset,
+    earliest_delete_horizon: Timestamp,
     /// Something differs from the one segment that this one replaces.
     pub(super) is_changed: bool,
 }
@@ -78,6 +80,7 @@ impl<'s> SegmentWriter<'s> {
             since_index: 0,
             written: 0,
             largest: TimestampOffset::NONE,
+            earliest_delete_horizon: Timestamp(i64::MAX),
             is_changed: false,
         })
     }
@@ -96,6 +99,9 @@ impl<'s> SegmentWriter<'s> {
         }
         self.largest.observe(batch.max_timestamp(), batch.last_offset());
         self.segment.observe(batch.record_count());
+        if let Some(horizon) = delete_horizon(&batch).filter(|_| !batch.attributes().is_control()) {
+            self.earliest_delete_horizon = self.earliest_delete_horizon.min(horizon);
+        }
         if self.since_index > self.index_interval_bytes {
             self.segment.index(batch.last_offset(), position, self.largest);
             self.since_index = 0;
@@ -136,7 +142,8 @@ impl<'s> SegmentWriter<'s> {
     pub(super) fn finish(mut self, reins: &mut IoPacer<'_>) -> Result<Segment, CompactError> {
         self.flush(reins)?;
         let environment = &*self.state.environment;
-        let Self { segment, files, largest, written, .. } = self;
+        let Self { segment, files, largest, written, earliest_delete_horizon, .. } = self;
+        segment.earliest_delete_horizon.get_or_init(|| earliest_delete_horizon);
         segment.note_time(largest);
         environment.check_io("sync a compacted segment", environment.disk.sync_data(&files.log))?;
         let indexes = write_indexes(self.state, &segment, &files);

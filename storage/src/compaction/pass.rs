@@ -1,7 +1,8 @@
 //! One pass over a log.
 //!
-//! 1. Learn: the dirty part is read, and the last offset of each key is put into the map, until its
-//!    memory is used up. The pass covers the log up to there.
+//! 1. Learn: the tombstones that are about to expire are put into the map. Then the dirty part is
+//!    read, and the last offset of each key is put there, until the map's memory is used up. The
+//!    pass covers the log up to there.
 //! 2. Write: from the log's beginning to where the map ends, each group of segments is written into
 //!    one new segment without the records that are replaced.
 //! 3. Swap: the new segment takes the place of the old ones, in memory and on the disk (`swap.rs`).
@@ -15,22 +16,24 @@ use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use milena_protocol::ids::{Offset, ProducerId, Timestamp};
+use milena_protocol::ids::{LeaderEpoch, Offset, ProducerId, Timestamp};
 
 use super::budget::CompactionBudget;
-use super::filter::{BatchRetention, FilterBuffers, FilterContext, UnreadableBatch};
+use super::expiry::{self, ExpiryBounds};
+use super::filter::{BatchRetention, FilterBuffers, FilterContext, FilterState};
 use super::offsets::OffsetMap;
 use super::output::{self, SegmentWriter};
 use super::plan::{self, CompactionAssessment, SegmentSize};
+use super::selection::UnreadableBatch;
 use super::transactions::TransactionTracker;
 use super::walk::{IoPacer, visit_segment_batches};
 use crate::checkpoint::DurabilityLevel;
 use crate::config::LogConfig;
+use crate::derived::aborted::AbortedSearch;
+use crate::derived::transaction_check;
 use crate::error::{CompactError, StorageError};
 use crate::ledger::CheckpointFile;
-use crate::place::LogPlace;
 use crate::producers::LastTrace;
-use crate::reader::LogReader;
 use crate::segment::{Segment, SegmentFileKind};
 use crate::state::{LogState, SegmentList};
 use crate::swap;
@@ -52,6 +55,8 @@ pub struct CompactionStats {
     pub before_segments: usize,
     /// Segments that they became.
     pub after_segments: usize,
+    /// Tombstones and markers that stayed although `delete.retention.ms` has passed.
+    pub retained_expired: u64,
 }
 
 /// A pass under way.
@@ -85,6 +90,7 @@ impl<'p> CompactionPass<'p> {
     pub(super) fn run(
         mut self,
         budget: &CompactionBudget,
+        replicated_end: Offset,
     ) -> Result<CompactionStats, CompactError> {
         let end = self.assessment.first_uncleanable_offset;
         let segments = self.segments_below(end);
@@ -94,7 +100,9 @@ impl<'p> CompactionPass<'p> {
             let _ = segment.largest(&self.state.environment);
         }
         self.forget_tail_mark(end)?;
-        let offsets = self.build_offset_map(&segments, budget)?;
+        let replicated_end = if self.copies.0 { Offset::NONE } else { replicated_end };
+        let mut expiry = ExpiryBounds::new(replicated_end, self.assessment.first_dirty_offset);
+        let offsets = self.build_offset_map(&segments, budget, &mut expiry)?;
         let known = segments.partition_point(|segment| segment.base_offset < offsets.end());
         let segments = segments.get(..known).unwrap_or_default();
         let mut done = CompactionStats {
@@ -104,13 +112,22 @@ impl<'p> CompactionPass<'p> {
             ..CompactionStats::default()
         };
         let start = segments.first().map_or(end, |segment| segment.base_offset);
-        let mut transactions = self.transactions_from(start, end);
+        let mut walk = FilterState {
+            transactions: self.transactions_from(start, end)?,
+            expiry,
+            // A log with one epoch needs no batch to show where that begins.
+            last_epoch: match self.state.epochs.read().entries() {
+                [only] if self.state.log_start() <= start => only.epoch,
+                _ => LeaderEpoch::NONE,
+            },
+        };
         for group in plan::group(&self.sizes(segments, end), &self.config) {
             let sources = segments.get(group).unwrap_or_default();
             done.before_bytes += sources.iter().map(|segment| segment.size()).sum::<u64>();
-            done.after_bytes += self.compact_segments(sources, &offsets, &mut transactions)?;
+            done.after_bytes += self.compact_segments(sources, &offsets, &mut walk)?;
             done.after_segments += 1;
         }
+        done.retained_expired = walk.expiry.retained;
         done.read_bytes = self.pacer.read_bytes;
         self.checkpoint_clean_offset(offsets.end())?;
         Ok(done)
@@ -138,27 +155,78 @@ impl<'p> CompactionPass<'p> {
     }
 
     /// A walk that begins at `from`: a transaction that ended before would be taken for open.
-    fn transactions_from(&self, from: Offset, end: Offset) -> TransactionTracker {
-        let reader = LogReader::new(LogPlace::new(Arc::clone(self.state)));
-        TransactionTracker::new(reader.aborted_transactions(from, end))
+    fn transactions_from(
+        &self,
+        from: Offset,
+        end: Offset,
+    ) -> Result<TransactionTracker, CompactError> {
+        let search = AbortedSearch { from, upper: end, records: None };
+        Ok(TransactionTracker::new(search.run(self.state)?))
     }
 
-    /// Learns the last offset of each key of the dirty part.
+    /// Puts the expired tombstones of a segment into the map. Those that do not fit into half of it
+    /// stay until a later pass.
+    fn map_expired_tombstones(
+        &mut self,
+        segment: &Segment,
+        end: Offset,
+        offsets: &mut OffsetMap,
+        expiry: &mut ExpiryBounds,
+    ) -> Result<(), CompactError> {
+        let mut transactions = self.transactions_from(segment.base_offset, end)?;
+        let (scratch, now) = (&mut self.scratch, self.now);
+        let mut earliest = Timestamp(i64::MAX);
+        visit_segment_batches(&self.state.environment, segment, 0, &mut self.pacer, |step, _| {
+            let batch = &step.batch;
+            if batch.attributes().is_control() {
+                transactions.marker(batch);
+                return Ok(true);
+            }
+            earliest = expiry::delete_horizon(batch).map_or(earliest, |it| it.min(earliest));
+            if !transactions.records(batch)
+                && expiry::is_expired(batch, now)
+                && batch.base_offset() < expiry.tombstones
+            {
+                let mapped = scratch.record_tombstones(batch, offsets, expiry);
+                mapped.map_err(|UnreadableBatch| step.place.damaged())?;
+            }
+            Ok(true)
+        })?;
+        segment.earliest_delete_horizon.get_or_init(|| earliest);
+        Ok(())
+    }
+
+    /// Learns the offsets of expired tombstones, and the last offset of each key of the dirty part.
     fn build_offset_map(
         &mut self,
         segments: &[Arc<Segment>],
         budget: &CompactionBudget,
+        expiry: &mut ExpiryBounds,
     ) -> Result<OffsetMap, CompactError> {
-        let environment = &*self.state.environment;
+        let state = self.state;
+        let environment = &*state.environment;
         let from = self.assessment.first_dirty_offset;
         let end = self.assessment.first_uncleanable_offset;
-        let keys_at_most = end.0.saturating_sub(from.0).max(0).unsigned_abs();
-        let (entries, most) = budget.entries(keys_at_most);
+        let ends = segments.iter().skip(1).map(|next| next.base_offset).chain([end]);
+        let may_expire = |(segment, _): &(&Arc<Segment>, Offset)| {
+            segment.base_offset < expiry.tombstones
+                && segment.earliest_delete_horizon.get().is_none_or(|it| *it <= self.now)
+        };
+        let expiring: Vec<_> = segments.iter().zip(ends).filter(may_expire).collect();
+        let expiring_offsets: i64 = expiring.iter().map(|(it, end)| end.0 - it.base_offset.0).sum();
+        let dirty_offsets = end.0.saturating_sub(from.0).max(0);
+        let keys_at_most = dirty_offsets.saturating_add(expiring_offsets.saturating_mul(2));
+        let (entries, most) = budget.entries(keys_at_most.unsigned_abs());
         let mut offsets = OffsetMap::new(entries, most);
+        for (segment, end) in expiring {
+            if segment.base_offset < expiry.tombstones {
+                self.map_expired_tombstones(segment, end, &mut offsets, expiry)?;
+            }
+        }
         offsets.set_end(from);
         let first = segments.partition_point(|segment| segment.base_offset <= from);
         let dirty = segments.get(first.saturating_sub(1)..).unwrap_or_default();
-        let mut transactions = self.transactions_from(from, end);
+        let mut transactions = self.transactions_from(from, end)?;
         let scratch = &mut self.scratch;
         for (index, segment) in dirty.iter().enumerate() {
             let Some(map) = segment.map(environment)? else { continue };
@@ -210,11 +278,11 @@ impl<'p> CompactionPass<'p> {
         &mut self,
         sources: &[Arc<Segment>],
         offsets: &OffsetMap,
-        transactions: &mut TransactionTracker,
+        walk: &mut FilterState,
     ) -> Result<u64, CompactError> {
         let Some(base) = sources.first().map(|segment| segment.base_offset) else { return Ok(0) };
         let last_traces = self.state.tail.lock().producers.last_traces();
-        let written = self.write_files(sources, offsets, transactions, &last_traces);
+        let written = self.write_files(sources, offsets, walk, &last_traces);
         let result = written.and_then(|new| match new {
             Some(new) => self.replace_segments(sources, new),
             None => {
@@ -234,7 +302,7 @@ impl<'p> CompactionPass<'p> {
         &mut self,
         sources: &[Arc<Segment>],
         offsets: &OffsetMap,
-        transactions: &mut TransactionTracker,
+        walk: &mut FilterState,
         last_traces: &HashMap<ProducerId, LastTrace>,
     ) -> Result<Option<Segment>, CompactError> {
         let environment = &*self.state.environment;
@@ -246,14 +314,13 @@ impl<'p> CompactionPass<'p> {
             offsets,
             last_traces,
             now: self.now,
-            keeps_expired: self.copies.0,
             delete_retention_ms: self.config.delete_retention_ms,
             bound: self.assessment.first_uncleanable_offset,
         };
         let scratch = &mut self.scratch;
         for segment in sources {
             visit_segment_batches(environment, segment, 0, &mut self.pacer, |step, reins| {
-                let verdict = scratch.filter_batch(&step.batch, transactions, &rules);
+                let verdict = scratch.filter_batch(&step.batch, walk, &rules);
                 let verdict = verdict.map_err(|UnreadableBatch| step.place.damaged())?;
                 output.is_changed |= verdict.retention != BatchRetention::Retain;
                 match verdict.retention {
@@ -307,6 +374,9 @@ impl<'p> CompactionPass<'p> {
             let error = std::io::Error::other(error.to_string());
             return Err(environment.health.take_offline("swap a compacted segment", &error).into());
         }
+        // Without this file the next process scans the segment once.
+        let checked = transaction_check::write_sealed(disk, &new);
+        let _ = environment.check_io("write a transaction check", checked);
         let tail = state.tail.lock();
         // A roll may have added to the list since; all other changes wait for `replacing`.
         let mut segments = SegmentList::clone(&state.segments.load());

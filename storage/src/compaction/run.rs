@@ -18,11 +18,19 @@ use crate::state::{LogState, SegmentList};
 #[derive(Clone, Debug)]
 pub struct CompactionHandle {
     state: Arc<LogState>,
+    replicated_end: Offset,
 }
 
 impl CompactionHandle {
     pub(crate) fn new(state: Arc<LogState>) -> Self {
-        Self { state }
+        Self { state, replicated_end: Offset(i64::MAX) }
+    }
+
+    /// A handle whose passes keep all tombstones and transaction markers from an offset on, because
+    /// another replica may lack them. The offset must have been determined after the previous pass.
+    #[must_use]
+    pub fn with_replicated_end(self, replicated_end: Offset) -> Self {
+        Self { replicated_end, ..self }
     }
 
     /// The topic's name.
@@ -166,7 +174,8 @@ impl CompactionHandle {
             return Ok(None);
         }
         let reins = IoPacer::new(budget, pace);
-        let result = CompactionPass::new(&self.state, config, assessment, now, reins).run(budget);
+        let pass = CompactionPass::new(&self.state, config, assessment, now, reins);
+        let result = pass.run(budget, self.replicated_end);
         // Errors of a log that was deleted during the pass are of no interest.
         self.state.ensure_available()?;
         result.map(Some)

@@ -75,7 +75,8 @@ impl TransactionTracker {
                 let open = self.open_aborted.remove(&producer_id);
                 let aborts =
                     open.and_then(|(transaction, was_there)| was_there.then_some(transaction));
-                (aborts.is_none(), aborts)
+                let has_unindexed_batches = self.open_committed.remove(&producer_id);
+                (aborts.is_none() && !has_unindexed_batches, aborts)
             }
             Some(ControlType::Commit) => (!self.open_committed.remove(&producer_id), None),
             _ => (false, None),

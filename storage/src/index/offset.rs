@@ -146,6 +146,11 @@ impl OffsetIndex {
         self.map.store(None);
     }
 
+    /// The entries in memory, as a file holds them.
+    pub(crate) fn encode_recent(&self) -> Vec<u8> {
+        (0..self.recent.len()).flat_map(|index| self.recent.at(index).to_be_bytes()).collect()
+    }
+
     /// Appends to the file what is only in memory. One thread at a time.
     pub(crate) fn persist(&self, disk: &dyn Disk, file: &File) -> io::Result<()> {
         let from = self.persisted.load(Ordering::Relaxed);

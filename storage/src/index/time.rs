@@ -77,7 +77,7 @@ impl TimeIndex {
     }
 
     /// Where to start looking for the first record at or after `timestamp`: the relative offset
-    /// of the last entry below it. `file` is the content of the index file.
+    /// of an entry below it. `file` is the content of the index file.
     pub(crate) fn floor(&self, file: &[u8], timestamp: Timestamp) -> u32 {
         let below = |entry: &TimeEntry| entry.timestamp < timestamp;
         let count = self.recent.partition_point(below);
@@ -87,8 +87,19 @@ impl TimeIndex {
         let (entries, _) = file.as_chunks::<ENTRY_BYTES>();
         let entries = entries.get(..self.in_file.min(entries.len())).unwrap_or_default();
         let count = entries.partition_point(|entry| below(&decode(*entry)));
-        let last = count.checked_sub(1).and_then(|last| entries.get(last));
-        last.map_or(0, |entry| decode(*entry).relative_offset)
+        let entries = entries.get(..count).unwrap_or_default();
+        let mut pairs = entries.windows(2).rev();
+        pairs.find_map(|pair| Self::safe_floor(pair.as_flattened(), timestamp)).unwrap_or(0)
+    }
+
+    /// The relative offset of the first of two consecutive entries, if they are in order and below
+    /// a timestamp. No record before that offset reaches the timestamp, even if one of the two
+    /// entries is damaged.
+    pub(crate) fn safe_floor(pair: &[u8], timestamp: Timestamp) -> Option<u32> {
+        let (first, second) = (Self::entry_of(pair, 0)?, Self::entry_of(pair, 1)?);
+        let is_ordered =
+            first.timestamp < second.timestamp && first.relative_offset < second.relative_offset;
+        (is_ordered && second.timestamp < timestamp).then_some(first.relative_offset)
     }
 
     /// How many entries at the front of `bytes` are plausible and lie below an offset, and the
@@ -122,12 +133,17 @@ impl TimeIndex {
         start: usize,
         entries: &[TimeEntry],
     ) -> io::Result<()> {
+        disk.write_at(file, &Self::encode(entries), (start * ENTRY_BYTES) as u64)
+    }
+
+    /// Entries as a file holds them.
+    pub(crate) fn encode(entries: &[TimeEntry]) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(entries.len() * ENTRY_BYTES);
         for entry in entries {
             bytes.extend_from_slice(&entry.timestamp.0.to_be_bytes());
             bytes.extend_from_slice(&entry.relative_offset.to_be_bytes());
         }
-        disk.write_at(file, &bytes, (start * ENTRY_BYTES) as u64)
+        bytes
     }
 }
 
@@ -151,7 +167,7 @@ mod tests {
 
     /// A search by time would skip records.
     #[test]
-    fn floor_is_the_last_entry_below() {
+    fn floor_is_an_entry_below() {
         let mut index = TimeIndex::default();
         index.push(entry(100, 5));
         index.push(entry(100, 9));
@@ -164,7 +180,7 @@ mod tests {
         file.read_to_end(&mut bytes).unwrap();
         assert_eq!(bytes.len(), 24);
         index.push(entry(300, 20));
-        for (timestamp, offset) in [(100, 0), (101, 5), (200, 5), (201, 10), (301, 20)] {
+        for (timestamp, offset) in [(100, 0), (101, 0), (200, 0), (201, 5), (301, 20)] {
             assert_eq!(index.floor(&bytes, Timestamp(timestamp)), offset, "{timestamp}");
         }
         bytes.extend_from_slice(&[0; 24]);

@@ -32,6 +32,8 @@ pub struct AbortedTransaction {
 pub(crate) struct TransactionIndex {
     entries: Vec<AbortedTransaction>,
     persisted: usize,
+    /// How many of the first entries were read from the file.
+    loaded: usize,
 }
 
 impl TransactionIndex {
@@ -41,7 +43,23 @@ impl TransactionIndex {
         let entries: Vec<AbortedTransaction> =
             chunks.iter().map_while(decode).take_while(|entry| entry.last_offset < below).collect();
         let persisted = entries.len();
-        Self { entries, persisted }
+        Self { entries, persisted, loaded: persisted }
+    }
+
+    /// Replaces the entries that were read from the file. All entries count as unwritten then.
+    pub(crate) fn replace_loaded(&mut self, rebuilt: Vec<AbortedTransaction>) {
+        let replaced = std::mem::replace(&mut self.loaded, rebuilt.len());
+        self.entries.splice(..replaced, rebuilt);
+        self.persisted = 0;
+    }
+
+    /// The CRC-32 of the entries whose markers are below an offset.
+    pub(crate) fn checksum_below(&self, end: Offset) -> u32 {
+        let mut hasher = crc32fast::Hasher::new();
+        for entry in self.entries.iter().filter(|entry| entry.last_offset < end) {
+            hasher.update(&encode(entry));
+        }
+        hasher.finalize()
     }
 
     /// The entries of a file's content.

@@ -376,6 +376,7 @@ impl LogRelocation {
                 has_producers: true,
                 largest_timestamp: Timestamp::NONE,
                 largest_offset: Offset::NONE,
+                epochs_checksum: None,
             }),
         };
         let config = (*source.config.load_full()).clone();

@@ -21,11 +21,12 @@ const SYNC_EVERY_BYTES: u64 = 32 << 20;
 const PROBE_BYTES: usize = 8 << 20;
 
 /// The files that are copied. The log goes last: it makes the segment.
-const KINDS: [SegmentFileKind; 5] = [
+const KINDS: [SegmentFileKind; 6] = [
     SegmentFileKind::Snapshot,
     SegmentFileKind::OffsetIndex,
     SegmentFileKind::TimeIndex,
     SegmentFileKind::TransactionIndex,
+    SegmentFileKind::TransactionCheck,
     SegmentFileKind::Log,
 ];
 

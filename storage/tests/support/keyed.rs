@@ -101,7 +101,7 @@ pub fn end(log: &mut Log, producer: i64, epoch: i16, marker: ControlType) -> App
 fn records_of(batch: &Batch<'_>, from: Offset, found: &mut Vec<Found>) {
     let mut plain = Vec::new();
     let codec = batch.attributes().codec().unwrap();
-    decompress(codec, batch.records_bytes(), 1 << 24, &mut plain).unwrap();
+    decompress(codec, batch.records_bytes(), 1 << 26, &mut plain).unwrap();
     let mut records = Records::new(&plain, batch.record_count());
     for record in &mut records {
         let record = record.unwrap();
@@ -133,7 +133,7 @@ pub fn consume(log: &Log, from: Offset, max_bytes: usize, committed_only: bool) 
     while at < upper {
         let limit = ReadLimit::new(upper, max_bytes);
         let slice = reader.read(at, limit).unwrap();
-        let mut aborted = reader.aborted_transactions(slice.first_offset, upper);
+        let mut aborted = reader.aborted_in(&slice, upper).unwrap();
         aborted.sort_by_key(|transaction| transaction.first_offset);
         let mut aborted = aborted.into_iter().peekable();
         let mut aborting = HashSet::new();

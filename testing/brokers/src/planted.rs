@@ -105,7 +105,7 @@ struct LyingDisk {
     metadata: Mutex<HashSet<u64>>,
 }
 
-const LOG_START_FILE: &str = "log-start-offset-checkpoint";
+const LOG_START_FILES: [&str; 2] = ["log-start-offset-checkpoint", "milena-log-start"];
 
 fn is_metadata(path: &Path) -> bool {
     path.components().any(|part| part.as_os_str() == "__cluster_metadata-0")
@@ -155,7 +155,7 @@ impl Disk for LyingDisk {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        if self.forgets_log_start && to.ends_with(LOG_START_FILE) {
+        if self.forgets_log_start && LOG_START_FILES.iter().any(|name| to.ends_with(name)) {
             return self.disk.remove_file(from);
         }
         self.disk.rename(from, to)

@@ -3,7 +3,7 @@
 use milena_cluster::replica::FollowerFetch;
 use milena_cluster::replica::quota::QuotaAllowance;
 use milena_cluster::replica::read_replica::rack_aware;
-use milena_storage::{LogOffsets, ReadError, ReadLimit, ReadSlice};
+use milena_storage::{AbortedTransaction, LogOffsets, ReadError, ReadLimit, ReadSlice};
 
 use super::throttled::{ResponseBudget, ThrottleDecision};
 use super::*;
@@ -143,6 +143,9 @@ impl FetchOperation {
             has_new_high_watermark: self.has_new_high_watermark(offsets, wanted),
             ..PartitionReadResult::default()
         };
+        if self.is_position_query() {
+            return PartitionReadResult { high_watermark: partition.replicated_end(), ..found };
+        }
         if let Some(diverging) = diverging(partition, wanted) {
             match diverging {
                 Ok(common_end) => found.diverging = Some(common_end),
@@ -170,15 +173,16 @@ impl FetchOperation {
             ReadThread::Reactor => reader.read_in_memory(wanted.fetch_offset, limit),
             ReadThread::Blocking => reader.read_blocking(wanted.fetch_offset, limit).map(Some),
         };
+        let read = read.and_then(|slice| match slice {
+            Some(slice) if self.limits.committed_only && !slice.records.is_empty() => {
+                found.aborted = aborted(partition, &slice, limit.upper, thread)?;
+                Ok(found.aborted.is_some().then_some(slice))
+            }
+            slice => Ok(slice),
+        });
         match read {
             Ok(None) => PartitionReadResult { is_on_disk: true, ..found },
-            Ok(Some(slice)) => {
-                if self.limits.committed_only && !slice.records.is_empty() {
-                    found.aborted = Some(aborted(partition, &slice, limit.upper));
-                }
-                found.records = slice.records;
-                found
-            }
+            Ok(Some(slice)) => PartitionReadResult { records: slice.records, ..found },
             Err(error) => PartitionReadResult {
                 high_watermark: offsets.high_watermark,
                 log_start_offset: offsets.log_start_offset,
@@ -316,18 +320,20 @@ fn diverging(
     differs.then_some(Ok((epoch, end)))
 }
 
+/// The aborted transactions of a slice; `None` if this thread must not wait for them.
 fn aborted(
     partition: &Partition,
     slice: &ReadSlice,
     upper: Offset,
-) -> Vec<FetchAbortedTransaction> {
-    partition
-        .reader()
-        .aborted_transactions(slice.first_offset, upper)
-        .into_iter()
-        .map(|transaction| FetchAbortedTransaction {
-            producer_id: transaction.producer_id,
-            first_offset: transaction.first_offset,
-        })
-        .collect()
+    thread: ReadThread,
+) -> Result<Option<Vec<FetchAbortedTransaction>>, ReadError> {
+    let aborted = match thread {
+        ReadThread::Reactor => partition.reader().aborted_in_memory(slice, upper),
+        ReadThread::Blocking => Some(partition.reader().aborted_in(slice, upper)?),
+    };
+    let convert = |transaction: AbortedTransaction| FetchAbortedTransaction {
+        producer_id: transaction.producer_id,
+        first_offset: transaction.first_offset,
+    };
+    Ok(aborted.map(|aborted| aborted.into_iter().map(convert).collect()))
 }

@@ -1,7 +1,8 @@
 //! Deleting a partition's oldest records, as retention or a client asks.
 
+use milena_cluster::replica::LeaderInput;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{NodeId, Offset, Timestamp};
+use milena_protocol::ids::{Offset, Timestamp};
 use milena_storage::{StartHandle, StorageError};
 
 use super::super::partition_waiters::WaiterRegistration;
@@ -40,27 +41,24 @@ impl Partition {
         }
         // The disk is waited for without the lock: the high watermark never falls.
         start.advance(target).map_err(DeleteRecordsError::Storage)?;
+        let log_start = LeaderInput::LogStart(self.reader.offsets().log_start_offset);
+        self.state.lock(Work::Delete).step(&self.context, log_start);
         self.free_space(&start);
         self.progress.wake();
         Ok(self.reader.offsets().log_start_offset)
     }
 
-    /// The lowest offset that the log of any live replica begins with.
+    /// The lowest offset that the log of any live or electable replica begins with.
     ///
     /// # Errors
     /// NOT_LEADER_OR_FOLLOWER where this broker does not lead.
     pub fn low_watermark(&self) -> Result<Offset, ErrorCode> {
         let state = self.state.lock(Work::Delete);
-        let leader = state.leader()?;
-        let peers = &leader.standing().peers;
-        let is_live = |id: &NodeId| peers.get(id).is_some_and(|peer| peer.is_active);
-        let live = leader.followers().filter(|(id, _)| is_live(id));
-        let starts = live.map(|(_, progress)| progress.log_start_offset);
-        Ok(starts.fold(state.log.log_start_offset(), Offset::min))
+        Ok(state.leader()?.low_watermark(state.log.log_start_offset()))
     }
 
-    /// Returns once no live replica has anything below an offset. Answers the lowest offset that
-    /// any of their logs begins with.
+    /// Returns once no live or electable replica has anything below an offset. Returns the lowest
+    /// offset that any of their logs begins with.
     ///
     /// # Errors
     /// NOT_LEADER_OR_FOLLOWER where this broker does not lead any more.
@@ -77,6 +75,16 @@ impl Partition {
             }
             waiting.moved().await;
         }
+    }
+
+    /// The end of the records that are committed and synced here and, if this broker leads, that
+    /// all its followers have. The cleaners of other replicas keep tombstones from there on.
+    #[must_use]
+    pub fn replicated_end(&self) -> Offset {
+        let Some(state) = self.state.lock_unless_stuck(Work::Describe) else { return Offset::ZERO };
+        let own = state.log.high_watermark().min(state.log.flushed_offset());
+        let followers = state.leader().into_iter().flat_map(|leader| leader.followers());
+        followers.map(|(_, it)| it.end_offset.unwrap_or(Offset::ZERO)).fold(own, Offset::min)
     }
 
     /// Removes the segments below the log's start at once: records that are written next would

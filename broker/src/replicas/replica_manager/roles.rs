@@ -13,6 +13,7 @@ use milena_storage::{OpenLogError, StorageError};
 
 use super::super::data_directories::OpenedLog;
 use super::super::event_digest::PartitionEvent;
+use super::super::initial_copy;
 use super::super::log_config::TopicConfig;
 use super::super::opening_queue::{TopicIdPartition, UnopenedLogs};
 use super::super::partition::{Partition, PartitionIdentity};
@@ -265,12 +266,18 @@ impl ReplicaManager {
         let named = wished.or_else(|| partition.directory_of(self.node));
         let own = assignment.image.broker(self.node);
         let is_cordoned = |id| own.is_some_and(|broker| broker.is_cordoned(id));
-        let OpenedLog { log, directory_id, is_orphan } = self.directories.open_log(
+        let OpenedLog { mut log, directory_id, is_orphan } = self.directories.open_log(
             named,
             is_cordoned,
             (topic.name().as_str(), topic.id(), *index),
             &config.log,
         )?;
+        let is_added = partition.adding_replicas.contains(&self.node)
+            && !partition.isr.contains(&self.node)
+            && log.copy_source().is_none();
+        if is_added || log.damage().is_some_and(|damage| damage.may_be_missed) {
+            initial_copy::mark_outdated(&mut log)?;
+        }
         let copy = self.directories.find_copy(topic.name(), topic.id(), *index);
         let (topic, topic_id, index) = (topic.name().clone(), topic.id(), *index);
         let identity = PartitionIdentity { topic, topic_id, index, directory_id };

@@ -413,3 +413,25 @@ fn consumers_read_from_in_sync_replicas_that_have_the_offset() {
     case.fetched(3, 2);
     assert!(case.leader.read_replicas(Offset(1)).is_empty());
 }
+
+#[test]
+fn a_follower_joins_the_isr_only_after_it_has_deleted_records_too() {
+    let mut fixture = LeaderFixture::begin(&[1], 1);
+    fixture.step(LeaderInput::LogStart(Offset(2)));
+    fixture.fetched(2, 5);
+    assert_eq!(fixture.proposed_isr(), None);
+    let fetch = FollowerFetch { log_start_offset: Offset(2), ..fixture.fetch(2, 5) };
+    fixture.step(LeaderInput::Fetched(fetch));
+    assert_eq!(fixture.proposed_isr(), Some(vec![1, 2]));
+}
+
+#[test]
+fn the_low_watermark_waits_for_absent_replicas_that_could_be_elected() {
+    let low_watermark = |isr: &[i32], min_insync_replicas| {
+        let standing = inactive(2, inactive(3, standing(isr, 9)));
+        LeaderFixture::on(standing, min_insync_replicas).leader.low_watermark(Offset(2))
+    };
+    assert_eq!(low_watermark(&[1], 1), Offset(2));
+    assert_eq!(low_watermark(&[1, 2], 1), Offset(0), "still in the ISR");
+    assert_eq!(low_watermark(&[1], 2), Offset(0), "possibly an eligible leader replica");
+}
