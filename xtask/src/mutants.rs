@@ -22,6 +22,7 @@ const SUITES: &[MutationSuite] = &[
     machine("transaction_sim", &["TRANSACTION"]),
     machine("share_partition_sim", &["SHARE_PARTITION"]),
     machine("replica_sim", &["REPLICA"]),
+    machine("liveness_sim", &["LIVENESS"]),
     machine("controller_sim", &["CONTROLLER"]),
     // Each schedule takes seconds.
     MutationSuite {

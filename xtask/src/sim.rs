@@ -42,6 +42,13 @@ const SUITES: &[SimulationSuite] = &[
         seeds: 1500,
     },
     SimulationSuite {
+        name: "liveness",
+        target: "liveness_sim",
+        test: "frozen_nodes_are_reported_in_time_and_running_ones_never",
+        prefix: "LIVENESS",
+        seeds: 1500,
+    },
+    SimulationSuite {
         name: "controller",
         target: "controller_sim",
         test: "partitions_are_led_by_who_has_everything_whatever_happens",

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::check::{CheckReporter, TaskResult};
+use super::cluster::MilenaCluster;
 use super::place::TestEnvironment;
 use super::ports::free_port;
 use super::program::ExternalProgram;
@@ -141,6 +142,27 @@ pub fn python(
     checks: &mut CheckReporter,
 ) -> TaskResult {
     python_scripts(place, subject, checks, &["kafka_python.py", "confluent.py"])
+}
+
+/// Suite `coordinator-kill9`: transactions of confluent-kafka after kill -9 of a group coordinator.
+///
+/// # Errors
+/// When a check does not hold.
+pub fn coordinator_kill9(
+    place: &TestEnvironment,
+    _: TestedBroker,
+    checks: &mut CheckReporter,
+) -> TaskResult {
+    let python = packages::python(place)?;
+    let scratch = place.scratch("coordinator-kill9")?;
+    let cluster = MilenaCluster::start(place, scratch.path(), &[])?;
+    let process_ids: Vec<String> = cluster.process_ids().map(|id| id.to_string()).collect();
+    ExternalProgram::new(&python, LIMIT)
+        .arg(place.sources("python").join("coordinator_kill.py"))
+        .arg(&cluster.addresses)
+        .arg(process_ids.join(","))
+        .display_name("coordinator_kill.py")
+        .run_checks(checks)
 }
 
 /// Suite `aiokafka`.

@@ -55,6 +55,11 @@ impl MilenaCluster {
         Ok(Self { addresses: addresses.join(","), nodes })
     }
 
+    /// The process ids, in the order of the node ids.
+    pub fn process_ids(&self) -> impl Iterator<Item = u32> {
+        self.nodes.iter().map(MilenaNode::process_id)
+    }
+
     /// The number of nodes, which is also the default replication factor.
     #[must_use]
     pub fn node_count(&self) -> usize {

@@ -110,6 +110,12 @@ impl MilenaNode {
         Err(TaskError::new(format!("the broker did not start:\n{log}")))
     }
 
+    /// The process id.
+    #[must_use]
+    pub fn process_id(&self) -> u32 {
+        self.child.id()
+    }
+
     /// Stops it orderly.
     ///
     /// # Errors

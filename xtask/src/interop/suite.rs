@@ -224,6 +224,13 @@ pub const SUITES: &[InteropSuite] = &[
         run: clients::python,
     },
     InteropSuite {
+        name: "coordinator-kill9",
+        about: "transactions of confluent-kafka after kill -9 of their group's coordinator",
+        runs_on_kafka: false,
+        is_on_request: false,
+        run: clients::coordinator_kill9,
+    },
+    InteropSuite {
         name: "aiokafka",
         about: "aiokafka: producer, groups, transactions",
         runs_on_kafka: true,
