@@ -4,6 +4,7 @@
 //! not fenced yet.
 
 mod process;
+mod rest_client;
 
 use std::time::{Duration, Instant};
 
@@ -13,6 +14,7 @@ use milena_protocol::error_code::ErrorCode;
 use process::Connection;
 use process::broker::{POLL_PAUSE, batch, create_replicated, produce, until};
 use process::cluster::{Cluster, describe, quorum, topic};
+use rest_client::{call, cluster_path};
 
 const TOPIC: &str = "orders";
 const MIN_ISR: &str = "min.insync.replicas=2";
@@ -91,6 +93,22 @@ fn writes_continue_without_a_frozen_controller_before_its_session_expires() {
     let cluster = start(&[MIN_ISR]);
     let controller = cluster.controller();
     check_early_failover(cluster, controller);
+}
+
+#[test]
+fn a_record_forwarded_from_http_to_a_frozen_leader_reaches_the_next_leader() {
+    let mut cluster = start(&[MIN_ISR, "http.listeners=http://127.0.0.1:0"]);
+    let leader = first_partition(&cluster).leader_id.0;
+    let post = |cluster: &mut Cluster| {
+        let node = &*cluster.node(leader % 3 + 1);
+        let path = format!("{}/topics/{TOPIC}/records", cluster_path(node));
+        let record = r#"{"partition_id":0,"value":{"type":"STRING","data":"x"}}"#;
+        call(node, "POST", &path, record).lines().remove(0)
+    };
+    assert_eq!(post(&mut cluster)["offset"], 0);
+    let _frozen = cluster.node(leader).pause();
+    assert_eq!(post(&mut cluster)["offset"], 1);
+    assert!(is_unfenced(&cluster, leader), "the record waited for the session timeout");
 }
 
 #[test]

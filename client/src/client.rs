@@ -330,6 +330,16 @@ impl Client {
         }
     }
 
+    /// Closes the connection to a broker, if there is one. Its requests in flight fail with a
+    /// retriable error, and the next request to this broker connects again.
+    pub fn disconnect(&self, node_id: NodeId) {
+        let metadata = self.metadata();
+        let Some(broker) = metadata.brokers.get(&node_id) else { return };
+        if let Some(connection) = self.open_connection(&broker.address) {
+            connection.close();
+        }
+    }
+
     /// Returns a connection to any broker: an open one first, then known brokers, then the
     /// bootstrap ones. Recently unreachable brokers come last. If a broker does not accept soon,
     /// the next one is dialled in parallel.

@@ -195,6 +195,12 @@ impl Connection {
         self.wire.is_lost() || self.renew_at.is_some_and(|at| at <= Instant::now())
     }
 
+    /// Closes the connection, and fails its requests in flight.
+    pub(crate) fn close(&self) {
+        let (address, why) = (self.address().to_owned(), "this client closed it".to_owned());
+        self.wire.close(ClientError::Disconnected { address, why });
+    }
+
     /// The features of the cluster, as this broker reported them.
     #[must_use]
     pub fn features(&self) -> &[Feature] {

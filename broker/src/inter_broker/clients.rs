@@ -37,7 +37,10 @@ impl InterBrokerClients {
             txn_partitions: BatchingClient::new(to_brokers(PeerPurpose::TxnPartitions)),
             questions: BrokerConnectionPool::new(to_brokers(PeerPurpose::HttpRequests)),
             records: BrokerConnectionPool::new(to_brokers(PeerPurpose::HttpFetch)),
-            forwarder: RecordForwarder::new(to_brokers(PeerPurpose::HttpProduce)),
+            forwarder: RecordForwarder::new(
+                to_brokers(PeerPurpose::HttpProduce),
+                Arc::clone(metadata),
+            ),
         }
     }
 }

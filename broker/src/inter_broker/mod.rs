@@ -5,6 +5,7 @@ mod batched_request;
 mod batching_client;
 mod clients;
 mod connection_pool;
+mod former_leaders;
 mod record_forwarder;
 mod replica_positions;
 mod share_states;

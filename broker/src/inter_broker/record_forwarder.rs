@@ -8,6 +8,8 @@ use milena_client::error::ClientError;
 use milena_client::producer::{Delivery, NewRecord, Producer, ProducerOptions};
 use tokio::sync::Mutex;
 
+use super::former_leaders::leave_former_leaders;
+use crate::metadata::MetadataCache;
 use crate::peers::BrokerConnector;
 
 /// How long delivery of a record is tried: longer than it takes to fence a silent broker and to
@@ -22,6 +24,7 @@ const BUFFER_BYTES: usize = 2 * MAX_RECORD_BYTES;
 #[derive(Debug)]
 pub struct RecordForwarder {
     network: BrokerConnector,
+    metadata: Arc<MetadataCache>,
     /// Created for the first record.
     producer: Mutex<Option<Arc<Producer>>>,
 }
@@ -29,8 +32,8 @@ pub struct RecordForwarder {
 impl RecordForwarder {
     /// A forwarder that connects for its first record.
     #[must_use]
-    pub fn new(network: BrokerConnector) -> Self {
-        Self { network, producer: Mutex::default() }
+    pub fn new(network: BrokerConnector, metadata: Arc<MetadataCache>) -> Self {
+        Self { network, metadata, producer: Mutex::default() }
     }
 
     /// Queues a record for a partition. Records of one partition are written in the order of these
@@ -66,6 +69,11 @@ impl RecordForwarder {
             ..ProducerOptions::default()
         };
         let made = Arc::new(Producer::new(self.network.client().await?, options));
+        tokio::spawn(leave_former_leaders(
+            Arc::clone(&self.metadata),
+            made.client().clone(),
+            Arc::downgrade(&made),
+        ));
         *producer = Some(Arc::clone(&made));
         Ok(made)
     }

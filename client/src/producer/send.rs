@@ -45,6 +45,12 @@ impl Producer {
         Self { shared, sticky: Mutex::default(), sender }
     }
 
+    /// The client with this producer's own connections and metadata.
+    #[must_use]
+    pub fn client(&self) -> &Client {
+        &self.shared.client
+    }
+
     /// Queues a record. Waits while the topic's metadata is missing or the producer's memory is
     /// full, but not for the acknowledgement: that is [`Delivery::wait`].
     ///
