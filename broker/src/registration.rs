@@ -53,6 +53,8 @@ const REASON_INTERVAL: Duration = Duration::from_millis(50);
 pub struct BrokerLifecycle {
     /// The registration of this run.
     pub registration: BrokerRegistration,
+    /// The features that it supports.
+    pub features: Vec<features::FeatureRange>,
     /// The cluster's id.
     pub cluster_id: Text,
     /// The active controller, on a connection of its own, so that heartbeats do not wait for other
@@ -247,7 +249,7 @@ impl BrokerLifecycle {
     fn unchecked_registration(&self) -> UncheckedRegistration {
         UncheckedRegistration {
             registration: self.registration.clone(),
-            features: features::ranges(),
+            features: self.features.clone(),
             is_migrating: false,
         }
     }

@@ -23,6 +23,7 @@ pub mod controller;
 pub mod coordinator;
 pub mod formation;
 pub mod group;
+pub mod key_migration;
 pub mod liveness;
 pub mod machine;
 pub mod metadata;

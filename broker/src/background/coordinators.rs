@@ -2,12 +2,18 @@
 //! acted on although no client asks.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use milena_cluster::group::GroupRequest;
 use milena_protocol::codec::Text;
 use tokio::sync::mpsc::UnboundedReceiver;
+use tokio::time::timeout;
 
 use crate::broker::Broker;
+
+/// The pauses before coordinators that failed to load are tried again.
+const FIRST_RETRY_PAUSE: Duration = Duration::from_secs(1);
+const MAX_RETRY_PAUSE: Duration = Duration::from_secs(30);
 
 /// Loads the coordinators of transactions. A transaction that was decided before this broker
 /// stopped still has to reach its partitions.
@@ -44,9 +50,11 @@ pub async fn maintain_groups(broker: Arc<Broker>, mut deleted: UnboundedReceiver
 }
 
 /// Ends and loads coordinators as the leadership of their partitions moves, until the runtime ends.
+/// Failed loads are retried, because a migration may wait for another partition.
 pub async fn follow_leadership(broker: Arc<Broker>) {
     let mut leadership = broker.replicas.shared().leadership();
-    while leadership.changed().await.is_ok() {
+    let mut pause = FIRST_RETRY_PAUSE;
+    loop {
         broker.groups.resign();
         broker.transactions.resign();
         broker.share_coordinators.resign();
@@ -55,8 +63,16 @@ pub async fn follow_leadership(broker: Arc<Broker>) {
             broker.transactions.all().await.missing,
             broker.share_coordinators.all().await.missing,
         ];
-        for code in missing.into_iter().flatten() {
-            tracing::warn!(%code, "some coordinators could not be loaded; a request tries again");
-        }
+        // Each load logs its own failure.
+        let changed = if missing.iter().any(Option::is_some) {
+            timeout(pause, leadership.changed()).await
+        } else {
+            Ok(leadership.changed().await)
+        };
+        pause = match changed {
+            Ok(Ok(())) => FIRST_RETRY_PAUSE,
+            Ok(Err(_)) => return,
+            Err(_) => (pause * 2).min(MAX_RETRY_PAUSE),
+        };
     }
 }

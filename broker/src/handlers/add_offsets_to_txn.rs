@@ -4,7 +4,6 @@
 
 use std::sync::Arc;
 
-use milena_cluster::coordinator::partition_for;
 use milena_cluster::transaction::{ProducerRequest, TransactionResponse};
 use milena_protocol::api::add_offsets_to_txn::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 use milena_protocol::error_code::ErrorCode;
@@ -40,7 +39,7 @@ async fn add(
         return Err(ErrorCode::GROUP_AUTHORIZATION_FAILED);
     }
     let count = broker.groups.ensure_topic().await?;
-    let offsets_partition = partition_for(&request.group_id, count);
+    let offsets_partition = broker.groups.partition_of(&request.group_id, count);
     let ask = ProducerRequest::AddOffsets { request, offsets_partition };
     match transactions::ask(broker, &id, context.version, ask).await? {
         TransactionResponse::AddOffsets(response) => Ok(response),

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use milena_cluster::coordinator::{CoordinatorMachine, partition_for};
+use milena_cluster::coordinator::CoordinatorMachine;
 use milena_cluster::share::state::SharePartitionKey;
 use milena_protocol::api::find_coordinator::{
     FindCoordinatorCoordinator, FindCoordinatorRequest, FindCoordinatorResponse,
@@ -108,11 +108,9 @@ async fn locate<M: CoordinatorMachine>(
     key: &Text,
 ) -> Result<FindCoordinatorCoordinator, ErrorCode> {
     let unavailable = ErrorCode::COORDINATOR_NOT_AVAILABLE;
-    let count = coordinators.ensure_topic().await?;
+    coordinators.ensure_topic().await?;
     let image = broker.metadata.image();
-    let partition =
-        image.topic(coordinators.topic()).and_then(|t| t.partition(partition_for(key, count)));
-    let leader = partition.map(|partition| partition.leader).ok_or(unavailable)?;
+    let leader = coordinators.leader_in(&image, key).ok_or(unavailable)?;
     let leader = image.broker(leader).ok_or(unavailable)?;
     let endpoint = broker.endpoints.of_broker(leader, &context.peer).ok_or(unavailable)?;
     Ok(FindCoordinatorCoordinator {

@@ -7,7 +7,6 @@
 
 use std::sync::Arc;
 
-use milena_cluster::coordinator::partition_for;
 use milena_cluster::group::{CommitAnswer, GroupRequest};
 use milena_protocol::api::add_partitions_to_txn::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
@@ -148,10 +147,17 @@ async fn store(
     context: &RequestContext,
     request: TxnOffsetCommitRequest,
 ) -> Result<Vec<Vec<ErrorCode>>, ErrorCode> {
-    join_transaction(broker, context, &request).await?;
-    let group = request.group_id.clone();
+    let count = broker.groups.ensure_topic().await?;
+    let partition = broker.groups.partition_of(&request.group_id, count);
+    join_transaction(broker, context, &request, partition).await?;
+    let coordinator = broker.groups.of_key(&request.group_id).await?;
+    if coordinator.partition().index() != partition {
+        // The group has just moved to a partition that would get no marker.
+        return Err(ErrorCode::NOT_COORDINATOR);
+    }
     let asked = GroupRequest::CommitInTransaction(groups::caller(context), request);
-    let topics: CommitAnswer = groups::ask_coordinator(broker, &group, asked).await?;
+    let topics = CommitAnswer::try_from(coordinator.ask(asked).await?)
+        .expect("a coordinator responds to the request that it got");
     let codes = topics.into_iter().map(|(_, codes)| codes.into_iter().map(|(_, code)| code));
     Ok(codes.map(Iterator::collect).collect())
 }
@@ -162,22 +168,19 @@ async fn join_transaction(
     broker: &Arc<Broker>,
     context: &RequestContext,
     request: &TxnOffsetCommitRequest,
+    partition: PartitionIndex,
 ) -> Result<(), ErrorCode> {
-    let count = broker.groups.ensure_topic().await?;
-    let partition: PartitionIndex = partition_for(&request.group_id, count);
-    let transaction = AddPartitionsToTxnTransaction {
-        transactional_id: request.transactional_id.clone(),
-        producer_id: request.producer_id,
-        producer_epoch: request.producer_epoch,
-        verify_only: context.version < FIRST_IMPLICIT,
-        topics: vec![AddPartitionsToTxnTopic {
-            name: broker.groups.topic().into(),
-            partitions: vec![partition],
-        }],
-    };
-    let result = transactions::verify_partitions(broker, transaction).await;
-    let results = result.topic_results.iter().flat_map(|topic| &topic.results_by_partition);
-    let code = results.map(|result| result.partition_error_code).find(|code| !code.is_none());
+    let verify_only = context.version < FIRST_IMPLICIT;
+    let mut code = add_partition(broker, request, partition, verify_only).await;
+    // The key placement may have changed since AddOffsetsToTxn added the group's partition.
+    if code == Some(ErrorCode::TRANSACTION_ABORTABLE)
+        && let Some(other) = broker.groups.other_partition_of(&request.group_id, partition)
+    {
+        code = match add_partition(broker, request, other, true).await {
+            None => add_partition(broker, request, partition, false).await,
+            code => code,
+        };
+    }
     match code {
         None => Ok(()),
         // Clients know this error by another code than brokers.
@@ -195,4 +198,27 @@ async fn join_transaction(
         }
         Some(code) => Err(code),
     }
+}
+
+/// Adds a partition of `__consumer_offsets` to the transaction, or only verifies that it is in it.
+/// Returns the error, if any.
+async fn add_partition(
+    broker: &Broker,
+    request: &TxnOffsetCommitRequest,
+    partition: PartitionIndex,
+    verify_only: bool,
+) -> Option<ErrorCode> {
+    let transaction = AddPartitionsToTxnTransaction {
+        transactional_id: request.transactional_id.clone(),
+        producer_id: request.producer_id,
+        producer_epoch: request.producer_epoch,
+        verify_only,
+        topics: vec![AddPartitionsToTxnTopic {
+            name: broker.groups.topic().into(),
+            partitions: vec![partition],
+        }],
+    };
+    let result = transactions::verify_partitions(broker, transaction).await;
+    let results = result.topic_results.iter().flat_map(|topic| &topic.results_by_partition);
+    results.map(|result| result.partition_error_code).find(|code| !code.is_none())
 }

@@ -10,6 +10,8 @@ use std::time::Instant;
 
 use milena_cluster::configs::broker_keys;
 use milena_cluster::controller::brokers::BrokerRegistration;
+use milena_cluster::controller::features;
+use milena_cluster::coordinator::placement::with_placement_flag;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::wire::WireContext;
 use milena_protocol::codec::Text;
@@ -119,6 +121,8 @@ impl Node {
         }
         let roles = config.process_roles;
         let registration = roles.broker.then(|| resources.registration(&config, incarnation_id));
+        // A controller of an earlier release does not add the flag itself.
+        let features = with_placement_flag(features::ranges(), driver.controller().image());
         let targets = publish_targets(&config, &resources);
         let (deleted, deleted_topics) = unbounded_channel();
         let publisher = MetadataPublisher::new(
@@ -139,7 +143,7 @@ impl Node {
         let quorum_seat =
             roles.controller.then(|| QuorumSeat::new(&config, &resources, &link, to_controller));
         let lifecycle = registration.map(|registration| {
-            broker_lifecycle(&config, &resources, &targets, registration, to_controller())
+            broker_lifecycle(&config, &resources, &targets, registration, features, to_controller())
         });
         let broker = new_broker(&config, &resources, targets, &controller, &link);
         if environment.threads == ThreadingMode::None {
@@ -215,10 +219,12 @@ fn broker_lifecycle(
     resources: &NodeResources,
     targets: &PublishTargets,
     registration: BrokerRegistration,
+    features: Vec<features::FeatureRange>,
     channel: ActiveController,
 ) -> BrokerLifecycle {
     BrokerLifecycle {
         registration,
+        features,
         cluster_id: resources.cluster_id.as_str().into(),
         channel,
         metadata: targets.metadata.clone(),

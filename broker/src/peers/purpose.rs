@@ -36,6 +36,8 @@ pub enum PeerPurpose {
     TxnPartitions,
     /// States of share partitions, for their coordinators.
     ShareStates,
+    /// Reads of coordinator partitions, to migrate groups and transactional ids.
+    KeyMigration,
     /// Requests that came over HTTP, for coordinators of groups and leaders of partitions.
     HttpRequests,
     /// Reads of records over HTTP.
@@ -125,6 +127,7 @@ impl PeerPurpose {
             Self::TxnMarkers => format!("broker-{node}-markers"),
             Self::TxnPartitions => format!("broker-{node}-additions"),
             Self::ShareStates => format!("broker-{node}-share-states"),
+            Self::KeyMigration => format!("broker-{node}-key-migration"),
             Self::HttpRequests => format!("broker-{node}-questions"),
             Self::HttpFetch => format!("broker-{node}-records"),
             Self::HttpProduce => format!("broker-{node}-producer"),
@@ -144,7 +147,7 @@ impl PeerPurpose {
             Self::Quorum => config.get(broker_keys::CONTROLLER_QUORUM_REQUEST_TIMEOUT_MS),
             Self::ActiveController => config.get(broker_keys::REQUEST_TIMEOUT_MS),
             Self::Replication => config.get(broker_keys::REPLICA_SOCKET_TIMEOUT_MS),
-            Self::LogCleaner => Duration::from_secs(5),
+            Self::LogCleaner | Self::KeyMigration => Duration::from_secs(5),
             // A leader waits 10 s itself until markers are replicated.
             Self::TxnMarkers => Duration::from_secs(15),
             Self::TxnPartitions | Self::HttpRequests | Self::Join | Self::Reachability => {

@@ -15,9 +15,11 @@ use milena_protocol::metadata_record::{
     UnregisterBrokerRecord, UnregisterControllerRecord,
 };
 
+use super::coordinator_epochs;
 use super::features::{FeatureRange, KRAFT_VERSION, METADATA_VERSION, ranges};
 use super::machine::{Controller, ControllerDecision, ControllerError};
 use super::sessions::BrokerSessions;
+use crate::coordinator::placement::with_placement_flag;
 use crate::metadata::batch::{CONTROLLER_REGISTRATION, DIRECTORIES};
 use crate::metadata::image::{BrokerImage, EndpointImage};
 use crate::time::MonotonicTime;
@@ -189,6 +191,7 @@ impl Controller {
             Some(broker) => broker.epoch,
             None => BrokerEpoch(self.image.offset().0 + 1),
         };
+        let features = with_placement_flag(features.to_vec(), &self.image);
         let record = RegisterBrokerRecord {
             broker_id: registration.id,
             incarnation_id: registration.incarnation_id,
@@ -218,6 +221,7 @@ impl Controller {
             ..Default::default()
         };
         let mut records = vec![MetadataRecord::RegisterBroker(record)];
+        records.extend(coordinator_epochs::on_registration(&self.image, existing, &features));
         if same.is_none() {
             records.extend(self.after_restart(registration));
         }
@@ -279,7 +283,8 @@ impl Controller {
             let refused = ControllerError::new(ErrorCode::BROKER_ID_NOT_REGISTERED, message);
             return ControllerDecision { records: Vec::new(), answer: Err(refused) };
         };
-        let mut records = self.without_broker(id);
+        let mut records = coordinator_epochs::on_unregistration(&self.image, id);
+        records.extend(self.without_broker(id));
         records.push(MetadataRecord::UnregisterBroker(UnregisterBrokerRecord {
             broker_id: id,
             broker_epoch: broker.epoch,

@@ -11,6 +11,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 use milena_protocol::metadata_record::{ConfigRecord, FeatureLevelRecord, MetadataRecord};
 
+use super::coordinator_epochs;
 use super::machine::{Controller, ControllerDecision, ControllerError};
 use crate::configs::StaticValues;
 use crate::metadata::image::ConfigResource;
@@ -155,7 +156,10 @@ impl Controller {
         } else {
             let changed =
                 |update: &&FeatureUpdate| self.image.feature(&update.name) != update.level;
-            updates.iter().filter(changed).flat_map(|update| self.level_records(update)).collect()
+            let levels = updates.iter().map(|update| (update.name.as_str(), update.level));
+            let epochs = coordinator_epochs::on_feature_update(&self.image, levels);
+            let records = updates.iter().filter(changed).flat_map(|it| self.level_records(it));
+            records.chain(epochs).collect()
         };
         ControllerDecision { records, answer: results }
     }

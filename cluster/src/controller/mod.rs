@@ -8,6 +8,7 @@ pub mod acls;
 pub mod alter_configs;
 mod append_timing;
 pub mod brokers;
+mod coordinator_epochs;
 mod demotion;
 pub mod directories;
 pub mod elections;

@@ -10,6 +10,7 @@
 //! append is committed. If an append with [`OnFailure::Rebuild`] fails, the machine is dropped and
 //! rebuilt from the log, and pending requests get a retriable error.
 
+pub mod placement;
 pub mod record;
 
 use std::borrow::Cow;
@@ -18,6 +19,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use milena_protocol::ids::{Offset, PartitionIndex, ProducerEpoch, ProducerId};
 
+use self::placement::KeyPlacement;
 use crate::metadata::image::MetadataImage;
 use crate::time::{ClockReading, MonotonicTime};
 
@@ -92,31 +94,22 @@ pub struct ReplayedRecord<'a> {
     pub value: Option<&'a [u8]>,
 }
 
-/// The partition of the coordinator's topic that holds a group or a transactional id: the absolute
-/// value of its Java string hash, modulo `count`, as in Kafka.
+/// The partition of the coordinator's topic that holds a group or a transactional id in Kafka's
+/// placement. A cluster that was upgraded from 0.1.0 may use another: see [`KeyPlacement::of`].
 #[must_use]
 pub fn partition_for(key: &str, count: usize) -> PartitionIndex {
-    let hash = key
-        .encode_utf16()
-        .fold(0i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)));
-    let count = i32::try_from(count).unwrap_or(i32::MAX).max(1);
-    // `i32::MIN` has no absolute value and counts as 0.
-    PartitionIndex(hash.checked_abs().unwrap_or(0) % count)
-}
-
-/// The partition where Milena 0.1.0 kept the keys of this partition that have a negative hash: it
-/// cleared the sign bit instead of taking the absolute value. All of them were in one partition.
-#[must_use]
-pub fn former_partition(index: PartitionIndex, count: usize) -> PartitionIndex {
-    let count = i64::try_from(count).unwrap_or(i64::MAX).max(1);
-    let former = ((1 << 31) - i64::from(index.0)).rem_euclid(count);
-    PartitionIndex(i32::try_from(former).unwrap_or(0))
+    KeyPlacement::Kafka.partition(key, count)
 }
 
 /// Whether a record with this key belongs to this partition. Keys of an unknown type do.
 #[must_use]
-pub fn belongs<M: CoordinatorMachine>(key: &[u8], index: PartitionIndex, count: usize) -> bool {
-    M::owner(key).is_none_or(|owner| partition_for(&owner, count) == index)
+pub fn belongs<M: CoordinatorMachine>(
+    key: &[u8],
+    placement: KeyPlacement,
+    index: PartitionIndex,
+    count: usize,
+) -> bool {
+    M::owner(key).is_none_or(|owner| placement.partition(&owner, count) == index)
 }
 
 /// The state machine of a coordinator for one partition.
@@ -127,10 +120,6 @@ pub trait CoordinatorMachine: Sized + Send + 'static {
     type Answer: Send + 'static;
     /// An action other than appends and answers.
     type Effect: Send + 'static;
-
-    /// Whether Milena 0.1.0 had this kind of coordinator, and kept the records of some keys in
-    /// their [`former_partition`].
-    const IS_IN_FIRST_RELEASE: bool = true;
 
     /// The name by whose hash the partition of a record with this key is found: a group or a
     /// transactional id, unless said otherwise. None if the type of the key is unknown.
@@ -197,24 +186,12 @@ mod tests {
         }
     }
 
-    /// An upgrade from 0.1.0 would lose groups whose hash is negative.
-    #[test]
-    fn keys_of_the_first_release_are_found() {
-        for count in [1, 7, 50] {
-            for (key, hash) in [("billing", -109_829_509_i32), ("orders", -1_008_770_331)] {
-                let former = (hash & i32::MAX) % i32::try_from(count).unwrap();
-                let found = former_partition(partition_for(key, count), count);
-                assert_eq!(found, PartitionIndex(former), "{key} of {count}");
-            }
-        }
-    }
-
     /// Two partitions would answer for the same group and expire it twice, or no partition would
     /// know a share partition after a restart.
     #[test]
     fn records_belong_where_their_owner_does() {
         fn is_at<M: CoordinatorMachine>(key: &[u8], index: i32) -> bool {
-            belongs::<M>(key, PartitionIndex(index), 50)
+            belongs::<M>(key, KeyPlacement::Kafka, PartitionIndex(index), 50)
         }
         // The key of an offset: its type, the group, the topic, the partition.
         let key = b"\0\x01\0\x07billing\0\x01t\0\0\0\0";

@@ -10,7 +10,7 @@ mod coordinator;
 mod decision;
 mod migration;
 mod offset_requests;
-mod offsets;
+pub(crate) mod offsets;
 mod overview;
 mod pace;
 mod progress;

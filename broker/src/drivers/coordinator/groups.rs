@@ -4,8 +4,10 @@ use std::sync::Arc;
 
 use milena_cluster::configs::broker_keys;
 use milena_cluster::group::{GroupCoordinator, GroupEffect, ShareStatesEffect};
+use milena_cluster::key_migration::StateKind;
 
 use super::internal_topic::InternalTopic;
+use super::migration::KeyMigration;
 use super::resources::CoordinatorResources;
 use super::shard::CoordinatorShard;
 use super::shards::CoordinatorShards;
@@ -37,6 +39,7 @@ pub fn group_coordinators(
     };
     let node = resources.controller.local().node();
     let settings = Arc::new(config.group_settings(node));
+    let migration = KeyMigration::new(StateKind::Groups, config, &resources);
     CoordinatorShards::new(
         topic,
         resources,
@@ -45,4 +48,5 @@ pub fn group_coordinators(
             change_states(Arc::clone(shard), effect);
         },
     )
+    .with_migration(migration)
 }

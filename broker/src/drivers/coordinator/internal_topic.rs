@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use milena_cluster::controller::topics::NewTopic;
+use milena_cluster::coordinator::placement::coordinator_topic_id;
 use milena_cluster::metadata::image::BrokerImage;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
@@ -58,7 +59,7 @@ impl InternalTopic {
         let brokers = i16::try_from(brokers.max(1)).unwrap_or(i16::MAX);
         let topic = NewTopic {
             name: Text::from_static(self.name),
-            id: new_uuid(),
+            id: coordinator_topic_id(new_uuid(), &image),
             partitions: self.partitions,
             replication_factor: self.replication_factor.min(brokers),
             assignments: Vec::new(),

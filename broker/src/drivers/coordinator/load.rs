@@ -1,10 +1,9 @@
-//! Replays a coordinator's partition into its machine.
+//! Reads a coordinator's partition, entry by entry.
 
-use std::collections::BTreeSet;
-
-use milena_cluster::coordinator::{CoordinatorMachine, ProducerIdentity, ReplayedRecord};
-use milena_protocol::ids::Offset;
-use milena_protocol::record::batch::Batch;
+use milena_cluster::coordinator::{ProducerIdentity, ReplayedRecord};
+use milena_cluster::key_migration::LogEntry;
+use milena_protocol::ids::{Offset, Timestamp};
+use milena_protocol::record::batch::{Batch, TimestampType};
 use milena_protocol::record::compression::{Compression, decompress};
 use milena_protocol::record::control::ControlType;
 use milena_protocol::record::record::Records;
@@ -15,63 +14,32 @@ use crate::drivers::replay::each_batch;
 /// The largest size of a batch's records after decompression.
 const MAX_PLAIN_BYTES: usize = 256 << 20;
 
-/// Chooses the records of a log that a machine replays, by their keys.
-type KeyFilter<'a> = &'a dyn Fn(&[u8]) -> bool;
-
-/// Replays the records of a log that belong to the machine's partition. Blocks.
+/// Visits every entry of a log. Blocks.
 ///
 /// # Errors
-/// When the log cannot be read. The machine is then incomplete and must be dropped.
-pub(super) fn replay<M: CoordinatorMachine>(
+/// When the log cannot be read. What was built from the entries is then incomplete.
+pub(super) fn read_log(
     reader: &LogReader,
-    machine: &mut M,
-    belongs: KeyFilter<'_>,
+    visit: &mut dyn FnMut(LogEntry<'_>),
 ) -> Result<(), String> {
     let mut plain = Vec::new();
     let start = reader.offsets().log_start_offset;
-    each_batch(reader, start, |batch| replay_batch(batch, machine, belongs, &mut plain))?;
+    each_batch(reader, start, |batch| each_entry(batch, &mut plain, visit))?;
     Ok(())
 }
 
-/// Replays records that Milena 0.1 kept in another partition of the topic. Transactions that are
-/// open there count as aborted, because their markers are written to that partition alone. Blocks.
+/// Visits the entries of a batch. `plain` is a buffer for decompression.
 ///
 /// # Errors
-/// As [`replay`].
-pub(super) fn replay_former<M: CoordinatorMachine>(
-    reader: &LogReader,
-    machine: &mut M,
-    belongs: KeyFilter<'_>,
-) -> Result<(), String> {
-    let mut open = BTreeSet::new();
-    let mut plain = Vec::new();
-    let start = reader.offsets().log_start_offset;
-    each_batch(reader, start, |batch| {
-        let producer = producer(batch);
-        if batch.attributes().is_control() {
-            open.remove(&producer);
-        } else if batch.attributes().is_transactional() {
-            open.insert(producer);
-        }
-        replay_batch(batch, machine, belongs, &mut plain)
-    })?;
-    open.into_iter().for_each(|producer| machine.replay_marker(producer, false));
-    Ok(())
-}
-
-fn producer(batch: &Batch<'_>) -> ProducerIdentity {
-    ProducerIdentity { id: batch.producer_id(), epoch: batch.producer_epoch() }
-}
-
-fn replay_batch<M: CoordinatorMachine>(
+/// When the batch is malformed.
+pub(super) fn each_entry(
     batch: &Batch<'_>,
-    machine: &mut M,
-    belongs: KeyFilter<'_>,
     plain: &mut Vec<u8>,
+    visit: &mut dyn FnMut(LogEntry<'_>),
 ) -> Result<(), String> {
     let at = batch.base_offset();
     let attributes = batch.attributes();
-    let producer = producer(batch);
+    let producer = ProducerIdentity { id: batch.producer_id(), epoch: batch.producer_epoch() };
     let codec = attributes.codec().ok_or_else(|| format!("unknown codec in the batch at {at}"))?;
     let bytes = match codec {
         Compression::None => batch.records_bytes(),
@@ -86,21 +54,25 @@ fn replay_batch<M: CoordinatorMachine>(
         let key = record.key.unwrap_or_default();
         if attributes.is_control() {
             match ControlType::from_key(key) {
-                Some(ControlType::Commit) => machine.replay_marker(producer, true),
-                Some(ControlType::Abort) => machine.replay_marker(producer, false),
+                Some(ControlType::Commit) => visit(LogEntry::Marker { producer, is_commit: true }),
+                Some(ControlType::Abort) => visit(LogEntry::Marker { producer, is_commit: false }),
                 _ => {}
             }
             continue;
         }
-        if !belongs(key) {
-            continue;
-        }
-        machine.replay(ReplayedRecord {
+        let timestamp = match attributes.timestamp_type() {
+            TimestampType::LogAppendTime => batch.max_timestamp(),
+            TimestampType::CreateTime => {
+                Timestamp(batch.base_timestamp().0.wrapping_add(record.timestamp_delta))
+            }
+        };
+        let record = ReplayedRecord {
             offset: Offset(at.0 + i64::from(record.offset_delta)),
             transaction: attributes.is_transactional().then_some(producer),
             key,
             value: record.value,
-        });
+        };
+        visit(LogEntry::Record { record, batch_offset: at, timestamp });
     }
     Ok(())
 }

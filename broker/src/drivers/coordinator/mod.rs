@@ -6,6 +6,7 @@ mod append_error;
 mod groups;
 mod internal_topic;
 mod load;
+mod migration;
 mod resources;
 mod shard;
 mod shards;

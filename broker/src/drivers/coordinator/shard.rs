@@ -191,7 +191,7 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
     }
 
     /// Returns once the coordinator has stopped.
-    async fn ended(&self) {
+    pub(super) async fn ended(&self) {
         let stopped = self.stopped.notified();
         if !self.is_stopped() {
             stopped.await;

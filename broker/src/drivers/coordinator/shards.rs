@@ -6,15 +6,18 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_cluster::coordinator::{CoordinatorMachine, belongs, former_partition, partition_for};
+use milena_cluster::coordinator::placement::{KeyPlacement, may_have_legacy_keys};
+use milena_cluster::coordinator::{CoordinatorMachine, belongs};
+use milena_cluster::key_migration::LogEntry;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
+use milena_protocol::ids::{LeaderEpoch, NodeId, PartitionIndex, Uuid};
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
 use super::internal_topic::InternalTopic;
 use super::load;
+use super::migration::{KeyMigration, PartitionMigration, spawn_follow_up};
 use super::resources::CoordinatorResources;
 use super::shard::{CoordinatorShard, EffectHandler, ShardContext};
 use crate::replicas::event_digest::PartitionEvent;
@@ -35,7 +38,10 @@ pub struct CoordinatorShards<M: CoordinatorMachine> {
     resources: CoordinatorResources,
     make: MachineFactory<M>,
     effects: EffectHandler<M>,
-    slots: Mutex<BTreeMap<PartitionIndex, ShardSlot<M>>>,
+    /// None for a topic that Milena 0.1.0 did not have.
+    migration: Option<KeyMigration>,
+    /// The coordinators, each with the placement by which it selected its keys.
+    slots: Mutex<BTreeMap<PartitionIndex, (KeyPlacement, ShardSlot<M>)>>,
     /// Partitions whose last load failed.
     failed: Mutex<BTreeMap<PartitionIndex, FailedLoad>>,
     started_at: tokio::time::Instant,
@@ -46,6 +52,14 @@ struct FailedLoad {
     topic_id: Uuid,
     tried_at: tokio::time::Instant,
     reason: String,
+}
+
+/// Why a load failed.
+enum LoadError {
+    /// The partition's own log cannot be read.
+    Unreadable(String),
+    /// The keys that move to the partition cannot be copied yet.
+    Migration(String),
 }
 
 /// The coordinators that could be loaded.
@@ -71,10 +85,16 @@ impl<M: CoordinatorMachine> CoordinatorShards<M> {
             resources,
             make: Box::new(make),
             effects: Arc::new(effects),
+            migration: None,
             slots: Mutex::default(),
             failed: Mutex::default(),
             started_at: tokio::time::Instant::now(),
         }
+    }
+
+    /// Makes them follow the cluster's key placement, and migrate keys when it changes.
+    pub(super) fn with_migration(self, migration: KeyMigration) -> Self {
+        Self { migration: Some(migration), ..self }
     }
 
     /// The name of the topic that they write.
@@ -102,8 +122,37 @@ impl<M: CoordinatorMachine> CoordinatorShards<M> {
     #[must_use]
     pub fn leader_in(&self, image: &MetadataImage, key: &str) -> Option<NodeId> {
         let topic = image.topic(self.topic.name)?;
-        let partition = topic.partition(partition_for(key, topic.partitions().len()))?;
-        Some(partition.leader)
+        let index = self.placement_in(image).partition(key, topic.partitions().len());
+        Some(topic.partition(index)?.leader)
+    }
+
+    /// The partition that holds a group or a transactional id, if the topic has `count` partitions.
+    #[must_use]
+    pub fn partition_of(&self, key: &str, count: usize) -> PartitionIndex {
+        self.placement().partition(key, count)
+    }
+
+    /// The partition that the other placement selects for a key, if it differs and may have been in
+    /// use.
+    #[must_use]
+    pub fn other_partition_of(&self, key: &str, known: PartitionIndex) -> Option<PartitionIndex> {
+        let image = self.resources.metadata.image();
+        let topic = image.topic(self.topic.name).filter(|it| may_have_legacy_keys(it.id()))?;
+        let partition = |it: KeyPlacement| it.partition(key, topic.partitions().len());
+        [KeyPlacement::Kafka, KeyPlacement::Legacy]
+            .map(partition)
+            .into_iter()
+            .find(|it| *it != known)
+    }
+
+    /// The placement in the image that the partitions follow, which is ahead of the published one:
+    /// a partition never has a leader epoch from after a change of placement that this misses.
+    fn placement(&self) -> KeyPlacement {
+        self.placement_in(&self.resources.replicas.image())
+    }
+
+    fn placement_in(&self, image: &MetadataImage) -> KeyPlacement {
+        if self.migration.is_some() { KeyPlacement::of(image) } else { KeyPlacement::Kafka }
     }
 
     /// The coordinator of a group or a transactional id. Waits while it is being loaded.
@@ -113,7 +162,10 @@ impl<M: CoordinatorMachine> CoordinatorShards<M> {
     /// partition cannot be read.
     pub async fn of_key(&self, key: &str) -> Result<Arc<CoordinatorShard<M>>, ErrorCode> {
         let count = self.topic.count(&self.resources).ok_or(ErrorCode::NOT_COORDINATOR)?;
-        self.of_partition(partition_for(key, count)).await
+        let index = self.partition_of(key, count);
+        let shard = self.of_partition(index).await?;
+        // The key may have moved while the coordinator was loaded.
+        (self.partition_of(key, count) == index).then_some(shard).ok_or(ErrorCode::NOT_COORDINATOR)
     }
 
     /// The coordinator of a partition.
@@ -132,9 +184,9 @@ impl<M: CoordinatorMachine> CoordinatorShards<M> {
             .replicas
             .leading(&topic_id, index)
             .map_err(|_| ErrorCode::NOT_COORDINATOR)?;
-        let slot = self.slot(index, &partition);
+        let (placement, slot) = self.slot(index, &partition);
         let _stage = slot.get().is_none().then(|| stages::begin("load the coordinator"));
-        let shard = slot.get_or_try_init(|| self.load(partition)).await?;
+        let shard = slot.get_or_try_init(|| self.load(partition, placement)).await?;
         Ok(Arc::clone(shard))
     }
 
@@ -158,14 +210,14 @@ impl<M: CoordinatorMachine> CoordinatorShards<M> {
     #[must_use]
     pub fn loaded(&self) -> Vec<Arc<CoordinatorShard<M>>> {
         let loaded: Vec<_> =
-            self.slots.lock().values().filter_map(|slot| slot.get().cloned()).collect();
+            self.slots.lock().values().filter_map(|(_, slot)| slot.get().cloned()).collect();
         loaded.into_iter().filter(|shard| !shard.is_stopped()).collect()
     }
 
     /// Stops the coordinators of partitions that this broker does not lead any more, or leads in a
     /// new epoch. Their clients look for the new coordinator.
     pub fn resign(&self) {
-        self.slots.lock().retain(|_, slot| {
+        self.slots.lock().retain(|_, (_, slot)| {
             let Some(shard) = slot.get().filter(|shard| !shard.is_current()) else { return true };
             shard.partition().tell(PartitionEvent::CoordinatorEnded);
             shard.end();
@@ -173,24 +225,34 @@ impl<M: CoordinatorMachine> CoordinatorShards<M> {
         });
     }
 
-    /// The slot for a partition's coordinator. A coordinator that has stopped, or belonged to a
-    /// deleted topic of the same name, is removed from it.
-    fn slot(&self, index: PartitionIndex, partition: &Arc<Partition>) -> ShardSlot<M> {
+    /// The slot for a partition's coordinator. A coordinator that has stopped, belonged to a
+    /// deleted topic of the same name, or has the keys of another placement, is removed from it.
+    fn slot(
+        &self,
+        index: PartitionIndex,
+        partition: &Arc<Partition>,
+    ) -> (KeyPlacement, ShardSlot<M>) {
         let mut slots = self.slots.lock();
-        let slot = slots.entry(index).or_default();
+        let current = self.placement();
+        let (placement, slot) = slots.entry(index).or_default();
+        let mut is_stale = std::mem::replace(placement, current) != current;
         if let Some(shard) = slot.get() {
-            let is_valid = Arc::ptr_eq(shard.partition(), partition) && shard.is_current();
-            if !is_valid {
+            if is_stale || !Arc::ptr_eq(shard.partition(), partition) || !shard.is_current() {
                 shard.end();
             }
-            if !is_valid || shard.is_stopped() {
-                *slot = ShardSlot::default();
-            }
+            is_stale = shard.is_stopped();
         }
-        Arc::clone(slot)
+        if is_stale {
+            *slot = ShardSlot::default();
+        }
+        (current, Arc::clone(slot))
     }
 
-    async fn load(&self, partition: Arc<Partition>) -> Result<Arc<CoordinatorShard<M>>, ErrorCode> {
+    async fn load(
+        &self,
+        partition: Arc<Partition>,
+        placement: KeyPlacement,
+    ) -> Result<Arc<CoordinatorShard<M>>, ErrorCode> {
         let (index, topic_id) = (partition.index(), partition.topic_id());
         let is_too_soon = self.failed.lock().get(&index).is_some_and(|failed| {
             failed.topic_id == topic_id && failed.tried_at.elapsed() < LOAD_RETRY_INTERVAL
@@ -199,12 +261,13 @@ impl<M: CoordinatorMachine> CoordinatorShards<M> {
             return Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
         }
         let epoch = partition.leader_epoch();
-        match self.read(&partition).await {
+        match self.read(&partition, epoch, placement).await {
             // Another leader may have written records during the load.
-            Ok(_) if !partition.is_leading() || partition.leader_epoch() != epoch => {
+            _ if !partition.is_leading() || partition.leader_epoch() != epoch => {
                 Err(ErrorCode::NOT_COORDINATOR)
             }
-            Ok(machine) => {
+            _ if self.placement() != placement => Err(ErrorCode::NOT_COORDINATOR),
+            Ok((machine, migration)) => {
                 self.failed.lock().remove(&index);
                 let context = ShardContext {
                     metadata: Arc::clone(&self.resources.metadata),
@@ -213,40 +276,82 @@ impl<M: CoordinatorMachine> CoordinatorShards<M> {
                     commit_timeout: self.topic.commit_timeout,
                     started_at: self.started_at,
                 };
-                Ok(CoordinatorShard::begin(partition, epoch, machine, context))
-            }
-            Err(reason) => {
-                let mut failed = self.failed.lock();
-                if failed.get(&index).is_none_or(|before| before.reason != reason) {
-                    tracing::error!(%partition, reason, "cannot load a coordinator");
+                let shard = CoordinatorShard::begin(partition, epoch, machine, context);
+                if let Some(migration) = migration {
+                    spawn_follow_up(migration, &shard);
                 }
-                let tried_at = tokio::time::Instant::now();
-                failed.insert(index, FailedLoad { topic_id, tried_at, reason });
+                Ok(shard)
+            }
+            Err(error) => {
+                self.note_failure(&partition, error);
                 Err(ErrorCode::COORDINATOR_NOT_AVAILABLE)
             }
         }
     }
 
-    /// Replays a partition into a new machine. Milena 0.1 kept some groups and transactional ids in
-    /// another partition, which is replayed first, so that newer records win.
-    async fn read(&self, partition: &Arc<Partition>) -> Result<M, String> {
+    /// Remembers a failed load, and logs it unless the last one failed for the same reason.
+    fn note_failure(&self, partition: &Partition, error: LoadError) {
+        let is_waiting = matches!(error, LoadError::Migration(_));
+        let (LoadError::Unreadable(reason) | LoadError::Migration(reason)) = error;
+        let mut failed = self.failed.lock();
+        if failed.get(&partition.index()).is_none_or(|before| before.reason != reason) {
+            if is_waiting {
+                tracing::warn!(%partition, reason, "a coordinator waits to migrate state of 0.1.0");
+            } else {
+                tracing::error!(%partition, reason, "cannot load a coordinator");
+            }
+        }
+        let (topic_id, tried_at) = (partition.topic_id(), tokio::time::Instant::now());
+        failed.insert(partition.index(), FailedLoad { topic_id, tried_at, reason });
+    }
+
+    /// Replays a partition into a new machine, after the keys that move to it have been copied.
+    async fn read(
+        &self,
+        partition: &Arc<Partition>,
+        epoch: LeaderEpoch,
+        placement: KeyPlacement,
+    ) -> Result<(M, Option<PartitionMigration>), LoadError> {
+        let (machine, migration) = self.replay(partition, epoch, placement).await?;
+        if let Some(migration) = &migration
+            && migration.copy().await.map_err(LoadError::Migration)?
+        {
+            drop(machine);
+            return self.replay(partition, epoch, placement).await;
+        }
+        Ok((machine, migration))
+    }
+
+    async fn replay(
+        &self,
+        partition: &Arc<Partition>,
+        epoch: LeaderEpoch,
+        placement: KeyPlacement,
+    ) -> Result<(M, Option<PartitionMigration>), LoadError> {
         let mut machine = (self.make)(partition);
         let (source, index) = (Arc::clone(partition), partition.index());
         let count = self.topic.count(&self.resources).unwrap_or(1);
-        let former = Some(former_partition(index, count))
-            .filter(|former| M::IS_IN_FIRST_RELEASE && *former != index);
-        let former =
-            former.and_then(|it| self.resources.replicas.hosting(&partition.topic_id(), it).ok());
+        let migration = self.migration.as_ref().filter(|_| placement == KeyPlacement::Kafka);
+        let mut migration = migration.and_then(|it| it.of_partition(partition, epoch, count));
         let loaded = blocking::spawn(move || {
-            let belongs = |key: &[u8]| belongs::<M>(key, index, count);
-            if let Some(former) = former
-                && let Err(error) = load::replay_former(former.reader(), &mut machine, &belongs)
-            {
-                tracing::warn!(partition = ?former, error, "cannot read keys of an older release");
-            }
-            load::replay(source.reader(), &mut machine, &belongs).map(|()| machine)
+            load::read_log(source.reader(), &mut |entry| {
+                if let Some(migration) = &mut migration {
+                    migration.apply(entry);
+                }
+                match entry {
+                    LogEntry::Record { record, .. } => {
+                        if belongs::<M>(record.key, placement, index, count) {
+                            machine.replay(record);
+                        }
+                    }
+                    LogEntry::Marker { producer, is_commit } => {
+                        machine.replay_marker(producer, is_commit);
+                    }
+                }
+            })?;
+            Ok((machine, migration))
         });
-        loaded.await.unwrap_or_else(|error| Err(error.to_string()))
+        loaded.await.unwrap_or_else(|error| Err(error.to_string())).map_err(LoadError::Unreadable)
     }
 }
 

@@ -4,12 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_cluster::configs::broker_keys;
+use milena_cluster::key_migration::StateKind;
 use milena_cluster::transaction::{
     TransactionCoordinator, TransactionEffect, TransactionMarkers, TransactionSettings,
 };
 use milena_protocol::record::Compression;
 
 use super::internal_topic::InternalTopic;
+use super::migration::KeyMigration;
 use super::resources::CoordinatorResources;
 use super::shard::CoordinatorShard;
 use super::shards::CoordinatorShards;
@@ -51,6 +53,7 @@ pub fn transaction_coordinators(
         id_expiration: config.get(broker_keys::TRANSACTIONAL_ID_EXPIRATION_MS),
         ..TransactionSettings::default()
     };
+    let migration = KeyMigration::new(StateKind::Transactions, config, &resources);
     CoordinatorShards::new(
         topic,
         resources,
@@ -61,4 +64,5 @@ pub fn transaction_coordinators(
             write_markers(Arc::clone(shard), markers);
         },
     )
+    .with_migration(migration)
 }

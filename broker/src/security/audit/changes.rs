@@ -53,7 +53,10 @@ fn partitions_by_topic(records: &[MetadataRecord]) -> BTreeMap<Uuid, ChangedPart
                 topics.entry(added.topic_id).or_default().added += 1;
             }
             MetadataRecord::PartitionChange(changed) => {
-                topics.entry(changed.topic_id).or_default().changed.push(changed.partition_id);
+                let known = &mut topics.entry(changed.topic_id).or_default().changed;
+                if known.last() != Some(&changed.partition_id) {
+                    known.push(changed.partition_id);
+                }
             }
             _ => {}
         }

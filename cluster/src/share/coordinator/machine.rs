@@ -279,8 +279,6 @@ impl CoordinatorMachine for ShareCoordinator {
     type Answer = Result<ShareState, ErrorCode>;
     type Effect = ShareCoordinatorEffect;
 
-    const IS_IN_FIRST_RELEASE: bool = false;
-
     fn owner(key: &[u8]) -> Option<Cow<'_, str>> {
         record::share_partition(key).map(|key| Cow::Owned(key.to_string()))
     }

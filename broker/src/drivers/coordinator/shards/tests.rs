@@ -5,12 +5,8 @@ use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use milena_cluster::configs::StaticValues;
-use milena_cluster::coordinator::{
-    CoordinatorOutputs, ProducerIdentity, ReplayedRecord, RequestTicket,
-};
 use milena_cluster::metadata::delta::MetadataChanges;
 use milena_cluster::metadata::image::MetadataImage;
-use milena_cluster::time::{ClockReading, MonotonicTime};
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, Timestamp};
 use milena_protocol::metadata_record::{MetadataRecord, PartitionRecord, TopicRecord};
 use milena_protocol::record::{BatchBuilder, BatchOptions};
@@ -80,55 +76,6 @@ fn append(resources: &CoordinatorResources, index: i32, key: &[u8]) {
     batch.append(Timestamp(1), Some(key), None, &[]);
     let (batch, epoch) = (batch.build().unwrap(), LeaderEpoch(0));
     partition.append_as_coordinator(&batch, epoch, Timestamp(1)).unwrap();
-}
-
-/// Collects the keys that it replays.
-#[derive(Clone, Default)]
-struct KeyRecorder(Arc<Mutex<Vec<Vec<u8>>>>);
-
-impl CoordinatorMachine for KeyRecorder {
-    type Request = ();
-    type Answer = ();
-    type Effect = ();
-
-    fn handle(
-        &mut self,
-        _: ClockReading,
-        _: RequestTicket,
-        (): (),
-        _: &mut CoordinatorOutputs<Self>,
-    ) {
-    }
-    fn tick(&mut self, _: ClockReading, _: &mut CoordinatorOutputs<Self>) {}
-    fn deadline(&self) -> Option<MonotonicTime> {
-        None
-    }
-    fn replay(&mut self, record: ReplayedRecord<'_>) {
-        self.0.lock().push(record.key.to_vec());
-    }
-    fn replay_marker(&mut self, _: ProducerIdentity, _: bool) {}
-    fn on_loaded(&mut self, _: ClockReading, _: &mut CoordinatorOutputs<Self>) {}
-    fn check_invariants(&self) {}
-}
-
-/// An upgrade from 0.1.0 would forget the offsets of every group whose hash is negative, and two
-/// partitions would go on with one group.
-#[tokio::test]
-async fn groups_are_found_where_the_first_release_kept_them() {
-    let root = tempfile::tempdir().unwrap();
-    let resources = resources(root.path());
-    // The hash of `my-group` is −1,906,497,762: partition 0 of three, and 2 in 0.1.0.
-    let (former, later) = (b"\0\x01\0\x08my-group\0\x01t\0\0\0\0", b"\0\x02\0\x08my-group");
-    append(&resources, 2, former);
-    append(&resources, 0, later);
-    let keys = KeyRecorder::default();
-    let made = keys.clone();
-    let shards = CoordinatorShards::new(topic(), resources, move |_| made.clone(), |_, _| {});
-    let shard = shards.of_key("my-group").await.unwrap();
-    assert_eq!(shard.partition().index(), PartitionIndex(0));
-    assert_eq!(*keys.0.lock(), [former.to_vec(), later.to_vec()]);
-    shards.of_partition(PartitionIndex(2)).await.unwrap();
-    assert_eq!(keys.0.lock().len(), 2, "partition 2 has no groups");
 }
 
 /// One damaged partition would hide the groups of all others, keep offsets of deleted topics in all

@@ -1,0 +1,115 @@
+//! The steps of a migration that run while the coordinator serves. They end with the coordinator,
+//! and the next one finds in the log what is left to do.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_cluster::coordinator::CoordinatorMachine;
+use milena_cluster::key_migration::{CopyProgress, MovedKeys, SourceOutcome, plan_cleanup};
+use milena_protocol::ids::{LeaderEpoch, Offset};
+
+use super::super::shard::CoordinatorShard;
+use super::copy::PartitionMigration;
+use crate::replicas::partition::{Partition, TxnMarker};
+use crate::system::clock::WallClock;
+
+const FIRST_PAUSE: Duration = Duration::from_millis(50);
+/// The longest pause between reads while consumers wait for the outcome of a transaction.
+const MAX_OUTCOME_PAUSE: Duration = Duration::from_secs(1);
+/// The longest pause between reads before the cleanup, for which nobody waits.
+const MAX_CLEANUP_PAUSE: Duration = Duration::from_secs(30);
+
+/// Starts a task for the remaining steps, if there are any.
+pub fn spawn_follow_up<M: CoordinatorMachine>(
+    migration: PartitionMigration,
+    shard: &Arc<CoordinatorShard<M>>,
+) {
+    let copies = migration.incoming.open_copies();
+    if copies.is_empty() && !migration.outgoing.has_values() {
+        return;
+    }
+    let shard = Arc::clone(shard);
+    tokio::spawn(async move {
+        let steps = async {
+            end_copied_transactions(&migration, &shard, copies).await;
+            if migration.outgoing.has_values() {
+                clean_up(&migration).await;
+            }
+        };
+        milena_client::select! {
+            () = steps => {}
+            () = shard.ended() => {}
+        }
+    });
+}
+
+/// Gives each copied transaction the outcome that its original gets in the source.
+async fn end_copied_transactions<M: CoordinatorMachine>(
+    migration: &PartitionMigration,
+    shard: &Arc<CoordinatorShard<M>>,
+    mut copies: Vec<SourceOutcome>,
+) {
+    let Some(from) = copies.first().map(SourceOutcome::batch_offset) else { return };
+    let mut source = migration.reader(migration.paired, from);
+    let mut pause = FIRST_PAUSE;
+    loop {
+        let read = source
+            .read_to_end(&mut |entry| copies.iter_mut().for_each(|copy| copy.apply(entry)))
+            .await;
+        match read {
+            Ok(()) => copies.retain(|copy| !end_copy(shard, copy)),
+            Err(reason) => log_retry(migration, &reason),
+        }
+        if copies.is_empty() {
+            return;
+        }
+        back_off(&mut pause, MAX_OUTCOME_PAUSE).await;
+    }
+}
+
+/// Appends the marker of a copied transaction if its outcome is known. Returns whether it did.
+fn end_copy<M: CoordinatorMachine>(shard: &Arc<CoordinatorShard<M>>, copy: &SourceOutcome) -> bool {
+    let Some(is_commit) = copy.is_commit() else { return false };
+    let producer = copy.copy();
+    let marker =
+        TxnMarker { producer, is_commit, coordinator_epoch: LeaderEpoch(0), is_raised: false };
+    let append = |partition: &Partition| partition.append_marker(marker, WallClock.now());
+    shard.decide(producer, is_commit, append).is_ok()
+}
+
+/// Deletes the keys that have left this partition, once their target no longer needs them.
+async fn clean_up(migration: &PartitionMigration) {
+    let mut target = migration.reader(migration.paired, Offset::ZERO);
+    let mut own = migration.reader(migration.partition.index(), Offset::ZERO);
+    let mut progress = CopyProgress::default();
+    let mut outgoing = MovedKeys::new(migration.paired, migration.count);
+    let mut pause = FIRST_PAUSE;
+    loop {
+        let attempt = async {
+            target.read_to_end(&mut |entry| progress.apply(entry)).await?;
+            if !progress.is_complete() {
+                return Err("the target partition has not finished its copy".to_owned());
+            }
+            own.read_to_end(&mut |entry| outgoing.apply(entry)).await?;
+            if outgoing.has_open_transactions() {
+                return Err("a transaction is still open".to_owned());
+            }
+            migration.append(&plan_cleanup(&outgoing))
+        };
+        match attempt.await {
+            Ok(()) => return,
+            Err(reason) => log_retry(migration, &reason),
+        }
+        back_off(&mut pause, MAX_CLEANUP_PAUSE).await;
+    }
+}
+
+fn log_retry(migration: &PartitionMigration, reason: &str) {
+    let partition = &migration.partition;
+    tracing::debug!(%partition, reason, "the migration of coordinator state continues later");
+}
+
+async fn back_off(pause: &mut Duration, max: Duration) {
+    tokio::time::sleep(*pause).await;
+    *pause = (*pause * 2).min(max);
+}

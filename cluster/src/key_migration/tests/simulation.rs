@@ -1,0 +1,155 @@
+//! Random schedules of commits, deletions, transactions, crashes and compaction around a migration.
+//! The target must load the same offset as a log that got every request and never moved.
+
+use super::*;
+
+const SEEDS: u64 = 2000;
+
+/// A rule of the migration that the driver breaks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Bug {
+    CopiesAtEveryLoad,
+    CompletesBeforeTheCopy,
+    DropsOpenTransactions,
+    CleansUpBeforeTransactionsEnd,
+    IgnoresTheTarget,
+}
+
+#[derive(Default)]
+struct World {
+    random: u64,
+    now: i64,
+    bug: Option<Bug>,
+    source: Log,
+    target: Log,
+    expected: Log,
+    is_serving: bool,
+}
+
+impl World {
+    fn below(&mut self, bound: usize) -> usize {
+        self.random = self.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        (self.random >> 33) as usize % bound
+    }
+
+    fn request(&mut self, is_moved: bool) {
+        self.now += 1;
+        let (now, kind, producer) = (self.now, self.below(6), producer(self.below(2) as i64, 0));
+        let log = if is_moved { &mut self.target } else { &mut self.source };
+        match kind {
+            0 => [log, &mut self.expected].into_iter().for_each(|log| log.delete(now)),
+            1..=3 => {
+                let transaction = (kind > 1).then_some(producer);
+                for log in [log, &mut self.expected] {
+                    log.commit(now, now, transaction);
+                }
+            }
+            _ => self.end_transaction(producer, kind == 4),
+        }
+    }
+
+    fn end_transaction(&mut self, producer: ProducerIdentity, is_commit: bool) {
+        for log in [&mut self.source, &mut self.target, &mut self.expected] {
+            log.0.push(Stored::Marker(producer, is_commit));
+        }
+    }
+
+    /// Loads the target's coordinator, which may crash after any record.
+    fn load(&mut self, may_crash: bool) {
+        self.is_serving = true;
+        if self.target.progress().is_copied() && self.bug != Some(Bug::CopiesAtEveryLoad) {
+            return;
+        }
+        let is_ignored = self.bug == Some(Bug::IgnoresTheTarget);
+        let known = if is_ignored { Log::default().view() } else { self.target.view() };
+        let mut records = plan_copy(StateKind::Groups, &self.source.view(), &known);
+        if self.bug == Some(Bug::DropsOpenTransactions) {
+            records.retain(|record| record.transaction.is_none());
+        }
+        let at = if self.bug == Some(Bug::CompletesBeforeTheCopy) { 0 } else { records.len() };
+        records.insert(at, completion_record(Timestamp(self.now)));
+        if may_crash && self.below(2) == 0 {
+            records.truncate(self.below(records.len()));
+            self.is_serving = false;
+        }
+        self.target.append(&records);
+    }
+
+    fn clean_up(&mut self) {
+        let (progress, outgoing) = (self.target.progress(), self.source.view());
+        let is_hasty = self.bug == Some(Bug::CleansUpBeforeTransactionsEnd) && progress.is_copied();
+        if is_hasty || (progress.is_complete() && !outgoing.has_open_transactions()) {
+            self.source.append(&plan_cleanup(&outgoing));
+        }
+    }
+
+    fn run(seed: u64, bug: Option<Bug>) -> Result<(), String> {
+        let mut world = Self { random: seed, bug, ..Self::default() };
+        // Under 132bc03, and then under 48073fed.
+        for (is_moved, most) in [(false, 8), (true, 3)] {
+            (0..world.below(most)).for_each(|_| world.request(is_moved));
+        }
+        for _ in 0..30 {
+            match world.below(7) {
+                0 => world.load(true),
+                1 => world.clean_up(),
+                2 => compact(&mut world.source),
+                3 if world.target.progress().is_copied() => compact(&mut world.target),
+                4 if world.is_serving => world.target.end_copies(&world.source),
+                5 if world.is_serving => world.request(true),
+                _ => {}
+            }
+            let (found, is_pending) = world.target.loaded();
+            if world.is_serving && !is_pending && found != world.expected.loaded().0 {
+                return Err(format!("seed {seed}: a stable fetch returns {found:?}"));
+            }
+        }
+        world.load(false);
+        (0..2).for_each(|id| world.end_transaction(producer(id, 0), true));
+        world.target.end_copies(&world.source);
+        let (found, expected) = (world.target.loaded(), world.expected.loaded());
+        if found == expected {
+            Ok(())
+        } else {
+            Err(format!("seed {seed}: {found:?}, {expected:?}"))
+        }
+    }
+}
+
+/// Keeps only the latest value of each key, unless a transaction is open.
+fn compact(log: &mut Log) {
+    let view = log.view();
+    if view.has_open_transactions() {
+        return;
+    }
+    for (offset, stored) in (0..).map(Offset).zip(&mut log.0) {
+        if let Stored::Record(MigrationRecord { record, .. }) = stored
+            && *record != completion_record(Timestamp(0)).record
+            && !view
+                .committed
+                .get(&record.key)
+                .is_some_and(|it| it.offset == offset && it.value.is_some())
+        {
+            // The marker of a producer that writes nothing holds the offset.
+            *stored = Stored::Marker(producer(99, 0), false);
+        }
+    }
+}
+
+#[test]
+fn a_migrated_group_has_the_offset_of_one_that_never_moved() {
+    assert_eq!((0..SEEDS).try_for_each(|seed| World::run(seed, None)), Ok(()));
+}
+
+#[test]
+fn planted_bugs_are_found() {
+    for bug in [
+        Bug::CopiesAtEveryLoad,
+        Bug::CompletesBeforeTheCopy,
+        Bug::DropsOpenTransactions,
+        Bug::CleansUpBeforeTransactionsEnd,
+        Bug::IgnoresTheTarget,
+    ] {
+        assert!((0..SEEDS * 10).any(|seed| World::run(seed, Some(bug)).is_err()), "{bug:?}");
+    }
+}
