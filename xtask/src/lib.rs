@@ -8,3 +8,4 @@ pub mod mutants;
 pub mod side;
 pub mod sim;
 pub mod tidy;
+pub mod upgrade;

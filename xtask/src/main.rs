@@ -7,7 +7,7 @@ use std::process::{Command, ExitCode};
 use xtask::interop::check::{TaskError, TaskResult};
 use xtask::interop::packages;
 use xtask::interop::place::TestEnvironment;
-use xtask::{dist, elections, interop, mutants, sim, tidy};
+use xtask::{dist, elections, interop, mutants, sim, tidy, upgrade};
 
 const USAGE: &str = "usage: cargo xtask COMMAND
 
@@ -21,6 +21,8 @@ const USAGE: &str = "usage: cargo xtask COMMAND
   nemesis    real nodes under faults; installs the jars of Apache Kafka first
              kill9 [--rounds N] [--seed S] [--client librdkafka|java|go]…
              run [--help] …
+  upgrade    five brokers under load: upgrade from each release, rollback, feature levels
+             [--binary COMMIT=FILE]… [--python FILE] [--rate N] [COMMIT…]
   mutants    in how many schedules the simulations find each planted bug
              [--seeds N] [--suite NAME] [--json]
   sim        all simulations of the machines, as a table, or one seed again
@@ -45,6 +47,7 @@ fn main() -> ExitCode {
         "elections" => exit_code(elections::command(root, rest)),
         "dist" => exit_code(dist::command::command(root, rest)),
         "nemesis" => exit_code(nemesis(root, rest)),
+        "upgrade" => exit_code(upgrade::command(root, rest)),
         _ => exit_code(Err::<(), _>(USAGE)),
     }
 }
