@@ -13,7 +13,7 @@ use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use milena_protocol::record::batch::{Batch, LENGTH_POSITION, LOG_OVERHEAD_BYTES};
 
 use crate::admission::{self, AdmittedBatch, AppendOrigin};
-use crate::disk::OpenMode;
+use crate::disk::paths::create_segment_file;
 use crate::environment::LogNumber;
 use crate::error::{AppendError, StorageError};
 use crate::health;
@@ -123,6 +123,9 @@ impl LogState {
         tail.largest.observe(incoming.max_timestamp, incoming.last_offset);
         if position == 0 {
             tail.first_timestamp = Some(incoming.max_timestamp);
+            if log_end == self.log_start() {
+                self.note_reached_offset(incoming.last_offset.plus(1));
+            }
         }
         if tail.bytes_since_index > self.config.load().index_interval_bytes as usize {
             segment.index(incoming.last_offset, position, tail.largest);
@@ -254,7 +257,7 @@ impl LogState {
         let environment = &self.environment;
         let segment =
             Segment::new(environment, self.number, Arc::clone(&self.directory), base_offset, 0);
-        let file = environment.disk.open(&segment.path(SegmentFileKind::Log), OpenMode::Replace);
+        let file = create_segment_file(&*environment.disk, &segment.path(SegmentFileKind::Log));
         let file = environment.check_io("create a segment", file)?;
         environment.descriptors.insert(segment.file_id, Arc::new(file));
         self.mark_names_dirty();

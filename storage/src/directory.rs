@@ -30,6 +30,7 @@ use rustix::rand::GetRandomFlags;
 
 use crate::checkpoint::{self, DurabilityLevel};
 use crate::config::LogConfig;
+use crate::disk::paths::broken_link;
 use crate::disk::{Disk, DiskSpace, OpenMode, create_data_directory};
 use crate::environment::DirectoryEnvironment;
 use crate::error::{OpenDirectoryError, OpenLogError, StorageError};
@@ -44,6 +45,7 @@ use crate::reserve::EmergencyReserve;
 use crate::state::PARTITION_METADATA;
 
 pub mod future_logs;
+pub mod losses;
 
 /// The end of the name of a copy, which Kafka gives it too.
 const FUTURE_SUFFIX: &str = "-future";
@@ -106,6 +108,8 @@ pub struct LogDirectory {
     known: Mutex<BTreeMap<(String, PartitionIndex), Option<Uuid>>>,
     /// The directories of copies of logs that move here.
     futures: Mutex<BTreeMap<(String, PartitionIndex), PathBuf>>,
+    /// The logs whose directories are symbolic links.
+    links: BTreeSet<(String, PartitionIndex)>,
     quarantined: Vec<String>,
     threads: Vec<JoinHandle<()>>,
     /// The last field: it is given back when everything else is over.
@@ -179,6 +183,7 @@ impl LogDirectory {
             is_kernel_known,
             known: Mutex::default(),
             futures: Mutex::default(),
+            links: BTreeSet::new(),
             quarantined: Vec::new(),
             threads: Vec::new(),
             lock: Arc::new(lock),
@@ -197,7 +202,15 @@ impl LogDirectory {
     fn classify_entries(&mut self) -> io::Result<()> {
         let environment = &self.registry.environment;
         let (known, futures) = (self.known.get_mut(), self.futures.get_mut());
+        let mut deleted = Vec::new();
         for entry in environment.disk.list(&environment.root)? {
+            // Also a link that leads nowhere: opening it fails, where a new log would be empty.
+            if let Some((topic, partition)) = parse_log_name(&entry.name).filter(|_| entry.is_link)
+            {
+                known.insert((topic.to_owned(), partition), None);
+                self.links.insert((topic.to_owned(), partition));
+                continue;
+            }
             if !entry.is_directory {
                 if entry.name == KAFKA_CLEAN_SHUTDOWN {
                     // It is not true any more: if the directory goes back to Kafka, Kafka must
@@ -210,6 +223,8 @@ impl LogDirectory {
             }
             let path = environment.root.join(&entry.name);
             if is_deleted_name(&entry.name) && holds_only_files(&*environment.disk, &path)? {
+                let log = entry.name.rsplit_once('.').and_then(|(log, _)| parse_log_name(log));
+                deleted.extend(log.map(|(topic, partition)| (topic.to_owned(), partition)));
                 self.registry.unlink_directory(path, Duration::ZERO);
             } else if let Some((topic, partition)) = parse_log_name(&entry.name) {
                 known.insert((topic.to_owned(), partition), None);
@@ -217,6 +232,21 @@ impl LogDirectory {
                 futures.insert((topic.to_owned(), partition), path);
             } else {
                 self.quarantined.push(entry.name);
+            }
+        }
+        // The process ended before it removed their checkpoints.
+        for key in deleted.iter().filter(|key| !known.contains_key(key)) {
+            if !futures.contains_key(key) {
+                environment.checkpoints.remove(&key.0, key.1);
+            }
+        }
+        // The target of a link is no log of its own, whatever its name is.
+        let root = environment.root.canonicalize()?;
+        for (topic, partition) in &self.links {
+            let target = root.join(format!("{topic}-{partition}")).canonicalize().ok();
+            let name = target.as_deref().and_then(|path| path.strip_prefix(&root).ok()?.to_str());
+            if let Some((topic, partition)) = name.and_then(parse_log_name) {
+                known.remove(&(topic.to_owned(), partition));
             }
         }
         self.quarantined.sort();
@@ -397,7 +427,7 @@ impl LogDirectory {
         &self.quarantined
     }
 
-    fn log_path(&self, topic: &str, partition: PartitionIndex) -> PathBuf {
+    pub(crate) fn log_path(&self, topic: &str, partition: PartitionIndex) -> PathBuf {
         self.registry.environment.root.join(format!("{topic}-{partition}"))
     }
 
@@ -427,22 +457,29 @@ impl LogDirectory {
             return Err(OpenLogError::AlreadyOpen);
         }
         let directory: Arc<Path> = Arc::from(self.log_path(&topic, partition));
-        let is_known = self.known.lock().contains_key(&(topic.to_string(), partition));
-        let is_new = if is_known {
-            let mark = environment.checkpoints.marks(&topic, partition).tail;
-            self.check_topic_id(&directory, topic_id, mark)?;
-            false
-        } else {
+        let name = (topic.to_string(), partition);
+        let mut is_new = !self.known.lock().contains_key(&name);
+        let mut is_link = self.links.contains(&name);
+        if is_new {
             self.forget_checkpoints(&topic, partition)?;
             match environment.disk.create_directory(&directory) {
-                // It was made in an earlier attempt, when there was no space for its files.
-                Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
+                // It was put there since the listing, or made in an attempt that found no space.
+                Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
+                    (is_new, is_link) = (false, directory.is_symlink());
+                    self.known.lock().insert(name, None);
+                }
                 made => environment.check_io("create a log", made)?,
             }
-            self.write_topic_id(&directory, topic_id)?;
-            true
-        };
+        }
+        if is_link && let Some(error) = broken_link(&directory) {
+            return Err(OpenLogError::Io { path: directory.to_path_buf(), error });
+        }
         let marks = environment.checkpoints.marks(&topic, partition);
+        if is_new {
+            self.write_topic_id(&directory, topic_id)?;
+        } else {
+            self.check_topic_id(&directory, topic_id, marks.tail)?;
+        }
         let target = RecoveryTarget {
             topic: Arc::clone(&topic),
             topic_id,
@@ -451,8 +488,10 @@ impl LogDirectory {
             config,
             marks,
             is_new,
+            is_link,
         };
-        let log = Log::new(recovery::recover(environment, target)?);
+        let mut log = Log::new(recovery::recover(environment, target)?);
+        log.assess(marks)?;
         self.known.lock().insert((topic.to_string(), partition), Some(topic_id));
         self.registry.add(&log.state);
         Ok(log)

@@ -1,7 +1,7 @@
 //! What all logs of one data directory share: the disk, its health, descriptors, and the queues
 //! through which a log asks the directory's threads for work.
 
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
 use std::io::Read as _;
 use std::ops::Range;
 use std::path::PathBuf;
@@ -15,7 +15,7 @@ use crate::descriptors::DescriptorCache;
 use crate::disk::Disk;
 use crate::error::StorageError;
 use crate::health::DirectoryHealth;
-use crate::ledger::CheckpointStore;
+use crate::ledger::{CheckpointKey, CheckpointStore};
 use crate::map::SegmentMap;
 use crate::reserve::EmergencyReserve;
 
@@ -37,6 +37,8 @@ pub(crate) struct DirectoryEnvironment {
     pub(crate) reserve_bytes: u64,
     pub(crate) reserve: EmergencyReserve,
     pub(crate) checkpoints: CheckpointStore,
+    /// The logs that have a file `lost-records`.
+    pub(crate) loss_reports: Mutex<BTreeSet<CheckpointKey>>,
     started: Instant,
     next_log: AtomicU64,
 }
@@ -60,6 +62,7 @@ impl DirectoryEnvironment {
             reserve_bytes,
             reserve,
             checkpoints: ledger,
+            loss_reports: Mutex::default(),
             started: Instant::now(),
             next_log: AtomicU64::new(0),
         }

@@ -97,7 +97,17 @@ pub(crate) struct LogCheckpoints {
     pub(crate) tail: Option<TailMark>,
 }
 
-type CheckpointKey = (String, PartitionIndex);
+impl LogCheckpoints {
+    /// Forgets what lies behind the end of a log that has become shorter.
+    pub(crate) fn lower_to(&mut self, end: Offset) {
+        self.tail = self.tail.filter(|mark| mark.offset <= end);
+        for mark in [&mut self.recovery_point, &mut self.high_watermark, &mut self.first_dirty] {
+            *mark = mark.map(|offset| offset.min(end));
+        }
+    }
+}
+
+pub(crate) type CheckpointKey = (String, PartitionIndex);
 
 /// What the files say of all logs. Lines of logs that are not open are kept as they were found.
 #[derive(Debug)]
@@ -111,6 +121,8 @@ pub(crate) struct CheckpointStore {
     writing: Mutex<()>,
     /// Log start offsets were written, but not for a power cut.
     log_start_changed: AtomicBool,
+    /// The files have lines of logs that are gone or shorter, which would count as losses.
+    is_outdated: AtomicBool,
 }
 
 impl CheckpointStore {
@@ -141,6 +153,7 @@ impl CheckpointStore {
             settling: Mutex::new(()),
             writing: Mutex::new(()),
             log_start_changed: AtomicBool::new(false),
+            is_outdated: AtomicBool::new(false),
         }
     }
 
@@ -166,18 +179,33 @@ impl CheckpointStore {
         self.log_start_changed.swap(false, Ordering::AcqRel)
     }
 
+    pub(crate) fn mark_outdated(&self) {
+        self.is_outdated.store(true, Ordering::Release);
+    }
+
+    /// Whether all files wait to be written again; clears the mark.
+    pub(crate) fn take_outdated(&self) -> bool {
+        self.is_outdated.swap(false, Ordering::AcqRel)
+    }
+
+    /// The logs that have checkpoints and match.
+    pub(crate) fn logs(&self, matches: impl Fn(&CheckpointKey) -> bool) -> Vec<CheckpointKey> {
+        self.marks.lock().keys().filter(|key| matches(key)).cloned().collect()
+    }
+
     /// Drops what is remembered of a log. Its lines stay in the files until these are written the
     /// next time.
     pub(crate) fn remove(&self, topic: &str, partition: PartitionIndex) {
         let key = (topic.to_owned(), partition);
         if self.marks.lock().remove(&key).is_some() {
             self.stale.lock().insert(key);
+            self.mark_outdated();
         }
     }
 
     /// Removes the lines of deleted logs from the files, so that a new log of the same name does
-    /// not take over their offsets, not even after a power cut. Tail marks have the topic's id, so
-    /// they cannot be confused.
+    /// not take over their offsets, not even after a power cut. Tail marks too: a replica that
+    /// returns to a broker has the same topic id.
     pub(crate) fn purge_stale_entries(
         &self,
         disk: &dyn Disk,
@@ -190,8 +218,7 @@ impl CheckpointStore {
             return Ok(());
         }
         let stale = std::mem::take(&mut *self.stale.lock());
-        let mut pages =
-            CheckpointFile::ALL.into_iter().filter(|page| *page != CheckpointFile::Tail);
+        let mut pages = CheckpointFile::ALL.into_iter();
         let written =
             pages.try_for_each(|page| self.write_file(disk, page, DurabilityLevel::PowerLoss));
         if written.is_err() {

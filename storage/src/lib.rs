@@ -20,6 +20,7 @@
 //! | `derived` | verifies and rebuilds indexes and epochs |
 //! | `admission`, `append`, `room`, `flush`, `save`, `recovery`, `truncate`, `retention`, `start`, `reader`, `compaction`, `log` | one verb each |
 //! | `copy_source` | which leader a log is being copied from |
+//! | `evidence`, `completeness`, `quarantine` | whether a log has lost records; keeping those that a truncation removes |
 //! | `inspect` | what stands in the small files, for tools |
 //! | `move_mark` | which of two directories has a log |
 //! | `registry`, `directory` | all logs of a directory, its threads, its identity |
@@ -31,6 +32,7 @@ mod admission;
 mod append;
 pub mod checkpoint;
 mod compaction;
+mod completeness;
 mod config;
 mod copy_source;
 mod damage;
@@ -41,6 +43,7 @@ pub mod disk;
 mod environment;
 mod epochs;
 mod error;
+mod evidence;
 mod failure;
 mod flush;
 mod growth;
@@ -55,6 +58,7 @@ mod map;
 mod move_mark;
 mod place;
 mod producers;
+mod quarantine;
 mod reader;
 mod recovery;
 mod registry;
@@ -77,12 +81,14 @@ pub use config::{LogCleanupPolicy, LogCompression, LogConfig, LogTimestamps, Rec
 pub use copy_source::CopySource;
 pub use damage::LogDamage;
 pub use directory::future_logs::fits_future_name;
+pub use directory::losses::LossReport;
 pub use directory::{DirectoryOptions, DirectoryUsage, FoundPartition, LogDirectory};
 pub use disk::{Disk, RealDisk};
 pub use epochs::EpochEntry;
 pub use error::{
     AppendError, CompactError, OpenDirectoryError, OpenLogError, ReadError, StorageError,
 };
+pub use evidence::IncompleteLog;
 pub use failure::{FailureScope, StorageFailure};
 pub use flush::FlushHandle;
 pub use index::AbortedTransaction;
@@ -91,6 +97,7 @@ pub use loss_witness::LossWitness;
 pub use map::views::{ensure_intact, is_intact, send_views};
 pub use move_mark::MoveMark;
 pub use producers::{ActiveProducer, ProducerBatch};
+pub use quarantine::QuarantinedRecords;
 pub use reader::{FoundOffset, LogOffsets, LogReader, ReadLimit, ReadSlice};
 pub use relocation::{LogLocation, LogRelocation, MoveError, locate_log};
 pub use retention::{RemovedSegment, RetentionReason};

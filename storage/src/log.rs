@@ -16,6 +16,7 @@ use crate::compaction::CompactionHandle;
 use crate::config::{LogConfig, LogTimestamps};
 use crate::damage::LogDamage;
 use crate::error::{AppendError, StorageError};
+use crate::evidence::IncompleteLog;
 use crate::flush::FlushHandle;
 use crate::place::LogPlace;
 use crate::producers::{ActiveProducer, ProducerChange};
@@ -57,12 +58,22 @@ pub struct Log {
     pub(crate) state: Arc<LogState>,
     /// The same, for those who follow the log when it moves.
     pub(crate) place: Arc<LogPlace>,
+    pub(crate) incomplete: Option<IncompleteLog>,
+    /// The log start offset when the log was opened.
+    pub(crate) opened_start: Offset,
+    /// Records below this offset are from before the log was opened. They may be committed although
+    /// they are above the high watermark, which came from a checkpoint.
+    pub(crate) recovered_end: Offset,
+    /// The records from this offset on are quarantined and not truncated yet.
+    pub(crate) quarantined_from: Option<Offset>,
 }
 
 impl Log {
     pub(crate) fn new(state: LogState) -> Self {
         let state = Arc::new(state);
-        Self { place: LogPlace::new(Arc::clone(&state)), state }
+        let (place, recovered_end) = (LogPlace::new(Arc::clone(&state)), state.log_end());
+        let opened_start = state.log_start();
+        Self { state, place, incomplete: None, opened_start, recovered_end, quarantined_from: None }
     }
 
     /// The topic's name.
@@ -371,7 +382,7 @@ impl Log {
     /// # Errors
     /// When the disk refuses.
     pub fn truncate_to(&mut self, end: Offset, now: Timestamp) -> Result<(), StorageError> {
-        self.state.truncate_to(end, now)
+        self.state.truncate_to(end, now).map(|()| self.note_truncation())
     }
 
     /// Empties the log and lets it begin at `start`.
@@ -383,7 +394,12 @@ impl Log {
         start: Offset,
         now: Timestamp,
     ) -> Result<(), StorageError> {
-        self.state.truncate_fully(start, now)
+        self.state.truncate_fully(start, now).map(|()| self.note_truncation())
+    }
+
+    fn note_truncation(&mut self) {
+        self.recovered_end = self.recovered_end.min(self.log_end_offset());
+        self.quarantined_from = None;
     }
 }
 

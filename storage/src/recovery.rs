@@ -28,16 +28,18 @@ use crate::config::LogConfig;
 use crate::damage::LogDamage;
 use crate::derived::leader_epochs::UnreadLog;
 use crate::derived::log_start;
+use crate::disk::paths::{broken_link, create_segment_file, unused_name};
 use crate::disk::{DirectoryEntry, Disk, OpenMode};
 use crate::environment::DirectoryEnvironment;
 use crate::epochs::LeaderEpochHistory;
 use crate::error::{OpenLogError, StorageError};
+use crate::evidence::{FileEnding, RecoveryEvidence};
 use crate::growth::{GrowthPace, NextSegment};
 use crate::index::{AbortedTransaction, OffsetIndex, TimeIndex, TransactionIndex};
 use crate::ledger::{LogCheckpoints, TailMark};
 use crate::map::SegmentMap;
 use crate::producers::{ProducerChange, ProducerStateManager, window};
-use crate::segment::{Segment, SegmentFileKind, TimestampOffset, with_suffix};
+use crate::segment::{Segment, SegmentFileKind, TimestampOffset};
 use crate::state::{InitialLogState, LogState, LogTail, SavedSnapshots};
 use crate::swap;
 
@@ -55,6 +57,8 @@ pub(crate) struct RecoveryTarget {
     pub(crate) config: LogConfig,
     pub(crate) marks: LogCheckpoints,
     pub(crate) is_new: bool,
+    /// Whether `directory` is a symbolic link.
+    pub(crate) is_link: bool,
 }
 
 struct LogRecovery<'r> {
@@ -67,6 +71,7 @@ struct LogRecovery<'r> {
     bytes_since_index: usize,
     is_trimmed: bool,
     damage: Option<LogDamage>,
+    evidence: RecoveryEvidence,
 }
 
 /// Opens a log whose directory exists.
@@ -89,7 +94,8 @@ pub(crate) fn recover(
     let mut segments: Vec<Arc<Segment>> = Vec::with_capacity(files.logs.len().max(1));
     for base_offset in &files.logs {
         let path = SegmentFileKind::Log.path(&directory, *base_offset);
-        let size = std::fs::metadata(&path).map_err(|error| io_error(&path, error))?.len();
+        let failed = |error| io_error(&path, broken_link(&path).unwrap_or(error));
+        let size = std::fs::metadata(&path).map_err(failed)?.len();
         segments.push(Arc::new(Segment::new(
             environment,
             number,
@@ -102,7 +108,7 @@ pub(crate) fn recover(
     if begins_empty {
         let base_offset = target.marks.log_start.unwrap_or(Offset::ZERO);
         let path = SegmentFileKind::Log.path(&directory, base_offset);
-        let created = environment.disk.open(&path, OpenMode::Replace);
+        let created = create_segment_file(&*environment.disk, &path);
         environment.check_io("create a segment", created)?;
         let segment = Segment::new(environment, number, Arc::clone(&directory), base_offset, 0);
         segments.push(Arc::new(segment));
@@ -117,6 +123,7 @@ pub(crate) fn recover(
         bytes_since_index: 0,
         is_trimmed: true,
         damage: None,
+        evidence: files.evidence,
     };
     let start = ScanStart::choose(&segments, &target);
     files.drop_windows(environment, &directory, start.mark.map(|mark| mark.offset))?;
@@ -144,7 +151,7 @@ pub(crate) fn recover(
     let bases: Vec<Offset> = segments.iter().map(|segment| segment.base_offset).collect();
     let saving = SavedSnapshots {
         loose_snapshot: files.snapshots.iter().rev().copied().find(|at| !bases.contains(at)),
-        windows: files.windows,
+        windows: std::mem::take(&mut files.windows),
     };
     let acknowledged = target.marks.high_watermark;
     let damage = recovery.damage.map(|damage| LogDamage {
@@ -153,6 +160,21 @@ pub(crate) fn recover(
             || acknowledged > Some(damage.from),
         ..damage
     });
+    let mut evidence = recovery.evidence;
+    evidence.is_linked |= target.is_link;
+    if begins_empty && !target.is_new {
+        evidence.ending = FileEnding::Broken;
+    }
+    files.note_missing_segments(&segments, log_start, &mut evidence);
+    // Compaction leaves gaps.
+    let is_compacted = target.config.cleanup.compact || target.marks.first_dirty.is_some();
+    evidence.gap = evidence.gap.filter(|gap| !is_compacted && (first..log_end).contains(gap));
+    // Other programs and earlier releases do not checkpoint the start that retention leaves.
+    let known_start = target.marks.log_start.unwrap_or(Offset::ZERO);
+    if first > known_start && evidence.has_reached_offset && !evidence.has_deleted_segments {
+        evidence.note_gap(known_start);
+        evidence.is_start_lost = files.indexes.iter().any(|base| *base < first);
+    }
     let tail = LogTail {
         writer: None,
         is_trimmed: recovery.is_trimmed,
@@ -190,6 +212,7 @@ pub(crate) fn recover(
         recovery_point,
         unsaved_bytes: scanned_bytes,
         damage,
+        evidence,
     };
     Ok(LogState::new(Arc::clone(environment), beginning))
 }
@@ -209,6 +232,7 @@ pub(crate) fn replay_producers(state: &LogState, tail: &mut LogTail) -> Result<(
         bytes_since_index: 0,
         is_trimmed: true,
         damage: None,
+        evidence: files.evidence,
     };
     recovery.replay_to(&state.segments.load_full(), &files, state.log_end())?;
     tail.producers = recovery.producers;
@@ -234,9 +258,33 @@ struct LogFiles {
     snapshots: Vec<Offset>,
     /// Files of all that is known of producers.
     windows: Vec<Offset>,
+    /// The base offsets of time indexes, which every sealed segment with timestamps has.
+    indexes: Vec<Offset>,
+    evidence: RecoveryEvidence,
 }
 
 impl LogFiles {
+    /// Notes sealed segments that are empty, or of which only an index is left.
+    fn note_missing_segments(
+        &self,
+        segments: &[Arc<Segment>],
+        log_start: Offset,
+        evidence: &mut RecoveryEvidence,
+    ) {
+        for pair in segments.windows(2) {
+            if let [segment, next] = pair
+                && segment.size() == 0
+                && next.base_offset > log_start
+            {
+                evidence.note_gap(segment.base_offset.max(log_start));
+            }
+        }
+        let is_orphan = |base: &&Offset| self.logs.binary_search(base).is_err();
+        for base in self.indexes.iter().filter(is_orphan).filter(|base| **base >= log_start) {
+            evidence.note_gap(*base);
+        }
+    }
+
     /// Finishes or undoes an interrupted replacement of segments, and lists the files after that.
     /// Only to be used while a log is opened: later, such files may belong to a compaction that
     /// runs.
@@ -260,11 +308,13 @@ impl LogFiles {
     ) -> io::Result<Self> {
         let (mut files, mut checks) = (Self::default(), Vec::new());
         for entry in entries {
+            files.evidence.note_entry(&entry);
             match SegmentFileKind::parse(&entry.name) {
                 Some((offset, SegmentFileKind::Log)) => files.logs.push(offset),
                 Some((offset, SegmentFileKind::Snapshot)) => files.snapshots.push(offset),
                 Some((offset, SegmentFileKind::Producers)) => files.windows.push(offset),
                 Some((offset, SegmentFileKind::TransactionCheck)) => checks.push(offset),
+                Some((offset, SegmentFileKind::TimeIndex)) => files.indexes.push(offset),
                 Some(_) => {}
                 None => remove_leftover(environment, &directory.join(&entry.name), &entry.name)?,
             }
@@ -485,10 +535,17 @@ impl LogRecovery<'_> {
             scanned_bytes += end - from;
             let follower = segments.get(index + 1).map(|next| next.base_offset);
             let is_clean = end == segment.size();
+            if follower.is_none() && !is_clean {
+                let path = segment.path(SegmentFileKind::Log);
+                let ending = FileEnding::of(&path, end, segment.size());
+                self.evidence.ending =
+                    self.environment.check_io("read the end of a log", ending)?;
+            }
             if follower.is_none() && start.mark.is_some() && self.ends_in_zeros(&segment, end)? {
                 self.is_trimmed = is_clean;
             } else {
                 self.truncate_segment(&segment, end, next_offset, follower.is_some())?;
+                self.evidence.is_trimmed = !is_clean;
             }
             segment.set_size(end);
             // A gap before the next segment is allowed only if this one's file was in its final
@@ -497,6 +554,9 @@ impl LogRecovery<'_> {
                 self.note_damage(&segment, end, next_offset);
                 self.quarantine_from(segments, index + 1)?;
                 break;
+            }
+            if follower > Some(next_offset) {
+                self.evidence.note_gap(next_offset);
             }
             if follower.is_some() {
                 *segment.largest.lock() = Some(self.largest);
@@ -599,9 +659,9 @@ impl LogRecovery<'_> {
             // be read.
             let is_torn = rest.iter().take(HEADER_BYTES).any(|byte| *byte != 0);
             if is_torn && let Some(kept) = rest.get(..written_bytes(rest)) {
-                let aside =
-                    self.directory.join(format!("{:020}{QUARANTINED_SUFFIX}", next_offset.0));
-                let aside = disk.open(&aside, OpenMode::Replace)?;
+                let stem = self.directory.join(format!("{:020}", next_offset.0));
+                let aside = unused_name(&stem, QUARANTINED_SUFFIX);
+                let aside = disk.open(&aside, OpenMode::CreateNew)?;
                 disk.write_at(&aside, kept, 0)?;
                 damage.insert(begin_damage(segment, end, next_offset)).observe(kept);
                 disk.sync_data(&aside)?;
@@ -643,7 +703,7 @@ impl LogRecovery<'_> {
             }
             for kind in SegmentFileKind::ALL {
                 let path = segment.path(kind);
-                let aside = with_suffix(&path, QUARANTINED_SUFFIX);
+                let aside = unused_name(&path, QUARANTINED_SUFFIX);
                 match self.environment.disk.rename(&path, &aside) {
                     Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                     renamed => self.environment.check_io("put a segment aside", renamed)?,

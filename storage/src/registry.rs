@@ -115,15 +115,21 @@ impl LogRegistry {
     pub(crate) fn sync(&self, writes_ledger: bool) -> Result<(), StorageError> {
         let awake = self.active_logs();
         let is_dirty = |state: &&Arc<LogState>| state.recovery_point() < state.log_end();
-        let dirty: Vec<&Arc<LogState>> = awake.iter().filter(is_dirty).collect();
+        let (linked, mut dirty): (Vec<&Arc<LogState>>, Vec<_>) =
+            awake.iter().filter(is_dirty).partition(|state| state.evidence.is_linked);
         let is_synced = dirty.len() > SYNC_ALL_LOGS && self.sync_together(&dirty)?;
-        if !is_synced {
-            for state in &dirty {
-                match state.flush(state.log_end()) {
-                    Ok(()) | Err(StorageError::Deleted) => {}
-                    Err(error) => return Err(error),
-                }
+        if is_synced {
+            dirty.clear();
+        }
+        // A link may lead to another file system, which `syncfs` does not cover.
+        for state in dirty.iter().chain(&linked) {
+            match state.flush(state.log_end()) {
+                Ok(()) | Err(StorageError::Deleted) => {}
+                Err(error) => return Err(error),
             }
+        }
+        if writes_ledger {
+            self.write_outdated_checkpoints()?;
         }
         if writes_ledger && self.environment.checkpoints.take_log_start_changed() {
             let written =
@@ -139,6 +145,25 @@ impl LogRegistry {
             self.write_checkpoint(CheckpointFile::HighWatermark, DurabilityLevel::ProcessCrash)?;
         }
         Ok(())
+    }
+
+    /// Writes all checkpoints if they have lines of logs that are gone or shorter.
+    pub(crate) fn write_outdated_checkpoints(&self) -> Result<(), StorageError> {
+        let checkpoints = &self.environment.checkpoints;
+        if !checkpoints.take_outdated() {
+            return Ok(());
+        }
+        let write = |page| self.write_checkpoint(page, DurabilityLevel::PowerLoss);
+        CheckpointFile::ALL
+            .into_iter()
+            .try_for_each(write)
+            .inspect_err(|_| checkpoints.mark_outdated())
+    }
+
+    /// Writes the high watermarks of this moment.
+    pub(crate) fn checkpoint_high_watermarks(&self) -> Result<(), StorageError> {
+        self.active_logs().iter().for_each(|state| state.record_checkpoints());
+        self.write_checkpoint(CheckpointFile::HighWatermark, DurabilityLevel::ProcessCrash)
     }
 
     /// Syncs the logs that asked to be synced before the tick.
@@ -358,5 +383,6 @@ fn remove_log(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     for entry in entries {
         disk.remove_file(&path.join(&entry.name))?;
     }
-    disk.remove_directory(path)
+    // As in Kafka, the directory that a link leads to stays, empty.
+    if path.is_symlink() { disk.remove_file(path) } else { disk.remove_directory(path) }
 }

@@ -246,7 +246,9 @@ impl LogState {
         base_offset: Offset,
     ) -> Result<Option<(Arc<Segment>, MapWriter)>, StorageError> {
         let NextSegment::Prepared(prepared) = &tail.next else { return Ok(None) };
-        if prepared.writer.capacity() < self.config.load().segment_bytes as usize {
+        // The rename would replace a file that the log does not know.
+        let is_taken = SegmentFileKind::Log.path(&self.directory, base_offset).exists();
+        if is_taken || prepared.writer.capacity() < self.config.load().segment_bytes as usize {
             self.drop_prepared(tail);
             return Ok(None);
         }

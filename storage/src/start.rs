@@ -108,10 +108,19 @@ impl LogState {
         }
         let removed = self.take_oldest(&mut tail, plan.len());
         drop(tail);
+        self.checkpoint_log_start();
         for segment in &removed {
             self.discard(segment)?;
         }
         Ok(plan)
+    }
+
+    /// Has the log start offset written with the next checkpoints, so that a later process can tell
+    /// segments that retention has removed from missing ones.
+    pub(crate) fn checkpoint_log_start(&self) {
+        let start = self.log_start();
+        self.update_checkpoints(|marks| marks.log_start = marks.log_start.max(Some(start)));
+        self.environment.checkpoints.mark_log_start_changed();
     }
 
     /// Remembers a log start offset across restarts.

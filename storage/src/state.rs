@@ -29,6 +29,7 @@ use crate::disk::OpenMode;
 use crate::environment::{DirectoryEnvironment, LogNumber, SYNC_INTERVAL};
 use crate::epochs::LeaderEpochHistory;
 use crate::error::{ReadError, StorageError};
+use crate::evidence::{self, REACHED_OFFSET, RecoveryEvidence};
 use crate::growth::{GrowthPace, NextSegment};
 use crate::ledger::LogCheckpoints;
 use crate::map::MapWriter;
@@ -88,6 +89,8 @@ pub(crate) struct LogState {
     sync_request: AtomicU8,
     /// Records that could not be read when the log was opened.
     pub(crate) damage: Option<LogDamage>,
+    /// What its files showed when it was opened.
+    pub(crate) evidence: RecoveryEvidence,
 }
 
 /// What only the writer changes, and the directory's threads read for moments.
@@ -152,6 +155,7 @@ pub(crate) struct InitialLogState {
     pub(crate) recovery_point: Offset,
     pub(crate) unsaved_bytes: u64,
     pub(crate) damage: Option<LogDamage>,
+    pub(crate) evidence: RecoveryEvidence,
 }
 
 impl LogState {
@@ -164,6 +168,7 @@ impl LogState {
             number: beginning.number,
             directory: beginning.directory,
             damage: beginning.damage,
+            evidence: beginning.evidence,
             config: ArcSwap::from_pointee(beginning.config),
             segments: ArcSwap::from_pointee(beginning.segments),
             epochs: RwLock::new(beginning.epochs),
@@ -334,6 +339,14 @@ impl LogState {
                 change(marks);
             }
         });
+    }
+
+    /// Leaves an end offset that the log has reached for the next process, which otherwise could
+    /// not tell an emptied or cut file from one that ends here.
+    pub(crate) fn note_reached_offset(&self, end: Offset) {
+        let path = self.directory.join(REACHED_OFFSET);
+        // Without the file the next process only knows less, and the log itself is unaffected.
+        let _ = evidence::write_offset(&*self.environment.disk, &path, Some(end));
     }
 
     /// Runs `work` while no other thread changes the log's files. Threads that waited check whether

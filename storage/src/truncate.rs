@@ -22,6 +22,7 @@ use crate::derived::log_start;
 use crate::disk::OpenMode;
 use crate::environment::DirectoryEnvironment;
 use crate::error::{ReadError, StorageError};
+use crate::evidence::{self, REACHED_OFFSET};
 use crate::health;
 use crate::index::{OffsetIndex, TimeIndex, TransactionIndex};
 use crate::ledger::CheckpointFile;
@@ -82,6 +83,12 @@ impl LogState {
     /// Lowers the offsets in the checkpoints that lie behind `end`.
     fn lower_checkpoints(&self, end: Offset, start: Option<Offset>) -> Result<(), StorageError> {
         let environment = &self.environment;
+        let (disk, reached) = (&*environment.disk, self.directory.join(REACHED_OFFSET));
+        environment.with_reserve(|| {
+            let lowered = evidence::write_offset(disk, &reached, Some(end.min(self.log_end())))
+                .and_then(|file| disk.sync_data(&file).map_err(health::as_data_loss));
+            environment.check_io("lower the reached offset", lowered)
+        })?;
         let mut is_less_cleaned = false;
         self.update_checkpoints(|marks| {
             is_less_cleaned = marks.first_dirty > Some(end);
@@ -231,6 +238,7 @@ impl LogState {
         // A reader that still sees the old end finds nothing behind the new one.
         self.segments.store(Arc::new(segments.to_vec()));
         self.reset_offsets(start, end);
+        self.note_reached_offset(end);
         self.recompute_sealed_bytes();
         tail.epochs_changed |= self.epochs.write().truncate_to(end);
         tail.is_trimmed = true;
@@ -370,7 +378,7 @@ impl LogState {
     }
 
     /// Where the batch that holds `end` begins, and its offset: nothing of it is kept.
-    fn find_truncation_point(
+    pub(crate) fn find_truncation_point(
         &self,
         segment: &Segment,
         map: &crate::map::SegmentMap,

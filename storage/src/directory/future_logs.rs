@@ -189,6 +189,7 @@ impl LogDirectory {
             config,
             marks,
             is_new: false,
+            is_link: false,
         };
         let log = Log::new(recovery::recover(environment, target)?);
         self.registry.add(&log.state);

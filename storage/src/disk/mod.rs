@@ -2,6 +2,7 @@
 
 mod fault;
 mod operations;
+pub(crate) mod paths;
 mod real;
 mod refusal;
 

@@ -24,8 +24,10 @@ pub enum OpenMode {
 pub struct DirectoryEntry {
     /// The last part of its path. Names that are not UTF-8 are not listed.
     pub name: String,
-    /// Whether it is a directory.
+    /// Whether it is a directory, or a symbolic link to one.
     pub is_directory: bool,
+    /// Whether it is a symbolic link, which may lead nowhere.
+    pub is_link: bool,
 }
 
 /// Space of a file system, in bytes.

@@ -131,9 +131,11 @@ impl Disk for RealDisk {
         let mut entries = Vec::new();
         for entry in std::fs::read_dir(path)? {
             let entry = entry?;
-            let is_directory = entry.file_type()?.is_dir();
+            let kind = entry.file_type()?;
+            let is_link = kind.is_symlink();
+            let is_directory = kind.is_dir() || is_link && entry.path().is_dir();
             if let Ok(name) = entry.file_name().into_string() {
-                entries.push(DirectoryEntry { name, is_directory });
+                entries.push(DirectoryEntry { name, is_directory, is_link });
             }
         }
         Ok(entries)

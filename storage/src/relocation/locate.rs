@@ -64,7 +64,17 @@ pub fn locate_log(
         orphan.promote_orphan(topic, partition)?;
         return Ok(found(orphan, true));
     };
-    let kept = holders.iter().find(|it| Some(it.id()) == named).unwrap_or(first);
+    let mut kept = holders.iter().find(|it| Some(it.id()) == named).unwrap_or(first);
+    // Putting the target of a link aside would break the link.
+    let path = |directory: &LogDirectory| directory.log_path(topic, partition);
+    if holders.len() > 1
+        && let Ok(target) = path(kept).canonicalize()
+    {
+        let is_target = |it: &&&Arc<LogDirectory>| {
+            !path(it).is_symlink() && path(it).canonicalize().is_ok_and(|real| real == target)
+        };
+        kept = holders.iter().find(is_target).unwrap_or(kept);
+    }
     for other in holders.iter().filter(|it| it.id() != kept.id()) {
         other.quarantine_log(topic, partition)?;
     }

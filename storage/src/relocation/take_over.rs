@@ -81,6 +81,8 @@ impl LogRelocation {
         log.place.move_to(Arc::clone(&new));
         log.state = Arc::clone(&new);
         source.set_deleted();
+        // The mark holds in memory whether or not the new directory takes it.
+        let _ = log.persist_incomplete_mark();
         if is_durable && let Err(error) = disk.sync_directory(&new.directory) {
             // What is acknowledged from here on must not be lost with the name.
             environment.health.take_offline("take over a log", &error);

@@ -1,0 +1,107 @@
+//! Logs that are missing from a data directory, and the losses that its logs have reported.
+
+use std::io;
+use std::path::PathBuf;
+
+use milena_protocol::ids::{PartitionIndex, Uuid};
+
+use super::{LogDirectory, is_valid_name};
+use crate::error::{OpenLogError, StorageError};
+use crate::evidence::LOST_RECORDS;
+
+/// A loss of records that no operator has acknowledged yet.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LossReport {
+    /// The topic's name.
+    pub topic: String,
+    /// The partition's number.
+    pub partition: PartitionIndex,
+    /// The latest loss, with its offsets.
+    pub description: String,
+    /// The file that lists the log's losses. Deleting it acknowledges them.
+    pub path: PathBuf,
+}
+
+impl LogDirectory {
+    /// Creates the directory of a log that should be here and is not. It opens as an incomplete
+    /// log, and its checkpoints say what it had. Does nothing if the log is here.
+    ///
+    /// # Errors
+    /// When the name is invalid, or the disk fails or is full.
+    pub fn replace_missing_log(
+        &self,
+        topic: &str,
+        topic_id: Uuid,
+        partition: PartitionIndex,
+    ) -> Result<(), OpenLogError> {
+        let environment = &self.registry.environment;
+        environment.health.ensure_online()?;
+        if !is_valid_name(topic) || partition.0 < 0 {
+            return Err(OpenLogError::InvalidName);
+        }
+        if self.has_log(topic, partition) {
+            return Ok(());
+        }
+        let marks = environment.checkpoints.marks(topic, partition);
+        let is_of_other_topic = marks.tail.is_some_and(|mark| mark.topic_id != topic_id);
+        if is_of_other_topic || marks == Default::default() {
+            self.forget_checkpoints(topic, partition)?;
+        }
+        match environment.disk.create_directory(&self.log_path(topic, partition)) {
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
+            created => environment.check_io("create a log", created)?,
+        }
+        self.known.lock().insert((topic.to_owned(), partition), None);
+        Ok(())
+    }
+
+    /// Drops the checkpoints of logs that are not here and not expected, so that a later log of the
+    /// same name does not seem to have lost records.
+    pub fn forget_absent_logs(&self, is_expected: impl Fn(&str, PartitionIndex) -> bool) {
+        let checkpoints = &self.registry.environment.checkpoints;
+        let absent = {
+            let (known, futures) = (self.known.lock(), self.futures.lock());
+            checkpoints.logs(|key| !known.contains_key(key) && !futures.contains_key(key))
+        };
+        for (topic, partition) in absent {
+            if !is_expected(&topic, partition) {
+                checkpoints.remove(&topic, partition);
+            }
+        }
+    }
+
+    /// The losses that the open logs have reported, now or in an earlier process. Reads one small
+    /// file for each.
+    #[must_use]
+    pub fn loss_reports(&self) -> Vec<LossReport> {
+        let mut reports = Vec::new();
+        self.registry.environment.loss_reports.lock().retain(|(topic, partition)| {
+            let path = self.log_path(topic, *partition).join(LOST_RECORDS);
+            let description = match std::fs::read_to_string(&path) {
+                Ok(text) => text.lines().last().unwrap_or("records were lost").to_owned(),
+                Err(error) if error.kind() == io::ErrorKind::NotFound => return false,
+                Err(error) => format!("records were lost, and the report is unreadable: {error}"),
+            };
+            let (topic, partition) = (topic.clone(), *partition);
+            reports.push(LossReport { topic, partition, description, path });
+            true
+        });
+        reports
+    }
+
+    /// Writes the checkpoints now if logs were opened that end below them, so that a restart does
+    /// not find the same loss again. Otherwise that takes up to five seconds.
+    pub fn write_outdated_checkpoints(&self) {
+        // A failure is retried with the regular checkpoints, or has taken the directory offline.
+        let _ = self.registry.write_outdated_checkpoints();
+    }
+
+    /// Writes the high watermarks as they are now, so that the next process knows exactly what was
+    /// committed. Nothing depends on it: otherwise they are up to five seconds old.
+    ///
+    /// # Errors
+    /// When the disk fails or is full.
+    pub fn checkpoint_high_watermarks(&self) -> Result<(), StorageError> {
+        self.registry.checkpoint_high_watermarks()
+    }
+}

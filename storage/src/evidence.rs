@@ -1,0 +1,145 @@
+//! Whether a log still has everything that it had: what opening it can see without reading more.
+//!
+//! | file in the log's directory | content |
+//! |---|---|
+//! | `reached-offset` | an end offset that the log has reached, in decimal |
+//! | `incomplete` | the log may lack records; the end offset that it had, if that is known |
+//! | `lost-records` | one line for each loss of records, until an operator deletes the file |
+//!
+//! A log that is written to ends in allocated space, and an idle one ends where a checkpoint or
+//! `reached-offset` says. A log that ends in any other way was cut by something else.
+
+use std::fmt;
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+
+use milena_protocol::ids::Offset;
+use milena_protocol::record::batch::LOG_OVERHEAD_BYTES;
+
+use crate::disk::{DirectoryEntry, Disk, OpenMode};
+
+pub(crate) const REACHED_OFFSET: &str = "reached-offset";
+pub(crate) const INCOMPLETE: &str = "incomplete";
+pub(crate) const LOST_RECORDS: &str = "lost-records";
+
+/// Zero bytes that count as space that was never written. Only the batch at offset 0 begins with
+/// as many.
+const UNWRITTEN_BYTES: usize = 8;
+
+/// A log that may lack records that it had before it was opened.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct IncompleteLog {
+    /// The end offset that it had at least. `None` if a loss is possible but not proven.
+    pub expected_end: Option<Offset>,
+    /// The first offset of a segment that is missing or empty, before the log's end.
+    pub gap: Option<Offset>,
+    /// Whether the index of a missing first segment is left, which retention would have removed.
+    pub is_start_lost: bool,
+}
+
+impl fmt::Display for IncompleteLog {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match (self.expected_end, self.gap) {
+            (Some(end), _) => write!(f, "it had reached offset {end}"),
+            (None, Some(gap)) => write!(f, "the segment at offset {gap} is missing or empty"),
+            (None, None) => f.write_str("its files or checkpoints are missing or were cut"),
+        }
+    }
+}
+
+/// How the last segment's file ended when the log was opened.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum FileEnding {
+    /// With its last batch.
+    #[default]
+    Exact,
+    /// In allocated space, or in a batch that was being written into it.
+    Unwritten,
+    /// In bytes that are no valid batch, or there was no segment at all.
+    Broken,
+}
+
+impl FileEnding {
+    /// Examines a file of `size` bytes whose valid batches end at byte `end`.
+    pub(crate) fn of(path: &Path, end: u64, size: u64) -> io::Result<Self> {
+        if end == size {
+            return Ok(Self::Exact);
+        }
+        let file = File::open(path)?;
+        let is_unwritten = |position: u64| -> io::Result<bool> {
+            let mut bytes = [1; UNWRITTEN_BYTES];
+            if position + UNWRITTEN_BYTES as u64 <= size {
+                file.read_exact_at(&mut bytes, position)?;
+            }
+            Ok(bytes == [0; UNWRITTEN_BYTES])
+        };
+        let mut head = [0; LOG_OVERHEAD_BYTES];
+        if size - end < LOG_OVERHEAD_BYTES as u64 {
+            return Ok(if is_unwritten(end)? { Self::Unwritten } else { Self::Broken });
+        }
+        file.read_exact_at(&mut head, end)?;
+        let [.., a, b, c, d] = head;
+        let length = u64::from(u32::from_be_bytes([a, b, c, d]));
+        // A kill leaves the end of the batch that was being copied as it was allocated.
+        let batch_end = end + LOG_OVERHEAD_BYTES as u64 + length;
+        let is_torn = length == 0 || is_unwritten(batch_end - UNWRITTEN_BYTES as u64)?;
+        Ok(if is_torn { Self::Unwritten } else { Self::Broken })
+    }
+}
+
+/// What recovery saw of a log's files.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct RecoveryEvidence {
+    pub(crate) ending: FileEnding,
+    /// Whether recovery has cut off the space behind the last batch.
+    pub(crate) is_trimmed: bool,
+    pub(crate) gap: Option<Offset>,
+    pub(crate) is_start_lost: bool,
+    pub(crate) has_reached_offset: bool,
+    /// Whether there are segments that retention has removed and that are not unlinked yet.
+    pub(crate) has_deleted_segments: bool,
+    pub(crate) is_marked_incomplete: bool,
+    pub(crate) has_loss_report: bool,
+    /// Whether the directory or one of its files is a symbolic link, and so may be on another file
+    /// system than the data directory.
+    pub(crate) is_linked: bool,
+}
+
+impl RecoveryEvidence {
+    /// Notes an entry of the log's directory.
+    pub(crate) fn note_entry(&mut self, entry: &DirectoryEntry) {
+        self.is_linked |= entry.is_link;
+        match entry.name.as_str() {
+            REACHED_OFFSET => self.has_reached_offset = true,
+            INCOMPLETE => self.is_marked_incomplete = true,
+            LOST_RECORDS => self.has_loss_report = true,
+            name => self.has_deleted_segments |= name.ends_with(".log.deleted"),
+        }
+    }
+
+    /// Notes that records are missing from `offset` on, before the log's end.
+    pub(crate) fn note_gap(&mut self, offset: Offset) {
+        self.gap = Some(self.gap.map_or(offset, |known| known.min(offset)));
+    }
+}
+
+/// The offset in one of the small files; `None` if it has none.
+pub(crate) fn read_offset(path: &Path) -> Option<Offset> {
+    std::fs::read_to_string(path).ok()?.strip_suffix('\n')?.parse().ok().map(Offset)
+}
+
+/// Writes one of the small files in place. A file that is not whole has no offset, which only
+/// weakens the evidence.
+pub(crate) fn write_offset(
+    disk: &dyn Disk,
+    path: &Path,
+    offset: Option<Offset>,
+) -> io::Result<File> {
+    let file = disk.open(path, OpenMode::Replace)?;
+    if let Some(offset) = offset {
+        disk.write_at(&file, format!("{offset}\n").as_bytes(), 0)?;
+    }
+    Ok(file)
+}
