@@ -121,6 +121,7 @@ impl Controller {
             let mut directories = partition.directories.clone();
             *directories.get_mut(own)? = placed.directory;
             record.directories = Some(directories);
+            record = self.with_election(topic, partition, record);
         }
         Some(record.into())
     }

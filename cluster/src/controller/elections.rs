@@ -199,6 +199,32 @@ impl Controller {
         })
     }
 
+    /// Adds an election to a change of directories that leaves a partition without a leader. The
+    /// replica in the new directory may be the last known leader, and nothing else would elect it.
+    pub(super) fn with_election(
+        &self,
+        topic: &TopicImage,
+        partition: &PartitionImage,
+        record: PartitionChangeRecord,
+    ) -> PartitionChangeRecord {
+        let after = partition.changed(&record);
+        if after.leader != NodeId::NONE {
+            return record;
+        }
+        let target = self.election_of(topic, &after).target(after.isr.clone(), after.elr.clone());
+        if target.leader == NodeId::NONE {
+            return record;
+        }
+        // A replica that goes on to lead has another log now, and needs another epoch.
+        let target = PartitionTarget { is_renewed: true, ..target };
+        match change(topic, record.partition_id, partition, &target) {
+            Some(MetadataRecord::PartitionChange(elected)) => {
+                PartitionChangeRecord { directories: record.directories, ..elected }
+            }
+            _ => record,
+        }
+    }
+
     /// The changes of a broker's partitions when it registers again and has lost nothing, because
     /// only its process ended and not the operating system. It leaves each ISR like a fenced
     /// broker, and stays eligible. Partitions with a single replica do not change.

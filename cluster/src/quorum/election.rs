@@ -18,6 +18,11 @@ use super::rules::QuorumRules;
 use super::state::QuorumState;
 use crate::time::ClockReading;
 
+/// The epoch that an election is for: a pre-vote names the one before it.
+fn election_epoch(named: LeaderEpoch, is_pre_vote: bool) -> LeaderEpoch {
+    LeaderEpoch(named.0.saturating_add(i32::from(is_pre_vote)))
+}
+
 impl<R: QuorumRules> QuorumParticipant<R> {
     /// Starts a pre-vote after the election deadline has passed.
     pub(super) fn start_pre_vote(&mut self, now: ClockReading, outputs: &mut Vec<QuorumOutput>) {
@@ -79,10 +84,12 @@ impl<R: QuorumRules> QuorumParticipant<R> {
     fn conclude_election(&mut self, now: ClockReading, outputs: &mut Vec<QuorumOutput>) {
         let voters = self.voters().len();
         let is_pre_vote = matches!(self.role, QuorumRole::Prospective(_));
+        let may_win =
+            self.may_support(self.log.log_end(), election_epoch(self.epoch(), is_pre_vote));
         let Some(tally) = self.tally_mut() else {
             return;
         };
-        let is_won = tally.granted_count() >= R::majority(voters);
+        let is_won = may_win && tally.granted_count() >= R::majority(voters);
         // Two of three voters that became candidates together have refused each other. If the third
         // is down, neither can win, so the election ends before its timeout. A pre-vote goes on: a
         // voter that refuses may grant it when asked again.
@@ -168,7 +175,10 @@ impl<R: QuorumRules> QuorumParticipant<R> {
 
     fn grants(&self, request: &VoteRequest) -> bool {
         let candidate = (request.last_epoch, request.end_offset);
-        if !R::is_up_to_date(candidate, self.log.log_end()) || !self.may_elect(candidate) {
+        if !R::is_up_to_date(candidate, self.log.log_end())
+            || !self.may_elect(candidate)
+            || !self.may_support(candidate, election_epoch(request.epoch, request.pre_vote))
+        {
             return false;
         }
         let is_free = self.state.leader_id.0 < 0

@@ -17,6 +17,7 @@ use milena_protocol::ids::{LeaderEpoch, NodeId, Offset};
 
 use super::batch::{BatchContent, LeaderBatch, MembershipRecord};
 use super::follower::{FollowedLeader, LeaderSearch, ObserverMode, QuorumFollower, QuorumObserver};
+use super::incomplete::IncompleteVoter;
 use super::input::{QuorumEnvelope, QuorumOutput};
 use super::leader::QuorumLeader;
 use super::log::{LogOutline, RestoredLog};
@@ -76,6 +77,7 @@ pub struct QuorumParticipant<R> {
     pub(super) candidate_logs: BTreeMap<NodeId, LogEnd>,
     /// The last high watermark that a leader reported, which may be beyond this member's log.
     pub(super) leader_high_watermark: Option<Offset>,
+    pub(super) incomplete: Option<IncompleteVoter>,
     installing: Option<SnapshotId>,
     next_correlation: u64,
     rules: PhantomData<R>,
@@ -115,6 +117,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
             moved: BTreeMap::new(),
             candidate_logs: BTreeMap::new(),
             leader_high_watermark: None,
+            incomplete: None,
             installing: None,
             next_correlation,
             rules: PhantomData,
@@ -122,6 +125,21 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         machine.role = machine.first_role(now);
         machine.check_invariants();
         machine
+    }
+
+    /// Says that the restored log may lack records that it had; to be called before the first step.
+    /// `former_voters` are the voters before the loss, or empty if they are unknown.
+    pub fn mark_incomplete(&mut self, former_voters: Vec<NodeId>, now: ClockReading) {
+        self.incomplete = Some(IncompleteVoter::new(former_voters));
+        self.role = self.first_role(now);
+    }
+
+    /// Whether the log names this member as the only voter because it has lost the records that
+    /// added the others.
+    fn has_forgotten_voters(&self) -> bool {
+        let is_other = |id: &NodeId| *id != self.me.key.id;
+        self.incomplete.as_ref().is_some_and(|it| it.former_voters.iter().any(is_other))
+            && self.voters().is_only(&self.me.key)
     }
 
     fn first_role(&mut self, now: ClockReading) -> QuorumRole {
@@ -204,6 +222,9 @@ impl<R: QuorumRules> QuorumParticipant<R> {
     /// committed yet. Until it is, the others may need this member's log (Raft thesis, section
     /// 4.2.2).
     pub(super) fn is_electable(&self) -> bool {
+        if self.has_forgotten_voters() {
+            return false;
+        }
         let removed_at = self.voters.changed_at().filter(|at| self.high_watermark <= Some(*at));
         self.is_voter()
             || removed_at.is_some_and(|at| self.voters.at(at).voters.contains(&self.me.key))
@@ -315,7 +336,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
     }
 
     fn ranked(&mut self, now: ClockReading, base: Duration) -> MonotonicTime {
-        if self.voters().is_only(&self.me.key) {
+        if self.voters().is_only(&self.me.key) && !self.has_forgotten_voters() {
             return now.instant;
         }
         let next = LeaderEpoch(self.epoch().0.saturating_add(1));

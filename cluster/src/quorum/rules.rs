@@ -73,6 +73,13 @@ pub trait QuorumRules {
         replica.0 == leader.0 && replica.1 <= leader.1
     }
 
+    /// Whether a voter whose log may have lost records knows all other logs before it votes. Its
+    /// own log no longer proves that a candidate has every committed record.
+    #[must_use]
+    fn distrusts_incomplete_log() -> bool {
+        true
+    }
+
     /// The wait before an election for a rank: fixed slots, then the maximum of random slots.
     /// Safety does not depend on it, only how soon a leader is elected.
     #[must_use]

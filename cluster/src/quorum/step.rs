@@ -97,6 +97,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         request: QuorumRequest,
         outputs: &mut Vec<QuorumOutput>,
     ) {
+        self.note_log_end(&request);
         match request {
             QuorumRequest::Vote(request) => self.on_vote(now, caller, request, outputs),
             QuorumRequest::BeginQuorumEpoch(request) => {
@@ -166,6 +167,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         self.advance_high_watermark(outputs);
         self.conclude_catch_up(outputs);
         self.conclude_change(now, outputs);
+        self.conclude_incomplete();
         self.reconcile_role(now);
         self.complete_delayed_fetches(now, outputs);
         self.continue_fetching(now, outputs);

@@ -1,6 +1,7 @@
 //! Replication of one partition: leader, follower, ISR proposals and throttling.
 
 pub mod follower;
+pub mod incomplete;
 mod leader;
 mod partition_state;
 mod progress;

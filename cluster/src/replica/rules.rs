@@ -54,6 +54,13 @@ pub trait ReplicaRules {
     fn keeps_refused() -> bool {
         true
     }
+
+    /// Whether a leader that has lost records may choose the best log while so many logs are still
+    /// unknown. Any of them may be the only one with the last committed records.
+    #[must_use]
+    fn has_compared_enough(unknown: usize, _knows_any: bool) -> bool {
+        unknown == 0
+    }
 }
 
 /// The rules of Kafka, unchanged.

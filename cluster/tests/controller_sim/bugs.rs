@@ -190,6 +190,38 @@ impl ControllerBugs for EpochStays {
     }
 }
 
+/// A partition without a leader gets none when its last known leader reports a new directory.
+#[derive(Debug)]
+pub enum NewDiskElectsNobody {}
+
+impl ControllerBugs for NewDiskElectsNobody {
+    fn records(
+        image: &MetadataImage,
+        _: DecisionKind,
+        records: Vec<MetadataRecord>,
+    ) -> Vec<MetadataRecord> {
+        changed(records, |record| {
+            let before = image.partition(record.topic_id, record.partition_id);
+            let is_leaderless = before.is_some_and(|before| before.leader == NodeId::NONE);
+            if !is_leaderless || record.directories.is_none() || record.replicas.is_some() {
+                return record;
+            }
+            if record.leader < NodeId(0) {
+                return record;
+            }
+            let PartitionChangeRecord { topic_id, partition_id, directories, .. } = record;
+            let eligible_leader_replicas = Some(Vec::new());
+            PartitionChangeRecord {
+                topic_id,
+                partition_id,
+                directories,
+                eligible_leader_replicas,
+                ..Default::default()
+            }
+        })
+    }
+}
+
 /// What was given away is not noted down.
 #[derive(Debug)]
 pub enum SameBlock {}

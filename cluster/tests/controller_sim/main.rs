@@ -77,6 +77,7 @@ fn planted_bugs_are_found() {
         found::<bugs::AnybodyRegisters>("a session keeps nobody out"),
         found::<bugs::EarlyEnd>("a move ends before its target is in sync"),
         found::<bugs::EpochStays>("a replica goes within a leader epoch"),
+        found::<bugs::NewDiskElectsNobody>("the last leader is not elected on a new disk"),
         found::<bugs::SameBlock>("a block of producer ids is given twice"),
     ];
     assert!(found.iter().all(|found| *found), "a planted bug was not found");

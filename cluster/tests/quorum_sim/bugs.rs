@@ -116,3 +116,12 @@ impl QuorumRules for UnvalidatedFetch {
         true
     }
 }
+
+/// A voter that has lost its log votes like any other.
+pub enum IncompleteVoterVotes {}
+
+impl QuorumRules for IncompleteVoterVotes {
+    fn distrusts_incomplete_log() -> bool {
+        false
+    }
+}

@@ -1,4 +1,4 @@
-//! Two classic scenarios, step by step, that random runs reach too rarely.
+//! Scenarios, step by step, that random runs reach too rarely.
 
 use milena_cluster::quorum::QuorumRules;
 use milena_protocol::ids::NodeId;
@@ -79,4 +79,29 @@ pub fn early_voter_change<R: QuorumRules>(seed: u64) -> Result<(), Violation> {
     // With correct rules the second leader could not commit anything, so nothing is lost.
     world.until(|world| world.leaders().contains(&first))?;
     Ok(())
+}
+
+/// Two of three voters commit records. One of the two loses its log, and for a while reaches only
+/// the third, which lacks them. With an odd seed the third loses its log too.
+pub fn lost_log<R: QuorumRules>(seed: u64) -> Result<(), Violation> {
+    let mut world = World::<R>::scripted(seed, 3);
+    let (first, others) = begin(&mut world, 3)?;
+    let (second, third) = (others[0], others[1]);
+    world.group(&[&[first, second], &[third]]);
+    world.propose_to(first)?;
+    let committed = world.log_end(first);
+    world.until(|world| world.applied(first) >= committed)?;
+    world.group(&[&[first], &[second, third]]);
+    world.lose_log(second);
+    if seed % 2 == 1 {
+        world.lose_log(third);
+    }
+    let moment = world.now() + 3_000;
+    world.until(|world| world.now() > moment)?;
+    world.group(&[&[first, second, third]]);
+    let has_all = |world: &World<R>, id| world.applied(id) > committed && !world.is_incomplete(id);
+    match world.until(|world| has_all(world, second) && has_all(world, third))? {
+        true => Ok(()),
+        false => Err("the voters do not catch up".into()),
+    }
 }

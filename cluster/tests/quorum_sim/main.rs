@@ -115,9 +115,17 @@ fn planted_bugs_are_found() {
         ),
         scripted("an empty disk votes", lost_disks::lagging_candidate::<bugs::EmptyDiskVotes>),
         scripted("an older epoch commits", figures::older_epoch::<OlderEpochCommits>),
+        scripted("a voter without its log votes", figures::lost_log::<bugs::IncompleteVoterVotes>),
         scripted("an early voter change", figures::early_voter_change::<EarlyVoterChange>),
     ];
     assert!(found.iter().all(|found| *found), "a planted bug was not found");
+}
+
+#[test]
+fn a_voter_that_lost_its_log_elects_no_leader_without_committed_records() {
+    for seed in 0..20 {
+        assert_eq!(quietly(|| figures::lost_log::<KraftRules>(seed)), Ok(()), "seed {seed}");
+    }
 }
 
 /// Scenarios that random runs reach too rarely would not be tested.

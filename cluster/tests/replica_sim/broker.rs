@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::replica::follower::{LeaderAndEpoch, LogPosition};
-use milena_cluster::replica::{PartitionFollower, PartitionLeader};
+use milena_cluster::replica::incomplete::IncompleteReplica;
+use milena_cluster::replica::{PartitionFollower, PartitionLeader, ReplicaRules};
 use milena_cluster::time::MonotonicTime;
 use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset, Uuid};
 
@@ -28,6 +29,8 @@ pub struct BrokerDisk {
     /// learned its epoch has done nothing in it, and another registration would cost its place in
     /// the ISR.
     pub unanswered: Option<(Uuid, u64)>,
+    /// Whether the log is marked as incomplete.
+    pub is_marked: bool,
 }
 
 /// A broker.
@@ -54,6 +57,9 @@ pub struct ProcessRun<R> {
     pub high_watermark: Offset,
     pub role: PartitionRole<R>,
     pub wants_shut_down: bool,
+    pub incomplete: Option<IncompleteReplica<R>>,
+    /// The high watermark in the last response of the leader that it follows.
+    pub leader_high_watermark: Option<Offset>,
 }
 
 /// Its role for the partition.
@@ -86,7 +92,7 @@ pub fn incarnation(id: NodeId, run: u64) -> Uuid {
     Uuid::from_u128((id.0 as u128) << 32 | u128::from(run) << 8 | 1)
 }
 
-impl<R> SimulatedBroker<R> {
+impl<R: ReplicaRules> SimulatedBroker<R> {
     pub fn new(id: NodeId) -> Self {
         Self {
             id,
@@ -163,11 +169,16 @@ impl<R> SimulatedBroker<R> {
             high_watermark: Offset(self.disk.high_watermark as i64),
             role: PartitionRole::Idle,
             wants_shut_down: false,
+            incomplete: self.disk.is_marked.then(|| IncompleteReplica::new(self.id)),
+            leader_high_watermark: None,
         });
     }
-}
 
-impl<R: milena_cluster::replica::ReplicaRules> SimulatedBroker<R> {
+    /// Whether it knows, or will know at its start, that its log may lack records.
+    pub fn is_incomplete(&self) -> bool {
+        self.disk.is_marked || self.process.as_ref().is_some_and(|it| it.incomplete.is_some())
+    }
+
     /// When the leader needs its next tick.
     pub fn deadline(&self) -> Option<MonotonicTime> {
         match &self.process.as_ref()?.role {

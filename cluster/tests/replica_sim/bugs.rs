@@ -36,6 +36,10 @@ pub enum Bug {
     /// A broker does not persist its incarnation id before it registers. If it is killed before the
     /// answer, it counts as a broker that has lost records.
     UnnotedRegistration,
+    /// A broker does not notice that its log has less than it had.
+    LossIgnored,
+    /// Only the first process after a loss knows that the log is incomplete.
+    MarkForgotten,
 }
 
 /// A replica joins the ISR as soon as it has reached the high watermark.
@@ -105,6 +109,26 @@ pub enum OldIncarnationCounts {}
 impl ReplicaRules for OldIncarnationCounts {
     fn is_current(_: Option<BrokerEpoch>, _: Option<BrokerEpoch>) -> bool {
         true
+    }
+}
+
+/// The last replica in sync has lost records, and does not wait for the logs of the others.
+#[derive(Clone, Debug)]
+pub enum NoComparison {}
+
+impl ReplicaRules for NoComparison {
+    fn has_compared_enough(_: usize, _: bool) -> bool {
+        true
+    }
+}
+
+/// It waits for one of the other logs only.
+#[derive(Clone, Debug)]
+pub enum FirstLogSuffices {}
+
+impl ReplicaRules for FirstLogSuffices {
+    fn has_compared_enough(unknown: usize, knows_any: bool) -> bool {
+        unknown == 0 || knows_any
     }
 }
 

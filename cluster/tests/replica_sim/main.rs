@@ -37,6 +37,39 @@ fn run<R: ReplicaRules>(bug: Bug) -> impl Fn(u64, bool) -> Outcome {
     }
 }
 
+/// Runs seeds in which logs lose records while their brokers are down.
+fn run_damaged<R: ReplicaRules>(bug: Bug) -> impl Fn(u64, bool) -> Outcome {
+    move |seed, is_traced| {
+        let mut world = ReplicaSimulation::<R>::with_damage(seed, bug, is_traced);
+        let violation = quietly(|| world.run()).err();
+        (world.report(), violation)
+    }
+}
+
+#[test]
+fn nothing_acknowledged_is_lost_while_one_replica_has_a_good_copy() {
+    let expected = [
+        "acknowledged",
+        "best log leads",
+        "cut",
+        "damaged",
+        "demoted",
+        "elected",
+        "elected of the eligible",
+        "expanded",
+        "fetch refused",
+        "handed over",
+        "late",
+        "log reported as lost",
+        "lossless restart",
+        "proposal refused",
+        "refused",
+        "shrunk",
+        "withdrawn",
+    ];
+    simulation::holds("REPLICA", SEEDS, run_damaged::<KafkaReplicaRules>(Bug::None), &expected);
+}
+
 /// Acknowledged records would be lost, or a partition stay blocked after all faults have ended.
 #[test]
 fn nothing_acknowledged_is_lost_whatever_happens() {
@@ -71,6 +104,10 @@ fn found<R: ReplicaRules>(name: &str, bug: Bug) -> bool {
     simulation::finds("REPLICA", name, run::<R>(bug))
 }
 
+fn found_damaged<R: ReplicaRules>(name: &str, bug: Bug) -> bool {
+    simulation::finds("REPLICA", name, run_damaged::<R>(bug))
+}
+
 fn scripted(name: &str, figure: impl Fn(u64) -> Result<(), String>) -> bool {
     script::finds("REPLICA", name, figure)
 }
@@ -102,6 +139,10 @@ fn planted_bugs_are_found() {
         scripted("writes wait for a demoted follower", |seed| {
             demotion::frozen_followers::<bugs::DemotedFollowerAwaited>(seed)
         }),
+        found_damaged::<KafkaReplicaRules>("a loss of records is ignored", Bug::LossIgnored),
+        found_damaged::<KafkaReplicaRules>("a restart forgets a loss", Bug::MarkForgotten),
+        found_damaged::<bugs::NoComparison>("the last one in sync compares no logs", Bug::None),
+        found_damaged::<bugs::FirstLogSuffices>("one other log is enough", Bug::None),
         scripted("an earlier incarnation counts", |_| {
             figures::earlier_incarnation::<bugs::OldIncarnationCounts>()
         }),

@@ -53,6 +53,8 @@ pub struct ReplicaFaultPlan {
     /// as soon as they lead, per thousand.
     pub frail_joiners: u64,
     pub frail_leaders: u64,
+    /// Kills after which the log has lost records, per thousand.
+    pub damage: u64,
     /// The time with faults in milliseconds, after which everything heals.
     pub length: u64,
 }
@@ -93,6 +95,7 @@ impl ReplicaFaultPlan {
             drain_weight: of(&[0, 0, 2]),
             frail_joiners: of(&[0, 200, 700]),
             frail_leaders: of(&[0, 0, 300]),
+            damage: 0,
             length: of(&[1_500, 3_000, 5_000]),
         };
         let power_weight = plan.power_weight.max(if plan.is_durable { 3 } else { 0 });
@@ -133,7 +136,20 @@ impl ReplicaFaultPlan {
             drain_weight: 0,
             frail_joiners: 0,
             frail_leaders: 0,
+            damage: 0,
             length: FOREVER,
+        }
+    }
+
+    /// Frequent kills, most of which damage the log, and nothing else that may lose records.
+    pub fn with_damage(self) -> Self {
+        Self {
+            damage: 600,
+            kill_weight: 8,
+            has_eligible: true,
+            is_unclean: false,
+            is_reckless: false,
+            ..self
         }
     }
 

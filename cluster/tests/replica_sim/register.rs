@@ -168,7 +168,7 @@ impl SimulatedController {
             previous_epoch,
             endpoints: Vec::new(),
             rack: None,
-            log_dirs: vec![Uuid::from_u128(1000 + id.0 as u128)],
+            log_dirs: vec![directory_of(id)],
         };
         let features = SUPPORTED.iter().map(|it| (it.name.into(), it.min_level, it.max_level));
         let application = UncheckedRegistration {
@@ -189,6 +189,11 @@ impl SimulatedController {
         });
         answer
     }
+}
+
+/// The only data directory of a broker.
+pub fn directory_of(id: NodeId) -> Uuid {
+    Uuid::from_u128(1000 + id.0 as u128)
 }
 
 fn topic(plan: &ReplicaFaultPlan) -> NewTopic {

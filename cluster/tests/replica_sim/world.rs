@@ -1,6 +1,7 @@
 //! The brokers, the controller, the network between them, and the clock.
 
 mod controller;
+mod damage;
 mod faults;
 mod follower;
 mod leader;
@@ -100,6 +101,10 @@ enum ReplicaMessage {
     Alter {
         epoch: BrokerEpoch,
         proposal: IsrProposal,
+    },
+    Place {
+        epoch: BrokerEpoch,
+        directory: Uuid,
     },
     Altered {
         proposal: ProposalId,
@@ -243,6 +248,9 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
             ReplicaEvent::Tick(id, run) => {
                 if let Some(event) = self.awake(id, run, ReplicaEvent::Tick(id, run)) {
                     self.at(TICK, event);
+                    if self.plan.damage > 0 {
+                        self.take_role(id)?;
+                    }
                     let now = MonotonicTime(self.now);
                     if self.broker(id).deadline().is_some_and(|at| at <= now) {
                         self.lead(id, milena_cluster::replica::LeaderInput::Tick)?;
@@ -348,6 +356,7 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
             }
             ReplicaMessage::Register { .. }
             | ReplicaMessage::Heartbeat { .. }
+            | ReplicaMessage::Place { .. }
             | ReplicaMessage::Alter { .. } => {}
         }
         Ok(())
@@ -416,7 +425,7 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
         ensure(!is_doubtful || !self.plan.promises(), || "records may be lost".to_owned())?;
         for id in partition.isr.iter().chain(&partition.elr) {
             let broker = &self.brokers[id];
-            if !broker.is_unaware && !is_doubtful {
+            if !broker.is_unaware && !broker.is_incomplete() && !is_doubtful {
                 self.checks.may_lead(*id, &broker.disk.log)?;
             }
         }
@@ -449,6 +458,7 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
             ensure(broker.disk.log.records == *shown, || {
                 format!("{} has other records than were acknowledged", broker.id)
             })?;
+            ensure(!broker.disk.is_marked, || format!("{} stays incomplete", broker.id))?;
             ensure(known == broker.disk.log.end(), || format!("{} shows only {known}", broker.id))?;
         }
         Ok(())

@@ -83,7 +83,9 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
             for (index, partition) in topic.partitions() {
                 let name = format!("{}-{index}", topic.name());
                 let is_lost = partition.isr.is_empty() && partition.elr.is_empty();
-                if is_lost && partition.leader == NodeId::NONE {
+                let can_return =
+                    partition.last_known_elr.iter().any(|id| partition.replicas.contains(id));
+                if is_lost && !can_return && partition.leader == NodeId::NONE {
                     continue;
                 }
                 let preferred = partition.replicas.first().copied();

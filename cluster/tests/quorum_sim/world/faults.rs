@@ -9,7 +9,7 @@ use milena_protocol::ids::NodeId;
 
 use super::{Event, World, timing};
 use crate::checks::Violation;
-use crate::disk::Snapshot;
+use crate::disk::{Disk, Snapshot};
 
 impl<R: QuorumRules> World<R> {
     pub(super) fn fault(&mut self) -> Result<(), Violation> {
@@ -94,6 +94,24 @@ impl<R: QuorumRules> World<R> {
                 }
             }
         }
+    }
+
+    /// Restarts a voter with nothing but the ids of the voters.
+    pub fn lose_log(&mut self, id: NodeId) {
+        self.crash(id);
+        let Some(node) = self.nodes.get_mut(&id) else { return };
+        node.disk = Disk::default();
+        let voters = node.base.voters.ids().collect();
+        self.start(id);
+        let now = self.clock();
+        if let Some(machine) = self.nodes.get_mut(&id).and_then(|node| node.machine.as_mut()) {
+            machine.mark_incomplete(voters, now);
+        }
+    }
+
+    /// Whether a running node knows that its log may lack records.
+    pub fn is_incomplete(&self, id: NodeId) -> bool {
+        self.nodes[&id].machine.as_ref().is_some_and(QuorumParticipant::is_incomplete)
     }
 
     pub(super) fn crash(&mut self, id: NodeId) {

@@ -35,6 +35,7 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
                 let answer = self.alter(from, epoch, proposal);
                 self.send(CONTROLLER, from, run, ReplicaMessage::Altered { proposal: id, answer });
             }
+            ReplicaMessage::Place { epoch, directory } => self.place(from, epoch, directory),
             _ => {}
         }
     }

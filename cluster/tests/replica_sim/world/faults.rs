@@ -67,6 +67,9 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
     /// Whether this replica may lose power without breaking the durability guarantee, or there is
     /// none.
     pub(super) fn may_lose_power(&self, victim: NodeId) -> bool {
+        if self.plan.damage > 0 {
+            return false;
+        }
         let mut lost = self.lost.clone();
         lost.insert(victim);
         self.plan.is_durable || !self.plan.promises() || lost.len() < self.plan.min_insync
@@ -111,6 +114,9 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
     /// Stops a process, and possibly its operating system, and starts it again later.
     pub(super) fn stop(&mut self, id: NodeId, loses_power: bool) {
         self.end(id, loses_power);
+        if self.plan.damage > 0 && self.rng.chance(self.plan.damage) {
+            self.damage(id);
+        }
         let span = *self.rng.pick(&[10, 10, 200, 1_500]).unwrap_or(&10);
         let pause = self.rng.within(1, span);
         self.at(pause, ReplicaEvent::Start(id));
@@ -166,6 +172,7 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
     /// Starts a broker; one that is still running stops first.
     pub fn start(&mut self, id: NodeId) {
         let is_noted = self.bug != Bug::UnnotedRegistration;
+        let keeps_mark = self.bug != Bug::MarkForgotten;
         let mut rng = self.rng.clone();
         let broker = self.broker(id);
         if broker.process.as_ref().is_some_and(|process| process.wants_shut_down) {
@@ -175,6 +182,7 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
             return;
         }
         broker.start();
+        broker.disk.is_marked &= keeps_mark;
         if !is_noted {
             broker.disk.unanswered = None;
         }

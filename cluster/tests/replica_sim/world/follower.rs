@@ -26,24 +26,38 @@ const IDLE: u64 = 40;
 impl<R: ReplicaRules> ReplicaSimulation<R> {
     /// A broker applies the current metadata; it may miss earlier versions.
     pub(super) fn learn(&mut self, id: NodeId, image: Arc<MetadataImage>) -> Result<(), Violation> {
-        let bug = self.bug;
         let Some(process) = &mut self.broker(id).process else { return Ok(()) };
         let is_new = process.image.as_ref().is_none_or(|known| known.offset() < image.offset());
         if !is_new {
             return Ok(());
         }
-        process.image = Some(Arc::clone(&image));
+        process.image = Some(image);
+        self.take_role(id)
+    }
+
+    /// A broker takes the role that its metadata has for it.
+    pub(super) fn take_role(&mut self, id: NodeId) -> Result<(), Violation> {
+        let bug = self.bug;
+        let Some(process) = &self.brokers[&id].process else { return Ok(()) };
+        let Some(image) = process.image.clone() else { return Ok(()) };
         let Some(standing) = PartitionEpochState::of(&image, TOPIC, INDEX) else { return Ok(()) };
         let leader = image.partition(TOPIC, INDEX).map_or(NodeId::NONE, |it| it.leader);
         let is_its = process.epoch.is_some_and(|epoch| standing.knows(id, epoch));
         if !is_its && bug != Bug::RoleBeforeRegistration {
             return Ok(());
         }
+        let may_lead = self.review(id);
+        let Some(process) = &mut self.broker(id).process else { return Ok(()) };
         let epoch = standing.leader_epoch;
         if epoch == process.leader_epoch && matches!(process.role, PartitionRole::Leader { .. }) {
             return self.lead(id, LeaderInput::Learned(standing));
         }
         if epoch <= process.leader_epoch {
+            return Ok(());
+        }
+        process.leader_high_watermark = None;
+        if leader == id && !may_lead {
+            process.role = PartitionRole::Idle;
             return Ok(());
         }
         process.leader_epoch = epoch;
@@ -206,12 +220,15 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
         answer: ReplicaFetchResult,
         records: Vec<SimulatedRecord>,
     ) -> Result<(), Violation> {
-        let Some(process) = &self.brokers[&id].process else { return Ok(()) };
+        let Some(process) = &mut self.broker(id).process else { return Ok(()) };
         let PartitionRole::Follower { wanted: Some(wanted), .. } = &process.role else {
             return Ok(());
         };
         if wanted.serial != serial {
             return Ok(());
+        }
+        if let ReplicaFetchResult::Records { high_watermark, .. } = answer {
+            process.leader_high_watermark = Some(high_watermark);
         }
         self.follower(
             id,

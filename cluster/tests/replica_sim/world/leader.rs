@@ -216,6 +216,7 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
             }
             Err(code) => {
                 self.met("fetch refused");
+                self.note_rejected(id, &fetch, last_epoch);
                 (ReplicaFetchResult::Error { code, log_start_offset: Offset::ZERO }, Vec::new())
             }
         };

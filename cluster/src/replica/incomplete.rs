@@ -1,0 +1,217 @@
+//! A replica that found less at its start than it had: it does not lead until it has caught up, or
+//! until it is known that no replica has more.
+//!
+//! | the metadata has it | it |
+//! | --- | --- |
+//! | outside the ISR and the ELR | follows, and joins the ISR like any other replica |
+//! | in one of them, beside other replicas | withdraws: reports its log as lost, and the controller removes it |
+//! | as the leader, and the only replica in them | serves nobody, and compares all logs by the fetches of its followers |
+//!
+//! If another log is better, the leader proposes that replica for the ISR. It is then no longer the
+//! only one, withdraws, and the controller elects the other. Only requests of Kafka's protocol are
+//! used, so controllers and followers need not know of this.
+
+use std::collections::BTreeMap;
+use std::marker::PhantomData;
+
+use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset};
+
+use super::proposal::{IsrProposal, ProposalId};
+use super::rules::{KafkaReplicaRules, ReplicaRules};
+use crate::metadata::batch::DIRECTORIES;
+use crate::metadata::image::{MetadataImage, PartitionImage};
+
+/// How often a replica with a gap withdraws. A gap that no replica can fill would otherwise move
+/// the leadership back and forth for ever.
+const MAX_WITHDRAWALS_FOR_GAP: u32 = 3;
+
+/// The end of a log. Logs compare by the epoch of their last record, then by their end offset.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LogExtent {
+    /// The epoch of the last record; −1 if there is none.
+    pub last_epoch: LeaderEpoch,
+    /// The log end offset.
+    pub end_offset: Offset,
+}
+
+/// What a follower's fetch says about its log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FollowerLog {
+    /// The follower's broker epoch; brokers before KIP-903 send none.
+    pub broker_epoch: Option<BrokerEpoch>,
+    /// The leader epoch that it follows.
+    pub leader_epoch: LeaderEpoch,
+    /// The end of its log.
+    pub extent: LogExtent,
+}
+
+/// The state of the incomplete replica's own log.
+#[derive(Clone, Copy, Debug)]
+pub struct OwnLog {
+    /// Its end.
+    pub extent: LogExtent,
+    /// Whether it has reached the high watermark of the leader that it follows.
+    pub has_caught_up: bool,
+    /// Whether records are missing before its end.
+    pub has_gap: bool,
+}
+
+/// What an incomplete replica has to do.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum IncompleteAction {
+    /// Follow the leader, if there is one.
+    Follow,
+    /// Report the log as lost to the controller, and do not lead.
+    Withdraw,
+    /// Do not lead: the logs of these replicas are not known yet.
+    WaitFor(Vec<NodeId>),
+    /// Do not lead, and send this proposal to the controller.
+    HandOver {
+        /// The replica with the best log.
+        successor: NodeId,
+        /// The end offset of that log.
+        end_offset: Offset,
+        /// The ISR with both replicas.
+        proposal: IsrProposal,
+    },
+    /// No replica has more. Lead with this log; what it lacks is lost.
+    Lead,
+    /// The log is complete again.
+    Complete,
+}
+
+/// A replica whose log may lack committed records, in one run of its broker.
+#[derive(Clone, Debug)]
+pub struct IncompleteReplica<R = KafkaReplicaRules> {
+    node: NodeId,
+    /// Whether it was outside the ISR and the ELR since its broker registered. Until then its place
+    /// in them was earned by the log that it had.
+    was_excluded: bool,
+    is_withdrawing: bool,
+    withdrawals: u32,
+    followers: BTreeMap<NodeId, FollowerLog>,
+    rules: PhantomData<R>,
+}
+
+impl<R: ReplicaRules> IncompleteReplica<R> {
+    /// A replica on this broker that has seen no metadata yet.
+    #[must_use]
+    pub fn new(node: NodeId) -> Self {
+        Self {
+            node,
+            was_excluded: false,
+            is_withdrawing: false,
+            withdrawals: 0,
+            followers: BTreeMap::new(),
+            rules: PhantomData,
+        }
+    }
+
+    /// Notes a fetch that was rejected because this replica does not serve as the leader.
+    pub fn note_fetch(&mut self, partition: &PartitionImage, follower: NodeId, log: FollowerLog) {
+        let epochs = |log: &FollowerLog| (log.leader_epoch, log.broker_epoch);
+        let is_late = self.followers.get(&follower).is_some_and(|it| epochs(it) > epochs(&log));
+        if partition.replicas.contains(&follower) && !is_late {
+            self.followers.insert(follower, log);
+        }
+    }
+
+    /// Decides by metadata that includes the broker's current registration. With `allows_unclean`
+    /// (`unclean.leader.election.enable`) it does not wait for brokers that are down.
+    #[must_use]
+    pub fn decide(
+        &mut self,
+        image: &MetadataImage,
+        partition: &PartitionImage,
+        own: OwnLog,
+        allows_unclean: bool,
+    ) -> IncompleteAction {
+        let action = self.action(image, partition, own, allows_unclean);
+        let is_withdrawing = action == IncompleteAction::Withdraw;
+        self.withdrawals += u32::from(is_withdrawing && !self.is_withdrawing);
+        self.is_withdrawing = is_withdrawing;
+        action
+    }
+
+    fn action(
+        &mut self,
+        image: &MetadataImage,
+        partition: &PartitionImage,
+        own: OwnLog,
+        allows_unclean: bool,
+    ) -> IncompleteAction {
+        let is_electable = |id: &NodeId| partition.isr.contains(id) || partition.elr.contains(id);
+        if !is_electable(&self.node) {
+            self.was_excluded = true;
+            return IncompleteAction::Follow;
+        }
+        let has_gap = own.has_gap && self.withdrawals < MAX_WITHDRAWALS_FOR_GAP;
+        if self.was_excluded && own.has_caught_up && !has_gap {
+            return IncompleteAction::Complete;
+        }
+        let is_leader = partition.leader == self.node;
+        if image.metadata_version() < DIRECTORIES {
+            // The controller cannot be told of a lost log.
+            return if is_leader { IncompleteAction::Lead } else { IncompleteAction::Follow };
+        }
+        let has_others = partition.replicas.iter().any(|id| *id != self.node && is_electable(id));
+        if has_others && (is_leader || !self.was_excluded) {
+            IncompleteAction::Withdraw
+        } else if is_leader {
+            self.compare_logs(image, partition, OwnLog { has_gap, ..own }, allows_unclean)
+        } else {
+            IncompleteAction::Follow
+        }
+    }
+
+    fn compare_logs(
+        &self,
+        image: &MetadataImage,
+        partition: &PartitionImage,
+        own: OwnLog,
+        allows_unclean: bool,
+    ) -> IncompleteAction {
+        let mut unknown = Vec::new();
+        let mut best: Option<(LogExtent, NodeId, BrokerEpoch)> = None;
+        for id in partition.replicas.iter().copied().filter(|id| *id != self.node) {
+            // A broker that was unregistered does not come back.
+            let Some(broker) = image.broker(id) else { continue };
+            let is_current = |log: &&FollowerLog| {
+                log.leader_epoch == partition.leader_epoch
+                    && log.broker_epoch.is_none_or(|epoch| epoch == broker.epoch)
+            };
+            let directory = partition.directory_of(id);
+            let is_online = broker.is_active()
+                && directory.is_none_or(|directory| broker.has_online_directory(directory));
+            match self.followers.get(&id).filter(is_current) {
+                _ if allows_unclean && !is_online => {}
+                Some(log) if best.is_none_or(|(extent, _, _)| log.extent > extent) => {
+                    best = Some((log.extent, id, broker.epoch));
+                }
+                Some(_) => {}
+                None => unknown.push(id),
+            }
+        }
+        if !R::has_compared_enough(unknown.len(), best.is_some()) {
+            return IncompleteAction::WaitFor(unknown);
+        }
+        let is_better = |(extent, ..): &(LogExtent, NodeId, BrokerEpoch)| {
+            *extent > own.extent || *extent == own.extent && own.has_gap
+        };
+        let Some((extent, successor, broker_epoch)) = best.filter(is_better) else {
+            return IncompleteAction::Lead;
+        };
+        if !image.broker(successor).is_some_and(|broker| broker.is_active()) {
+            return IncompleteAction::WaitFor(vec![successor]);
+        }
+        let own_epoch = image.broker(self.node).map(|broker| broker.epoch);
+        let proposal = IsrProposal {
+            // No leader of this epoch takes the response for that to one of its own proposals.
+            id: ProposalId { leader_epoch: partition.leader_epoch, attempt: u64::MAX },
+            partition_epoch: partition.partition_epoch,
+            isr: vec![(self.node, own_epoch), (successor, Some(broker_epoch))],
+            is_recovering: false,
+        };
+        IncompleteAction::HandOver { successor, end_offset: extent.end_offset, proposal }
+    }
+}
