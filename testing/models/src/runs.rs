@@ -170,10 +170,12 @@ pub fn replications(size: ExplorationSize) -> Vec<ReplicationModel> {
         right(two),
         right(replication::ReplicationScope { epochs: 2, changes: 2, crashes: 2, ..durable }),
         right(replication::ReplicationScope { epochs: 2, changes: 3, crashes: 0, ..three }),
+        right(one_damaged_log()),
     ];
     if size == ExplorationSize::Large {
         runs.extend([
             right(replication::ReplicationScope { changes: 5, ..two }),
+            right(replication::ReplicationScope { min_insync: 2, ..one_damaged_log() }),
             right(replication::ReplicationScope { epochs: 3, changes: 3, crashes: 2, ..durable }),
         ]);
     }
@@ -207,6 +209,8 @@ pub fn wrong_replications() -> Vec<ReplicationModel> {
         wrong(ReplicationDesign::RefusedProposalForgotten, single),
         wrong(ReplicationDesign::LossyRestartKept, two),
         wrong(ReplicationDesign::NoEligibleLeaders, two),
+        wrong(ReplicationDesign::IncompleteLeads, one_damaged_log()),
+        wrong(ReplicationDesign::LogsNotCompared, one_damaged_log()),
     ]
 }
 
@@ -218,7 +222,19 @@ fn two_replicas() -> replication::ReplicationScope {
         epochs: 3,
         changes: 4,
         crashes: 1,
+        damages: 0,
         is_durable: false,
+    }
+}
+
+/// Enough steps for the last replica in sync to lose its log and hand over.
+fn one_damaged_log() -> replication::ReplicationScope {
+    replication::ReplicationScope {
+        min_insync: 1,
+        records: 1,
+        changes: 5,
+        damages: 1,
+        ..two_replicas()
     }
 }
 

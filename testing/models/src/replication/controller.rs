@@ -120,6 +120,17 @@ impl Controller {
         true
     }
 
+    /// A replica reports its log as lost: `controller::directories::place_replica`. The last one
+    /// that may be elected stays.
+    pub(super) fn withdraw(&mut self, rules: ReplicationRules, id: u8) -> Option<()> {
+        let electable = self.isr | self.elr;
+        (contains_replica(electable, id) && electable != 1 << id).then_some(())?;
+        self.leave_isr(rules, id);
+        self.elr &= !(1 << id);
+        self.elect(None);
+        Some(())
+    }
+
     fn leave_isr(&mut self, rules: ReplicationRules, id: u8) {
         let isr = self.isr & !(1 << id);
         // Without eligible leaders the last replica stays in the ISR, even if it lost records.

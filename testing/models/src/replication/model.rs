@@ -25,6 +25,7 @@ const COVERED: &str = "the leader counts every replica that the controller may e
 const ELECTABLE: &str = "every replica that may be elected has every acknowledged record";
 const SOME_EPOCHS: &str = "two epochs acknowledge";
 const SOME_RETURN: &str = "a replica that lost records is in sync again";
+const SOME_SUCCESSOR: &str = "a replica leads in place of one that has lost records";
 const SOME_ELIGIBLE: &str = "a replica is eligible but not in sync";
 
 /// The right rules, and designs that break one of them.
@@ -52,6 +53,10 @@ pub enum ReplicationDesign {
     LossyRestartKept,
     /// The last replica in sync stays in the ISR, and no other one is eligible.
     NoEligibleLeaders,
+    /// A replica whose log has lost records leads when it is elected.
+    IncompleteLeads,
+    /// The last replica in sync leads with a log that has lost records, without comparing it.
+    LogsNotCompared,
 }
 
 /// The limits of an exploration.
@@ -69,6 +74,8 @@ pub struct ReplicationScope {
     pub changes: u8,
     /// Crashes.
     pub crashes: u8,
+    /// Logs that lose records while their brokers are down, and another replica has a good copy.
+    pub damages: u8,
     /// Whether records are synced before they are acknowledged. If so, power may fail at all
     /// replicas at once. Otherwise it fails at fewer than `min.insync.replicas` until they have
     /// caught up again.
@@ -134,6 +141,7 @@ pub struct ReplicationState {
     has_returned: bool,
     records: u8,
     crashes: u8,
+    damages: u8,
 }
 
 /// A step.
@@ -159,6 +167,12 @@ pub enum ReplicationAction {
     Kill(u8),
     /// Power fails at a replica, which keeps this many records.
     PowerCut(u8, u8),
+    /// The log of a broker that is down is cut to this many records.
+    Damage(u8, u8),
+    /// An incomplete replica reports its log as lost.
+    Withdraw(u8),
+    /// An incomplete leader compares all logs, and leads or proposes the best replica.
+    Compare(u8),
     /// A broker starts and registers.
     Start(u8),
     /// A broker is no longer fenced.
@@ -239,6 +253,34 @@ impl ReplicationModel {
         Some(())
     }
 
+    /// `replica::IncompleteReplica::compare_logs`. A follower's log does not change in the leader's
+    /// epoch, since nothing is served, so its fetch and the comparison are one step.
+    fn compare(&self, state: &mut ReplicationState, id: u8) -> Option<()> {
+        let controller = &mut state.controller;
+        let is_last = controller.leader == Some(id) && controller.isr | controller.elr == 1 << id;
+        let is_known = |at: &Replica| at.is_up && at.epoch == controller.leader_epoch;
+        let mut best = id;
+        if self.design != ReplicationDesign::LogsNotCompared {
+            state.replicas.iter().all(is_known).then_some(())?;
+            let rank = |at: &u8| (state.replicas[usize::from(*at)].log_end(), *at == id);
+            best = (0..self.scope.replicas).max_by_key(rank)?;
+        }
+        is_last.then_some(())?;
+        if best == id {
+            state.replicas[usize::from(id)].is_incomplete = false;
+            return Some(());
+        }
+        let proposal = ReplicationMessage::Alter {
+            from: id,
+            leader_epoch: controller.leader_epoch,
+            partition_epoch: controller.partition_epoch,
+            isr: 1 << id | 1 << best,
+            broker_epochs: controller.broker_epochs,
+        };
+        state.messages.insert(proposal);
+        Some(())
+    }
+
     fn step(&self, state: &mut ReplicationState, action: ReplicationAction) -> Option<()> {
         let rules = self.rules();
         match action {
@@ -285,6 +327,14 @@ impl ReplicationModel {
                 state.lost |= 1 << id;
                 state.crashes += 1;
             }
+            ReplicationAction::Damage(id, kept) => {
+                let replica = &mut state.replicas[usize::from(id)];
+                replica.truncate(kept);
+                replica.is_incomplete = true;
+                state.damages += 1;
+            }
+            ReplicationAction::Withdraw(id) => state.controller.withdraw(rules, id)?,
+            ReplicationAction::Compare(id) => self.compare(state, id)?,
             ReplicationAction::Start(id) => {
                 let replica = &mut state.replicas[usize::from(id)];
                 state.controller.register(rules, id, replica.is_lossy);
@@ -318,6 +368,7 @@ impl Model for ReplicationModel {
             has_returned: false,
             records: 0,
             crashes: 0,
+            damages: 0,
         };
         let step =
             |state, action: &ReplicationAction| self.next_state(&state, *action).expect("possible");
@@ -333,7 +384,19 @@ impl Model for ReplicationModel {
             }
             if !replica.is_up {
                 actions.push(ReplicationAction::Start(id));
+                let is_good_copy = |(at, other): (u8, &Replica)| {
+                    at != id && other.log.starts_with(&state.acknowledged)
+                };
+                if state.damages < self.scope.damages
+                    && (0..).zip(&state.replicas).any(is_good_copy)
+                {
+                    let kept = 0..replica.log.end_offset();
+                    actions.extend(kept.map(|kept| ReplicationAction::Damage(id, kept)));
+                }
                 continue;
+            }
+            if replica.is_incomplete {
+                actions.extend([ReplicationAction::Withdraw(id), ReplicationAction::Compare(id)]);
             }
             if !is_active {
                 actions.push(ReplicationAction::Unfence(id));
@@ -354,7 +417,7 @@ impl Model for ReplicationModel {
             if state.crashes < self.scope.crashes {
                 actions.push(ReplicationAction::Kill(id));
                 let may_lose = (state.lost | 1 << id).count_ones() < u32::from(min_insync);
-                if is_durable || may_lose {
+                if self.scope.damages == 0 && (is_durable || may_lose) {
                     let kept = replica.synced * u8::from(is_durable)..=replica.log.end_offset();
                     actions.extend(kept.map(|kept| ReplicationAction::PowerCut(id, kept)));
                 }
@@ -419,12 +482,13 @@ impl Model for ReplicationModel {
                         || known.is_none_or(|(isr, _)| controller.isr & !isr == 0)
                 })
             }),
-            // The only exception is a power cut that the controller does not know of yet.
+            // The exceptions are losses that the controller does not know of yet.
             Property::<Self>::always(ELECTABLE, |_, state| {
                 let may_lead = state.controller.isr | state.controller.elr;
                 (0..).zip(&state.replicas).all(|(id, replica)| {
                     !contains_replica(may_lead, id)
                         || replica.is_lossy
+                        || replica.is_incomplete
                         || replica.log.starts_with(&state.acknowledged)
                 })
             }),
@@ -435,11 +499,21 @@ impl Model for ReplicationModel {
                 epochs.collect::<BTreeSet<_>>().len() > 1
             }));
         }
+        if self.scope.damages > 0 {
+            properties.push(Property::<Self>::sometimes(SOME_SUCCESSOR, |_, state| {
+                let (controller, replicas) = (&state.controller, &state.replicas);
+                let leads =
+                    |at: &Replica| at.leads.is_some() && at.epoch == controller.leader_epoch;
+                state.acknowledged.end_offset() > 0
+                    && replicas.iter().any(|at| at.is_up && at.is_incomplete)
+                    && replicas.iter().any(leads)
+            }));
+        }
         if self.scope.min_insync > 1 {
             properties.push(Property::<Self>::sometimes(SOME_ELIGIBLE, |_, state| {
                 state.controller.elr != 0
             }));
-            if self.scope.crashes > 0 {
+            if self.scope.crashes > 0 && self.scope.damages == 0 {
                 properties
                     .push(Property::<Self>::sometimes(SOME_RETURN, |_, state| state.has_returned));
             }
@@ -463,12 +537,14 @@ impl DesignModel for ReplicationModel {
             epochs,
             changes,
             crashes,
+            damages,
             is_durable,
         } = self.scope;
         let durable = if is_durable { ", durable" } else { "" };
         format!(
             "{replicas} replicas, min.insync {min_insync}, {records} records, {epochs} epochs, \
-             {changes} partition epochs, {crashes} crashes{durable}, {} steps given",
+             {changes} partition epochs, {crashes} crashes, {damages} damaged logs{durable}, {} \
+             steps given",
             self.opening.len()
         )
     }

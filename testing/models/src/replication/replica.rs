@@ -12,6 +12,10 @@ pub(super) struct Replica {
     /// Whether the loss witness will report at the next start that the kernel is another one, so
     /// that unsynced records may be missing.
     pub(super) is_lossy: bool,
+    /// Whether its log is marked as one that has lost records.
+    pub(super) is_incomplete: bool,
+    /// Whether this process has seen it outside the ISR and the eligible replicas.
+    was_excluded: bool,
     pub(super) log: Log,
     /// The end of the synced records. Used only if records are synced before they are acknowledged.
     pub(super) synced: u8,
@@ -40,6 +44,8 @@ impl Replica {
         Self {
             is_up: true,
             is_lossy: false,
+            is_incomplete: false,
+            was_excluded: false,
             log: Log::default(),
             synced: 0,
             high_watermark: 0,
@@ -62,7 +68,14 @@ impl Replica {
     pub(super) fn apply_metadata(&mut self, rules: ReplicationRules, id: u8, image: &Controller) {
         let is_new = image.leader_epoch > self.epoch;
         (self.epoch, self.leader) = (image.leader_epoch, image.leader);
-        if image.leader != Some(id) {
+        if self.is_incomplete {
+            // Only a leader that has its fetches adds it again: `replica::IncompleteReplica`.
+            let is_electable = contains_replica(image.isr | image.elr, id);
+            self.is_incomplete = !(self.was_excluded && is_electable);
+            self.was_excluded = !is_electable;
+        }
+        let may_lead = !self.is_incomplete || rules.design == ReplicationDesign::IncompleteLeads;
+        if image.leader != Some(id) || !may_lead {
             self.leads = None;
             if is_new && rules.design == ReplicationDesign::TruncateToHighWatermark {
                 self.truncate(self.high_watermark);
@@ -183,6 +196,7 @@ impl Replica {
         log.truncate(kept.unwrap_or(log.end_offset()));
         let synced = self.synced.min(log.end_offset());
         let is_lossy = self.is_lossy || kept.is_some();
-        *self = Self { is_up: false, is_lossy, log, synced, ..Self::new() };
+        let is_incomplete = self.is_incomplete;
+        *self = Self { is_up: false, is_lossy, is_incomplete, log, synced, ..Self::new() };
     }
 }
