@@ -7,6 +7,7 @@ mod clocks;
 mod finding;
 mod observations;
 mod offline_storage;
+mod replica_losses;
 mod title;
 mod unavailable;
 
@@ -28,6 +29,7 @@ use crate::text::names::{NameKind, rewrite_names};
 pub use finding::Finding;
 pub use observations::{HeldLetters, NodeObservations, SlowFollower};
 pub use offline_storage::OfflineStorage;
+pub use replica_losses::ReplicaLosses;
 pub use unavailable::{UnavailableBroker, UnavailableBrokers};
 
 /// Stalls of one node that are told. Others mostly follow from them.
@@ -164,6 +166,7 @@ pub struct ClusterHealthCheck {
     certificates: AffectedItems,
     troubled_nodes: AffectedItems,
     hanging_nodes: AffectedItems,
+    losses: replica_losses::ClusterLosses,
     /// By follower and leader.
     slow_followers: BTreeMap<(NodeId, NodeId), SlowFollower>,
     /// By how many milliseconds the clocks of nodes are ahead of the one here.
@@ -209,6 +212,7 @@ impl ClusterHealthCheck {
             let is_known = may_know(ObservedName::Topic(topic));
             self.held_readers.add(is_known.then(|| format!("{partition} for {time}")));
         }
+        self.losses.add(node, &noticed.replica_losses, |name| may_know(ObservedName::Topic(name)));
         for (group, times) in &noticed.restless_groups {
             let is_known = may_know(ObservedName::Group(group));
             let times = format!("{group}, {times} times in two minutes");
@@ -349,6 +353,7 @@ impl ClusterHealthCheck {
             of_disks(self.full_disks),
             of_quorum(quorum),
         ]);
+        findings.extend(self.losses.findings());
         let is_missed = |id: &NodeId| {
             missed.fenced.iter().chain(&missed.silent).any(|broker| broker.node_id == *id)
         };

@@ -113,6 +113,7 @@ fn without_groups(broker: &Broker, address: Option<String>) -> NodeState {
             replicas: Vec::new(),
         },
         log_directories: log_directories(broker),
+        replica_losses: broker.replicas.losses(),
         directory_moves: broker.replicas.moves().state(),
         certificates: certificates(&broker.config),
         partitions,

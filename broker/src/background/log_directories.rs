@@ -20,6 +20,9 @@ const REOPEN_INTERVAL: Duration = Duration::from_secs(1);
 const WORTH_TELLING: usize = 1_000;
 /// The pause before a report is repeated.
 const REPORT_RETRY_INTERVAL: Duration = Duration::from_millis(200);
+/// The bounds of the pause between two reviews of incomplete replicas.
+const MIN_REVIEW_INTERVAL: Duration = Duration::from_millis(100);
+const MAX_REVIEW_INTERVAL: Duration = Duration::from_secs(5);
 /// Replicas in one report; Apache Kafka's controller refuses more.
 const MAX_ASSIGNMENTS_PER_REQUEST: usize = 2_250;
 
@@ -62,6 +65,20 @@ pub async fn open_remaining_logs(broker: Arc<Broker>) {
 /// Lets other replicas take over from logs that go offline, until the runtime ends.
 pub async fn report_offline_logs(broker: Arc<Broker>) {
     broker.replicas.report_offline_logs().await;
+}
+
+/// Lets replicas that may lack records decide again while there are any, until the runtime ends.
+pub async fn review_incomplete_replicas(broker: Arc<Broker>) {
+    loop {
+        broker.replicas.has_incomplete().await;
+        let (began, reviewer) = (Instant::now(), broker.clone());
+        if blocking::spawn(move || reviewer.replicas.review_incomplete()).await.is_err() {
+            return;
+        }
+        // After the loss of a disk there are as many as the broker has partitions.
+        let pause = (began.elapsed() * 10).clamp(MIN_REVIEW_INTERVAL, MAX_REVIEW_INTERVAL);
+        tokio::time::sleep(pause).await;
+    }
 }
 
 /// Reports replicas to the controller that are in other directories than the metadata says, until

@@ -7,6 +7,7 @@ use milena_protocol::ids::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::offline_storage::OfflineStorage;
+use super::replica_losses::ReplicaLosses;
 use crate::system::clock::WallClock;
 use crate::text::counts::counted;
 use crate::text::duration::shown_duration;
@@ -32,6 +33,8 @@ pub struct NodeObservations {
     pub slow_followers: BTreeMap<i32, SlowFollower>,
     /// Data directories and logs that are offline.
     pub offline_storage: OfflineStorage,
+    /// Records that its replicas have lost.
+    pub replica_losses: ReplicaLosses,
     /// The time at the node when it answered, in milliseconds since 1970; 0 if it does not tell.
     pub wall_clock_ms: i64,
     /// By how much that was ahead of the clock of who asked.

@@ -146,6 +146,10 @@ pub fn observation(broker: &Broker, key: &str) -> Option<String> {
     if key == observations::OBSERVATIONS_KEY {
         let offline = broker.replicas.storage_failures().into_iter().collect();
         broker.metrics.observed.set_offline_storage(offline);
+        // Not from the last sample: a node that has just started must not seem healthy.
+        let mut noticed = broker.metrics.observed.noticed();
+        Arc::make_mut(&mut noticed).replica_losses = broker.replicas.losses();
+        return serde_json::to_string(&*noticed).ok();
     }
     broker.metrics.observed.setting(key)
 }

@@ -14,6 +14,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use milena_cluster::quorum::QuorumRequest;
 use milena_cluster::quota::QuotaKind;
+use milena_cluster::replica::incomplete::{FollowerLog, LogExtent};
 use milena_protocol::api::fetch::{FetchAbortedTransaction, FetchRequest, FetchResponse};
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
@@ -327,7 +328,9 @@ impl FetchOperation {
             let known = last.take().filter(is_same).unwrap_or_else(|| (key.clone(), find()));
             let (_, topic) = last.insert(known);
             let partition = match topic {
-                Ok(topic) => self.partition(topic, key.partition),
+                Ok(topic) => self
+                    .partition(topic, key.partition)
+                    .inspect_err(|_| self.note_rejected((topic.id, key.partition), wanted)),
                 Err(code) => Err(*code),
             };
             FetchTarget { key, wanted, partition }
@@ -375,6 +378,15 @@ impl FetchOperation {
         } else {
             self.broker.replicas.hosting(&topic.id, index)
         }
+    }
+
+    /// Lets a replica that does not serve as the leader yet learn where a follower's log ends.
+    fn note_rejected(&self, partition: (Uuid, PartitionIndex), wanted: PartitionFetchParams) {
+        let FetcherKind::Follower(follower, broker_epoch) = self.fetcher else { return };
+        let extent =
+            LogExtent { last_epoch: wanted.last_fetched_epoch, end_offset: wanted.fetch_offset };
+        let log = FollowerLog { broker_epoch, leader_epoch: wanted.current_leader_epoch, extent };
+        self.broker.replicas.note_rejected_fetch(partition, follower, log);
     }
 
     /// Whether only the leader may answer. Consumers before version 11 expect that (KIP-392).

@@ -216,6 +216,9 @@ fn start_background_tasks(broker: &Arc<Broker>, deleted_topics: UnboundedReceive
         .tasks
         .spawn("places of logs", log_directories::publish_directory_assignments(broker.clone()));
     broker.tasks.spawn("offline logs", log_directories::report_offline_logs(broker.clone()));
+    broker
+        .tasks
+        .spawn("incomplete replicas", log_directories::review_incomplete_replicas(broker.clone()));
     broker.tasks.spawn("moves between disks", directory_moves::move_replicas(broker.clone()));
     broker.tasks.spawn("loading of transactions", coordinators::load_transactions(broker.clone()));
     broker.tasks.spawn("loading of share groups", coordinators::load_share_states(broker.clone()));
@@ -247,6 +250,11 @@ async fn hand_over(broker: &Broker, registration: Option<(Arc<BrokerLifecycle>, 
         && broker.config.get(broker_keys::CONTROLLED_SHUTDOWN_ENABLE)
     {
         lifecycle.controlled_shutdown(epoch, BROKER_HAND_OVER_TIMEOUT).await;
+    }
+    for directory in broker.replicas.directories() {
+        if let Err(error) = directory.checkpoint_high_watermarks() {
+            tracing::debug!(%error, "the high watermarks stay as they were last checkpointed");
+        }
     }
     if broker.controller.quorum().members.len() > 1 {
         broker.controller.resign(CONTROLLER_HAND_OVER_TIMEOUT).await;

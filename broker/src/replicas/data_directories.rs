@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use milena_protocol::ids::{PartitionIndex, Uuid};
-use milena_storage::{Log, LogConfig, LogDirectory, OpenLogError, StorageError, locate_log};
+use milena_storage::{
+    IncompleteLog, Log, LogConfig, LogDirectory, OpenLogError, StorageError, locate_log,
+};
 
 use super::disk_failures::DiskFailures;
 use super::full_disks::FullDisks;
@@ -57,7 +59,8 @@ impl DataDirectories {
 
     /// Opens a partition's log where it lies. Where there is none, it is made in the directory with
     /// the id `named`, or else in the one with the fewest logs, as by Apache Kafka. One that is
-    /// cordoned (KIP-1066) is the last choice.
+    /// cordoned (KIP-1066) is the last choice. With `is_expected` the replica is older than this
+    /// process, so a log that has to be made is incomplete.
     ///
     /// # Errors
     /// When the log cannot be opened.
@@ -67,6 +70,7 @@ impl DataDirectories {
         is_cordoned: impl Fn(Uuid) -> bool,
         (topic, topic_id, index): (&str, Uuid, PartitionIndex),
         config: &LogConfig,
+        is_expected: bool,
     ) -> Result<OpenedLog, OpenLogError> {
         let located = locate_log(&self.all, (topic, topic_id, index), named)?;
         if located.is_none() {
@@ -75,6 +79,9 @@ impl DataDirectories {
         let is_orphan = located.as_ref().is_some_and(|located| located.is_orphan);
         let named = named.and_then(|id| self.find(id)).or_else(|| self.emptiest(is_cordoned));
         let named = named.expect("a broker has at least one data directory");
+        if is_expected && located.is_none() {
+            named.replace_missing_log(topic, topic_id, index)?;
+        }
         let mut directory = located.map_or(Arc::clone(named), |located| located.directory);
         let open =
             |directory: &LogDirectory| directory.open_log(topic, topic_id, index, config.clone());
@@ -88,6 +95,9 @@ impl DataDirectories {
                 tracing::warn!(%partition, %error, "foreign log put aside");
                 directory.quarantine_log(topic, index)?;
                 directory = Arc::clone(named);
+                if is_expected {
+                    directory.replace_missing_log(topic, topic_id, index)?;
+                }
                 open(&directory)?
             }
             opened => opened?,
@@ -95,6 +105,10 @@ impl DataDirectories {
         let partition = PartitionName(topic, index);
         if let Some(damage) = log.damage() {
             tracing::error!(%partition, %damage, "records that were damaged are gone");
+        }
+        if let Some(cause) = log.incomplete().filter(|it| *it != IncompleteLog::default()) {
+            let (path, end_offset) = (log.path().display(), log.log_end_offset().0);
+            tracing::warn!(%partition, %path, end_offset, %cause, "the log has less than it had");
         }
         if is_orphan {
             let path = directory.path().display();
@@ -159,6 +173,7 @@ impl DataDirectories {
                     Err(error) => tracing::error!(%partition, %error, "stray log left alone"),
                 }
             }
+            directory.forget_absent_logs(&is_kept);
             // The log itself is elsewhere, or was put aside.
             for (name, index) in directory.future_logs() {
                 if !is_kept(&name, index)

@@ -136,7 +136,8 @@ impl<'a> FollowerStep<'a> {
             return None;
         }
         let answer = fetch_result(answered, &asked);
-        if let ReplicaFetchResult::Records { high_watermark, .. } = answer {
+        if let ReplicaFetchResult::Records { high_watermark, log_start_offset, .. } = answer {
+            following.leader_log_start = Some(log_start_offset);
             following.leader_high_watermark = Some(high_watermark);
         }
         let (records, follow_up) = (records_of(answered), FetchFollowUp::default());
@@ -177,12 +178,14 @@ impl<'a> FollowerStep<'a> {
             }
             FollowerOutput::Truncate(end) => {
                 self.event = Some(PartitionEvent::Truncated);
+                self.quarantine_from(*end)?;
                 let cut = self.log.truncate_to(*end, self.time.appended_at);
                 cut.map_err(|error| self.storage_failed(&error))?;
                 return Ok(Some(FollowerInput::Truncated(position(self.log))));
             }
             FollowerOutput::StartAt(start) => {
                 self.event = Some(PartitionEvent::BegunAnew);
+                self.quarantine_from(*start)?;
                 self.start_anew(*start)?;
                 return Ok(Some(FollowerInput::Truncated(position(self.log))));
             }
@@ -253,6 +256,33 @@ impl<'a> FollowerStep<'a> {
             Err(AppendError::Storage(error)) => Err(self.storage_failed(&error)),
             Err(error) => Err(self.failed(&error)),
         }
+    }
+
+    /// Keeps the records that are about to be truncated, unless they are known to be uncommitted.
+    fn quarantine_from(&mut self, offset: Offset) -> Result<(), StepEnd> {
+        let high_watermark = self.log.high_watermark();
+        let kept = self.log.quarantine_from(offset, self.time.appended_at);
+        let Some(kept) = kept.map_err(|error| self.storage_failed(&error))? else { return Ok(()) };
+        let (partition, directory) = (self.partition(), self.log.path().display());
+        let (from, last) = (kept.from, kept.end.plus(-1));
+        if !kept.is_committed {
+            tracing::warn!(
+                %partition, %directory,
+                "the leader does not have offsets {from} to {last}, which were not known to be \
+                 committed: they are truncated, and quarantined for at least a day"
+            );
+            return Ok(());
+        }
+        let loss = format!(
+            "committed offsets {from} to {} were truncated because the leader does not have them, \
+             and are quarantined",
+            high_watermark.plus(-1)
+        );
+        tracing::warn!(%partition, %directory, "{loss}");
+        if let Err(error) = self.log.report_loss(&loss) {
+            tracing::error!(%partition, %error, "cannot write the report of lost records");
+        }
+        Ok(())
     }
 
     fn start_anew(&mut self, start: Offset) -> Result<(), StepEnd> {

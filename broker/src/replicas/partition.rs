@@ -11,6 +11,7 @@
 //! | `acknowledge` | tells when an append counts |
 //! | `followers` | serves the replicas that follow this leader |
 //! | `follow` | asks the leader, and takes its answers |
+//! | `completeness` | tracks a log that may lack records |
 //! | `deletion` | deletes the oldest records |
 //! | `relocation` | takes its log from another directory |
 
@@ -40,6 +41,7 @@ use crate::telemetry::names::PartitionName;
 
 mod acknowledge;
 mod append;
+mod completeness;
 pub mod deletion;
 mod follow;
 pub mod followers;
@@ -92,7 +94,7 @@ impl Partition {
     #[must_use]
     pub fn host(identity: PartitionIdentity, log: Log, context: Arc<ReplicaContext>) -> Self {
         let (reader, commit) = (log.reader(), Arc::new(GroupCommit::new(&log)));
-        let may_lack_records = log.damage().is_some_and(|damage| damage.may_be_missed);
+        let may_lack_records = log.incomplete().is_some();
         let state = ReplicaState::new(log);
         let directory = identity.directory_id;
         Self {
@@ -263,22 +265,6 @@ impl Partition {
     #[must_use]
     pub fn is_retired(&self) -> bool {
         self.is_retired.load(Ordering::Acquire)
-    }
-
-    /// Whether its log was damaged, and has not been copied anew since.
-    #[must_use]
-    pub fn may_lack_records(&self) -> bool {
-        self.may_lack_records.load(Ordering::Acquire)
-    }
-
-    /// Marks the log as one that may lack records that other replicas have.
-    pub fn mark_incomplete(&self) {
-        self.may_lack_records.store(true, Ordering::Release);
-    }
-
-    /// Marks the log as complete: this broker leads with it, or copies it again.
-    pub fn mark_complete(&self) {
-        self.may_lack_records.store(false, Ordering::Release);
     }
 
     /// The requests that wait for the high watermark, the log's start or another leader.

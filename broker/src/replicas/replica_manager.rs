@@ -20,6 +20,7 @@ use super::context::ReplicaContext;
 use super::data_directories::DataDirectories;
 use super::directory_moves::{ActiveMoves, DirectoryWishes};
 use super::fetcher::FetcherManager;
+use super::incomplete_replicas::IncompleteReplicas;
 use super::log_config::TopicConfigs;
 use super::opening_queue::{OpeningQueue, TopicIdPartition};
 use super::partition::Partition;
@@ -28,6 +29,7 @@ use super::replication_quotas::ThrottleRates;
 use crate::diagnosis::SlowFollower;
 
 mod failures;
+mod incomplete;
 mod relocation;
 mod roles;
 
@@ -59,6 +61,7 @@ pub struct ReplicaManager {
     unopened: OpeningQueue,
     /// Partitions whose logs could not be opened, led or followed, for any reason.
     failed: RwLock<BTreeSet<TopicIdPartition>>,
+    incomplete: IncompleteReplicas,
 }
 
 /// The time over which the rates of throttled replicas are measured.
@@ -107,6 +110,7 @@ impl ReplicaManager {
             configs,
             unopened: OpeningQueue::default(),
             failed: RwLock::default(),
+            incomplete: IncompleteReplicas::default(),
         }
     }
 
@@ -226,15 +230,16 @@ impl ReplicaManager {
     /// Applies the first image after the start. Where there are many logs, most are opened later,
     /// by [`ReplicaManager::open_next`].
     pub fn begin(&self, image: &Arc<MetadataImage>, changes: &MetadataChanges) {
-        self.apply_up_to(OPENED_AT_START, image, changes);
+        self.apply_image(image, changes, true);
     }
 
     /// Makes the partitions follow a new image of the metadata.
     pub fn apply(&self, image: &Arc<MetadataImage>, changes: &MetadataChanges) {
-        self.apply_up_to(usize::MAX, image, changes);
+        self.apply_image(image, changes, false);
     }
 
-    fn apply_up_to(&self, logs: usize, image: &Arc<MetadataImage>, changes: &MetadataChanges) {
+    fn apply_image(&self, image: &Arc<MetadataImage>, changes: &MetadataChanges, is_first: bool) {
+        let logs = if is_first { OPENED_AT_START } else { usize::MAX };
         let mut unopened = self.unopened.lock();
         self.image.store(Arc::clone(image));
         for (topic_id, name) in &changes.removed_topics {
@@ -249,7 +254,7 @@ impl ReplicaManager {
                 self.discard(&hosted, name);
             }
         }
-        self.apply_roles(&mut unopened, image, &changes.partitions, logs);
+        self.apply_roles(&mut unopened, image, &changes.partitions, logs, is_first);
         drop(unopened);
         self.configure(image, changes);
         self.update_brokers(image, changes);
@@ -305,7 +310,7 @@ impl ReplicaManager {
         for (topic_id, index) in unopened.take_next(OPENED_TOGETHER) {
             partitions.entry(topic_id).or_default().insert(index);
         }
-        self.apply_roles(&mut unopened, image, &partitions, usize::MAX);
+        self.apply_roles(&mut unopened, image, &partitions, usize::MAX, true);
         self.lanes.announce();
     }
 

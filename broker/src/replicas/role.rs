@@ -46,6 +46,8 @@ pub(super) struct FollowerState {
     /// What the leader has acknowledged, as far as it told.
     pub(super) leader_high_watermark: Option<Offset>,
     pub(super) initial_copy: InitialCopyState,
+    /// The leader's log start offset in the same response.
+    pub(super) leader_log_start: Option<Offset>,
 }
 
 /// What a follower asks its leader for.

@@ -8,6 +8,7 @@ mod clients;
 mod cluster;
 mod format;
 mod groups;
+mod losses;
 mod moves;
 mod partitions;
 mod redpanda;
@@ -72,6 +73,7 @@ impl Collector for MetricsCollector {
         self.clients(&mut page)?;
         self.directories(&mut page)?;
         self.moves(&mut page)?;
+        self.losses(&mut page)?;
         self.certificates(&mut page)?;
         self.compaction(&mut page)?;
         self.process(&mut page)

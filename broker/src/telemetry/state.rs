@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 use milena_cluster::quota::QuotaKind;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex};
 
-use crate::diagnosis::PartitionHealth;
+use crate::diagnosis::{PartitionHealth, ReplicaLosses};
 
 /// How many dead letters of a group this broker has written.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -50,6 +50,8 @@ pub struct NodeState {
     pub log_directories: Vec<LogDirectoryState>,
     /// The replicas that move between them.
     pub directory_moves: DirectoryMovesState,
+    /// What its replicas have lost.
+    pub replica_losses: ReplicaLosses,
     /// The certificates of this node.
     pub certificates: Vec<CertificateState>,
     /// The partitions that this node hosts.

@@ -188,6 +188,13 @@ pub struct Connection {
 }
 
 impl Connection {
+    /// Connects to a node that may not have finished its start; `None` if it does not listen yet.
+    pub fn open(address: &str) -> Option<Self> {
+        let stream = TcpStream::connect(address).ok()?;
+        stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+        Some(Self { stream, correlation_id: 0 })
+    }
+
     /// Sends bytes as they are.
     pub fn send_raw(&mut self, bytes: &[u8]) {
         self.stream.write_all(bytes).expect("the connection is open");

@@ -21,12 +21,14 @@ use milena_protocol::metadata_record::MetadataRecord;
 use milena_storage::{AppendContext, AppendOrigin, Log, ReadLimit};
 
 use super::error::FatalError;
+use super::known_voters::KnownVoters;
 use crate::drivers::metadata_log::QuorumFiles;
 
 /// The metadata log with its snapshots, and the metadata that they hold.
 pub(super) struct MetadataStore {
     pub log: Log,
     pub files: QuorumFiles,
+    pub known_voters: KnownVoters,
     metadata: ledger::MetadataLedger,
     /// The records that are being proposed. The quorum returns them only in encoded form.
     proposed: Option<Vec<MetadataRecord>>,
@@ -35,8 +37,13 @@ pub(super) struct MetadataStore {
 
 impl MetadataStore {
     /// A log with its snapshots, and the metadata that was read from them.
-    pub fn new(log: Log, files: QuorumFiles, metadata: ledger::MetadataLedger) -> Self {
-        Self { log, files, metadata, proposed: None, bytes_since_snapshot: 0 }
+    pub fn new(
+        log: Log,
+        files: QuorumFiles,
+        known_voters: KnownVoters,
+        metadata: ledger::MetadataLedger,
+    ) -> Self {
+        Self { log, files, known_voters, metadata, proposed: None, bytes_since_snapshot: 0 }
     }
 
     pub fn image(&self) -> &Arc<MetadataImage> {

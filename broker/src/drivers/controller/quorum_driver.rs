@@ -16,6 +16,7 @@ use tokio::time::Instant;
 
 use super::error::FatalError;
 use super::handle::QuorumView;
+use super::lost_metadata;
 use super::metadata_store::MetadataStore;
 use super::pending_calls::PendingCalls;
 use super::pending_decisions::PendingDecisions;
@@ -171,8 +172,9 @@ impl QuorumDriver {
         let mut is_taken = true;
         let mut next = Some(input);
         while let Some(input) = next.take() {
-            let mut outputs = Vec::new();
+            let (mut outputs, end_before) = (Vec::new(), self.member.log_end_offset());
             self.member.step(self.now(), input, &mut outputs);
+            self.note_completeness(end_before)?;
             for output in outputs {
                 is_taken &= !matches!(output, QuorumOutput::Reject);
                 if let Some(input) = self.execute(output)? {
@@ -183,6 +185,19 @@ impl QuorumDriver {
         }
         self.publish_view();
         Ok(is_taken)
+    }
+
+    /// Once the member's log is complete, clears its mark and keeps the voters written down.
+    /// `end_before` is where the log ended before the last step.
+    fn note_completeness(&mut self, end_before: Offset) -> Result<(), FatalError> {
+        if self.member.is_incomplete() {
+            return Ok(());
+        }
+        self.store.known_voters.update(self.member.voters());
+        let led_from = self.is_leading().then_some(end_before);
+        lost_metadata::complete(&mut self.store.log, led_from).map_err(|error| {
+            FatalError(format!("cannot mark the metadata log as complete: {error}"))
+        })
     }
 
     fn publish_view(&self) {

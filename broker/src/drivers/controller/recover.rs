@@ -129,7 +129,7 @@ impl OfflineMetadata {
             controller.replay(self.end_offset(), epoch, &records).map_err(|error| fatal(&error))?;
             self.append(epoch, now, BatchContent::Records(values))?;
         }
-        self.log.flush().map_err(|error| fatal(&error))
+        self.log.flush().and_then(|()| self.log.mark_complete()).map_err(|error| fatal(&error))
     }
 
     fn only_voter(&self) -> VoterSet {

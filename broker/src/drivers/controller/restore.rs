@@ -15,10 +15,14 @@ use milena_cluster::quorum::{
 use milena_cluster::time::ClockReading;
 use milena_protocol::ids::{NodeId, Offset, PartitionIndex, Timestamp, Uuid};
 use milena_protocol::record::run::Batches;
-use milena_storage::{Log, LogConfig, LogDirectory, LogReader, ReadError, ReadLimit};
+use milena_storage::{
+    IncompleteLog, Log, LogConfig, LogDirectory, LogReader, ReadError, ReadLimit,
+};
 
 use super::driver::{AppendTiming, ControllerDriver};
 use super::error::FatalError;
+use super::known_voters::KnownVoters;
+use super::lost_metadata;
 use super::metadata_store::MetadataStore;
 use super::snapshot_schedule::SnapshotRules;
 use crate::drivers::metadata_log::{self, QuorumFiles};
@@ -68,12 +72,26 @@ pub struct RestoreOptions<'a> {
 pub fn restore(options: RestoreOptions<'_>) -> Result<ControllerDriver, FatalError> {
     let damaged = |error: &dyn fmt::Display| FatalError(error.to_string());
     let directory = options.directory;
+    let known_voters = KnownVoters::read(directory, options.node);
+    let has_had_metadata = lost_metadata::has_had_metadata(directory, &known_voters);
+    if has_had_metadata {
+        lost_metadata::replace_missing_log(directory)?;
+    }
     let mut log = open_log(directory, options.segment_bytes, options.segment_span)?;
+    if !has_had_metadata && log.incomplete() == Some(IncompleteLog::default()) {
+        // Apache Kafka has formatted or used it, and leaves nothing that vouches for its end.
+        log.mark_complete().map_err(|error| damaged(&error))?;
+    }
     // The log has created the directory that also holds the small files.
     let files = QuorumFiles::open(directory).map_err(|error| damaged(&error))?;
     let state = files.read_state().map_err(|error| damaged(&error))?;
     let snapshot = files.read_snapshot().map_err(|error| damaged(&error))?;
     let snapshot_id = reconcile(&mut log, &snapshot, (options.clock)())?;
+    if known_voters.has_others() {
+        let snapshot_end = snapshot.image.offset().plus(1);
+        lost_metadata::truncate_at_gap(&mut log, snapshot_end, (options.clock)())
+            .map_err(|error| damaged(&error))?;
+    }
     let first_records = match snapshot_id {
         None => files.read_first_records().map_err(|error| damaged(&error))?,
         Some(_) => Vec::new(),
@@ -83,7 +101,8 @@ pub fn restore(options: RestoreOptions<'_>) -> Result<ControllerDriver, FatalErr
         read_tail(&log.reader(), &image).map_err(FatalError)?;
     // Records that a kill left in the page cache must be durable before the quorum counts them.
     log.flush().map_err(|error| damaged(&error))?;
-    let is_catching_up = log.log_end_offset() == Offset::ZERO;
+    // An incomplete log has a stricter rule, which also knows the voters.
+    let is_catching_up = log.log_end_offset() == Offset::ZERO && log.incomplete().is_none();
     let state = state.unwrap_or(QuorumState { is_catching_up, ..QuorumState::default() });
     let configured = QuorumMembership { kraft_version: 0, voters: options.voters };
     let restored = RestoredMember {
@@ -98,12 +117,17 @@ pub fn restore(options: RestoreOptions<'_>) -> Result<ControllerDriver, FatalErr
         bootstrap_count: options.bootstrap_count,
     };
     let clock = options.clock;
-    let quorum =
-        KraftMember::restore(restored, ClockReading { wall: clock(), ..ClockReading::default() });
+    let now = ClockReading { wall: clock(), ..ClockReading::default() };
+    let mut quorum = KraftMember::restore(restored, now);
+    if let Some(cause) = log.incomplete() {
+        lost_metadata::log_incomplete(&log, cause);
+        directory.write_outdated_checkpoints();
+        quorum.mark_incomplete(known_voters.ids().to_vec(), now);
+    }
     let static_values = options.static_values.clone();
     let metadata = ledger::MetadataLedger::new(options.node, static_values, image, batches)
         .map_err(|error| FatalError(format!("cannot replay a metadata record: {error}")))?;
-    let ledger = MetadataStore::new(log, files, metadata);
+    let ledger = MetadataStore::new(log, files, known_voters, metadata);
     let RestoreOptions { rules, append_timing, machine, .. } = options;
     let mut driver = ControllerDriver::new(quorum, ledger, rules, append_timing, clock, machine);
     driver.first_records = first_records;

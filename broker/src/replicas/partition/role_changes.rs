@@ -59,7 +59,6 @@ impl Partition {
         if epoch < self.leader_epoch() {
             return Ok(());
         }
-        self.mark_complete();
         if self.is_durable() {
             // A leader counts all of its log as its own. After a kill some of it may not be synced.
             state.log.flush()?;

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use milena_cluster::controller::directories::DirectoryAssignment;
-use milena_cluster::metadata::batch::DIRECTORIES;
 use milena_cluster::metadata::image::{MetadataImage, PartitionImage, TopicImage};
 use milena_cluster::replica::PartitionEpochState;
 use milena_cluster::replica::follower::LeaderAndEpoch;
+use milena_cluster::replica::incomplete::IncompleteAction;
 use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
 use milena_storage::{OpenLogError, StorageError};
 
@@ -32,6 +32,8 @@ struct ReplicaAssignment<'a> {
     index: PartitionIndex,
     partition: &'a PartitionImage,
     config: &'a TopicConfig,
+    /// Whether the replica is older than this process, so that its log should be there.
+    is_expected: bool,
 }
 
 impl ReplicaAssignment<'_> {
@@ -55,13 +57,15 @@ fn is_out_of_resources(error: &OpenLogError) -> bool {
 
 impl ReplicaManager {
     /// Gives partitions the role that the image has for them here. Opens up to `logs` logs, and
-    /// those of internal topics, which coordinators need; the others wait.
+    /// those of internal topics, which coordinators need; the others wait. `are_expected` says
+    /// that the replicas are older than this process.
     pub(super) fn apply_roles(
         &self,
         unopened: &mut UnopenedLogs,
         image: &MetadataImage,
         partitions: &BTreeMap<Uuid, BTreeSet<PartitionIndex>>,
         logs: usize,
+        are_expected: bool,
     ) {
         let mut configs: BTreeMap<Uuid, TopicConfig> = BTreeMap::new();
         for topic_id in partitions.keys() {
@@ -78,8 +82,10 @@ impl ReplicaManager {
             for index in indexes.iter().copied() {
                 let Some(partition) = topic.partition(index) else { continue };
                 let is_kept = partition.replicas.contains(&self.node);
-                let assignment = ReplicaAssignment { image, topic, index, partition, config };
                 let was_unopened = unopened.remove(&(*topic_id, index));
+                let is_expected = are_expected || was_unopened;
+                let assignment =
+                    ReplicaAssignment { image, topic, index, partition, config, is_expected };
                 match self.registry.find(topic_id, index) {
                     Some(hosted) if is_kept => {
                         if !self.apply_role(&hosted, &assignment) {
@@ -128,11 +134,12 @@ impl ReplicaManager {
         hosted: &Arc<Partition>,
         assignment: &ReplicaAssignment<'_>,
     ) -> Result<(), StorageError> {
-        let ReplicaAssignment { image, topic, index, partition, config } = assignment;
+        let ReplicaAssignment { image, topic, index, partition, config, .. } = assignment;
         let (leader, epoch) = (partition.leader, partition.leader_epoch);
         self.throttle(hosted, config);
-        let is_lacking = self.is_lacking(hosted, image, partition);
-        let is_lost = is_lacking || hosted.reader().has_failed();
+        let incomplete = self.step_incomplete(hosted, image, partition);
+        let is_lost =
+            incomplete == Some(IncompleteAction::Withdraw) || hosted.reader().has_failed();
         let directory = if is_lost { Uuid::LOST_DIRECTORY } else { hosted.announced_directory() };
         if partition.directory_of(self.node) == Some(directory) {
             self.shared.directory_reported(topic.id(), *index);
@@ -151,32 +158,12 @@ impl ReplicaManager {
         }
         self.lanes.remove(hosted.topic_id(), hosted.index());
         match PartitionEpochState::of(image, topic.id(), *index) {
-            Some(standing) if !is_lacking => hosted.lead(standing, config.leader),
-            Some(_) | None => Ok(()),
+            _ if incomplete.is_some() => {
+                hosted.follow(LeaderAndEpoch { leader: NodeId::NONE, epoch }).map(drop)
+            }
+            Some(standing) => hosted.lead(standing, config.leader),
+            None => Ok(()),
         }
-    }
-
-    /// Whether a damaged log counts as whole in the metadata while other replicas have what it
-    /// lacks. The controller is told that it is lost then, so that another replica leads and this
-    /// one is copied anew.
-    fn is_lacking(
-        &self,
-        hosted: &Partition,
-        image: &MetadataImage,
-        partition: &PartitionImage,
-    ) -> bool {
-        let counts = |id: &NodeId| partition.isr.contains(id) || partition.elr.contains(id);
-        let mut others = partition.replicas.iter().filter(|id| **id != self.node);
-        if !counts(&self.node) {
-            hosted.mark_complete();
-        }
-        let is_lacking = hosted.may_lack_records()
-            && others.any(counts)
-            && image.metadata_version() >= DIRECTORIES;
-        if is_lacking {
-            tracing::warn!(partition = %hosted, "others have what was damaged here: they lead");
-        }
-        is_lacking
     }
 
     /// Throttles a partition as its topic's configuration says.
@@ -230,6 +217,9 @@ impl ReplicaManager {
                 }
             });
         }
+        if assignments.iter().any(|assignment| assignment.is_expected) {
+            self.directories().iter().for_each(|directory| directory.write_outdated_checkpoints());
+        }
         let mut failed = self.failed.write();
         for partition in &opened.partitions {
             failed.remove(&(partition.topic_id(), partition.index()));
@@ -271,6 +261,7 @@ impl ReplicaManager {
             is_cordoned,
             (topic.name().as_str(), topic.id(), *index),
             &config.log,
+            assignment.is_expected,
         )?;
         let is_added = partition.adding_replicas.contains(&self.node)
             && !partition.isr.contains(&self.node)

@@ -1,0 +1,70 @@
+//! Records that replicas have lost, and partitions that are unavailable because of it.
+
+use std::collections::BTreeMap;
+
+use milena_protocol::ids::NodeId;
+use serde::{Deserialize, Serialize};
+
+use super::finding::Finding;
+
+/// What a node knows of its own replicas, by the name of the partition.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ReplicaLosses {
+    /// Losses that no operator has acknowledged, with their offsets and the report's path.
+    pub lost: BTreeMap<String, String>,
+    /// Partitions that wait for the logs of these brokers before any replica leads.
+    pub waiting: BTreeMap<String, Vec<i32>>,
+    /// The number of replicas that may lack records and have not caught up.
+    pub incomplete: usize,
+}
+
+/// The losses of all nodes. An entry is `None` if the caller may not know the topic.
+#[derive(Debug, Default)]
+pub(super) struct ClusterLosses {
+    lost: Vec<Option<String>>,
+    waiting: Vec<Option<String>>,
+}
+
+impl ClusterLosses {
+    /// Adds what a node reports.
+    pub(super) fn add(
+        &mut self,
+        node: NodeId,
+        losses: &ReplicaLosses,
+        may_know_topic: impl Fn(&str) -> bool,
+    ) {
+        let describe = |partition: &str, what: &str| {
+            let topic = partition.rsplit_once('-').map_or(partition, |(topic, _)| topic);
+            may_know_topic(topic).then(|| format!("{partition} on node {node}: {what}"))
+        };
+        self.lost.extend(losses.lost.iter().map(|(name, loss)| describe(name, loss)));
+        self.waiting.extend(losses.waiting.iter().map(|(name, brokers)| {
+            let brokers: Vec<String> = brokers.iter().map(ToString::to_string).collect();
+            describe(name, &format!("waits for broker {}", brokers.join(", ")))
+        }));
+    }
+
+    pub(super) fn findings(self) -> [Finding; 2] {
+        let finding = |kind, items: Vec<Option<String>>, advice| Finding {
+            count: items.len(),
+            ..Finding::of(kind, items.into_iter().flatten().collect(), advice)
+        };
+        [
+            finding(
+                "partitions that have lost records",
+                self.lost,
+                "produce the records again from their source, or from the .quarantined files \
+                 beside the report if there are any. Then delete the report, the file \
+                 lost-records on that node, to acknowledge the loss",
+            ),
+            finding(
+                "partitions waiting for the best replica",
+                self.waiting,
+                "the last replica in sync has lost records, so all replicas are compared before \
+                 one leads: start the brokers that are listed. If one is gone for good, set \
+                 unclean.leader.election.enable=true on the topic to accept the best of the others",
+            ),
+        ]
+    }
+}

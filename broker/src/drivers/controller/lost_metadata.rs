@@ -1,0 +1,70 @@
+//! A metadata log that has less than it had.
+
+use milena_protocol::ids::{Offset, PartitionIndex, Timestamp, Uuid};
+use milena_storage::{IncompleteLog, Log, LogDirectory, StorageError};
+
+use super::error::FatalError;
+use super::known_voters::KnownVoters;
+use crate::drivers::metadata_log;
+
+/// Whether a node has kept metadata in this directory before.
+pub(super) fn has_had_metadata(directory: &LogDirectory, voters: &KnownVoters) -> bool {
+    let was_registered = directory.previous_witness().is_some_and(|it| it.broker_epoch.0 >= 0);
+    was_registered || !voters.ids().is_empty()
+}
+
+/// Lets a log that should be there and is not open as an incomplete one.
+pub(super) fn replace_missing_log(directory: &LogDirectory) -> Result<(), FatalError> {
+    directory
+        .replace_missing_log(metadata_log::TOPIC, Uuid::METADATA_TOPIC, PartitionIndex(0))
+        .map_err(|error| FatalError(error.to_string()))
+}
+
+/// Removes what cannot be replayed on the snapshot that ends at `snapshot_end`, because segments
+/// before it are missing. The other voters have these records.
+pub(super) fn truncate_at_gap(
+    log: &mut Log,
+    snapshot_end: Offset,
+    now: Timestamp,
+) -> Result<(), StorageError> {
+    let gap = log.incomplete().and_then(|incomplete| incomplete.gap);
+    if log.log_start_offset() > snapshot_end {
+        log.mark_incomplete()?;
+        log.quarantine_from(snapshot_end, now)?;
+        log.truncate_fully_and_start_at(snapshot_end, now)?;
+    } else if let Some(gap) = gap.filter(|gap| *gap >= snapshot_end) {
+        log.quarantine_from(gap, now)?;
+        log.truncate_to(gap, now)?;
+    }
+    Ok(())
+}
+
+/// Logs what a node does whose metadata log is incomplete.
+pub(super) fn log_incomplete(log: &Log, cause: IncompleteLog) {
+    tracing::warn!(
+        path = %log.path().display(),
+        end_offset = log.log_end_offset().0,
+        %cause,
+        "the metadata log may lack records: this node votes only once it has caught up with a \
+         leader, or all voters run. If the others are gone for good, use `milena quorum recover`"
+    );
+}
+
+/// Clears the mark of a log that has caught up, or that leads with the records up to `led_from`
+/// because no voter had more.
+pub(super) fn complete(log: &mut Log, led_from: Option<Offset>) -> Result<(), StorageError> {
+    let expected_end = log.incomplete().and_then(|incomplete| incomplete.expected_end);
+    if let (Some(from), Some(end)) = (led_from, expected_end)
+        && from < end
+    {
+        let loss = format!("offsets {from} to {} are lost, and any later ones", end.plus(-1));
+        tracing::error!(
+            partition = metadata_log::DIRECTORY,
+            report = %log.loss_report_path().display(),
+            "{loss}: no voter has them. Restore the data directory from a backup, or create the \
+             lost topics and settings again and delete the report"
+        );
+        log.report_loss(&format!("{loss}: no voter had them"))?;
+    }
+    log.mark_complete()
+}

@@ -1,0 +1,108 @@
+//! A partition whose log may lack records that it had.
+
+use std::sync::atomic::Ordering;
+
+use milena_cluster::replica::incomplete::{LogExtent, OwnLog};
+use milena_protocol::ids::{Offset, Timestamp};
+use milena_storage::IncompleteLog;
+
+use super::super::replica_state::ReplicaState;
+use super::super::role::{FollowerState, ReplicaRole, position};
+use super::Partition;
+use crate::system::thread_work::Work;
+
+impl Partition {
+    /// Whether its log may lack committed records, so that it must not lead.
+    #[must_use]
+    pub fn may_lack_records(&self) -> bool {
+        self.may_lack_records.load(Ordering::Acquire)
+    }
+
+    /// Marks the log as one that may lack records that other replicas have, also across restarts.
+    pub fn mark_incomplete(&self) {
+        self.may_lack_records.store(true, Ordering::Release);
+        if let Err(error) = self.state.lock(Work::ChangeRole).log.mark_incomplete() {
+            tracing::error!(partition = %self, %error, "cannot mark the log as incomplete");
+        }
+    }
+
+    /// Marks the log as complete: it has caught up, or no replica has more.
+    pub fn mark_complete(&self) {
+        self.may_lack_records.store(false, Ordering::Release);
+        if let Err(error) = self.state.lock(Work::ChangeRole).log.mark_complete() {
+            tracing::warn!(partition = %self, %error, "cannot mark the log as complete");
+        }
+    }
+
+    /// Why the log counts as incomplete, if it does.
+    pub(crate) fn incomplete(&self) -> Option<IncompleteLog> {
+        self.state.lock(Work::Describe).log.incomplete()
+    }
+
+    /// The state of an incomplete log. May read the disk.
+    pub(crate) fn own_log(&self) -> OwnLog {
+        let state = self.state.lock(Work::Describe);
+        let position = position(&state.log);
+        let (last_epoch, end_offset) = (position.last_epoch, position.end_offset);
+        OwnLog {
+            extent: LogExtent { last_epoch, end_offset },
+            has_caught_up: state.following().and_then(|it| it.lag(end_offset)) == Some(0),
+            has_gap: state.log.has_gap(),
+        }
+    }
+
+    /// Fetches the whole log again if its first segments are missing and the leader has them: a
+    /// follower can only append.
+    pub(crate) fn refetch_missing_start(&self, now: Timestamp) {
+        let mut state = self.state.lock(Work::Follow);
+        let ReplicaState { log, role: ReplicaRole::Following(following), .. } = &mut *state else {
+            return;
+        };
+        let (Some(_), Some(leader_start), Some(machine)) =
+            (log.missing_start(), following.leader_log_start, &following.machine)
+        else {
+            return;
+        };
+        if leader_start >= log.log_start_offset() {
+            return log.accept_start();
+        }
+        // Its records may go only once the leader is known to have them.
+        if following.leader_high_watermark < Some(log.high_watermark()) {
+            return;
+        }
+        let leadership = machine.leadership();
+        match log.truncate_fully_and_start_at(leader_start, now) {
+            Ok(()) => log.accept_start(),
+            Err(error) => tracing::error!(partition = %self, %error, "cannot empty the log"),
+        }
+        *following = FollowerState::begin(log, leadership);
+        state.log_changed();
+    }
+
+    /// Reports what no replica has, given that the best log ends at `best_end`.
+    pub(crate) fn report_loss(&self, best_end: Offset, is_own_log: bool) {
+        let state = self.state.lock(Work::ChangeRole);
+        let log = &state.log;
+        let IncompleteLog { expected_end, is_start_lost, .. } =
+            log.incomplete().unwrap_or_default();
+        let start = log
+            .missing_start()
+            .filter(|_| is_own_log && is_start_lost)
+            .map(|from| format!("offsets {from} to {} are lost", log.log_start_offset().plus(-1)));
+        let end = expected_end.filter(|end| *end > best_end).map(|end| {
+            format!("offsets {best_end} to {} are lost, and any later ones", end.plus(-1))
+        });
+        for loss in start.into_iter().chain(end) {
+            let (partition, report) = (self.to_string(), log.loss_report_path());
+            tracing::error!(
+                partition,
+                report = %report.display(),
+                "{loss}: no available replica has them. Restore them from their source if you can, \
+                 then delete the report"
+            );
+            if let Err(error) = log.report_loss(&format!("{loss}: no replica had them")) {
+                tracing::error!(partition, %error, "cannot write the report of lost records");
+            }
+        }
+    }
+}

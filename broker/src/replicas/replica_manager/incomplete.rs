@@ -1,0 +1,174 @@
+//! Carries out what [`IncompleteReplica`] decides for replicas that may lack records, and lists
+//! the losses of this broker.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use milena_cluster::configs::topic_keys;
+use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
+use milena_cluster::replica::incomplete::{FollowerLog, IncompleteAction, IncompleteReplica};
+use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
+
+use super::super::context::PartitionProposal;
+use super::super::incomplete_replicas::TrackedReplica;
+use super::super::partition::Partition;
+use super::ReplicaManager;
+use crate::diagnosis::ReplicaLosses;
+use crate::system::clock::WallClock;
+use crate::telemetry::names::PartitionName;
+
+/// The pause before a proposal that had no effect is repeated.
+const PROPOSAL_INTERVAL: Duration = Duration::from_secs(1);
+
+impl ReplicaManager {
+    /// Decides what a replica that may lack records does under this metadata, and does all of it
+    /// except to take a role and to report its directory. `None` once it is complete.
+    pub(super) fn step_incomplete(
+        &self,
+        hosted: &Partition,
+        image: &MetadataImage,
+        partition: &PartitionImage,
+    ) -> Option<IncompleteAction> {
+        if !hosted.may_lack_records() {
+            return None;
+        }
+        hosted.refetch_missing_start(WallClock.now());
+        let (key, own) = ((hosted.topic_id(), hosted.index()), hosted.own_log());
+        let resolver = self.configs.resolver(image);
+        let unclean = resolver.topic(hosted.topic(), topic_keys::UNCLEAN_LEADER_ELECTION_ENABLE);
+        let now = self.shared.clock().now();
+        let (action, is_new, is_due, has_reported_loss) = self.incomplete.with(|replicas| {
+            let tracked = replicas.entry(key).or_insert_with(|| TrackedReplica {
+                machine: IncompleteReplica::new(self.node),
+                last_action: None,
+                proposed_at: None,
+                has_reported_loss: false,
+            });
+            let action = tracked.machine.decide(image, partition, own, unclean);
+            let is_new = tracked.last_action.replace(action.clone()).as_ref() != Some(&action);
+            let is_due =
+                is_new || tracked.proposed_at.is_none_or(|at| now.since(at) >= PROPOSAL_INTERVAL);
+            let has_reported_loss = tracked.has_reported_loss;
+            match action {
+                IncompleteAction::HandOver { .. } if is_due => {
+                    (tracked.proposed_at, tracked.has_reported_loss) = (Some(now), true);
+                }
+                IncompleteAction::Lead | IncompleteAction::Complete => drop(replicas.remove(&key)),
+                _ => {}
+            }
+            (action, is_new, is_due, has_reported_loss)
+        });
+        if is_new {
+            log_action(hosted, &action);
+        }
+        match &action {
+            IncompleteAction::HandOver { end_offset, proposal, .. } if is_due => {
+                if !has_reported_loss {
+                    hosted.report_loss(*end_offset, false);
+                }
+                let (topic_id, index, proposal) = (key.0, key.1, proposal.clone());
+                self.shared.propose(PartitionProposal { topic_id, index, proposal });
+            }
+            IncompleteAction::Lead | IncompleteAction::Complete => {
+                if action == IncompleteAction::Lead {
+                    hosted.report_loss(own.extent.end_offset, true);
+                }
+                hosted.mark_complete();
+                return None;
+            }
+            _ => {}
+        }
+        Some(action)
+    }
+
+    /// Notes the log of a follower whose fetch was rejected: an incomplete replica that is the
+    /// leader in the metadata compares the logs of all replicas.
+    pub fn note_rejected_fetch(
+        &self,
+        (topic_id, index): (Uuid, PartitionIndex),
+        follower: NodeId,
+        log: FollowerLog,
+    ) {
+        if !self.incomplete.has_any() {
+            return;
+        }
+        let image = self.image.load();
+        let Some(partition) = image.partition(topic_id, index) else { return };
+        self.incomplete.with(|replicas| {
+            if let Some(tracked) = replicas.get_mut(&(topic_id, index)) {
+                tracked.machine.note_fetch(partition, follower, log);
+            }
+        });
+    }
+
+    /// Returns once this broker has a replica that may lack records.
+    pub async fn has_incomplete(&self) {
+        self.incomplete.any().await;
+    }
+
+    /// Lets the replicas that may lack records decide again. Blocks.
+    pub fn review_incomplete(&self) {
+        let mut unopened = self.unopened.lock();
+        let mut partitions: BTreeMap<Uuid, BTreeSet<PartitionIndex>> = BTreeMap::new();
+        self.incomplete.with(|replicas| {
+            replicas.retain(|(topic_id, index), _| {
+                self.registry.find(topic_id, *index).is_some_and(|it| it.may_lack_records())
+            });
+            for (topic_id, index) in replicas.keys() {
+                partitions.entry(*topic_id).or_default().insert(*index);
+            }
+        });
+        self.apply_roles(&mut unopened, &self.image(), &partitions, usize::MAX, false);
+        self.lanes.announce();
+    }
+
+    /// The partitions that have lost records here, or are unavailable because they may have.
+    #[must_use]
+    pub fn losses(&self) -> ReplicaLosses {
+        let image = self.image();
+        let name = |(topic_id, index): &(Uuid, PartitionIndex)| {
+            Some(PartitionName(image.topic_by_id(*topic_id)?.name(), *index).to_string())
+        };
+        let mut losses = ReplicaLosses::default();
+        for report in self.directories().iter().flat_map(|directory| directory.loss_reports()) {
+            let partition = PartitionName(&report.topic, report.partition).to_string();
+            let path = report.path.display();
+            losses.lost.insert(partition, format!("{} ({path})", report.description));
+        }
+        self.incomplete.with(|replicas| {
+            losses.incomplete = replicas.len();
+            for (key, tracked) in replicas.iter() {
+                if let Some(IncompleteAction::WaitFor(brokers)) = &tracked.last_action {
+                    let brokers = brokers.iter().map(|id| id.0).collect();
+                    losses.waiting.extend(name(key).map(|name| (name, brokers)));
+                }
+            }
+        });
+        losses
+    }
+}
+
+fn log_action(partition: &Partition, action: &IncompleteAction) {
+    let cause = partition.incomplete().unwrap_or_default();
+    match action {
+        IncompleteAction::Follow | IncompleteAction::Lead => {}
+        IncompleteAction::Withdraw => tracing::warn!(
+            %partition, %cause,
+            "the log may lack records: another replica leads until this one has caught up"
+        ),
+        IncompleteAction::WaitFor(brokers) => {
+            let brokers: Vec<i32> = brokers.iter().map(|id| id.0).collect();
+            tracing::warn!(
+                %partition, %cause, ?brokers,
+                "the log may lack records: the partition is unavailable until these brokers have \
+                 reported theirs. If one is gone for good, set unclean.leader.election.enable=true \
+                 on the topic"
+            );
+        }
+        IncompleteAction::HandOver { successor, end_offset, .. } => tracing::warn!(
+            %partition, %cause, successor = successor.0, end_offset = end_offset.0,
+            "the log may lack records: the replica with the best log takes over"
+        ),
+        IncompleteAction::Complete => tracing::debug!(%partition, "the log has caught up"),
+    }
+}
