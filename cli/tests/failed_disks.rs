@@ -185,12 +185,18 @@ fn a_full_disk_within_allocated_space_recovers_when_space_is_freed() {
     let path = segment(&disk.seen_from_outside().join("data"), "orders");
     let file = File::options().write(true).open(path).unwrap();
     let punch = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
-    rustix::fs::fallocate(&file, punch, 4096, 32 << 10).unwrap();
-    disk.fill();
+    // The broker populates these pages in the background, which may fill the hole again.
+    until("the hole stays", || {
+        rustix::fs::fallocate(&file, punch, 4096, 32 << 10).unwrap();
+        disk.fill();
+        rustix::fs::seek(&file, rustix::fs::SeekFrom::Data(4096))
+            .ok()
+            .is_none_or(|at| at > 32 << 10)
+    });
 
     let codes = (0..100).map(|_| produce(connection, "orders", large(1_000), -1).error_code);
     let accepted = codes.take_while(|code| code.is_none()).count();
-    assert!(accepted < 100);
+    assert!((1..=3).contains(&accepted), "{accepted} batches do not fit into one page");
     assert_eq!(fetch_count(connection, "orders"), Ok(1 + accepted));
     disk.free();
     assert_eq!(produce_one(connection, "orders"), ErrorCode::NONE);

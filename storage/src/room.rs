@@ -128,10 +128,14 @@ impl LogState {
                 }
             });
             match grown {
+                // btrfs reports freed space only after its next commit, which allocating forces.
+                // The metadata log, whose topic id is reserved, always tries: the node needs it.
                 Err(StorageError::Full)
-                    if is_internal && environment.reserve.release(&*environment.disk) =>
+                    if is_internal
+                        && (environment.reserve.release(&*environment.disk)
+                            || self.topic_id.is_reserved()) =>
                 {
-                    self.grow(writer, segment, needed, is_internal)?;
+                    self.allocate(writer, segment, needed)?;
                 }
                 grown => grown?,
             }
@@ -163,6 +167,16 @@ impl LogState {
         if !environment.has_room(step + kept_back)? {
             return Err(StorageError::Full);
         }
+        self.allocate(writer, segment, end)
+    }
+
+    fn allocate(
+        &self,
+        writer: &mut MapWriter,
+        segment: &Segment,
+        end: usize,
+    ) -> Result<(), StorageError> {
+        let environment = &self.environment;
         let file = environment.check_io("open a segment", segment.file(environment))?;
         segment.ensure_not_truncated(environment, &file)?;
         environment.check_io("allocate", writer.reserve(&*environment.disk, &file, end))

@@ -198,11 +198,14 @@ def full_disk(run: Run) -> None:
     # Small batches are copied into the mapping, large ones are written with a system call.
     for value_bytes in (10, 20_000):
         until("records are accepted", lambda: produce(100_000) and produce(10))
+        until("the node has its reserve", (run.disk.path / "data/reserve").exists)
         run.disk.fill()
         produce(value_bytes)
         is_rejected = not all(produce(max(value_bytes, 4_000)) for _ in range(500))
         check(is_rejected, "a full disk accepted every record")
         check(node.consume() == acknowledged, "the records differ while the disk is full")
+        altered = node.call(f"topic alter orders --set retention.ms={10**9 + value_bytes}")
+        check(altered.returncode == 0, f"the metadata cannot be changed: {altered.stderr}")
         node.check_alive()
         run.disk.free()
     until("records are accepted again", lambda: produce(10))

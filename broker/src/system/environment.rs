@@ -42,7 +42,8 @@ impl NodeEnvironment {
         Self {
             disk: Arc::new(WatchedDisk(RealDisk)),
             threads: ThreadingMode::Own,
-            end: Arc::new(|| std::process::abort()),
+            // A failed disk is no bug: no core dump.
+            end: Arc::new(|| std::process::exit(1)),
         }
     }
 }
