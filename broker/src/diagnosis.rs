@@ -4,6 +4,7 @@
 //! brokers. Only this module decides what counts as wrong.
 
 mod clocks;
+mod damage;
 mod finding;
 mod observations;
 mod offline_storage;
@@ -26,6 +27,7 @@ use crate::text::counts::counted;
 use crate::text::duration::shown_duration;
 use crate::text::names::{NameKind, rewrite_names};
 
+pub use damage::DamageReport;
 pub use finding::Finding;
 pub use observations::{HeldLetters, NodeObservations, SlowFollower};
 pub use offline_storage::OfflineStorage;
@@ -153,6 +155,7 @@ pub struct ClusterHealthCheck {
     under_min_isr: AffectedItems,
     under_replicated: AffectedItems,
     full_disks: AffectedItems,
+    damage: damage::ClusterDamage,
     offline_storage: offline_storage::OfflineStorageCheck,
     /// For each broker, the partitions with missing replicas in which it is not in sync.
     out_of_sync: BTreeMap<NodeId, usize>,
@@ -239,6 +242,9 @@ impl ClusterHealthCheck {
             let hangs = Duration::from_secs(noticed.stalled_seconds) >= HANGS_AFTER;
             let nodes = if hangs { &mut self.hanging_nodes } else { &mut self.troubled_nodes };
             nodes.add(Some(format!("node {node}: {}", stalls.join("; also "))));
+        }
+        for report in &noticed.damaged_ranges {
+            self.damage.add(node, report, may_know(ObservedName::Topic(&report.topic)));
         }
         for (follower, slow) in &noticed.slow_followers {
             self.slow_followers.insert((NodeId(*follower), node), *slow);
@@ -329,6 +335,7 @@ impl ClusterHealthCheck {
     #[must_use]
     pub fn diagnose(self, missed: &UnavailableBrokers, quorum: Option<&QuorumStatus>) -> Diagnosis {
         let mut findings = Vec::from(missed.findings(quorum));
+        findings.extend(self.damage.findings());
         findings.extend(self.offline_storage.findings());
         findings.extend([
             self.hanging_nodes.finding(

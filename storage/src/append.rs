@@ -235,6 +235,7 @@ impl LogState {
         old.note_time(tail.largest);
         *old.largest.lock() = Some(tail.largest);
         old.sealed.store(true, Ordering::Release);
+        old.integrity.is_end_checked.store(true, Ordering::Release);
         tail.is_trimmed = writer.is_none();
         tail.writer = writer;
         tail.largest = TimestampOffset::NONE;

@@ -670,6 +670,19 @@ impl LogDirectory {
         Ok(())
     }
 
+    /// The topic ids and partitions of the logs in which damage was found or suspected since the
+    /// last call. [`inspect_damage`](crate::inspect_damage) gives the details.
+    #[must_use]
+    pub fn take_suspected_logs(&self) -> Vec<(Uuid, PartitionIndex)> {
+        self.registry.environment.suspected_logs.take().into_iter().collect()
+    }
+
+    /// Calls `callback`, on any thread, when [`take_suspected_logs`](Self::take_suspected_logs) has
+    /// another log. The callback must not block. Only the first one is kept.
+    pub fn on_suspected_log(&self, callback: impl Fn() + Send + Sync + 'static) {
+        self.registry.environment.suspected_logs.subscribe(Box::new(callback));
+    }
+
     /// Lets logs keep so many files open; what is above that is closed.
     pub fn set_descriptor_budget(&self, files: usize) {
         self.registry.environment.descriptors.set_budget(files);

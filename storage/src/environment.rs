@@ -18,6 +18,7 @@ use crate::health::DirectoryHealth;
 use crate::ledger::{CheckpointKey, CheckpointStore};
 use crate::map::SegmentMap;
 use crate::reserve::EmergencyReserve;
+use crate::suspected_logs::SuspectedLogs;
 
 /// How often everything that is unsynced is synced.
 pub(crate) const SYNC_INTERVAL: Duration = Duration::from_secs(1);
@@ -39,6 +40,7 @@ pub(crate) struct DirectoryEnvironment {
     pub(crate) checkpoints: CheckpointStore,
     /// The logs that have a file `lost-records`.
     pub(crate) loss_reports: Mutex<BTreeSet<CheckpointKey>>,
+    pub(crate) suspected_logs: SuspectedLogs,
     started: Instant,
     next_log: AtomicU64,
 }
@@ -63,6 +65,7 @@ impl DirectoryEnvironment {
             reserve,
             checkpoints: ledger,
             loss_reports: Mutex::default(),
+            suspected_logs: SuspectedLogs::default(),
             started: Instant::now(),
             next_log: AtomicU64::new(0),
         }

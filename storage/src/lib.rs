@@ -21,6 +21,8 @@
 //! | `admission`, `append`, `room`, `flush`, `save`, `recovery`, `truncate`, `retention`, `start`, `reader`, `compaction`, `log` | one verb each |
 //! | `copy_source` | which leader a log is being copied from |
 //! | `evidence`, `completeness`, `quarantine` | whether a log has lost records; keeping those that a truncation removes |
+//! | `batch_check`, `verified`, `file_window`, `file_scan`, `holes` | whether batches are intact, and where the damage in a file is |
+//! | `suspected_logs`, `suspicion`, `scrub`, `repair`, `verify` | reporting, finding and repairing damage; checking a log that is not open |
 //! | `inspect` | what stands in the small files, for tools |
 //! | `move_mark` | which of two directories has a log |
 //! | `registry`, `directory` | all logs of a directory, its threads, its identity |
@@ -30,6 +32,7 @@
 
 mod admission;
 mod append;
+mod batch_check;
 pub mod checkpoint;
 mod compaction;
 mod completeness;
@@ -45,9 +48,12 @@ mod epochs;
 mod error;
 mod evidence;
 mod failure;
+mod file_scan;
+mod file_window;
 mod flush;
 mod growth;
 mod health;
+mod holes;
 mod index;
 pub mod inspect;
 mod ledger;
@@ -63,17 +69,24 @@ mod reader;
 mod recovery;
 mod registry;
 mod relocation;
+mod repair;
 mod reserve;
 mod retention;
 mod room;
 mod save;
+mod scrub;
 mod segment;
 mod start;
 mod state;
+mod suspected_logs;
+mod suspicion;
 mod swap;
 mod truncate;
+mod verified;
+mod verify;
 
 pub use admission::{AdmittedBatch, AppendOrigin, single_batch};
+pub use batch_check::{DamageKind, DamagedRange};
 pub use compaction::{
     CompactionAssessment, CompactionBudget, CompactionHandle, CompactionStats, IoThrottle,
 };
@@ -100,5 +113,8 @@ pub use producers::{ActiveProducer, ProducerBatch};
 pub use quarantine::QuarantinedRecords;
 pub use reader::{FoundOffset, LogOffsets, LogReader, ReadLimit, ReadSlice};
 pub use relocation::{LogLocation, LogRelocation, MoveError, locate_log};
+pub use repair::{LogRepair, RepairError};
 pub use retention::{RemovedSegment, RetentionReason};
+pub use scrub::{SegmentScrub, inspect_damage};
 pub use start::StartHandle;
+pub use verify::{LogVerifier, VerifiedLog, verify_snapshot};

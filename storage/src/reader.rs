@@ -249,7 +249,7 @@ impl LogReader {
         timestamp: Timestamp,
         upper: Offset,
     ) -> Result<Option<FoundOffset>, ReadError> {
-        self.place.read(|state| offset_for_timestamp(state, timestamp, upper))
+        self.place.read(|state| state.suspect_after(offset_for_timestamp(state, timestamp, upper)))
     }
 
     /// The first record from `from` on and before `upper` that consumers are shown: in no control
@@ -295,7 +295,7 @@ impl LogReader {
     /// # Errors
     /// When a segment cannot be read.
     pub fn max_timestamp_offset(&self) -> Result<Option<FoundOffset>, ReadError> {
-        self.place.read(|state| max_timestamp_offset(state))
+        self.place.read(|state| state.suspect_after(max_timestamp_offset(state)))
     }
 
     /// Where a log whose last epoch is `epoch` has to end to agree with this one (KIP-279), and the
@@ -375,23 +375,38 @@ fn offset_for_timestamp(
     let environment = &state.environment;
     let start = state.log_start();
     let segments = state.segments.load_full();
-    for segment in segments.iter().skip(LogState::segment_index(&segments, start)) {
-        if segment.base_offset >= upper {
+    let first = LogState::segment_index(&segments, start);
+    for (index, segment) in segments.iter().enumerate().skip(first) {
+        let is_behind = segment.base_offset >= upper;
+        let is_candidate = !is_behind && largest_of(state, segment)?.timestamp >= timestamp;
+        // The record may be among those that are missing before this segment.
+        if (is_behind || is_candidate || index + 1 == segments.len())
+            && let Some(previous) = index.checked_sub(1).and_then(|index| segments.get(index))
+        {
+            state.check_end(previous, segment.base_offset)?;
+        }
+        if is_behind {
             break;
         }
-        if largest_of(state, segment)?.timestamp < timestamp {
+        if !is_candidate {
             continue;
         }
         let Some(map) = segment.map(environment)? else { continue };
         lookup_indexes::check(state, segment);
         let mut found = None;
         let position = segment.floor_of_time(environment, &map, timestamp);
-        segment.visit(&map, position..segment.limit(&map), |_, batch| {
+        let (mut from, mut last) = (None, position);
+        segment.visit(&map, position..segment.limit(&map), |at, batch| {
+            (from, last) = (from.or(Some(batch.base_offset())), at);
             if batch.max_timestamp() >= timestamp && batch.last_offset() >= start {
                 found = first_record(batch, start, |at| at >= timestamp);
             }
             found.is_none()
         })?;
+        // A damaged base offset must not move the check behind the start of the search.
+        let from = from.filter(|from| (segment.base_offset..state.log_end()).contains(from));
+        let from = from.unwrap_or(segment.base_offset);
+        check_through(state, (segment, &map), from, last)?;
         if let Some((offset, timestamp)) = found {
             return Ok((offset < upper).then(|| found_in(state, offset, timestamp)));
         }
@@ -417,11 +432,23 @@ fn max_timestamp_offset(state: &LogState) -> Result<Option<FoundOffset>, ReadErr
     let Some(map) = segment.map(environment)? else { return Ok(None) };
     let mut found = None;
     let Some(at) = segment.locate(environment, &map, largest.offset)? else { return Ok(None) };
+    check_through(state, (segment, &map), largest.offset, at.position)?;
     segment.visit(&map, at.position..segment.limit(&map), |_, batch| {
         found = first_record(batch, start, |at| at == largest.timestamp);
         false
     })?;
     Ok(found.map(|(offset, timestamp)| found_in(state, offset, timestamp)))
+}
+
+/// Checks the batches from the one before `from` to the one at `position`.
+fn check_through(
+    state: &LogState,
+    (segment, map): (&Segment, &SegmentMap),
+    from: Offset,
+    position: usize,
+) -> Result<(), ReadError> {
+    let rules = || state.batch_rules(segment);
+    segment.checked_end(&state.environment, map, (from, position..position + 1), rules).map(drop)
 }
 
 fn largest_of(state: &LogState, segment: &Arc<Segment>) -> Result<TimestampOffset, ReadError> {
@@ -450,21 +477,25 @@ fn read_state(
             Err(ReadError::Storage(StorageError::Deleted)) if !state.is_deleted() => {
                 drop(state.replacing.lock());
             }
+            // A truncation or a repair in progress can look like damage.
+            Err(ReadError::Corrupt { .. }) if waits == BlockingMode::Never => return Ok(None),
+            Err(ReadError::Corrupt { .. }) => break,
             slice => return slice,
         }
     }
     // Once more while neither can run: a file that is missing now, or too short, was changed
     // by another process.
     let _alone = state.replacing.lock();
-    match read_now(state, from, limit, waits) {
+    state.suspect_after(match read_now(state, from, limit, waits) {
         Err(ReadError::Storage(StorageError::Deleted)) if !state.is_deleted() => {
             let segments = state.segments.load();
-            let segment = segments.get(LogState::segment_index(&segments, from));
+            let mut read = segments.iter().skip(LogState::segment_index(&segments, from));
+            let segment = read.find(|segment| segment.map(&state.environment).is_err());
             let segment = segment.map_or(from, |segment| segment.base_offset);
             Err(ReadError::Corrupt { segment, position: 0 })
         }
         slice => slice,
-    }
+    })
 }
 
 fn read_now(
@@ -497,7 +528,17 @@ fn read_now(
         let ends_below = segments.get(index + 1).is_some_and(|next| next.base_offset <= upper);
         let upper = if ends_below { Offset(i64::MAX) } else { upper };
         let limit = ReadLimit { upper, ..limit };
-        let Some(map) = segment.map(environment)? else { continue };
+        let check_end = || match segments.get(index + 1) {
+            Some(_) if waits == BlockingMode::Never && !segment.is_end_checked() => Ok(false),
+            Some(next) => state.check_end(segment, next.base_offset).map(|()| true),
+            None => Ok(true),
+        };
+        let Some(map) = segment.map(environment)? else {
+            if check_end()? {
+                continue;
+            }
+            return Ok(None);
+        };
         if waits == BlockingMode::ForDisk {
             // Before any page is touched: a page that the disk cannot read is an error here,
             // and would be a fault later.
@@ -505,14 +546,20 @@ fn read_now(
         }
         match search(environment, segment, &map, from, limit)? {
             SearchOutcome::Found(at) => {
-                slice = slice_from(environment, (segment, &map), at, limit, waits)?;
+                slice = slice_from(state, (segment, &map), (from, at), limit, waits)?;
                 break;
             }
             SearchOutcome::Skipped(at) => {
                 let limit = ReadLimit { max_bytes: limit.max_bytes.min(at.bytes), ..limit };
-                slice = slice_from(environment, (segment, &map), at, limit, waits)?;
+                slice = slice_from(state, (segment, &map), (from, at), limit, waits)?;
             }
             SearchOutcome::NotFound => {}
+        }
+        // Offsets are passed without records: damage must not be the reason.
+        let end = segment.position_of_end(environment, &map, upper)?;
+        check_through(state, (segment, &map), from, end)?;
+        if end == segment.limit(&map) && !check_end()? {
+            return Ok(None);
         }
     }
     // If the log was deleted in between, the file that was mapped may belong to a new log of
@@ -547,12 +594,13 @@ fn check_range(state: &LogState, from: Offset) -> Result<Offset, ReadError> {
 
 /// A view of a segment's batches from `first` on, as far as the limit goes.
 fn slice_from(
-    environment: &DirectoryEnvironment,
+    state: &LogState,
     (segment, map): (&Segment, &Arc<SegmentMap>),
-    first: BatchPosition,
+    (from, first): (Offset, BatchPosition),
     limit: ReadLimit,
     waits: BlockingMode,
 ) -> Result<ReadSlice, ReadError> {
+    let environment = &state.environment;
     let mut end = first.position + first.bytes;
     if limit.max_bytes < first.bytes {
         if !limit.at_least_one_batch {
@@ -562,15 +610,22 @@ fn slice_from(
         let wanted = first.position.saturating_add(limit.max_bytes);
         end = match limit.upper {
             Offset(i64::MAX) => segment.limit(map),
-            upper => segment.position_of_end(environment, map, upper)?,
+            upper => match segment.position_of_end(environment, map, upper) {
+                // The batches before the damage are served: another replica may need them.
+                Err(ReadError::Corrupt { position, .. }) => position as usize,
+                end => end?,
+            },
         };
-        end = end.min(wanted);
+        end = end.min(wanted).max(first.position + first.bytes);
     }
     if waits == BlockingMode::ForDisk {
         segment.read_into_memory(map, first.position..end)?;
     }
-    let range = first.position..segment.checked_end(map, first.position..end)?;
-    let mut records = map.view(range).ok_or(ReadError::Corrupt {
+    if first.base_offset > from || !segment.is_trusted(first.position) {
+        let rules = || state.batch_rules(segment);
+        end = segment.checked_end(environment, map, (from, first.position..end), rules)?;
+    }
+    let mut records = map.view(first.position..end).ok_or(ReadError::Corrupt {
         segment: segment.base_offset,
         position: first.position as u64,
     })?;

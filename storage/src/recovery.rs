@@ -24,6 +24,7 @@ use milena_protocol::ids::{Offset, PartitionIndex, Timestamp, Uuid};
 use milena_protocol::record::batch::{Batch, HEADER_BYTES, LOG_OVERHEAD_BYTES, MAGIC_POSITION};
 
 use crate::admission;
+use crate::batch_check::BatchPrefix;
 use crate::config::LogConfig;
 use crate::damage::LogDamage;
 use crate::derived::leader_epochs::UnreadLog;
@@ -35,6 +36,7 @@ use crate::epochs::LeaderEpochHistory;
 use crate::error::{OpenLogError, StorageError};
 use crate::evidence::{FileEnding, RecoveryEvidence};
 use crate::growth::{GrowthPace, NextSegment};
+use crate::holes;
 use crate::index::{AbortedTransaction, OffsetIndex, TimeIndex, TransactionIndex};
 use crate::ledger::{LogCheckpoints, TailMark};
 use crate::map::SegmentMap;
@@ -214,7 +216,9 @@ pub(crate) fn recover(
         damage,
         evidence,
     };
-    Ok(LogState::new(Arc::clone(environment), beginning))
+    let state = LogState::new(Arc::clone(environment), beginning);
+    state.suspect_at_open(&files.suspects);
+    Ok(state)
 }
 
 /// Rebuilds the producers of a log that was cut, from snapshots and the batches behind them.
@@ -255,6 +259,8 @@ pub(crate) fn holds_records(disk: &dyn Disk, directory: &Path) -> io::Result<boo
 #[derive(Default)]
 struct LogFiles {
     logs: Vec<Offset>,
+    /// Offsets in segments that may be damaged.
+    suspects: Vec<Offset>,
     snapshots: Vec<Offset>,
     /// Files of all that is known of producers.
     windows: Vec<Offset>,
@@ -294,7 +300,8 @@ impl LogFiles {
         if swap::recover_swaps(disk, directory, &entries)? {
             entries = disk.list(directory)?;
         }
-        Self::sort(environment, directory, entries)
+        let suspects = holes::prepare_directory(disk, directory, &entries)?;
+        Ok(Self { suspects, ..Self::sort(environment, directory, entries)? })
     }
 
     fn list(environment: &DirectoryEnvironment, directory: &Path) -> io::Result<Self> {
@@ -374,25 +381,27 @@ struct ScanStart {
     position: u64,
     offset: Offset,
     mark: Option<TailMark>,
+    recovery_point: Option<Offset>,
 }
 
 impl ScanStart {
     fn choose(segments: &[Arc<Segment>], target: &RecoveryTarget) -> Self {
+        let recovery_point = target.marks.recovery_point;
         if let Some(mark) = target.marks.tail.filter(|mark| mark.topic_id == target.topic_id) {
             let found = segments.iter().position(|segment| segment.base_offset == mark.segment);
             if let Some(segment) = found
                 && segments.get(segment).is_some_and(|segment| may_continue_at(segment, &mark))
             {
                 let TailMark { position, offset, .. } = mark;
-                return Self { segment, position, offset, mark: Some(mark) };
+                return Self { segment, position, offset, mark: Some(mark), recovery_point };
             }
         }
-        let point = target.marks.recovery_point.unwrap_or(Offset::ZERO);
+        let point = recovery_point.unwrap_or(Offset::ZERO);
         // A segment that ends right at the point may have been sealed since, and not trimmed.
         let count = segments.partition_point(|segment| segment.base_offset < point);
         let segment = count.saturating_sub(1);
         let offset = segments.get(segment).map_or(Offset::ZERO, |segment| segment.base_offset);
-        Self { segment, position: 0, offset, mark: None }
+        Self { segment, position: 0, offset, mark: None, recovery_point }
     }
 }
 
@@ -531,7 +540,8 @@ impl LogRecovery<'_> {
                 _ => TimestampOffset::NONE,
             };
             next_offset = next_offset.max(segment.base_offset);
-            let end = self.scan_segment(&segment, from, &mut next_offset)?;
+            let synced = start.recovery_point.filter(|_| index + 1 == segments.len());
+            let end = self.scan_segment(&segment, from, &mut next_offset, synced)?;
             scanned_bytes += end - from;
             let follower = segments.get(index + 1).map(|next| next.base_offset);
             let is_clean = end == segment.size();
@@ -571,12 +581,13 @@ impl LogRecovery<'_> {
     }
 
     /// Reads one segment from a position on and rebuilds its indexes behind it; returns where
-    /// its last good batch ends.
+    /// its last good batch ends. `synced` is an offset at which the segment once ended.
     fn scan_segment(
         &mut self,
         segment: &Segment,
         from: u64,
         next_offset: &mut Offset,
+        synced: Option<Offset>,
     ) -> Result<u64, StorageError> {
         self.bytes_since_index = 0;
         let is_whole = from == segment.size();
@@ -599,6 +610,18 @@ impl LogRecovery<'_> {
                 && batch.last_offset().0 < i64::MAX
                 && self.epochs.latest().is_none_or(|latest| batch.leader_epoch() >= latest);
             if !follows || batch.verify_crc().is_err() {
+                break;
+            }
+            let following = map.bytes(position + batch.total_bytes()..map.published());
+            // The checksum covers neither the base offset nor the leader epoch.
+            let has_moved = match BatchPrefix::decode(following.unwrap_or_default()) {
+                Some(next) => next.exposes(&batch, *next_offset, self.epochs.latest()),
+                None => {
+                    let count = i64::from(batch.last_offset_delta()) + 1;
+                    batch.base_offset() > *next_offset && synced == Some(next_offset.plus(count))
+                }
+            };
+            if has_moved {
                 break;
             }
             self.epochs.assign(batch.leader_epoch(), batch.base_offset());

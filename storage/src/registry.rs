@@ -114,6 +114,7 @@ impl LogRegistry {
     /// One round of the sync thread.
     pub(crate) fn sync(&self, writes_ledger: bool) -> Result<(), StorageError> {
         let awake = self.active_logs();
+        awake.iter().for_each(|state| state.active().age());
         let is_dirty = |state: &&Arc<LogState>| state.recovery_point() < state.log_end();
         let (linked, mut dirty): (Vec<&Arc<LogState>>, Vec<_>) =
             awake.iter().filter(is_dirty).partition(|state| state.evidence.is_linked);

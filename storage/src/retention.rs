@@ -99,7 +99,10 @@ fn age(
     now: Timestamp,
 ) -> Result<i64, StorageError> {
     if !is_active && segment.size() == 0 {
-        return Ok(i64::MAX);
+        let offsets = state.batch_rules(segment).offsets;
+        if !state.is_hole(segment, &offsets) {
+            return Ok(i64::MAX);
+        }
     }
     let largest = if is_active {
         tail.largest

@@ -118,6 +118,7 @@ impl LogState {
         // From here on recovery trusts the indexes, so they must be as durable as the log.
         segment.sync_indexes(environment)?;
         segment.release_index_memory();
+        segment.distrust();
         segment.finished.store(true, Ordering::Release);
         environment.maintenance.mark_mapped(self.number);
         Ok(())

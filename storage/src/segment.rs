@@ -27,7 +27,9 @@ use crate::index::{
     IndexVerification, OffsetEntry, OffsetIndex, TimeEntry, TimeIndex, TransactionIndex,
 };
 use crate::map::SegmentMap;
+use crate::verified::{SegmentIntegrity, VerifiedRanges};
 
+mod checks;
 mod faults;
 
 /// The kinds of files that belong to a segment.
@@ -111,44 +113,6 @@ const HOT_TAIL_BYTES: usize = 8 << 20;
 /// One byte in so many is asked for when asking whether a range is in memory.
 const PROBE_BYTES: usize = 128 << 10;
 
-/// So many ranges of a segment are remembered as verified: one for each reader that reads on.
-const VERIFIED_RANGES: usize = 16;
-/// A read may begin so far before what is verified and still count as verified: a search begins at
-/// an index entry.
-const VERIFIED_SLACK_BYTES: usize = 64 << 10;
-
-/// Ranges of whole batches, apart from each other, the newest last.
-#[derive(Clone, Debug, Default)]
-struct VerifiedRanges(Vec<Range<usize>>);
-
-impl VerifiedRanges {
-    /// Where the range ends that holds a position.
-    fn end_at(&self, position: usize) -> Option<usize> {
-        self.0.iter().find(|range| range.contains(&position)).map(|range| range.end)
-    }
-
-    fn nearly_covers(&self, wanted: &Range<usize>) -> bool {
-        self.0.iter().any(|range| {
-            range.start <= wanted.start.saturating_add(VERIFIED_SLACK_BYTES)
-                && range.end >= wanted.end
-        })
-    }
-
-    fn add(&mut self, mut added: Range<usize>) {
-        self.0.retain(|range| {
-            let is_apart = range.end < added.start || added.end < range.start;
-            if !is_apart {
-                added = range.start.min(added.start)..range.end.max(added.end);
-            }
-            is_apart
-        });
-        if self.0.len() == VERIFIED_RANGES {
-            self.0.remove(0);
-        }
-        self.0.push(added);
-    }
-}
-
 #[derive(Debug)]
 pub(crate) struct Segment {
     pub(crate) base_offset: Offset,
@@ -156,10 +120,11 @@ pub(crate) struct Segment {
     pub(crate) log: LogNumber,
     pub(crate) file_id: FileId,
     size: AtomicU64,
-    /// Bytes from here on were checked by this process, when it appended or recovered them.
+    /// Bytes from here on were checked a moment ago, when this process appended them.
     checked_from: AtomicU64,
     /// Bytes before that whose checksums were verified since the map was made.
     verified: Mutex<VerifiedRanges>,
+    pub(crate) integrity: SegmentIntegrity,
     map: ArcSwapOption<SegmentMap>,
     /// Every map that readers may have views of, also those that others took the place of.
     maps: Arc<Mutex<Vec<Weak<SegmentMap>>>>,
@@ -212,6 +177,7 @@ impl Segment {
             size: AtomicU64::new(size),
             checked_from: AtomicU64::new(size),
             verified: Mutex::default(),
+            integrity: SegmentIntegrity::default(),
             map: ArcSwapOption::empty(),
             maps: Arc::default(),
             used_at: AtomicU32::new(environment.seconds()),
@@ -273,45 +239,6 @@ impl Segment {
     /// Notes that recovery checked the bytes from a position on.
     pub(crate) fn set_checked_from(&self, position: u64) {
         self.checked_from.store(position, Ordering::Release);
-    }
-
-    /// Where the batches of a range end that may be shown: before the first one whose checksum
-    /// does not match. Bytes that this process has checked before are not checked again.
-    pub(crate) fn checked_end(
-        &self,
-        map: &SegmentMap,
-        range: Range<usize>,
-    ) -> Result<usize, ReadError> {
-        let limit = self.limit(map);
-        let checked_from = usize::try_from(self.checked_from.load(Ordering::Acquire));
-        let until = range.end.min(checked_from.unwrap_or(usize::MAX));
-        let mut position = range.start;
-        let verified = self.verified.lock().clone();
-        while position < until {
-            if let Some(end) = verified.end_at(position) {
-                position = end;
-                continue;
-            }
-            let is_good = match self.batch_at(map, position, limit) {
-                Ok(Some(batch)) if batch.verify_crc().is_ok() => {
-                    self.observe(batch.record_count());
-                    Some(batch.total_bytes())
-                }
-                _ => None,
-            };
-            match is_good {
-                Some(bytes) => position += bytes,
-                None if position == range.start => return Err(self.corrupt(position)),
-                None => {
-                    self.verified.lock().add(range.start..position);
-                    return Ok(position);
-                }
-            }
-        }
-        if range.start < until {
-            self.verified.lock().add(range.start..position);
-        }
-        Ok(range.end)
     }
 
     /// The log file.
@@ -429,6 +356,7 @@ impl Segment {
             map => environment.check_io("map a segment", map)?,
         };
         self.note_map(&map);
+        self.checked_from.fetch_max(size as u64, Ordering::AcqRel);
         // The writer may have attached its own map since; that one reaches further.
         let previous = self.map.compare_and_swap(&None::<Arc<SegmentMap>>, Some(Arc::clone(&map)));
         environment.maintenance.mark_mapped(self.log);
@@ -441,7 +369,7 @@ impl Segment {
         map.published().min(usize::try_from(self.size()).unwrap_or(usize::MAX))
     }
 
-    fn corrupt(&self, position: usize) -> ReadError {
+    pub(crate) fn corrupt(&self, position: usize) -> ReadError {
         ReadError::Corrupt { segment: self.base_offset, position: position as u64 }
     }
 
@@ -528,7 +456,9 @@ impl Segment {
         let end = start.saturating_add(max_bytes).min(size);
         let checked_from = usize::try_from(self.checked_from.load(Ordering::Acquire));
         let unchecked = start..end.min(checked_from.unwrap_or(usize::MAX));
-        if !unchecked.is_empty() && !self.verified.lock().nearly_covers(&unchecked) {
+        if !unchecked.is_empty()
+            && !self.verified.lock().expire(environment.seconds()).nearly_covers(&unchecked)
+        {
             return true;
         }
         let is_active = !self.sealed.load(Ordering::Acquire);

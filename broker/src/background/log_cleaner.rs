@@ -49,12 +49,14 @@ struct LogCleaner {
 struct CleanerState {
     /// Logs that are being compacted.
     taken: BTreeSet<PartitionLogKey>,
-    /// Logs that cannot be compacted. They are not tried again before the next start.
+    /// Logs that cannot be compacted. They are not tried again before a repair or the next start.
     uncleanable: BTreeSet<PartitionLogKey>,
     /// The expired tombstones and markers that the latest pass of a log kept, if any.
     retained: BTreeMap<PartitionLogKey, u64>,
     /// Logs whose retained tombstones were logged.
     warned: BTreeSet<PartitionLogKey>,
+    /// The number of repairs when the logs were last examined.
+    repairs: u64,
 }
 
 /// The current settings, as they apply to one thread.
@@ -201,6 +203,10 @@ impl LogCleaner {
         let mut dirtiest_ratio = 0f64;
         let mut there = BTreeSet::new();
         let mut logs = self.logs.lock();
+        let repairs = broker.metrics.observed.damage.changes();
+        if std::mem::replace(&mut logs.repairs, repairs) != repairs {
+            logs.uncleanable.clear();
+        }
         for partition in broker.replicas.all() {
             let key = (partition.topic_id(), partition.index());
             there.insert(key);

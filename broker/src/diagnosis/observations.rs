@@ -6,6 +6,7 @@ use std::time::Duration;
 use milena_protocol::ids::NodeId;
 use serde::{Deserialize, Serialize};
 
+use super::damage::DamageReport;
 use super::offline_storage::OfflineStorage;
 use super::replica_losses::ReplicaLosses;
 use crate::system::clock::WallClock;
@@ -25,6 +26,8 @@ pub struct NodeObservations {
     pub certificates: BTreeMap<String, String>,
     /// Share groups whose dead letters cannot be written, with how many and why.
     pub held_letters: BTreeMap<String, HeldLetters>,
+    /// Ranges of its logs that cannot be read.
+    pub damaged_ranges: Vec<DamageReport>,
     /// What stands still now, in sentences with marked [names](crate::text::names).
     pub stalls: Vec<String>,
     /// For how many seconds the oldest of them has lasted.

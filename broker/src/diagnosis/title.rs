@@ -21,7 +21,9 @@ impl Finding {
 fn singular(word: &str) -> &str {
     match word {
         "brokers" | "certificates" | "clocks" | "disks" | "followers" | "groups" | "nodes"
-        | "partitions" | "topics" | "transactions" | "voters" => word.trim_end_matches('s'),
+        | "partitions" | "ranges" | "topics" | "transactions" | "voters" => {
+            word.trim_end_matches('s')
+        }
         "directories" => "directory",
         "logs" => "log",
         "are" => "is",

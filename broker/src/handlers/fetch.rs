@@ -351,16 +351,18 @@ impl FetchOperation {
         self.fetcher == FetcherKind::Tool && self.limits.max_bytes == 0
     }
 
-    /// The topic, if the fetcher may read it. Followers may read all.
+    /// Whether the fetcher has the permissions of a node, as another replica's log cleaner and
+    /// repair have.
+    fn is_node(&self) -> bool {
+        let requester = self.context.origin().requester;
+        self.broker.authorizer.sees(requester, AclOperation::ClusterAction, AclResource::Cluster)
+    }
+
+    /// The topic, if the fetcher may read it. Nodes may read all.
     fn topic(&self, key: &FetchPartitionKey) -> Result<ResolvedTopic, ErrorCode> {
         let topic = TopicKey::new(self.by_id, &key.topic, key.topic_id);
-        let (operation, resource) = (AclOperation::ClusterAction, AclResource::Cluster);
-        if self.is_position_query()
-            && self.broker.authorizer.allows(self.context.origin(), operation, resource)
-        {
-            return resolve::existing_topic(&self.broker, topic);
-        }
         match self.fetcher {
+            FetcherKind::Tool if self.is_node() => resolve::existing_topic(&self.broker, topic),
             FetcherKind::Consumer | FetcherKind::Tool => {
                 resolve::topic(&self.broker, &self.context, AclOperation::Read, topic)
             }

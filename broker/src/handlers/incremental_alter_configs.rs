@@ -17,7 +17,7 @@ use milena_protocol::api::incremental_alter_configs::{
 use milena_protocol::error_code::ErrorCode;
 
 use super::broker_loggers::{self, BROKER_LOGGER};
-use super::{client_change, forward};
+use super::{client_change, forward, skip_damaged};
 use crate::broker::Broker;
 use crate::config::{ConfigWarning, unknown_cordoned_dirs};
 use crate::request::RequestContext;
@@ -41,6 +41,10 @@ pub async fn handle(
     });
     let mut answered: Vec<_> = changed.collect();
     resources.retain(|resource| {
+        if let Some(response) = skip_damaged::handle(&broker, &context, resource, validate_only) {
+            answered.push(response);
+            return false;
+        }
         // A client without the right gets no other answer than the controller's refusal.
         let (kind, name) = (resource.resource_type, &resource.resource_name);
         let refused = unknown_directory_of(&broker, resource)

@@ -78,6 +78,7 @@ pub mod share_group_describe;
 pub mod share_group_heartbeat;
 pub mod share_member;
 pub mod share_state;
+pub mod skip_damaged;
 pub mod streams_group_describe;
 pub mod streams_group_heartbeat;
 pub mod streams_group_topology_description_update;

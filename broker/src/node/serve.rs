@@ -20,8 +20,8 @@ use super::start::Node;
 use super::startup_banner::{StartupBanner, StartupMode};
 use crate::background::{
     audit_topic, broker_liveness, certificates, client_metrics, coordinators, directory_moves,
-    failure_detection, left_letters, log_cleaner, log_directories, reachability, retention,
-    stall_watch,
+    failure_detection, left_letters, log_cleaner, log_directories, log_repair, reachability,
+    retention, scrubber, stall_watch,
 };
 use crate::broker::Broker;
 use crate::debug;
@@ -109,6 +109,7 @@ impl Node {
             .tasks
             .spawn("topic for metrics of clients", client_metrics::write_to_topic(broker.clone()));
         tokio::spawn(client_metrics::send_to_collector(broker.clone()));
+        broker.tasks.spawn("scrubber", scrubber::scrub_logs(broker.clone()));
         stall_watch::start(broker.clone());
         if let Some(tracer) = broker.tracer.clone() {
             let broker = broker.clone();
@@ -210,6 +211,7 @@ fn start_replication(broker: &Arc<Broker>) {
 fn start_background_tasks(broker: &Arc<Broker>, deleted_topics: UnboundedReceiver<Vec<Text>>) {
     broker.tasks.spawn("reachability", reachability::check_other_brokers(broker.clone()));
     broker.tasks.spawn("retention", retention::enforce_retention(broker.clone()));
+    broker.tasks.spawn("log repair", log_repair::repair_logs(broker.clone()));
     broker.tasks.spawn("compaction", log_cleaner::compact(broker.clone()));
     broker.tasks.spawn("opening of logs", log_directories::open_remaining_logs(broker.clone()));
     broker

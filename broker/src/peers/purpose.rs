@@ -30,6 +30,8 @@ pub enum PeerPurpose {
     Replication,
     /// Queries of the log cleaner to the other replicas of a partition.
     LogCleaner,
+    /// Fetches of damaged ranges from other replicas.
+    Repair,
     /// Transaction markers for the leaders of partitions.
     TxnMarkers,
     /// Partitions of transactions for the coordinators of these.
@@ -124,6 +126,7 @@ impl PeerPurpose {
             Self::ControllerProbe | Self::BrokerProbe => format!("broker-{node}-probe"),
             Self::Replication => format!("broker-{node}-fetcher"),
             Self::LogCleaner => format!("broker-{node}-log-cleaner"),
+            Self::Repair => format!("broker-{node}-repair"),
             Self::TxnMarkers => format!("broker-{node}-markers"),
             Self::TxnPartitions => format!("broker-{node}-additions"),
             Self::ShareStates => format!("broker-{node}-share-states"),
@@ -161,6 +164,7 @@ impl PeerPurpose {
             // The leader may have to read from its disk.
             Self::HttpFetch
             | Self::HttpProduce
+            | Self::Repair
             | Self::Audit
             | Self::DeadLetters
             | Self::Metrics => Duration::from_secs(15),

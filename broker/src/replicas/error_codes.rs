@@ -82,7 +82,8 @@ pub fn produce_code(error: &ProduceError) -> ErrorCode {
 pub fn read_code(error: &ReadError) -> ErrorCode {
     match error {
         ReadError::OutOfRange { .. } => ErrorCode::OFFSET_OUT_OF_RANGE,
-        ReadError::Corrupt { .. } => ErrorCode::CORRUPT_MESSAGE,
+        // Clients and followers retry this one, which lets them go on after the repair.
+        ReadError::Corrupt { .. } => ErrorCode::KAFKA_STORAGE_ERROR,
         ReadError::Storage(error) => storage_code(error),
     }
 }

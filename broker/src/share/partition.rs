@@ -168,7 +168,9 @@ impl LiveSharePartition {
                     self.step(ShareInput::LogStart(self.log_start()));
                     continue;
                 }
-                Err(error) if error.is_offline() => return Err(read_code(&error)),
+                Err(error) if error.is_offline() || matches!(error, ReadError::Corrupt { .. }) => {
+                    return Err(read_code(&error));
+                }
                 Err(error) => {
                     let code = read_code(&error);
                     tracing::error!(partition = %self.partition, %error, "cannot read the log");

@@ -1,6 +1,7 @@
 //! What a node reports about itself: log lines and metrics.
 
 pub mod client_metrics;
+pub mod damage;
 pub mod levels;
 pub mod logging;
 pub mod metrics;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::client_metrics::ClientMetrics;
+use super::damage::DamageBoard;
 use super::stalls::StallBoard;
 use super::topic_rates::TopicRates;
 use crate::diagnosis::{NodeObservations, OfflineStorage};
@@ -32,6 +33,8 @@ pub struct Observed {
     pub rates: TopicRates,
     /// What stands still.
     pub stalls: StallBoard,
+    /// Damaged logs.
+    pub damage: DamageBoard,
     /// The metrics of clients.
     pub clients: ClientMetrics,
     offline_storage: Mutex<OfflineStorage>,
@@ -45,6 +48,7 @@ impl Observed {
         let mut noticed = self.noticed.lock().clone();
         let told = Arc::make_mut(&mut noticed);
         told.offline_storage = self.offline_storage.lock().clone();
+        told.damaged_ranges = self.damage.reports();
         told.stalls = self.stalls.now();
         told.stalled_seconds = self.stalls.longest().as_secs();
         told.wall_clock_ms = WallClock.now().0;

@@ -6,6 +6,7 @@
 
 mod clients;
 mod cluster;
+mod damage;
 mod format;
 mod groups;
 mod losses;
@@ -76,6 +77,7 @@ impl Collector for MetricsCollector {
         self.losses(&mut page)?;
         self.certificates(&mut page)?;
         self.compaction(&mut page)?;
+        self.damage(&mut page)?;
         self.process(&mut page)
     }
 }

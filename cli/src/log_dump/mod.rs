@@ -6,6 +6,7 @@
 mod batches;
 mod file;
 mod small;
+mod verify;
 
 use std::io::Write;
 
@@ -22,6 +23,12 @@ pub enum LogCommand {
 Example:
   milena log dump --records data/orders-0/00000000000000000000.log")]
     Dump(LogDump),
+    /// Check every batch in the data directories of a stopped node. Fails if one is damaged.
+    #[command(after_help = "\
+Examples:
+  milena log verify /var/lib/milena
+  milena log verify --json data/orders-0")]
+    Verify(verify::LogVerify),
 }
 
 /// Runs a command about log files.
@@ -29,7 +36,10 @@ Example:
 /// # Errors
 /// When a file cannot be read, or is damaged.
 pub fn run(command: LogCommand, out: &mut impl Write) -> Result<(), CliError> {
-    let LogCommand::Dump(arguments) = command;
+    let arguments = match command {
+        LogCommand::Dump(arguments) => arguments,
+        LogCommand::Verify(arguments) => return verify::run(&arguments, out),
+    };
     let mut out = std::io::BufWriter::new(out);
     let mut damaged = false;
     for path in &arguments.files {

@@ -17,6 +17,7 @@ mod record_style;
 mod relocate;
 mod schemas;
 mod share_reader;
+mod skip_damaged;
 mod trim;
 
 use std::io::Write;
@@ -77,6 +78,11 @@ Examples:
 Example:
   milena topic trim orders --before-time 1700000000000")]
     Trim(trim::Trim),
+    /// Give up damaged records of which no replica has a copy.
+    #[command(after_help = "\
+Example:
+  milena topic skip-damaged orders --partition 0 --dry-run")]
+    SkipDamaged(skip_damaged::SkipDamaged),
 }
 
 /// Runs a command about topics.
@@ -94,6 +100,7 @@ pub fn run(command: TopicCommand, out: &mut impl Write) -> Result<(), CliError> 
         TopicCommand::Produce(arguments) => produce::run(&arguments, out),
         TopicCommand::Consume(arguments) => consume::run(&arguments, out),
         TopicCommand::DeadLetters(arguments) => dead_letters::run(&arguments, out),
+        TopicCommand::SkipDamaged(arguments) => skip_damaged::run(&arguments, out),
         TopicCommand::Trim(arguments) => trim::run(&arguments, out),
     }
 }

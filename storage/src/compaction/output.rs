@@ -152,6 +152,7 @@ impl<'s> SegmentWriter<'s> {
         segment.set_size(written as u64);
         segment.set_checked_from(0);
         *segment.largest.lock() = Some(largest);
+        segment.integrity.is_end_checked.store(true, Ordering::Release);
         segment.sealed.store(true, Ordering::Release);
         segment.finished.store(true, Ordering::Release);
         Ok(segment)

@@ -61,7 +61,8 @@ impl CompactionHandle {
         }
     }
 
-    /// How much the log needs to be compacted; `None` if its topic is not compacted.
+    /// How much the log needs to be compacted; `None` if its topic is not compacted, or while it
+    /// is known to be damaged.
     ///
     /// # Errors
     /// When a segment cannot be read, or the log is gone.
@@ -82,7 +83,7 @@ impl CompactionHandle {
             let tail = state.tail.lock();
             (tail.producers.first_open_offset(), state.segments.load_full())
         };
-        if !config.cleanup.compact {
+        if !config.cleanup.compact || state.is_damaged() {
             return Ok(None);
         }
         let marks = state.environment.checkpoints.marks(&state.topic, state.partition);
@@ -173,11 +174,15 @@ impl CompactionHandle {
         if assessment.cleanable_bytes == 0 {
             return Ok(None);
         }
+        self.state.check_ends(assessment.first_uncleanable_offset)?;
         let reins = IoPacer::new(budget, pace);
         let pass = CompactionPass::new(&self.state, config, assessment, now, reins);
         let result = pass.run(budget, self.replicated_end);
         // Errors of a log that was deleted during the pass are of no interest.
         self.state.ensure_available()?;
+        if let Err(CompactError::Damaged { segment, position }) = &result {
+            self.state.suspect(*segment, *position);
+        }
         result.map(Some)
     }
 }

@@ -6,7 +6,9 @@ use milena_protocol::ids::Offset;
 use milena_protocol::record::batch::Batch;
 
 use super::budget::CompactionBudget;
+use crate::batch_check::{BatchRules, PREFIX_BYTES};
 use crate::environment::DirectoryEnvironment;
+use crate::epochs::LeaderEpochHistory;
 use crate::error::CompactError;
 use crate::map::SegmentMap;
 use crate::segment::Segment;
@@ -76,6 +78,9 @@ fn visit_mapped_batches(
 ) -> Result<(), CompactError> {
     let limit = segment.limit(map);
     let (mut position, mut present) = (from, from);
+    let offsets = segment.base_offset..Offset(i64::MAX);
+    let rules = BatchRules { offsets, epochs: LeaderEpochHistory::default() };
+    let mut cursor = rules.start();
     while position < limit {
         let place = SegmentPosition { segment: segment.base_offset, position };
         let damage = || place.damaged();
@@ -95,7 +100,8 @@ fn visit_mapped_batches(
             reins.record_transfer(end - present)?;
             present = end;
         }
-        batch.verify_crc().map_err(|_| damage())?;
+        let following = map.bytes(end..limit.min(end + PREFIX_BYTES)).unwrap_or_default();
+        cursor = rules.check(cursor, &batch, following).map_err(|_| damage())?;
         let step = VisitedBatch { batch, place };
         if !visit(step, reins)? {
             break;

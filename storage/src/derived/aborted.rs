@@ -75,7 +75,9 @@ impl AbortedSearch<'_> {
         let mut needed_below = None;
         let first = LogState::segment_index(segments, self.from);
         for (index, segment) in segments.iter().enumerate().skip(first) {
-            if !segment.verification.are_transactions_verified() {
+            // An abort marker may be among records that are missing behind the segment.
+            let may_have_hole = index + 1 < segments.len() && !segment.is_end_checked();
+            if may_have_hole || !segment.verification.are_transactions_verified() {
                 let Some(end) = *needed_below.get_or_insert_with(|| self.needed_below()) else {
                     break;
                 };
@@ -109,6 +111,7 @@ fn open_before(segments: &SegmentList, index: usize) -> Option<&OpenTransactions
 
 fn verify(state: &LogState, segments: &SegmentList, index: usize) -> Result<(), ReadError> {
     let Some(segment) = segments.get(index) else { return Ok(()) };
+    state.check_sealed_end(segment)?;
     let mut last_failure = segment.verification.last_failure.lock();
     if transaction_check::verify(segment) {
         return Ok(());
@@ -118,7 +121,7 @@ fn verify(state: &LogState, segments: &SegmentList, index: usize) -> Result<(), 
     {
         return Err(error.clone());
     }
-    let rebuilt = rebuild(state, segments, index, segment);
+    let rebuilt = state.suspect_after(rebuild(state, segments, index, segment));
     if let Err(error @ ReadError::Corrupt { .. }) = &rebuilt {
         *last_failure = Some((state.environment.seconds(), error.clone()));
     }
@@ -175,6 +178,7 @@ fn scan(
     bytes: u64,
     open: &mut OpenTransactions,
 ) -> Result<Vec<AbortedTransaction>, ReadError> {
+    state.check_sealed_end(segment)?;
     let mut aborted = Vec::new();
     scan_batches(&state.environment, segment, 0..bytes, |_, batch| {
         aborted.extend(track(batch, open));

@@ -20,7 +20,11 @@ const MAX_UNINDEXED_BYTES: usize = 4 << 20;
 /// Checks the indexes of a segment once per process, and rebuilds them if they need it. Blocks.
 /// After an error they stay as they are; the read that follows reports damaged batches.
 pub(crate) fn check(state: &LogState, segment: &Arc<Segment>) {
-    if segment.verification.claim_lookup_check() && are_intact(state, segment) == Ok(false) {
+    if segment.verification.claim_lookup_check()
+        && are_intact(state, segment) == Ok(false)
+        // The indexes may be the only evidence that the segment has lost its end.
+        && state.check_sealed_end(segment).is_ok()
+    {
         let _ = rebuild(state, segment);
     }
 }

@@ -12,7 +12,7 @@ use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::{Segment, SegmentFileKind, VerifiedRanges};
+use super::{Segment, SegmentFileKind};
 use crate::disk::OpenMode;
 use crate::environment::DirectoryEnvironment;
 use crate::error::StorageError;
@@ -44,8 +44,7 @@ impl Segment {
     ) -> Result<(), StorageError> {
         if let Some(position) = map.fault_position() {
             self.check_readable(environment, position)?;
-            self.checked_from.fetch_max(self.size(), Ordering::AcqRel);
-            *self.verified.lock() = VerifiedRanges::default();
+            self.distrust();
         }
         self.map.compare_and_swap(map, None);
         Ok(())

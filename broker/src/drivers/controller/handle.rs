@@ -14,6 +14,7 @@ use milena_cluster::time::{ClockReading, MonotonicTime};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, Timestamp};
 use milena_protocol::metadata_record::MetadataRecord;
+use milena_storage::LogReader;
 use tokio::sync::{oneshot, watch};
 
 use super::quorum_meter::QuorumMeter;
@@ -68,6 +69,8 @@ pub(super) enum ControllerEvent {
     Located(ReplicaKey, Vec<QuorumEndpoint>),
     /// A task asks for the committed metadata.
     ReadCommitted(oneshot::Sender<Arc<MetadataImage>>),
+    /// The metadata log or a snapshot is damaged on the disk.
+    ReplaceDamagedMetadata,
     /// This node stops, and hands over if it leads.
     Resign,
     /// The thread ends, and lets go of the metadata log.
@@ -180,6 +183,7 @@ pub struct ControllerHandle {
     pub(super) view: watch::Receiver<QuorumView>,
     pub(super) meter: Arc<QuorumMeter>,
     pub(super) detector: Arc<SharedDetector>,
+    pub(super) log: Option<Arc<LogReader>>,
 }
 
 impl ControllerHandle {
@@ -194,7 +198,21 @@ impl ControllerHandle {
             view,
             meter: Arc::default(),
             detector: Arc::default(),
+            log: None,
         }
+    }
+
+    /// The metadata log of this node.
+    #[must_use]
+    pub fn metadata_log(&self) -> Option<&LogReader> {
+        self.log.as_deref()
+    }
+
+    /// Has the controller write a snapshot of the metadata in memory, and delete the log and the
+    /// snapshots before it.
+    pub fn replace_damaged_metadata(&self) {
+        // A controller that has stopped has nothing to replace.
+        let _ = self.inbox.0.send(ControllerEvent::ReplaceDamagedMetadata);
     }
 
     /// This node.

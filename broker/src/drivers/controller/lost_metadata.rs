@@ -1,7 +1,8 @@
 //! A metadata log that has less than it had.
 
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp, Uuid};
-use milena_storage::{IncompleteLog, Log, LogDirectory, StorageError};
+use milena_protocol::record::run::Batches;
+use milena_storage::{IncompleteLog, Log, LogDirectory, ReadError, ReadLimit, StorageError};
 
 use super::error::FatalError;
 use super::known_voters::KnownVoters;
@@ -37,6 +38,35 @@ pub(super) fn truncate_at_gap(
         log.truncate_to(gap, now)?;
     }
     Ok(())
+}
+
+/// Truncates the log before its first damaged batch behind the snapshot, as [`truncate_at_gap`]
+/// does. Returns whether there is one.
+pub(super) fn truncate_at_damage(
+    log: &mut Log,
+    snapshot_end: Offset,
+    now: Timestamp,
+) -> Result<bool, StorageError> {
+    let (mut next, mut last_intact) = (snapshot_end, None);
+    let error = loop {
+        let read = match log.reader().read(next, ReadLimit::new(log.log_end_offset(), 0)) {
+            Ok(read) => read,
+            Err(error @ ReadError::Corrupt { .. }) => break error,
+            Err(_) => return Ok(false),
+        };
+        let Some(batch) = Batches::new(&read.records).next() else { return Ok(false) };
+        (next, last_intact) = (batch.next_offset(), Some(batch.base_offset()));
+    };
+    let path = log.path().display().to_string();
+    tracing::error!(path, %error, "the metadata log is damaged; it is fetched again from there");
+    log.mark_incomplete()?;
+    // The last intact batch goes too: a truncation has to read the header at which it cuts.
+    log.quarantine_from(last_intact.unwrap_or(snapshot_end), now)?;
+    match last_intact {
+        Some(offset) => log.truncate_to(offset, now)?,
+        None => log.truncate_fully_and_start_at(snapshot_end, now)?,
+    }
+    Ok(true)
 }
 
 /// Logs what a node does whose metadata log is incomplete.

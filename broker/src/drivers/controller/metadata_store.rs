@@ -1,6 +1,7 @@
 //! The metadata of this node on disk, in the log and its snapshots, and in memory, in the ledger of
 //! `milena_cluster`. Every change is made to both.
 
+use std::cell::Cell;
 use std::error::Error;
 use std::io;
 use std::sync::Arc;
@@ -18,7 +19,7 @@ use milena_cluster::quorum::{
 };
 use milena_protocol::ids::{Offset, Timestamp};
 use milena_protocol::metadata_record::MetadataRecord;
-use milena_storage::{AppendContext, AppendOrigin, Log, ReadLimit};
+use milena_storage::{AppendContext, AppendOrigin, Log, ReadError, ReadLimit};
 
 use super::error::FatalError;
 use super::known_voters::KnownVoters;
@@ -33,6 +34,8 @@ pub(super) struct MetadataStore {
     /// The records that are being proposed. The quorum returns them only in encoded form.
     proposed: Option<Vec<MetadataRecord>>,
     pub bytes_since_snapshot: u64,
+    /// Whether the next snapshot is due at once, and replaces all files before it.
+    pub is_damaged: Cell<bool>,
 }
 
 impl MetadataStore {
@@ -43,7 +46,15 @@ impl MetadataStore {
         known_voters: KnownVoters,
         metadata: ledger::MetadataLedger,
     ) -> Self {
-        Self { log, files, known_voters, metadata, proposed: None, bytes_since_snapshot: 0 }
+        Self {
+            log,
+            files,
+            known_voters,
+            metadata,
+            proposed: None,
+            bytes_since_snapshot: 0,
+            is_damaged: Cell::new(false),
+        }
     }
 
     pub fn image(&self) -> &Arc<MetadataImage> {
@@ -135,7 +146,16 @@ impl MetadataStore {
             FatalError(format!("cannot read the metadata log at {from}: {error}"))
         };
         let limit = ReadLimit::new(to, max_bytes);
-        let read = self.log.reader().read(from, limit).map_err(|error| fatal(&error))?;
+        let read = match self.log.reader().read(from, limit) {
+            // The replica fetches again, and then gets the snapshot that replaces these records.
+            Err(error @ ReadError::Corrupt { .. }) if from <= self.image().offset() => {
+                if !self.is_damaged.replace(true) {
+                    tracing::error!(%error, "the metadata log is damaged; a snapshot replaces it");
+                }
+                return Ok(Vec::new());
+            }
+            read => read.map_err(|error| fatal(&error))?,
+        };
         // A copy, because the batches are decoded and sent later, without another check.
         let records = bytes::Bytes::copy_from_slice(&read.records);
         read.ensure_intact().map_err(|error| fatal(&error))?;
@@ -174,6 +194,11 @@ impl MetadataStore {
         // Only whole segments are removed, so a new one begins here. If the disk refuses, more of
         // the log stays.
         let _ = self.log.roll(now);
+        if self.is_damaged.get() {
+            self.trim(newest.end_offset, now)
+                .map_err(|error| io::Error::other(error.to_string()))?;
+            return Ok((newest, Some(newest)));
+        }
         let mut stored = self.files.stored_snapshots()?;
         let log = self.log.reader();
         let mut end = log.offsets().log_end_offset;

@@ -141,13 +141,15 @@ impl QuorumDriver {
         // A member that has heard of no commit yet has nothing to write a snapshot of.
         let is_committed =
             end_offset > Offset::ZERO && self.member.high_watermark() >= Some(end_offset);
-        if !is_committed || !self.snapshots.is_due(self.store.bytes_since_snapshot) {
+        let is_due = self.snapshots.is_due(self.store.bytes_since_snapshot);
+        if !is_committed || !is_due && !self.store.is_damaged.get() {
             return None;
         }
         let membership = self.member.membership_at(end_offset);
         let retention = self.snapshots.retention();
         let written = self.store.write_snapshot(&membership, retention, (self.clock)());
         self.store.bytes_since_snapshot = 0;
+        self.store.is_damaged.set(false);
         self.snapshots.restart();
         match written {
             Ok((newest, base)) => {

@@ -97,8 +97,15 @@ pub fn restore(options: RestoreOptions<'_>) -> Result<ControllerDriver, FatalErr
         Some(_) => Vec::new(),
     };
     let MetadataSnapshot { image, membership } = snapshot;
-    let MetadataTail { batches, epochs, control } =
-        read_tail(&log.reader(), &image).map_err(FatalError)?;
+    let mut tail = read_tail(&log.reader(), &image);
+    if tail.is_err()
+        && known_voters.has_others()
+        && lost_metadata::truncate_at_damage(&mut log, image.offset().plus(1), (options.clock)())
+            .map_err(|error| damaged(&error))?
+    {
+        tail = read_tail(&log.reader(), &image);
+    }
+    let MetadataTail { batches, epochs, control } = tail.map_err(FatalError)?;
     // Records that a kill left in the page cache must be durable before the quorum counts them.
     log.flush().map_err(|error| damaged(&error))?;
     // An incomplete log has a stricter rule, which also knows the voters.

@@ -49,6 +49,7 @@ impl ControllerDriver {
             view: self.quorum.watch(),
             meter: self.quorum.meter().clone(),
             detector: self.detector.clone(),
+            log: Some(self.quorum.store.log.reader()),
         };
         match events {
             WorkReceiver::Thread(events) => {
@@ -159,6 +160,10 @@ impl ControllerDriver {
             ControllerEvent::ReadCommitted(reply) => {
                 // The task may have stopped waiting.
                 let _ = reply.send(self.image().clone());
+                Ok(())
+            }
+            ControllerEvent::ReplaceDamagedMetadata => {
+                self.quorum.store.is_damaged.set(true);
                 Ok(())
             }
             ControllerEvent::Stop => {

@@ -281,7 +281,9 @@ impl FetchOperation {
             // The leader may have acknowledged records that this follower does not have yet.
             return ErrorCode::OFFSET_NOT_AVAILABLE;
         }
-        if code == ErrorCode::KAFKA_STORAGE_ERROR && !error.is_offline() {
+        // The repair logs damage once.
+        let is_logged = error.is_offline() || matches!(error, ReadError::Corrupt { .. });
+        if code == ErrorCode::KAFKA_STORAGE_ERROR && !is_logged {
             tracing::error!(%partition, %error, "cannot read the log");
         }
         code

@@ -10,6 +10,12 @@ use super::super::reasons::{INTERNAL, THREADS, UNUSED};
 use super::super::values::{CleanupPolicy, CompressionType};
 
 keys! { LOGS_KEYS =>
+    /// How fast the scrubber reads the logs of a node to find damage; 0 disables it.
+    MILENA_LOG_SCRUB_BYTES_PER_SECOND: u64 = long("milena.log.scrub.bytes.per.second")
+        .default("8388608").at_least(0).at_run_time().unlisted();
+    /// The time from the start of one pass of the scrubber to the start of the next.
+    MILENA_LOG_SCRUB_INTERVAL_MS: Duration = long("milena.log.scrub.interval.ms")
+        .default("86400000").at_least(100).at_run_time().unlisted();
     /// Creates a topic when a client asks for the metadata of one that does not exist.
     AUTO_CREATE_TOPICS_ENABLE: bool = boolean("auto.create.topics.enable").default("true");
     /// The level for batches that the broker compresses with gzip; -1 is the codec's own.

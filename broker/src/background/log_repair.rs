@@ -1,0 +1,210 @@
+//! Repairs the logs in which a reader or the scrubber has found damage, on leaders and followers
+//! alike, and reports the damage until it is gone. The task sleeps while there is none.
+
+mod sources;
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use milena_protocol::ids::{Offset, Uuid};
+use milena_storage::{DamagedRange, StorageError, inspect_damage};
+use tokio::time::{Instant, sleep, timeout_at};
+
+use crate::broker::Broker;
+use crate::diagnosis::DamageReport;
+use crate::replicas::partition::Partition;
+use crate::system::blocking;
+use crate::telemetry::damage::LogKey;
+use sources::{RepairOutcome, RepairSources};
+
+/// The pause after the first failed attempt. It doubles with each further one.
+const FIRST_RETRY: Duration = Duration::from_millis(100);
+const LONGEST_RETRY: Duration = Duration::from_secs(5);
+/// An attempt that copied much and failed is followed by a pause this many times as long.
+const PAUSE_FACTOR: u32 = 4;
+/// Failed attempts before a range is reported as having no copy. Another replica may need a few to
+/// repair its own damage first.
+const ATTEMPTS_BEFORE_LOSS: u32 = 4;
+/// The most ranges of one log that are reported and tried at a time.
+const MAX_RANGES: usize = 64;
+/// The shortest time between two rounds, however often damage is suspected.
+const ROUND_PAUSE: Duration = Duration::from_millis(20);
+
+/// A log that may be damaged.
+struct PendingLog {
+    due_at: Instant,
+    /// Attempts without progress.
+    failures: u32,
+    /// Offsets that an operator has given up.
+    skip: Option<Range<Offset>>,
+}
+
+/// Repairs logs until the runtime ends.
+pub async fn repair_logs(broker: Arc<Broker>) {
+    let board = &broker.metrics.observed.damage;
+    for directory in broker.replicas.directories() {
+        let metrics = broker.metrics.clone();
+        directory.on_suspected_log(move || metrics.observed.damage.changed.notify_one());
+    }
+    let mut pending: BTreeMap<LogKey, PendingLog> = BTreeMap::new();
+    loop {
+        let due_at = Instant::now();
+        let new = || PendingLog { due_at, failures: 0, skip: None };
+        for key in broker.replicas.directories().iter().flat_map(|it| it.take_suspected_logs()) {
+            pending.entry(key).or_insert_with(new).due_at = due_at;
+        }
+        for (key, offsets) in board.take_skips() {
+            let log = pending.entry(key).or_insert_with(new);
+            (log.due_at, log.skip) = (due_at, Some(offsets));
+        }
+        let due = pending.extract_if(.., |_, log| log.due_at <= due_at);
+        for (key, mut log) in due.collect::<Vec<_>>() {
+            if attempt(&broker, key, &mut log).await {
+                pending.insert(key, log);
+            }
+        }
+        match pending.values().map(|log| log.due_at).min() {
+            Some(due_at) => _ = timeout_at(due_at, board.changed.notified()).await,
+            None => board.changed.notified().await,
+        }
+        sleep(ROUND_PAUSE).await;
+    }
+}
+
+/// Inspects a log and repairs one range. Returns whether the log needs another attempt.
+async fn attempt(broker: &Broker, key: LogKey, log: &mut PendingLog) -> bool {
+    let (board, began) = (&broker.metrics.observed.damage, Instant::now());
+    let has_progressed = match broker.replicas.hosting(&key.0, key.1) {
+        Ok(partition) => match repair_partition(broker, &partition, log).await {
+            Some(has_progressed) => has_progressed,
+            None => return false,
+        },
+        Err(_) => {
+            // A log reports damage while it is opened, before its partition is hosted.
+            let image = broker.replicas.image();
+            let replicas = image.partition(key.0, key.1).map(|partition| &partition.replicas);
+            if !replicas.is_some_and(|replicas| replicas.contains(&broker.node_id)) {
+                // The scrubber owns the reports of the metadata log.
+                if key.0 != Uuid::METADATA_TOPIC {
+                    board.publish(key, Vec::new());
+                }
+                return false;
+            }
+            false
+        }
+    };
+    log.due_at = Instant::now();
+    if has_progressed {
+        log.failures = 0;
+    } else {
+        let pause = FIRST_RETRY.saturating_mul(1 << log.failures.min(16)).min(LONGEST_RETRY);
+        let is_persistent = log.failures >= ATTEMPTS_BEFORE_LOSS;
+        log.due_at += pause.max(began.elapsed() * if is_persistent { PAUSE_FACTOR } else { 0 });
+        log.failures += 1;
+    }
+    true
+}
+
+/// Returns whether the log has changed; `None` if nothing is left to repair.
+async fn repair_partition(
+    broker: &Broker,
+    partition: &Partition,
+    log: &mut PendingLog,
+) -> Option<bool> {
+    let (board, key) = (&broker.metrics.observed.damage, (partition.topic_id(), partition.index()));
+    let (reader, now) = (Arc::clone(partition.reader()), broker.clock.now());
+    let mut damage = match blocking::spawn(move || inspect_damage(&reader, now)).await.ok()? {
+        Ok(damage) => damage,
+        Err(error) if error.is_transient() => return Some(false),
+        // The log may have moved to another directory, which the next attempt finds.
+        Err(StorageError::Deleted) if !partition.is_retired() => return Some(false),
+        // An offline replica is reported as such.
+        Err(_) => Vec::new(),
+    };
+    damage.truncate(MAX_RANGES);
+    let known = board.reports_of(key);
+    let mut reports: Vec<_> = damage.iter().map(|it| report(partition, it, &known)).collect();
+    board.publish(key, reports.clone());
+    if damage.is_empty() {
+        return None;
+    }
+    let mut sources = RepairSources::new(broker, partition);
+    let mut has_progressed = false;
+    for (range, report) in damage.iter().zip(&mut reports) {
+        match sources.repair(range, log.skip.clone()).await {
+            RepairOutcome::Repaired { offsets, source } => {
+                board.repairs.fetch_add(1, Ordering::Relaxed);
+                let (start_offset, end_offset) = (offsets.start.0, offsets.end.0);
+                tracing::warn!(%partition, start_offset, end_offset, source, "repaired the log");
+            }
+            RepairOutcome::Skipped(offsets) => {
+                let (start_offset, end_offset) = (offsets.start.0, offsets.end.0);
+                board
+                    .skipped_offsets
+                    .fetch_add(end_offset.abs_diff(start_offset), Ordering::Relaxed);
+                tracing::error!(%partition, start_offset, end_offset, "gave up damaged records");
+            }
+            RepairOutcome::Disturbed => {}
+            RepairOutcome::Failed(error) => {
+                if report.obstacle != error {
+                    tracing::error!(%partition, error, "cannot repair the log");
+                }
+                (report.obstacle, report.has_no_copy) = (error, false);
+                continue;
+            }
+            RepairOutcome::NoCopy { reasons, unavailable } => {
+                let was_reported = report.has_no_copy && report.unavailable_replicas == unavailable;
+                report.has_no_copy |= log.failures + 1 >= ATTEMPTS_BEFORE_LOSS;
+                (report.obstacle, report.unavailable_replicas) = (reasons, unavailable);
+                if report.has_no_copy && !was_reported {
+                    log_loss(range, report);
+                }
+                continue;
+            }
+        }
+        // The positions of the other ranges may have changed.
+        has_progressed = true;
+        break;
+    }
+    if !has_progressed {
+        log.skip = None;
+    }
+    board.publish(key, reports);
+    Some(has_progressed)
+}
+
+/// The report of a range: the one that is known, or a new one, which is logged.
+fn report(partition: &Partition, range: &DamagedRange, known: &[DamageReport]) -> DamageReport {
+    let offsets @ (start_offset, end_offset) = (range.offsets.start.0, range.offsets.end.0);
+    if let Some(known) = known.iter().find(|it| (it.start_offset, it.end_offset) == offsets) {
+        return known.clone();
+    }
+    let (path, position, cause) = (range.path.display(), range.bytes.start, range.kind.to_string());
+    tracing::error!(
+        %partition,
+        start_offset,
+        end_offset,
+        %path,
+        position,
+        cause,
+        "the log is damaged; these offsets are not served until they are repaired"
+    );
+    let (topic, partition) = (partition.topic().to_string(), partition.index().0);
+    DamageReport { topic, partition, start_offset, end_offset, cause, ..DamageReport::default() }
+}
+
+fn log_loss(range: &DamagedRange, report: &DamageReport) {
+    let advice = match report.unavailable_replicas.is_empty() {
+        true => "Restore the file from a backup",
+        false => "Start the replicas that are down",
+    };
+    tracing::error!(
+        path = %range.path.display(),
+        "no intact copy of {report}: {}. {advice}, or give up the records with `{}`",
+        report.obstacle,
+        report.skip_command()
+    );
+}

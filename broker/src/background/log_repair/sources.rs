@@ -1,0 +1,239 @@
+//! Fetches a damaged range from the other replicas of a partition.
+//!
+//! The requests are those of a tool (replica id -2), which leaders and followers of every release
+//! and of Apache Kafka serve. `milena_storage` decides which batches are accepted.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use milena_client::connection::Connection;
+use milena_protocol::api::fetch::{FetchPartition, FetchReplicaState, FetchRequest, FetchTopic};
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::{NodeId, Offset};
+use milena_storage::{DamagedRange, LogRepair, RepairError};
+
+use crate::broker::Broker;
+use crate::peers::{BrokerConnector, PeerPurpose};
+use crate::replicas::partition::Partition;
+use crate::system::blocking;
+
+/// The replica id of a tool, which may read any replica up to the end of its log.
+const DEBUGGING_REPLICA: NodeId = NodeId(-2);
+const FETCH_BYTES: i32 = 1 << 20;
+
+/// What became of a damaged range.
+pub(super) enum RepairOutcome {
+    /// These offsets are intact again.
+    Repaired { offsets: Range<Offset>, source: String },
+    /// These offsets were given up.
+    Skipped(Range<Offset>),
+    /// The log has changed, and must be inspected again.
+    Disturbed,
+    /// This node cannot write the repair, for this reason.
+    Failed(String),
+    /// No replica returned a copy, for these reasons. The `unavailable` ones may have one.
+    NoCopy { reasons: String, unavailable: Vec<i32> },
+}
+
+/// Why a replica did not complete a repair.
+enum SourceFailure {
+    Unavailable(String),
+    NoCopy(String),
+    CompactedDifferently,
+}
+
+/// The other replicas of a partition, during one attempt.
+pub(super) struct RepairSources<'a> {
+    broker: &'a Broker,
+    partition: &'a Partition,
+    connections: BTreeMap<NodeId, Result<Connection, String>>,
+}
+
+impl<'a> RepairSources<'a> {
+    pub(super) fn new(broker: &'a Broker, partition: &'a Partition) -> Self {
+        Self { broker, partition, connections: BTreeMap::new() }
+    }
+
+    /// Repairs a range, or a first part of it. Offsets in `skip` are given up if there is no copy.
+    pub(super) async fn repair(
+        &mut self,
+        range: &DamagedRange,
+        skip: Option<Range<Offset>>,
+    ) -> RepairOutcome {
+        match self.try_repair(range.clone(), skip).await {
+            Ok(outcome) => outcome,
+            Err(RepairError::Disturbed) => RepairOutcome::Disturbed,
+            Err(error) => RepairOutcome::Failed(error.to_string()),
+        }
+    }
+
+    async fn try_repair(
+        &mut self,
+        range: DamagedRange,
+        skip: Option<Range<Offset>>,
+    ) -> Result<RepairOutcome, RepairError> {
+        let reader = Arc::clone(self.partition.reader());
+        let mut repair = on_disk(move || {
+            let mut repair = LogRepair::begin(&reader, &range)?;
+            repair.restore_headers()?;
+            Ok(repair)
+        })
+        .await?;
+        if repair.can_commit() {
+            return commit(repair, "the same segment".to_owned()).await;
+        }
+        let mut failures = BTreeMap::new();
+        for replica in self.replicas() {
+            let failure;
+            (repair, failure) = self.copy(replica, repair).await?;
+            if repair.can_commit() {
+                return commit(repair, format!("broker {replica}")).await;
+            }
+            failures.extend(failure.map(|failure| (replica, failure)));
+        }
+        for (replica, failure) in &mut failures {
+            if matches!(failure, SourceFailure::CompactedDifferently) {
+                match self.copy(*replica, LogRepair::rebuild(self.partition.reader())).await? {
+                    (_, Some(found)) => *failure = found,
+                    (rebuild, None) => return commit(rebuild, format!("broker {replica}")).await,
+                }
+            }
+        }
+        let skipped = on_disk(move || {
+            let skipped = skip.map(|lost| repair.skip(&lost)).transpose()?.flatten();
+            skipped.map(|offsets| repair.commit().map(|_| offsets)).transpose()
+        });
+        Ok(skipped.await?.map_or_else(|| no_copy(&failures), RepairOutcome::Skipped))
+    }
+
+    /// The other replicas, those in sync first.
+    fn replicas(&self) -> Vec<NodeId> {
+        let image = self.broker.replicas.image();
+        let Some(partition) = image.partition(self.partition.topic_id(), self.partition.index())
+        else {
+            return Vec::new();
+        };
+        let others = partition.replicas.iter().filter(|id| **id != self.broker.node_id);
+        let mut others: Vec<NodeId> = others.copied().collect();
+        others.sort_by_key(|id| !partition.isr.contains(id));
+        others
+    }
+
+    /// Adds batches of one replica to a repair, until it is complete or the replica fails.
+    async fn copy(
+        &mut self,
+        replica: NodeId,
+        mut repair: LogRepair,
+    ) -> Result<(LogRepair, Option<SourceFailure>), RepairError> {
+        while let Some(offset) = repair.next_offset().filter(|_| !repair.is_segment_full()) {
+            let records = match self.fetch(replica, offset).await {
+                Ok(records) => records,
+                Err(failure) => return Ok((repair, Some(failure))),
+            };
+            let accepted;
+            (accepted, repair) = on_disk(move || Ok((repair.accept(&records), repair))).await?;
+            let failure = match accepted {
+                Ok(()) => continue,
+                Err(RepairError::Rejected(reason)) => SourceFailure::NoCopy(reason.to_owned()),
+                Err(RepairError::CompactedDifferently) => SourceFailure::CompactedDifferently,
+                Err(error) => return Err(error),
+            };
+            return Ok((repair, Some(failure)));
+        }
+        Ok((repair, None))
+    }
+
+    async fn fetch(&mut self, replica: NodeId, offset: Offset) -> Result<Bytes, SourceFailure> {
+        let connection = match self.connections.remove(&replica) {
+            Some(connection) => connection,
+            None => self.dial(replica).await,
+        };
+        let (response, connection) = match connection {
+            Ok(connection) => match connection.ask(&self.request(offset)).await {
+                Ok(response) => (Ok(response), Ok(connection)),
+                Err(error) => (Err(error.to_string()), Err(error.to_string())),
+            },
+            Err(error) => (Err(error.clone()), Err(error)),
+        };
+        self.connections.insert(replica, connection);
+        let response = response.map_err(SourceFailure::Unavailable)?;
+        let found = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
+        let found = found.ok_or_else(|| SourceFailure::Unavailable("empty response".to_owned()))?;
+        let no_copy = |reason: &str| Err(SourceFailure::NoCopy(reason.to_owned()));
+        match found.error_code {
+            ErrorCode::NONE => Ok(found.records.map(|records| records.0).unwrap_or_default()),
+            ErrorCode::OFFSET_OUT_OF_RANGE => no_copy("it does not have these offsets"),
+            // An offline replica responds without its offsets.
+            ErrorCode::KAFKA_STORAGE_ERROR if found.log_start_offset >= Offset::ZERO => {
+                no_copy("its copy is damaged too")
+            }
+            ErrorCode::CORRUPT_MESSAGE => no_copy("its copy is damaged too"),
+            code => Err(SourceFailure::Unavailable(code.to_string())),
+        }
+    }
+
+    async fn dial(&self, replica: NodeId) -> Result<Connection, String> {
+        let Broker { config, metadata, .. } = self.broker;
+        if !metadata.image().is_live(replica) {
+            return Err("it is down".to_owned());
+        }
+        let connector = BrokerConnector::new(PeerPurpose::Repair, config, Arc::clone(metadata));
+        connector.dial(replica).await.map_err(|error| error.to_string())
+    }
+
+    fn request(&self, fetch_offset: Offset) -> FetchRequest {
+        let partition = FetchPartition {
+            partition: self.partition.index(),
+            fetch_offset,
+            partition_max_bytes: FETCH_BYTES,
+            ..Default::default()
+        };
+        FetchRequest {
+            replica_id: DEBUGGING_REPLICA,
+            replica_state: FetchReplicaState {
+                replica_id: DEBUGGING_REPLICA,
+                ..Default::default()
+            },
+            max_bytes: FETCH_BYTES,
+            session_epoch: -1,
+            topics: vec![FetchTopic {
+                topic: self.partition.topic().clone(),
+                topic_id: self.partition.topic_id(),
+                partitions: vec![partition],
+            }],
+            ..Default::default()
+        }
+    }
+}
+
+fn no_copy(failures: &BTreeMap<NodeId, SourceFailure>) -> RepairOutcome {
+    let (mut reasons, mut unavailable) = (Vec::new(), Vec::new());
+    for (replica, failure) in failures {
+        match failure {
+            SourceFailure::Unavailable(reason) => {
+                unavailable.push(replica.0);
+                reasons.push(format!("broker {replica} is unavailable ({reason})"));
+            }
+            SourceFailure::NoCopy(reason) => reasons.push(format!("broker {replica}: {reason}")),
+            SourceFailure::CompactedDifferently => {}
+        }
+    }
+    if failures.is_empty() {
+        reasons.push("the partition has no other replica".to_owned());
+    }
+    RepairOutcome::NoCopy { reasons: reasons.join("; "), unavailable }
+}
+
+async fn commit(repair: LogRepair, source: String) -> Result<RepairOutcome, RepairError> {
+    Ok(RepairOutcome::Repaired { offsets: on_disk(move || repair.commit()).await?, source })
+}
+
+/// Runs a step of a repair on a thread that may block.
+async fn on_disk<T: Send + 'static>(
+    step: impl FnOnce() -> Result<T, RepairError> + Send + 'static,
+) -> Result<T, RepairError> {
+    let stopped = RepairError::Rejected("the repair was interrupted");
+    blocking::spawn(step).await.unwrap_or(Err(stopped))
+}

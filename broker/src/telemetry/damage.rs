@@ -1,0 +1,73 @@
+//! The damage that this node knows of in its logs, and the counters of scrubbing and repair.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use crate::diagnosis::DamageReport;
+
+/// A topic id and a partition.
+pub type LogKey = (Uuid, PartitionIndex);
+
+/// The damage of a node.
+#[derive(Debug, Default)]
+pub struct DamageBoard {
+    reports: Mutex<BTreeMap<LogKey, Vec<DamageReport>>>,
+    /// Offsets that an operator has given up, until the next repair attempt takes them.
+    skips: Mutex<BTreeMap<LogKey, Range<Offset>>>,
+    /// Wakes the repair task.
+    pub changed: Notify,
+    /// Bytes that the scrubber has checked.
+    pub scrubbed_bytes: AtomicU64,
+    /// Complete passes of the scrubber.
+    pub scrub_passes: AtomicU64,
+    /// Repairs that were swapped in.
+    pub repairs: AtomicU64,
+    /// Offsets that an operator has given up.
+    pub skipped_offsets: AtomicU64,
+}
+
+impl DamageBoard {
+    /// A number that grows whenever damage is repaired or skipped.
+    #[must_use]
+    pub fn changes(&self) -> u64 {
+        self.repairs.load(Ordering::Relaxed) + self.skipped_offsets.load(Ordering::Relaxed)
+    }
+
+    /// All damaged ranges.
+    #[must_use]
+    pub fn reports(&self) -> Vec<DamageReport> {
+        self.reports.lock().values().flatten().cloned().collect()
+    }
+
+    /// The damaged ranges of one log.
+    #[must_use]
+    pub fn reports_of(&self, log: LogKey) -> Vec<DamageReport> {
+        self.reports.lock().get(&log).cloned().unwrap_or_default()
+    }
+
+    /// Replaces the damaged ranges of one log.
+    pub fn publish(&self, log: LogKey, reports: Vec<DamageReport>) {
+        if reports.is_empty() {
+            self.reports.lock().remove(&log);
+        } else {
+            self.reports.lock().insert(log, reports);
+        }
+    }
+
+    /// Lets the next repair attempt give up these offsets, if it again finds no copy.
+    pub fn request_skip(&self, log: LogKey, offsets: Range<Offset>) {
+        self.skips.lock().insert(log, offsets);
+        self.changed.notify_one();
+    }
+
+    /// Takes the requests of [`request_skip`](Self::request_skip).
+    #[must_use]
+    pub fn take_skips(&self) -> BTreeMap<LogKey, Range<Offset>> {
+        std::mem::take(&mut self.skips.lock())
+    }
+}

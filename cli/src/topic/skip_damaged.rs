@@ -1,0 +1,236 @@
+//! `milena topic skip-damaged`: gives up damaged records of which no replica has a copy, so that
+//! consumers and followers can go on.
+
+use std::io::Write;
+use std::ops::Range;
+use std::time::Duration;
+
+use clap::Args;
+use milena_broker::diagnosis::DamageReport;
+use milena_broker::handlers::skip_damaged::SKIP_DAMAGED_KEY;
+use milena_client::admin::Admin;
+use milena_cluster::metadata::image::ConfigResource;
+use milena_protocol::api::incremental_alter_configs::{
+    IncrementalAlterConfigsConfig, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResource,
+};
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::NodeId;
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+
+use crate::confirmation;
+use crate::connect::{Connect, block_on};
+use crate::observations::observations;
+use crate::output::{CliError, write_json};
+use crate::table::Table;
+
+/// The argument that replaces the confirmation.
+const CONFIRMATION_ARGUMENT: &str = "--i-accept-that-records-are-lost";
+/// How long the brokers may take for one range: each copies a segment.
+const SKIP_TIMEOUT: Duration = Duration::from_secs(120);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The arguments of `milena topic skip-damaged`.
+#[derive(Args, Clone, Debug)]
+pub struct SkipDamaged {
+    /// The topic.
+    name: String,
+    /// The partition.
+    #[arg(short, long)]
+    partition: i32,
+    /// Confirms without a question.
+    #[arg(long)]
+    i_accept_that_records_are_lost: bool,
+    /// Only shows what would be lost.
+    #[arg(long, conflicts_with = "i_accept_that_records_are_lost")]
+    dry_run: bool,
+    /// Prints JSON.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+/// The damaged ranges of the partition's replicas.
+type Reports = Vec<(NodeId, DamageReport)>;
+
+pub fn run(arguments: &SkipDamaged, out: &mut impl Write) -> Result<(), CliError> {
+    block_on(skip_damaged(arguments, out))
+}
+
+async fn skip_damaged(arguments: &SkipDamaged, out: &mut impl Write) -> Result<(), CliError> {
+    let SkipDamaged { name, partition, json, dry_run, .. } = arguments;
+    if *json && !dry_run && !arguments.i_accept_that_records_are_lost {
+        return Err(CliError::Usage(format!("--json does not ask: add {CONFIRMATION_ARGUMENT}")));
+    }
+    let admin = Admin::new(arguments.connect.client().await?);
+    admin.describe_topic(name).await?;
+    let found = reports(&admin, arguments).await?;
+    let lost = lost_ranges(&found);
+    if lost.is_empty() {
+        return Err(CliError::Cannot(match found.is_empty() {
+            true => format!(
+                "no broker reports damage in {name}-{partition}; `milena cluster health` lists \
+                 damaged partitions"
+            ),
+            false => format!("{name}-{partition} is being repaired; see `milena cluster health`"),
+        }));
+    }
+    let mut unavailable: Vec<i32> =
+        found.iter().flat_map(|(_, report)| report.unavailable_replicas.clone()).collect();
+    unavailable.sort_unstable();
+    unavailable.dedup();
+    if !json {
+        show(&lost, &unavailable, out)?;
+    }
+    if !dry_run {
+        if !arguments.i_accept_that_records_are_lost {
+            let phrase = format!("lose records of {name}-{partition}");
+            confirmation::confirm(&phrase, CONFIRMATION_ARGUMENT, out)?;
+        }
+        for offsets in &lost {
+            skip(&admin, arguments, offsets).await?;
+        }
+    }
+    if *json {
+        let range =
+            |it: &Range<i64>| json!({ "first_offset": it.start, "last_offset": it.end - 1 });
+        let result = json!({
+            "name": name,
+            "partition": partition,
+            "lost": lost.iter().map(range).collect::<Vec<_>>(),
+            "unavailable_replicas": unavailable,
+            "skipped": !dry_run,
+        });
+        write_json(&result, out)?;
+    } else if !dry_run {
+        writeln!(out, "\nConsumers of {name}-{partition} now skip these offsets.")?;
+    }
+    Ok(())
+}
+
+async fn reports(admin: &Admin, arguments: &SkipDamaged) -> Result<Reports, CliError> {
+    let cluster = admin.describe_cluster().await?;
+    let observed = observations(admin, &cluster).await;
+    if observed.is_empty() {
+        return Err(CliError::Cannot(
+            "no broker reports its damage; this needs the permission Describe on the cluster"
+                .to_owned(),
+        ));
+    }
+    let all = observed.into_iter().flat_map(|(node, observed)| {
+        observed.damaged_ranges.into_iter().map(move |report| (node, report))
+    });
+    Ok(all
+        .filter(|(_, it)| it.topic == arguments.name && it.partition == arguments.partition)
+        .collect())
+}
+
+fn overlaps(report: &DamageReport, offsets: &Range<i64>) -> bool {
+    report.start_offset < offsets.end && offsets.start < report.end_offset
+}
+
+/// The offsets to give up, in order. Of overlapping ranges only the smallest is lost: the replica
+/// that reports it has the rest of the others.
+fn lost_ranges(reports: &Reports) -> Vec<Range<i64>> {
+    let mut candidates: Vec<&DamageReport> =
+        reports.iter().map(|(_, report)| report).filter(|report| report.has_no_copy).collect();
+    candidates.sort_by_key(|report| report.end_offset - report.start_offset);
+    let mut lost: Vec<Range<i64>> = Vec::new();
+    for report in candidates {
+        if !lost.iter().any(|offsets| overlaps(report, offsets)) {
+            lost.push(report.start_offset..report.end_offset);
+        }
+    }
+    lost.sort_by_key(|offsets| offsets.start);
+    lost
+}
+
+fn show(lost: &[Range<i64>], unavailable: &[i32], out: &mut impl Write) -> Result<(), CliError> {
+    let mut table = Table::new(&[">FIRST OFFSET", ">LAST OFFSET"]);
+    for offsets in lost {
+        table.row([offsets.start.to_string(), (offsets.end - 1).to_string()]);
+    }
+    table.write("", out)?;
+    writeln!(out, "\nNo available replica has these records. Skipping gives them up for good.")?;
+    for broker in unavailable {
+        writeln!(out, "Broker {broker} is unavailable and may have them: start it if you can.")?;
+    }
+    Ok(())
+}
+
+/// Has every replica that lacks the offsets give them up, and waits until all have done so.
+async fn skip(admin: &Admin, arguments: &SkipDamaged, lost: &Range<i64>) -> Result<(), CliError> {
+    let deadline = Instant::now() + SKIP_TIMEOUT;
+    let mut asked = Vec::new();
+    loop {
+        let mut left = reports(admin, arguments).await?;
+        left.retain(|(_, report)| overlaps(report, lost));
+        let Some((node, report)) = left.first() else { return Ok(()) };
+        if Instant::now() >= deadline {
+            return Err(CliError::Cannot(format!(
+                "broker {node} has not skipped {report} yet: {}. See `milena cluster health`",
+                report.obstacle
+            )));
+        }
+        for (node, report) in &left {
+            let range = (*node, report.start_offset, report.end_offset);
+            if report.has_no_copy && !asked.contains(&range) {
+                request_skip(admin, *node, arguments, lost).await?;
+                asked.push(range);
+            }
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+async fn request_skip(
+    admin: &Admin,
+    node: NodeId,
+    SkipDamaged { name, partition, .. }: &SkipDamaged,
+    lost: &Range<i64>,
+) -> Result<(), CliError> {
+    let config = IncrementalAlterConfigsConfig {
+        name: SKIP_DAMAGED_KEY.into(),
+        config_operation: 0,
+        value: Some(format!("{name}:{partition}:{}:{}", lost.start, lost.end).into()),
+    };
+    let resource = IncrementalAlterConfigsResource {
+        resource_type: ConfigResource::BROKER,
+        resource_name: node.to_string().into(),
+        configs: vec![config],
+    };
+    let request =
+        IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
+    let response = admin.client().broker(node).await?.ask(&request).await?;
+    match response.responses.first().map_or(ErrorCode::NONE, |it| it.error_code) {
+        // The range was repaired since it was reported.
+        ErrorCode::NONE | ErrorCode::INVALID_REQUEST => Ok(()),
+        ErrorCode::TOPIC_AUTHORIZATION_FAILED => Err(CliError::Cannot(format!(
+            "you may not delete records of {name}; an administrator can allow it with `milena acl \
+             add USER delete --topic {name}`"
+        ))),
+        code => Err(CliError::Cannot(format!("broker {node} rejects the request: {code}"))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_smallest_of_overlapping_ranges_is_lost() {
+        let report = |node, start_offset, end_offset, has_no_copy| {
+            let report =
+                DamageReport { start_offset, end_offset, has_no_copy, ..Default::default() };
+            (NodeId(node), report)
+        };
+        let reports = vec![
+            report(1, 50, 900, true),
+            report(2, 50, 60, true),
+            report(2, 5, 6, true),
+            report(3, 950, 960, false),
+        ];
+        assert_eq!(lost_ranges(&reports), [5..6, 50..60]);
+    }
+}

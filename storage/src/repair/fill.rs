@@ -1,0 +1,82 @@
+//! Batches for a damaged range that come from no other replica.
+
+use std::ops::Range;
+
+use milena_protocol::ids::{LeaderEpoch, Offset, ProducerEpoch, Timestamp};
+use milena_protocol::record::batch::{
+    ATTRIBUTES_POSITION, Attributes, Batch, LENGTH_POSITION, LOG_OVERHEAD_BYTES, MAGIC_POSITION,
+    patch,
+};
+use milena_protocol::record::builder::{BatchBuilder, BatchOptions};
+use milena_protocol::record::control::{ControlType, end_transaction_marker};
+
+use crate::epochs::LeaderEpochHistory;
+use crate::index::AbortedTransaction;
+
+const LAST_OFFSET_DELTA_POSITION: usize = ATTRIBUTES_POSITION + 2;
+
+/// Recomputes the header fields that the checksum does not cover. Succeeds only if every checksum
+/// matches and the batches fill `offsets` exactly, which leaves one possible value for each field.
+pub(super) fn restore_headers(
+    mut bytes: Vec<u8>,
+    offsets: &Range<Offset>,
+    epochs: &LeaderEpochHistory,
+) -> Option<Vec<u8>> {
+    let (mut rest, mut next) = (&mut bytes[..], offsets.start);
+    while !rest.is_empty() {
+        *rest.get_mut(MAGIC_POSITION)? = 2;
+        if !Batch::parse(rest).is_ok_and(|(batch, _)| batch.verify_crc().is_ok()) {
+            // The length may be damaged, if this is the only batch left.
+            let length = i32::try_from(rest.len() - LOG_OVERHEAD_BYTES).ok()?;
+            let field = rest.get_mut(LENGTH_POSITION..LOG_OVERHEAD_BYTES)?;
+            field.copy_from_slice(&length.to_be_bytes());
+        }
+        let (batch, _) = Batch::parse(rest).ok()?;
+        batch.verify_crc().ok()?;
+        let (len, count) = (batch.total_bytes(), i64::from(batch.last_offset_delta()) + 1);
+        let known = Some(epochs.epoch_at(next)).filter(|epoch| *epoch != LeaderEpoch::NONE);
+        let epoch = known.unwrap_or(batch.leader_epoch());
+        patch::place(rest, next, epoch);
+        next = next.plus(count);
+        rest = rest.get_mut(len..)?;
+    }
+    (next == offsets.end).then_some(bytes)
+}
+
+/// Batches without records that cover lost offsets, as compaction leaves them. Abort markers are
+/// written again: without one, consumers would drop its producer's later transactions as well.
+pub(super) fn placeholders(
+    offsets: &Range<Offset>,
+    epochs: &LeaderEpochHistory,
+    aborted: &[AbortedTransaction],
+) -> Option<Vec<u8>> {
+    let (mut bytes, mut next) = (Vec::new(), offsets.start);
+    while next < offsets.end {
+        let (mut batch, end) = match aborted.iter().find(|it| it.last_offset == next) {
+            Some(transaction) => (abort_marker(transaction)?, next.plus(1)),
+            None => {
+                let markers = aborted.iter().map(|transaction| transaction.last_offset);
+                let starts = epochs.entries().iter().map(|entry| entry.start_offset);
+                let end = markers.chain(starts).filter(|at| *at > next).fold(offsets.end, Ord::min);
+                (empty_batch(i32::try_from(end.0 - next.0 - 1).ok()?)?, end)
+            }
+        };
+        patch::place(&mut batch, next, epochs.epoch_at(next));
+        bytes.append(&mut batch);
+        next = end;
+    }
+    Some(bytes)
+}
+
+fn abort_marker(transaction: &AbortedTransaction) -> Option<Vec<u8>> {
+    let (id, epoch) = (transaction.producer_id, ProducerEpoch(0));
+    Some(end_transaction_marker(ControlType::Abort, id, epoch, 0, Timestamp::NONE).ok()?.to_vec())
+}
+
+fn empty_batch(last_offset_delta: i32) -> Option<Vec<u8>> {
+    let mut batch = BatchBuilder::new(BatchOptions::default()).build().ok()?.to_vec();
+    let field = batch.get_mut(LAST_OFFSET_DELTA_POSITION..LAST_OFFSET_DELTA_POSITION + 4)?;
+    field.copy_from_slice(&last_offset_delta.to_be_bytes());
+    patch::stamp(&mut batch, Attributes::default(), Timestamp::NONE);
+    Some(batch)
+}

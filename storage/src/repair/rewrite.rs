@@ -1,0 +1,300 @@
+//! Writes a repaired copy of a sealed segment and swaps it in.
+//!
+//! The files are written and synced under the suffix `.repair`, which the next start removes. Then
+//! they are renamed over the old ones: the transaction index, the log, the other indexes. Until the
+//! log is renamed, the damage is still there and is repaired again after a crash. After that, the
+//! old offset and time indexes are only hints that readers check.
+
+use std::fs::File;
+use std::io;
+use std::ops::Range;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use milena_protocol::ids::Offset;
+use milena_protocol::record::batch::Batch;
+
+use super::error::RepairError;
+use crate::admission;
+use crate::batch_check::DamagedRange;
+use crate::disk::OpenMode;
+use crate::error::StorageError;
+use crate::file_scan::FileScan;
+use crate::file_window::{FileWindow, ReadSource, WINDOW_BYTES};
+use crate::holes::{self, REPAIR_SUFFIX};
+use crate::index::{AbortedTransaction, OffsetIndex, TimeIndex, TransactionIndex};
+use crate::producers::{ProducerChange, ProducerStateManager};
+use crate::segment::{Segment, SegmentFileKind, TimestampOffset, with_suffix};
+use crate::state::LogState;
+
+/// The files of a repaired segment, in the order in which they are swapped in.
+const KINDS: [SegmentFileKind; 4] = [
+    SegmentFileKind::TransactionIndex,
+    SegmentFileKind::Log,
+    SegmentFileKind::OffsetIndex,
+    SegmentFileKind::TimeIndex,
+];
+/// The largest file whose positions every reader can hold.
+const MAX_SEGMENT_BYTES: u64 = i32::MAX as u64;
+
+/// A copy of a segment in which new batches replace a range of bytes.
+#[derive(Debug)]
+pub(super) struct SegmentRewrite {
+    state: Arc<LogState>,
+    pub(super) source: Arc<Segment>,
+    /// The bytes of the source that are replaced.
+    pub(super) replaced: Range<u64>,
+    /// Created with the first batch, so that a failed attempt copies nothing.
+    file: Option<File>,
+    /// The size of the new batches.
+    pub(super) inserted_bytes: u64,
+    /// The new segment, once its files are complete.
+    finished: Option<Segment>,
+    has_files: bool,
+}
+
+impl SegmentRewrite {
+    pub(super) fn new(state: &Arc<LogState>, source: &Arc<Segment>, replaced: Range<u64>) -> Self {
+        let (state, source) = (Arc::clone(state), Arc::clone(source));
+        let (file, finished) = (None, None);
+        Self { state, source, replaced, file, inserted_bytes: 0, finished, has_files: false }
+    }
+
+    /// Opens the source for reading.
+    pub(super) fn read_source(&self) -> Result<FileWindow, StorageError> {
+        let path = self.source.path(SegmentFileKind::Log);
+        let window = FileWindow::open(&path, self.source.size(), ReadSource::Cache);
+        self.state.environment.check_io("open a segment", window)
+    }
+
+    /// Appends new batches.
+    pub(super) fn push(&mut self, batches: &[u8]) -> Result<(), RepairError> {
+        let position = self.replaced.start + self.inserted_bytes;
+        let suffix_bytes = self.source.size() - self.replaced.end;
+        if position + batches.len() as u64 + suffix_bytes > MAX_SEGMENT_BYTES {
+            return Err(RepairError::TooLarge);
+        }
+        let file = self.take_file()?;
+        let written = self.write(&file, batches, position);
+        self.file = Some(file);
+        written?;
+        self.inserted_bytes += batches.len() as u64;
+        Ok(())
+    }
+
+    fn take_file(&mut self) -> Result<File, StorageError> {
+        if let Some(file) = self.file.take() {
+            return Ok(file);
+        }
+        let file = self.create(SegmentFileKind::Log)?;
+        self.copy(0..self.replaced.start, &file, 0)?;
+        Ok(file)
+    }
+
+    fn path(&self, kind: SegmentFileKind) -> PathBuf {
+        with_suffix(&self.source.path(kind), REPAIR_SUFFIX)
+    }
+
+    fn create(&mut self, kind: SegmentFileKind) -> Result<File, StorageError> {
+        self.has_files = true;
+        // A new log may have the directory's name once this one is deleted.
+        let _alone = self.state.replacing.lock();
+        self.state.ensure_available()?;
+        let environment = &self.state.environment;
+        let file = environment.disk.open(&self.path(kind), OpenMode::Replace);
+        environment.check_io("create a repaired segment", file)
+    }
+
+    fn write(&self, file: &File, bytes: &[u8], position: u64) -> Result<(), StorageError> {
+        let environment = &self.state.environment;
+        if !environment.has_room(environment.reserve_bytes + bytes.len() as u64)? {
+            return Err(StorageError::Full);
+        }
+        let written = environment.disk.write_at(file, bytes, position);
+        environment.check_io("write a repaired segment", written)
+    }
+
+    /// Copies bytes of the source to `position` in a file.
+    fn copy(&self, bytes: Range<u64>, file: &File, position: u64) -> Result<(), StorageError> {
+        let mut window = self.read_source()?;
+        for from in bytes.clone().step_by(WINDOW_BYTES) {
+            let read = window.bytes(from, (bytes.end - from).min(WINDOW_BYTES as u64) as usize);
+            let read = self.state.environment.check_io("read a segment", read)?;
+            self.write(file, read, position + from - bytes.start)?;
+        }
+        Ok(())
+    }
+
+    /// Completes and syncs the files. `known` are aborted transactions that stay in the index;
+    /// further ones are derived if `producers` gives the state at the start of the segment.
+    pub(super) fn finish(
+        &mut self,
+        mut known: Vec<AbortedTransaction>,
+        mut producers: Option<&mut ProducerStateManager>,
+    ) -> Result<(), RepairError> {
+        let state = Arc::clone(&self.state);
+        let environment = &*state.environment;
+        let file = self.take_file()?;
+        let inserted = self.replaced.start..self.replaced.start + self.inserted_bytes;
+        self.copy(self.replaced.end..self.source.size(), &file, inserted.end)?;
+        environment.check_io("sync a repaired segment", environment.disk.sync_data(&file))?;
+        let size = inserted.end + self.source.size() - self.replaced.end;
+        let (directory, base) = (Arc::clone(&state.directory), self.source.base_offset);
+        let segment = Segment::new(environment, state.number, directory, base, size);
+        let interval = state.config.load().index_interval_bytes as usize;
+        let (mut largest, mut indexed, mut intact_bytes) = (TimestampOffset::NONE, 0, 0);
+        let mut derived = Vec::new();
+        let mut visit = |position: u64, batch: &Batch<'_>| {
+            if inserted.contains(&position) {
+                intact_bytes += batch.total_bytes() as u64;
+            }
+            largest.observe(batch.max_timestamp(), batch.last_offset());
+            if position as usize - indexed > interval {
+                indexed = position as usize;
+                segment.index(batch.last_offset(), indexed, largest);
+            }
+            derived.extend(producers.as_deref_mut().and_then(|state| replay(state, batch)));
+        };
+        let (path, rules) = (self.path(SegmentFileKind::Log), state.batch_rules(&self.source));
+        let scan = FileScan::open(&path, size, rules, ReadSource::Cache);
+        let scanned = scan.and_then(|scan| scan.run(&mut visit));
+        environment.check_io("read a repaired segment", scanned)?;
+        if intact_bytes != self.inserted_bytes {
+            return Err(RepairError::Rejected("its batches do not fit between the intact ones"));
+        }
+        segment.note_time(largest);
+        *segment.largest.lock() = Some(largest);
+        // The sort is stable, so a known entry wins over a derived one.
+        known.append(&mut derived);
+        known.sort_by_key(|transaction| transaction.last_offset);
+        known.dedup_by_key(|transaction| transaction.last_offset);
+        self.write_indexes(&segment, known)?;
+        segment.sealed.store(true, Ordering::Release);
+        segment.finished.store(true, Ordering::Release);
+        self.finished = Some(segment);
+        Ok(())
+    }
+
+    fn write_indexes(
+        &mut self,
+        segment: &Segment,
+        aborted: Vec<AbortedTransaction>,
+    ) -> Result<(), StorageError> {
+        let offsets = self.create(SegmentFileKind::OffsetIndex)?;
+        let times = self.create(SegmentFileKind::TimeIndex)?;
+        let transactions = self.create(SegmentFileKind::TransactionIndex)?;
+        let disk = &*self.state.environment.disk;
+        let write = || -> io::Result<()> {
+            let index = segment.offset_index.load_full();
+            index.persist(disk, &offsets)?;
+            segment.offset_index.store(Arc::new(OffsetIndex::with_file(index.len())));
+            let (start, entries) = segment.time_index.lock().unwritten();
+            TimeIndex::write(disk, &times, start, &entries)?;
+            segment.time_index.lock().written(entries.len());
+            let mut index = TransactionIndex::default();
+            aborted.into_iter().for_each(|transaction| index.push(transaction));
+            let (_, bytes) = index.unwritten();
+            disk.write_at(&transactions, &bytes, 0)?;
+            index.written(bytes.len() as u64);
+            *segment.transactions.lock() = Some(index);
+            [&offsets, &times, &transactions].into_iter().try_for_each(|it| disk.sync_data(it))
+        };
+        self.state.environment.check_io("write an index", write())
+    }
+
+    /// Keeps damaged bytes of the source in a file beside the log.
+    pub(super) fn quarantine(&self, damage: &DamagedRange) -> Result<(), StorageError> {
+        if damage.bytes.is_empty() || !self.read_source()?.reaches(damage.bytes.start) {
+            return Ok(());
+        }
+        let environment = &self.state.environment;
+        let name = format!("{:020}.damaged.quarantined", damage.offsets.start.0);
+        let file = environment.disk.open(&self.state.directory.join(name), OpenMode::Replace);
+        let file = environment.check_io("quarantine damaged bytes", file)?;
+        self.copy(damage.bytes.clone(), &file, 0)?;
+        environment.check_io("quarantine damaged bytes", environment.disk.sync_data(&file))
+    }
+
+    /// Puts the finished segment in the place of its source. The caller holds the log's locks and
+    /// has checked that the source is still a sealed segment of the log.
+    pub(super) fn swap_in(&mut self, offsets: &Range<Offset>) -> io::Result<()> {
+        let Some(segment) = self.finished.take() else { return Ok(()) };
+        let (state, source) = (&*self.state, &self.source);
+        let disk = &*state.environment.disk;
+        // Readers that still have the source must not read the new files.
+        source.with_transactions(|_| ());
+        source.set_replaced();
+        state.environment.descriptors.close(source.file_id);
+        for kind in KINDS {
+            disk.rename(&self.path(kind), &source.path(kind))?;
+            if matches!(kind, SegmentFileKind::TransactionIndex | SegmentFileKind::Log) {
+                disk.sync_directory(&state.directory)?;
+            }
+        }
+        // The indexes of a missing segment would pass for evidence of another hole.
+        for base in holes::orphans(&disk.list(&state.directory)?) {
+            let kinds = KINDS.into_iter().filter(|_| offsets.contains(&base));
+            for path in kinds.map(|kind| kind.path(&state.directory, base)) {
+                if path.exists() {
+                    disk.remove_file(&path)?;
+                }
+            }
+        }
+        // The next inspection finds the remaining damage, or removes the marker.
+        segment.integrity.is_suspect.store(source.integrity.is_doubted(), Ordering::Release);
+        let segment = Arc::new(segment);
+        let segments = state.segments.load();
+        let swapped = segments.iter().map(|it| if Arc::ptr_eq(it, source) { &segment } else { it });
+        state.segments.store(Arc::new(swapped.cloned().collect()));
+        state.recompute_sealed_bytes();
+        self.has_files = false;
+        disk.sync_directory(&state.directory)
+    }
+}
+
+impl Drop for SegmentRewrite {
+    fn drop(&mut self) {
+        if self.has_files && self.state.ensure_available().is_ok() {
+            for kind in KINDS {
+                // The next start removes what is left.
+                let _ = self.state.environment.disk.remove_file(&self.path(kind));
+            }
+        }
+    }
+}
+
+/// Applies a batch to the state of producers; returns the transaction that it aborts.
+fn replay(producers: &mut ProducerStateManager, batch: &Batch<'_>) -> Option<AbortedTransaction> {
+    match admission::producer_change(batch, batch.base_offset()) {
+        ProducerChange::Marker { marker, aborts } => producers.end_transaction(&marker, aborts),
+        ProducerChange::Write(write) => {
+            producers.record_append(&write);
+            None
+        }
+        ProducerChange::Nothing => None,
+    }
+}
+
+/// The state of producers at the start of a segment: the newest snapshot, and the batches after it.
+pub(super) fn producers_before(
+    state: &LogState,
+    base: Offset,
+) -> Result<ProducerStateManager, StorageError> {
+    let segments = state.segments.load_full();
+    let end = LogState::segment_index(&segments, base);
+    let snapshot = segments.iter().enumerate().take(end + 1).rev().find_map(|(index, segment)| {
+        let bytes = std::fs::read(segment.path(SegmentFileKind::Snapshot)).ok()?;
+        Some((index, ProducerStateManager::decode(&bytes)?))
+    });
+    let (start, mut producers) = snapshot.unwrap_or_default();
+    for segment in segments.iter().take(end).skip(start) {
+        let rules = state.batch_rules(segment);
+        let path = segment.path(SegmentFileKind::Log);
+        let scan = FileScan::open(&path, segment.size(), rules, ReadSource::Cache);
+        let scanned =
+            scan.and_then(|scan| scan.run(&mut |_, batch| _ = replay(&mut producers, batch)));
+        state.environment.check_io("read a segment", scanned)?;
+    }
+    Ok(producers)
+}

@@ -1,0 +1,398 @@
+//! One repair of a log: which batches it accepts, and in which order it swaps segments in.
+//!
+//! A batch of another replica must have the leader epoch that this log has for its offset: one
+//! leader wrote both then, so they hold the same records.
+//!
+//! Replicas compact independently, so a range from one may not fit into another: it can hold a
+//! value whose tombstone is gone here, or lack a tombstone whose value is still here. A range is
+//! therefore only patched with batches that match the remains of the damaged ones, or that neither
+//! side has compacted. Otherwise all sealed segments are rebuilt from one replica. The damaged ones
+//! are swapped in last, so that no reader from the start of the log gets a mix of both.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use milena_protocol::ids::Offset;
+use milena_protocol::record::batch::{ATTRIBUTES_POSITION, Batch, CRC_POSITION};
+use milena_protocol::record::run::Batches;
+
+use super::error::RepairError;
+use super::fill;
+use super::rewrite::{self, SegmentRewrite};
+use crate::admission;
+use crate::batch_check::{BatchRules, DamagedRange};
+use crate::checkpoint::DurabilityLevel;
+use crate::disk::OpenMode;
+use crate::error::StorageError;
+use crate::file_window::FileWindow;
+use crate::index::{AbortedTransaction, TransactionIndex};
+use crate::ledger::CheckpointFile;
+use crate::producers::{ProducerChange, ProducerStateManager};
+use crate::reader::LogReader;
+use crate::segment::{Segment, SegmentFileKind};
+use crate::state::LogState;
+
+/// The largest range whose headers are restored in memory.
+const MAX_RESTORED_BYTES: u64 = 64 << 20;
+
+/// A repair in progress. Its methods block; none needs the partition's lock. Dropping it leaves the
+/// log as it was.
+#[derive(Debug)]
+pub struct LogRepair {
+    state: Arc<LogState>,
+    /// The offsets to replace, and the log's epochs.
+    rules: BatchRules,
+    truncation_count: u64,
+    /// The end of the batches accepted so far.
+    next: Offset,
+    /// In the order of offsets.
+    segments: Vec<SegmentRewrite>,
+    scope: RepairScope,
+}
+
+#[derive(Debug)]
+enum RepairScope {
+    /// One damaged range.
+    Range {
+        damage: DamagedRange,
+        /// The damaged segment's bytes.
+        remains: FileWindow,
+        /// Whether every batch so far matched its remains.
+        is_identical: bool,
+        /// The offsets of the abort markers among the new batches.
+        aborts: Vec<Offset>,
+    },
+    /// All sealed segments.
+    Log { current: usize, producers: ProducerStateManager },
+}
+
+impl LogRepair {
+    /// Begins to repair a range that [`inspect_damage`](crate::inspect_damage) has returned.
+    ///
+    /// # Errors
+    /// [`RepairError::Disturbed`] if the range is not known any more.
+    pub fn begin(log: &LogReader, damage: &DamagedRange) -> Result<Self, RepairError> {
+        let state = log.state();
+        let segments = state.segments.load_full();
+        let mut sealed = segments.iter().rev().skip(1);
+        let source = sealed.find(|segment| segment.integrity.damage.lock().contains(damage));
+        let source = source.ok_or(RepairError::Disturbed)?;
+        let is_full = source.size() > u64::from(state.config.load().segment_bytes / 2);
+        if damage.bytes.is_empty() && is_full && !state.may_be_compacted() {
+            insert_segment(&state, source, damage.offsets.start)?;
+            return Err(RepairError::Disturbed);
+        }
+        let rewrite = SegmentRewrite::new(&state, source, damage.bytes.clone());
+        let scope = RepairScope::Range {
+            damage: damage.clone(),
+            remains: rewrite.read_source()?,
+            is_identical: true,
+            aborts: Vec::new(),
+        };
+        Ok(Self::new(state, damage.offsets.clone(), vec![rewrite], scope))
+    }
+
+    /// Begins to replace all sealed segments of a compacted log. All batches must come from the
+    /// same replica.
+    #[must_use]
+    pub fn rebuild(log: &LogReader) -> Self {
+        let state = log.state();
+        let segments = state.segments.load_full();
+        let base =
+            |segment: Option<&Arc<Segment>>| segment.map_or(Offset::ZERO, |it| it.base_offset);
+        let offsets = base(segments.first())..base(segments.last());
+        let sealed = segments.iter().take(segments.len().saturating_sub(1));
+        let sealed = sealed.map(|it| SegmentRewrite::new(&state, it, 0..it.size())).collect();
+        let scope = RepairScope::Log { current: 0, producers: ProducerStateManager::default() };
+        Self::new(state, offsets, sealed, scope)
+    }
+
+    fn new(
+        state: Arc<LogState>,
+        offsets: Range<Offset>,
+        segments: Vec<SegmentRewrite>,
+        scope: RepairScope,
+    ) -> Self {
+        let (next, truncation_count) = (offsets.start, state.truncation_count());
+        let rules = BatchRules { offsets, epochs: state.epochs.read().clone() };
+        Self { state, rules, truncation_count, next, segments, scope }
+    }
+
+    /// The offset to fetch next; `None` once the repair has all batches.
+    #[must_use]
+    pub fn next_offset(&self) -> Option<Offset> {
+        Some(self.next.max(self.state.log_start())).filter(|next| *next < self.rules.offsets.end)
+    }
+
+    /// Tries to complete the repair from the damaged bytes themselves, which works if only fields
+    /// outside the checksum have changed. Returns whether it did.
+    ///
+    /// # Errors
+    /// When a disk operation fails.
+    pub fn restore_headers(&mut self) -> Result<bool, RepairError> {
+        let RepairScope::Range { damage, remains, .. } = &mut self.scope else { return Ok(false) };
+        let len = damage.bytes.end - damage.bytes.start;
+        if len > MAX_RESTORED_BYTES || self.next != damage.offsets.start {
+            return Ok(false);
+        }
+        let bytes = remains.bytes(damage.bytes.start, len as usize);
+        let bytes = self.state.environment.check_io("read a segment", bytes)?.to_vec();
+        match fill::restore_headers(bytes, &damage.offsets, &self.rules.epochs) {
+            Some(batches) => {
+                Batches::new(&batches).try_for_each(|it| self.push(&it)).map(|()| true)
+            }
+            None => Ok(false),
+        }
+    }
+
+    /// Adds the batches that another replica returned for [`next_offset`](Self::next_offset).
+    ///
+    /// # Errors
+    /// When the first batch is rejected, or a disk operation fails.
+    pub fn accept(&mut self, records: &[u8]) -> Result<(), RepairError> {
+        let start = self.next;
+        for batch in Batches::new(records) {
+            let Some(wanted) = self.next_offset() else { break };
+            match self.accept_batch(&batch, wanted) {
+                Err(RepairError::Rejected(_)) if self.next > start => break,
+                accepted => accepted?,
+            }
+        }
+        if self.next == start && self.next_offset().is_some() {
+            return Err(RepairError::Rejected("it does not have these offsets"));
+        }
+        Ok(())
+    }
+
+    fn accept_batch(&mut self, batch: &Batch<'_>, wanted: Offset) -> Result<(), RepairError> {
+        let (base, end) = (batch.base_offset(), self.rules.offsets.end);
+        batch.verify_crc().map_err(|_| RepairError::Rejected("its copy is damaged too"))?;
+        if base < self.next || base < end && batch.next_offset() > end {
+            return Err(RepairError::Rejected("its batches have other boundaries"));
+        }
+        if base < end && !self.rules.has_expected_epoch(batch) {
+            return Err(RepairError::Rejected("it has records of another leader epoch"));
+        }
+        let RepairScope::Range { damage, remains, is_identical, .. } = &mut self.scope else {
+            if base < end {
+                return self.push(batch);
+            }
+            self.next = end;
+            return Ok(());
+        };
+        let inserted = self.segments.first().map_or(0, |segment| segment.inserted_bytes);
+        let position = damage.bytes.start + inserted;
+        let old = remains.bytes(position, batch.total_bytes());
+        let is_same = is_same_batch(self.state.environment.check_io("read a segment", old)?, batch);
+        let is_same = is_same && *is_identical && base < end;
+        let is_uncompacted = base <= wanted
+            && i64::from(batch.record_count()) == batch.next_offset().0 - base.0
+            && self.state.first_dirty_offset().is_none_or(|dirty| dirty <= base);
+        if !is_same && !is_uncompacted {
+            return Err(match self.state.may_be_compacted() {
+                true => RepairError::CompactedDifferently,
+                false => RepairError::Rejected("it does not have these offsets"),
+            });
+        }
+        *is_identical = is_same;
+        let is_last = is_same && position + batch.total_bytes() as u64 == damage.bytes.end;
+        self.push(batch)?;
+        if is_last {
+            self.next = end;
+        }
+        Ok(())
+    }
+
+    fn push(&mut self, batch: &Batch<'_>) -> Result<(), RepairError> {
+        self.finish_segments_before(batch.base_offset())?;
+        let index = match &mut self.scope {
+            RepairScope::Log { current, .. } => *current,
+            RepairScope::Range { aborts, .. } => {
+                let change = admission::producer_change(batch, batch.base_offset());
+                if matches!(change, ProducerChange::Marker { aborts: true, .. }) {
+                    aborts.push(batch.last_offset());
+                }
+                0
+            }
+        };
+        self.segments.get_mut(index).ok_or(RepairError::Disturbed)?.push(batch.bytes())?;
+        self.next = batch.next_offset();
+        Ok(())
+    }
+
+    /// In a rebuild, finishes the segments that end at or before `offset`.
+    fn finish_segments_before(&mut self, offset: Offset) -> Result<(), RepairError> {
+        let RepairScope::Log { current, producers } = &mut self.scope else { return Ok(()) };
+        loop {
+            let next = self.segments.get(*current + 1);
+            let end = next.map_or(self.rules.offsets.end, |next| next.source.base_offset);
+            let Some(segment) = self.segments.get_mut(*current).filter(|_| end <= offset) else {
+                return Ok(());
+            };
+            segment.finish(Vec::new(), Some(&mut *producers))?;
+            *current += 1;
+        }
+    }
+
+    /// Gives up the records from [`next_offset`](Self::next_offset) to the end of `lost`, if `lost`
+    /// contains that offset, and covers their offsets with empty batches. Returns those offsets.
+    ///
+    /// # Errors
+    /// When a disk operation fails.
+    pub fn skip(&mut self, lost: &Range<Offset>) -> Result<Option<Range<Offset>>, RepairError> {
+        let Some(start) = self.next_offset().filter(|next| lost.contains(next)) else {
+            return Ok(None);
+        };
+        let offsets = start..lost.end.min(self.rules.offsets.end);
+        if offsets.end < self.rules.offsets.end && self.state.may_be_compacted() {
+            return Ok(None);
+        }
+        let batches = fill::placeholders(&offsets, &self.rules.epochs, &self.known_aborts());
+        let batches = batches.ok_or(RepairError::TooLarge)?;
+        Batches::new(&batches).try_for_each(|batch| self.push(&batch))?;
+        Ok(Some(offsets))
+    }
+
+    /// The transaction index of the first segment. An inserted segment finds that of the missing
+    /// one under its name.
+    fn known_aborts(&self) -> Vec<AbortedTransaction> {
+        let entries = |index: &mut TransactionIndex| {
+            let mut entries = Vec::new();
+            index.collect(Offset(i64::MIN), Offset(i64::MAX), &mut entries);
+            entries
+        };
+        self.segments.first().map(|it| it.source.with_transactions(entries)).unwrap_or_default()
+    }
+
+    /// Whether [`commit`](Self::commit) would make progress. A part of a range is enough in a log
+    /// that is not compacted: the rest may come from a replica that needs this part first.
+    #[must_use]
+    pub fn can_commit(&self) -> bool {
+        self.next_offset().is_none()
+            || self.next > self.rules.offsets.start && !self.state.may_be_compacted()
+    }
+
+    /// Whether the new segment has reached `segment.bytes`, so that the repair should be committed
+    /// and go on in another segment.
+    #[must_use]
+    pub fn is_segment_full(&self) -> bool {
+        let limit = u64::from(self.state.config.load().segment_bytes);
+        let is_full = |it: &SegmentRewrite| it.replaced.is_empty() && it.inserted_bytes >= limit;
+        self.can_commit() && self.segments.first().is_some_and(is_full)
+    }
+
+    /// Swaps the repaired segments in, and quarantines the damaged bytes. Returns the offsets that
+    /// were replaced.
+    ///
+    /// # Errors
+    /// [`RepairError`]; the log is then as it was, unless its directory has gone offline.
+    pub fn commit(mut self) -> Result<Range<Offset>, RepairError> {
+        if !self.can_commit() {
+            return Err(RepairError::Rejected("the repair is incomplete"));
+        }
+        let is_complete = self.next_offset().is_none();
+        let end = if is_complete { self.rules.offsets.end } else { self.next };
+        self.finish_segments_before(end)?;
+        let known = self.known_aborts();
+        if let RepairScope::Range { damage, aborts, .. } = &self.scope
+            && let Some(segment) = self.segments.first_mut()
+        {
+            if is_complete {
+                segment.quarantine(damage)?;
+            } else {
+                // The damaged bytes stay, so that the rest of the range is still seen as damage.
+                segment.replaced.end = segment.replaced.start;
+            }
+            let is_known = |marker: &Offset| known.iter().any(|it| it.last_offset == *marker);
+            let mut producers = match aborts.iter().all(is_known) {
+                true => None,
+                false => Some(rewrite::producers_before(&self.state, damage.segment)?),
+            };
+            segment.finish(known, producers.as_mut())?;
+        } else {
+            for segment in &self.segments {
+                let damage = segment.source.integrity.damage.lock().clone();
+                damage.iter().try_for_each(|range| segment.quarantine(range))?;
+            }
+        }
+        let offsets = self.rules.offsets.start..end;
+        self.swap_in(&offsets)?;
+        Ok(offsets)
+    }
+
+    fn swap_in(&mut self, offsets: &Range<Offset>) -> Result<(), RepairError> {
+        let state = Arc::clone(&self.state);
+        let _no_compaction = state.compacting.try_lock().ok_or(RepairError::Disturbed)?;
+        state.move_tail_mark()?;
+        let is_rebuild = matches!(self.scope, RepairScope::Log { .. });
+        if is_rebuild {
+            // The other replica may have compacted less. The checkpoint is lowered to 0 rather than
+            // removed, because it also tells that the log has gaps.
+            state.update_checkpoints(|marks| marks.first_dirty = Some(Offset::ZERO));
+            state.write_checkpoint(CheckpointFile::FirstDirty, DurabilityLevel::PowerLoss)?;
+        }
+        let is_damaged = |it: &SegmentRewrite| !it.source.integrity.damage.lock().is_empty();
+        self.segments.sort_by_key(is_damaged);
+        state.with_segments_locked(|| {
+            state.ensure_available()?;
+            let current = state.segments.load_full();
+            let is_current =
+                |it: &SegmentRewrite| current.iter().any(|is| Arc::ptr_eq(is, &it.source));
+            if state.truncation_count() != self.truncation_count
+                || !self.segments.iter().all(is_current)
+            {
+                return Err(RepairError::Disturbed);
+            }
+            let environment = &state.environment;
+            for segment in self.segments.iter().filter(|_| is_rebuild) {
+                // It may hold an open transaction whose marker the other replica has removed.
+                let snapshot = segment.source.path(SegmentFileKind::Snapshot);
+                if snapshot.exists() {
+                    let removed = environment.disk.remove_file(&snapshot);
+                    environment.check_io("remove a snapshot", removed)?;
+                }
+            }
+            let swapped = self.segments.iter_mut().try_for_each(|it| it.swap_in(offsets));
+            swapped
+                .map_err(|error| environment.health.take_offline("swap a segment", &error).into())
+        })
+    }
+}
+
+/// Whether damaged bytes are what is left of `batch`: the checksum or the bytes under it are equal.
+fn is_same_batch(remains: &[u8], batch: &Batch<'_>) -> bool {
+    let is_equal = |range: Range<usize>| remains.get(range.clone()) == batch.bytes().get(range);
+    remains.len() == batch.total_bytes()
+        && (is_equal(CRC_POSITION..ATTRIBUTES_POSITION)
+            || is_equal(ATTRIBUTES_POSITION..remains.len()))
+}
+
+/// Adds an empty segment at `base` behind `previous`, for the records of a missing segment.
+fn insert_segment(
+    state: &LogState,
+    previous: &Arc<Segment>,
+    base: Offset,
+) -> Result<(), StorageError> {
+    state.with_segments_locked(|| {
+        state.ensure_available()?;
+        let environment = &state.environment;
+        let mut segments = Vec::clone(&state.segments.load());
+        let Some(index) = segments.iter().position(|it| Arc::ptr_eq(it, previous)) else {
+            return Ok(());
+        };
+        let segment =
+            Segment::new(environment, state.number, Arc::clone(&state.directory), base, 0);
+        let file = environment.disk.open(&segment.path(SegmentFileKind::Log), OpenMode::CreateNew);
+        environment.check_io("create a segment", file)?;
+        segment.sealed.store(true, Ordering::Release);
+        segment.finished.store(true, Ordering::Release);
+        for doubted in [&segment, &**previous] {
+            doubted.integrity.is_suspect.store(true, Ordering::Release);
+        }
+        segments.insert(index + 1, Arc::new(segment));
+        state.segments.store(Arc::new(segments));
+        state.mark_names_dirty();
+        Ok(())
+    })
+}
