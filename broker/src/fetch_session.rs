@@ -99,6 +99,17 @@ impl FetchSession {
         self.next_place += 1;
     }
 
+    /// Adds or updates the partitions of a request. Those of a topic share one copy of its name.
+    fn want_all(&mut self, wanted: &[(FetchPartitionKey, PartitionFetchParams)]) {
+        let mut topic = Text::default();
+        for (key, wanted) in wanted {
+            if key.topic != topic {
+                topic = key.topic.detach();
+            }
+            self.want(FetchPartitionKey { topic: topic.clone(), ..*key }, *wanted);
+        }
+    }
+
     fn forget(&mut self, key: &FetchPartitionKey) {
         if let Some(place) = self.places.remove(key) {
             self.order.remove(&place);
@@ -250,10 +261,7 @@ impl FetchSessionCache {
         }
         let id = state.fresh_id();
         let mut session = FetchSession::new(id, asked.by_id, now);
-        for (key, wanted) in &asked.wanted {
-            // A copy of the name: a slice would keep the request's frame in memory.
-            session.want(FetchPartitionKey { topic: key.topic.detach(), ..key.clone() }, *wanted);
-        }
+        session.want_all(&asked.wanted);
         let session = Arc::new(Mutex::new(session));
         state.partitions += partitions;
         state.sessions.insert(id, CachedFetchSession { session: session.clone(), partitions });
@@ -278,9 +286,7 @@ impl FetchSessionCache {
         }
         session.next_epoch = if epoch == i32::MAX { 1 } else { epoch + 1 };
         session.used_at = now;
-        for (key, wanted) in asked.wanted {
-            session.want(FetchPartitionKey { topic: key.topic.detach(), ..key }, wanted);
-        }
+        session.want_all(&asked.wanted);
         asked.forgotten.iter().for_each(|key| session.forget(key));
         let wanted = session.wanted();
         drop(session);

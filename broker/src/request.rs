@@ -149,6 +149,8 @@ pub enum RequestRejection {
     UnsupportedVersion(ApiKey, i16),
     /// The bytes are no such request.
     Malformed(DecodeError),
+    /// The request exceeds a limit on its arrays.
+    TooLarge(ApiKey),
     /// The answer cannot be written in this version.
     Unwritable(ApiKey, EncodeError),
     /// The client has to log in first.
@@ -167,6 +169,11 @@ impl fmt::Display for RequestRejection {
                 write!(f, "{key:?} is not served in version {version}")
             }
             Self::Malformed(error) => write!(f, "malformed request: {error}"),
+            Self::TooLarge(key) => write!(
+                f,
+                "the {key:?} request has too many array elements, or repeats long names for too \
+                 many; split it into smaller requests (see docs/limits.md)"
+            ),
             Self::Unwritable(key, error) => write!(f, "cannot write a {key:?} answer: {error}"),
             Self::NotLoggedIn(key) => write!(f, "{key:?} before the client has logged in"),
             Self::UnacknowledgedFailure => f.write_str("a produce with acks=0 failed"),
@@ -274,9 +281,12 @@ impl RequestContext {
     /// Reads the body of a request.
     ///
     /// # Errors
-    /// [`RequestRejection::Malformed`].
+    /// [`RequestRejection::Malformed`] or [`RequestRejection::TooLarge`].
     pub fn decode<R: Request>(&self, mut body: Reader) -> Result<R, RequestRejection> {
-        R::read(&mut body, self.version).map_err(RequestRejection::Malformed)
+        R::read(&mut body, self.version).map_err(|error| match error {
+            DecodeError::TooMuchMemory => RequestRejection::TooLarge(R::KEY),
+            error => RequestRejection::Malformed(error),
+        })
     }
 
     /// The frame of an answer in the version of the request.

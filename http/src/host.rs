@@ -14,11 +14,18 @@ use crate::connection::ClientConnection;
 use crate::error::Failure;
 use milena_broker::broker::Broker;
 
+/// The longest host name with a port, in bytes. Every link of a response repeats it.
+const MAX_HOST_BYTES: usize = 255 + ":65535".len();
+
 /// Accepts requests whose host is an IP address, `localhost`, an advertised name, or missing.
 ///
 /// Any name is accepted with TLS, because the browser has found it in the certificate of this node,
 /// and where clients log in, because the browser has no password for the page's host name.
 pub async fn check(State(broker): State<Arc<Broker>>, request: Request, next: Next) -> Response {
+    if request.headers().get(HOST).is_some_and(|host| host.len() > MAX_HOST_BYTES) {
+        let message = format!("the header Host has more than {MAX_HOST_BYTES} bytes");
+        return Failure::bad_request(message).into_response();
+    }
     let client = request.extensions().get::<Arc<ClientConnection>>();
     if client.is_some_and(|client| client.is_encrypted || client.requires_login) {
         return next.run(request).await;

@@ -10,6 +10,7 @@ use futures_util::stream::{Stream, StreamExt, once};
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use crate::error::Failure;
 use crate::request_context::HttpRequestContext;
 
 /// The links of a resource.
@@ -117,4 +118,23 @@ impl HttpRequestContext {
     pub fn list<T>(&self, kind: &'static str, path: &str, data: Vec<T>) -> List<T> {
         List::new(kind, self.url(path), data)
     }
+}
+
+/// The most bytes of group and member ids in a list, counted once for each row.
+const MAX_REPEATED_ID_BYTES: usize = 32 << 20;
+
+/// Checks the ids that a list repeats in its rows, given as their length for each row. Clients
+/// choose them, up to 32 kB each.
+///
+/// # Errors
+/// 422 above the limit.
+pub fn check_repeated_ids(rows: impl Iterator<Item = usize>) -> Result<(), Failure> {
+    let bytes: usize = rows.sum();
+    if bytes <= MAX_REPEATED_ID_BYTES {
+        return Ok(());
+    }
+    Err(Failure::unprocessable(format!(
+        "the list would repeat {bytes} bytes of group and member ids, and the limit is \
+         {MAX_REPEATED_ID_BYTES}; request single partitions, or use shorter ids"
+    )))
 }

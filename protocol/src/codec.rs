@@ -13,6 +13,9 @@
 //! divided by the smallest encoding of an element, and the memory for all arrays of a frame is
 //! limited to [`MEMORY_FACTOR`] × the frame; for answers, which come from a broker that the client
 //! has chosen, to [`ANSWER_MEMORY_FACTOR`] × the frame. No input causes a panic.
+//!
+//! [`Reader::of_request`] also limits the number of array elements, because a broker does work and
+//! builds a part of the response for each, however few bytes it has.
 
 use std::fmt;
 
@@ -31,6 +34,15 @@ pub const ANSWER_MEMORY_FACTOR: usize = 64;
 pub const MEMORY_SLACK_BYTES: usize = 64 * 1024;
 /// The most tagged fields in one struct.
 pub const MAX_TAGGED_FIELDS: u32 = 64;
+/// The most elements in one array of a request, as in Apache Kafka.
+pub const MAX_ARRAY_ELEMENTS: usize = 1_000_000;
+/// The most elements in all arrays of a request together.
+pub const MAX_REQUEST_ELEMENTS: usize = 2_000_000;
+/// The longest string, in bytes, that does not count towards [`MAX_REPEATED_NAME_BYTES`].
+pub const LONGEST_PLAIN_NAME_BYTES: usize = 255;
+/// The most bytes of long names in a request, each counted once for every element below it: a
+/// topic's name is hashed, compared or copied for each of its partitions.
+pub const MAX_REPEATED_NAME_BYTES: usize = 16 << 20;
 /// Record bytes of at least this size are added to a frame without a copy.
 const SPLICE_MIN_BYTES: usize = 512;
 
@@ -196,6 +208,53 @@ impl PartialEq<&str> for Text {
 pub struct Reader {
     frame: Bytes,
     memory_left: usize,
+    elements: ElementBudget,
+}
+
+/// What is left of the limits on the array elements of a frame.
+#[derive(Clone, Copy, Debug)]
+struct ElementBudget {
+    max_per_array: usize,
+    elements_left: usize,
+    repeated_bytes_left: usize,
+    /// The bytes of long strings in the enclosing array elements; `None` outside arrays.
+    long_name_bytes: Option<usize>,
+}
+
+impl ElementBudget {
+    const UNLIMITED: Self = Self {
+        max_per_array: usize::MAX,
+        elements_left: usize::MAX,
+        repeated_bytes_left: usize::MAX,
+        long_name_bytes: None,
+    };
+
+    const OF_REQUEST: Self = Self {
+        max_per_array: MAX_ARRAY_ELEMENTS,
+        elements_left: MAX_REQUEST_ELEMENTS,
+        repeated_bytes_left: MAX_REPEATED_NAME_BYTES,
+        long_name_bytes: None,
+    };
+
+    fn note_string(&mut self, length: usize) {
+        if length > LONGEST_PLAIN_NAME_BYTES
+            && let Some(bytes) = &mut self.long_name_bytes
+        {
+            *bytes += length;
+        }
+    }
+
+    fn charge_array(&mut self, count: usize) -> Result<(), DecodeError> {
+        let repeated_bytes = count.saturating_mul(self.long_name_bytes.unwrap_or(0));
+        if count > self.max_per_array.min(self.elements_left)
+            || repeated_bytes > self.repeated_bytes_left
+        {
+            return Err(DecodeError::TooMuchMemory);
+        }
+        self.elements_left -= count;
+        self.repeated_bytes_left -= repeated_bytes;
+        Ok(())
+    }
 }
 
 impl Reader {
@@ -203,6 +262,14 @@ impl Reader {
     #[must_use]
     pub fn new(frame: Bytes) -> Self {
         Self::with_factor(frame, MEMORY_FACTOR)
+    }
+
+    /// A reader over the request of a client. Beyond [`MAX_ARRAY_ELEMENTS`],
+    /// [`MAX_REQUEST_ELEMENTS`] or [`MAX_REPEATED_NAME_BYTES`], decoding fails with
+    /// [`DecodeError::TooMuchMemory`].
+    #[must_use]
+    pub fn of_request(frame: Bytes) -> Self {
+        Self { elements: ElementBudget::OF_REQUEST, ..Self::new(frame) }
     }
 
     /// A reader over the answer of a broker.
@@ -213,7 +280,7 @@ impl Reader {
 
     fn with_factor(frame: Bytes, factor: usize) -> Self {
         let memory_left = frame.len().saturating_mul(factor).saturating_add(MEMORY_SLACK_BYTES);
-        Self { frame, memory_left }
+        Self { frame, memory_left, elements: ElementBudget::UNLIMITED }
     }
 
     /// The number of bytes left to read.
@@ -323,11 +390,11 @@ impl Reader {
             previous = Some(tag);
             let size = self.uvarint()? as usize;
             let body = self.take(size)?;
-            let mut field = Reader { frame: body, memory_left: self.memory_left };
+            let mut field = Reader { frame: body, ..*self };
             if known(tag, &mut field)? && field.remaining() != 0 {
                 return Err(DecodeError::BadTaggedField);
             }
-            self.memory_left = field.memory_left;
+            (self.memory_left, self.elements) = (field.memory_left, field.elements);
         }
         Ok(())
     }
@@ -619,7 +686,12 @@ macro_rules! counted {
             ) -> Result<Option<Self>, DecodeError> {
                 match reader.length(context.flexible, $short)? {
                     None => Ok(None),
-                    Some(length) => reader.take(length).and_then($make).map(Some),
+                    Some(length) => {
+                        if $short {
+                            reader.elements.note_string(length);
+                        }
+                        reader.take(length).and_then($make).map(Some)
+                    }
                 }
             }
         }
@@ -705,11 +777,15 @@ impl<T: Wire> Nullable for Vec<T> {
             return Err(DecodeError::BadLength);
         }
         reader.charge(count.saturating_mul(size_of::<T>()))?;
+        reader.elements.charge_array(count)?;
+        let enclosing = reader.elements.long_name_bytes;
         let element = Context { nullable: false, ..context };
         let mut items = Vec::with_capacity(count);
         for _ in 0..count {
+            reader.elements.long_name_bytes = Some(enclosing.unwrap_or(0));
             items.push(T::decode(reader, element)?);
         }
+        reader.elements.long_name_bytes = enclosing;
         Ok(Some(items))
     }
 }

@@ -17,6 +17,7 @@ use serde_json::Value;
 use crate::input::Input;
 use crate::json::JsonWriter;
 use crate::misfit::Misfit;
+use crate::names::full_name;
 use crate::{calendar, decimal};
 
 /// The largest scale of a decimal. A schema with another one means plain bytes.
@@ -294,7 +295,7 @@ impl SchemaParser {
         let name = name.rsplit('.').next().unwrap_or_default();
         // The types within a type may use it.
         let index = self.add(Type::Null);
-        let name = if namespace.is_empty() { name.into() } else { format!("{namespace}.{name}") };
+        let name = full_name(namespace, name)?;
         self.names.insert(name, index);
         let items = |name| part(name).map(|part| part.as_array().map_or(&[][..], Vec::as_slice));
         let parsed = match kind {

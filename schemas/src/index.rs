@@ -45,6 +45,12 @@ pub struct SchemaVersion {
 /// A place in the index.
 type Place = (Arc<str>, i32);
 
+/// The value of a record that deletes the versions of a subject up to this one.
+#[derive(Deserialize)]
+struct SubjectDeletion {
+    version: i32,
+}
+
 /// All versions.
 #[derive(Debug, Default)]
 pub struct SchemaIndex {
@@ -119,8 +125,7 @@ impl SchemaIndex {
             }
             "DELETE_SUBJECT" => {
                 let last = value.and_then(|value| {
-                    let value: serde_json::Value = serde_json::from_slice(value).ok()?;
-                    i32::try_from(value.get("version")?.as_i64()?).ok()
+                    serde_json::from_slice::<SubjectDeletion>(value).ok().map(|it| it.version)
                 });
                 let subject: Arc<str> = key.subject.into();
                 let Some(last) = last.filter(|last| *last >= 0) else { return };

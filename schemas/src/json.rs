@@ -29,7 +29,8 @@ impl JsonWriter {
         String::from_utf8(self.text).unwrap_or_default()
     }
 
-    fn check_room(&self, bytes: usize) -> Result<(), Misfit> {
+    /// Fails if this many more bytes would exceed the limit.
+    pub fn check_room(&self, bytes: usize) -> Result<(), Misfit> {
         if self.text.len() + bytes > self.limit {
             return Err(format!("its JSON has more than {} bytes", self.limit).into());
         }

@@ -22,4 +22,5 @@ mod input;
 mod json;
 mod loading;
 mod misfit;
+mod names;
 mod protobuf;

@@ -88,6 +88,8 @@ impl Schema {
             Self::Json => {
                 const NO_JSON: &str = "it is no JSON";
                 let text = std::str::from_utf8(payload.data()).map_err(|_| NO_JSON)?;
+                // Before it is parsed into a tree, which can take 100 times its size.
+                out.check_room(text.len())?;
                 if text.contains(['\n', '\r']) {
                     out.value(serde_json::from_str::<Value>(text).map_err(|_| NO_JSON)?)?;
                 } else {

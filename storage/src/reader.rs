@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use milena_protocol::record::batch::{Batch, TimestampType};
+use milena_protocol::record::run::{Batches, Tail};
 
 use crate::admission::{self, AdmittedBatch, AppendOrigin};
 use crate::derived::aborted::AbortedSearch;
@@ -89,6 +90,11 @@ impl ReadSlice {
     }
 
     fn aborted_search(&self, upper: Offset) -> AbortedSearch<'_> {
+        // Only up to the end of these records: the rest of the log may have millions.
+        let mut batches = Batches::new(&self.records);
+        let end = batches.by_ref().map(|batch| batch.next_offset()).max();
+        let end = end.filter(|_| matches!(batches.tail(), Tail::Clean | Tail::Partial));
+        let upper = end.map_or(upper, |end| end.min(upper));
         AbortedSearch { from: self.first_offset, upper, records: Some(&self.records) }
     }
 }

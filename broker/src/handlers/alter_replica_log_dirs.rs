@@ -1,6 +1,7 @@
 //! AlterReplicaLogDirs (34), versions 1–2: moves replicas between the data directories of this
 //! broker. The answer does not wait for the copies.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use milena_protocol::api::alter_replica_log_dirs::{
@@ -41,13 +42,15 @@ fn answer(
     begin: impl Fn(&Text, PartitionIndex, &Text) -> ErrorCode,
 ) -> AlterReplicaLogDirsResponse {
     let mut results: Vec<AlterReplicaLogDirsTopicResult> = Vec::new();
+    let mut positions = BTreeMap::new();
     for directory in &request.dirs {
         for topic in &directory.topics {
             let partitions = topic.partitions.iter().map(|index| {
                 let error_code = begin(&topic.name, *index, &directory.path);
                 AlterReplicaLogDirsPartitionResult { partition_index: *index, error_code }
             });
-            match results.iter_mut().find(|known| known.topic_name == topic.name) {
+            let position = *positions.entry(&topic.name).or_insert(results.len());
+            match results.get_mut(position) {
                 Some(known) => known.partitions.extend(partitions),
                 None => results.push(AlterReplicaLogDirsTopicResult {
                     topic_name: topic.name.clone(),

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use milena_cluster::group::GroupRequest;
+use milena_cluster::request_limits::check_partitions;
 use milena_protocol::api::alter_share_group_offsets::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestTopic,
     AlterShareGroupOffsetsResponse, AlterShareGroupOffsetsResponsePartition,
@@ -75,6 +76,14 @@ async fn alter(
         .and_then(|()| groups::check(broker, context, AclOperation::Read, &group));
     if let Err(code) = checked {
         return refused(code);
+    }
+    let sizes = request.topics.iter().map(|it| (it.topic_name.len(), it.partitions.len()));
+    if let Err(message) = check_partitions(&group, sizes) {
+        let error_message = Some(message.into());
+        return AlterShareGroupOffsetsResponse {
+            error_message,
+            ..refused(ErrorCode::INVALID_REQUEST)
+        };
     }
     let may_read = |topic: &AlterShareGroupOffsetsRequestTopic| {
         resolve::check(broker, context, AclOperation::Read, &topic.topic_name).is_ok()

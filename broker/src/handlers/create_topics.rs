@@ -61,8 +61,11 @@ async fn decide(
     let decided = client_change::decide(&broker, &context, move |controller, _| {
         let (ControllerDecision { records, answer }, wait) =
             mutations.spend(|quota| controller.create_topics_within(&new, validate_only, quota));
-        let described = new.iter().map(|topic| controller.describe_new_topic(topic));
-        let answer: Vec<_> = answer.into_iter().zip(described).collect();
+        let describe = |(result, topic): (Result<_, _>, &NewTopic)| {
+            let described = result.is_ok().then(|| controller.describe_new_topic(topic));
+            (result, described.unwrap_or_default())
+        };
+        let answer: Vec<_> = answer.into_iter().zip(&new).map(describe).collect();
         ControllerDecision { records, answer: (answer, wait) }
     })
     .await;

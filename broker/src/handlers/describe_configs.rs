@@ -8,10 +8,12 @@ use milena_cluster::configs::{
     describe_topic,
 };
 use milena_cluster::controller::topics::check_name;
+use milena_cluster::request_limits::{MAX_BROKER_RESOURCES, MAX_DESCRIBED_GROUPS};
 use milena_protocol::api::describe_configs::{
     DescribeConfigsConfig, DescribeConfigsRequest, DescribeConfigsResource,
     DescribeConfigsResponse, DescribeConfigsResult, DescribeConfigsSynonym,
 };
+use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 
@@ -29,6 +31,30 @@ const GROUP: i8 = 32;
 /// The longest text that one setting can have in the protocol.
 const MAX_PART_BYTES: usize = 32_000;
 
+/// Counts the resources of a request that have a configuration under countless names.
+#[derive(Default)]
+struct ResourceCounts {
+    brokers: usize,
+    groups: usize,
+}
+
+impl ResourceCounts {
+    fn add(&mut self, kind: i8) -> Result<(), (ErrorCode, String)> {
+        let (count, limit, what) = match kind {
+            BROKER | BROKER_LOGGER => (&mut self.brokers, MAX_BROKER_RESOURCES, "brokers"),
+            GROUP | CLIENT_METRICS => {
+                (&mut self.groups, MAX_DESCRIBED_GROUPS, "groups and subscriptions")
+            }
+            _ => return Ok(()),
+        };
+        *count += 1;
+        if *count <= limit {
+            return Ok(());
+        }
+        Err((ErrorCode::POLICY_VIOLATION, format!("A request may describe {limit} {what}.")))
+    }
+}
+
 /// Describes the configuration of each resource.
 pub async fn handle(
     broker: Arc<Broker>,
@@ -43,12 +69,15 @@ pub async fn handle(
     };
     // Each resource once: a small request must not cause a huge answer.
     let mut seen = BTreeSet::new();
+    let mut counts = ResourceCounts::default();
     let results = request
         .resources
         .into_iter()
         .filter(|asked| seen.insert((asked.resource_type, asked.resource_name.clone())))
         .map(|asked| {
-            let found = describe(&broker, &context, &resolver, &asked, show);
+            let found = counts
+                .add(asked.resource_type)
+                .and_then(|()| describe(&broker, &context, &resolver, &asked, show));
             let (error_code, error_message, configs) = match found {
                 Ok(configs) => (ErrorCode::NONE, None, configs),
                 Err((code, message)) => (code, Some(message.into()), Vec::new()),
@@ -204,7 +233,7 @@ impl DescribeOptions {
         let documentation = described
             .declaration
             .filter(|_| self.documentation)
-            .map(|declaration| declaration.doc.into());
+            .map(|declaration| Text::from_static(declaration.doc));
         DescribeConfigsConfig {
             name: described.name.into(),
             value: described.value.map(Into::into),

@@ -1,6 +1,7 @@
 //! DescribeDelegationToken (41), versions 1–3: the delegation tokens that a client may see, with
 //! their secrets (KIP-48).
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use milena_auth::sasl::token::TokenKey;
@@ -39,7 +40,7 @@ fn describe(
     }
     let key = broker.token_key.as_ref().ok_or(ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED)?;
     let name = |kind: &str, name: &str| format!("{kind}:{name}");
-    let owners: Option<Vec<String>> = request.owners.as_ref().map(|owners| {
+    let owners: Option<BTreeSet<String>> = request.owners.as_ref().map(|owners| {
         owners.iter().map(|owner| name(&owner.principal_type, &owner.principal_name)).collect()
     });
     let belongs_to = |token: &DelegationTokenRecord, principal: &str| {
@@ -48,9 +49,9 @@ fn describe(
     let own_name = requester.principal.to_string();
     let may_see = |token: &&DelegationTokenRecord| {
         let allows = |operation, resource| broker.authorizer.sees(requester, operation, resource);
-        let is_wanted = owners
-            .as_ref()
-            .is_none_or(|owners| owners.iter().any(|owner| belongs_to(token, owner)));
+        let is_wanted = owners.as_ref().is_none_or(|owners| {
+            token.renewers.iter().chain([&token.owner]).any(|name| owners.contains(name.as_str()))
+        });
         is_wanted
             && (belongs_to(token, &own_name)
                 || allows(AclOperation::Describe, AclResource::DelegationToken(&token.token_id))

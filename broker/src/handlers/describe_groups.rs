@@ -10,6 +10,7 @@ use milena_protocol::api::describe_groups::{
 };
 
 use super::groups;
+use super::repeats;
 use crate::broker::Broker;
 use crate::request::RequestContext;
 use crate::security::AclOperation;
@@ -21,7 +22,7 @@ pub async fn handle(
     request: DescribeGroupsRequest,
 ) -> DescribeGroupsResponse {
     let mut groups = Vec::with_capacity(request.groups.len());
-    for group in request.groups {
+    for group in repeats::distinct(request.groups) {
         let asked = GroupRequest::Describe(groups::caller(&context), group.clone());
         let described = groups::ask(&broker, &context, AclOperation::Describe, &group, asked).await;
         let mut described = described.unwrap_or_else(|error_code| DescribeGroupsGroup {

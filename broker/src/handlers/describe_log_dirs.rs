@@ -1,6 +1,6 @@
 //! DescribeLogDirs (35), versions 1–5: the sizes of directories and partitions on disk.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use milena_protocol::api::describe_log_dirs::{
@@ -25,9 +25,12 @@ pub async fn handle(
         let error_code = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
         return DescribeLogDirsResponse { error_code, ..Default::default() };
     }
-    let wanted: Option<HashMap<Text, Vec<PartitionIndex>>> = request
-        .topics
-        .map(|topics| topics.into_iter().map(|topic| (topic.topic, topic.partitions)).collect());
+    let wanted: Option<HashMap<Text, BTreeSet<PartitionIndex>>> = request.topics.map(|topics| {
+        topics
+            .into_iter()
+            .map(|topic| (topic.topic, BTreeSet::from_iter(topic.partitions)))
+            .collect()
+    });
     let is_wanted = |topic: &Text, index: PartitionIndex| {
         wanted
             .as_ref()

@@ -10,9 +10,10 @@ use milena_protocol::api::describe_quorum::{
     DescribeQuorumTopicResponse,
 };
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::PartitionIndex;
+use milena_protocol::ids::{PartitionIndex, Uuid};
 
 use super::forward;
+use super::repeats::NamedPartitions;
 use crate::broker::Broker;
 use crate::drivers::metadata_log::TOPIC;
 use crate::request::RequestContext;
@@ -41,13 +42,15 @@ async fn decide(
         Err(error_code) => return DescribeQuorumResponse { error_code, ..Default::default() },
     };
     let view = broker.controller.quorum();
-    let topics = request.topics.iter().map(|topic| DescribeQuorumTopicResponse {
-        topic_name: topic.topic_name.clone(),
-        partitions: topic
-            .partitions
-            .iter()
-            .map(|asked| described(&topic.topic_name, asked.partition_index, &response))
-            .collect(),
+    let mut named = NamedPartitions::default();
+    let topics = request.topics.iter().map(|topic| {
+        let mut indexes: Vec<_> = topic.partitions.iter().map(|it| it.partition_index).collect();
+        named.retain_new(&topic.topic_name, Uuid::ZERO, &mut indexes);
+        let partitions = indexes.iter().map(|it| described(&topic.topic_name, *it, &response));
+        DescribeQuorumTopicResponse {
+            topic_name: topic.topic_name.clone(),
+            partitions: partitions.collect(),
+        }
     });
     let nodes = view.members.iter().map(node).collect();
     DescribeQuorumResponse { topics: topics.collect(), nodes, ..Default::default() }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use milena_cluster::group::{GroupRequest, SharePartitions};
+use milena_cluster::request_limits::check_partitions;
 use milena_cluster::share::state::{SharePartitionKey, ShareStateSummary};
 use milena_protocol::api::describe_share_group_offsets::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
@@ -20,6 +21,7 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
 
+use super::repeats::NamedOffsets;
 use super::{end_offsets, groups, resolve};
 use crate::broker::Broker;
 use crate::request::RequestContext;
@@ -37,7 +39,15 @@ pub async fn handle(
     request: DescribeShareGroupOffsetsRequest,
 ) -> DescribeShareGroupOffsetsResponse {
     let mut groups = Vec::with_capacity(request.groups.len());
-    for asked in request.groups {
+    let mut named = NamedOffsets::default();
+    for mut asked in request.groups {
+        if asked.topics.is_none() && !named.add_whole_group(&asked.group_id) {
+            continue;
+        }
+        let partitions = named.of_group(&asked.group_id);
+        for topic in asked.topics.iter_mut().flatten() {
+            partitions.retain_new(&topic.topic_name, Uuid::ZERO, &mut topic.partitions);
+        }
         let group_id = asked.group_id.clone();
         let described = describe(&broker, &context, asked).await;
         groups.push(described.unwrap_or_else(|error_code| {
@@ -64,6 +74,8 @@ async fn describe(
         Some(topics) => topics,
         None => known_topics(broker, context, &group_id).await?,
     };
+    let sizes = asked.iter().map(|topic| (topic.topic_name.len(), topic.partitions.len()));
+    check_partitions(&group_id, sizes).map_err(|_| ErrorCode::INVALID_REQUEST)?;
     let mut topics = Vec::with_capacity(asked.len());
     for topic in asked {
         topics.push(describe_topic(broker, context, &group_id, topic).await);

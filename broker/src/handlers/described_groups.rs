@@ -8,6 +8,7 @@ use milena_cluster::group::{Answer, GroupRequest};
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 
+use super::repeats;
 use super::{groups, resolve};
 use crate::broker::Broker;
 use crate::request::RequestContext;
@@ -63,7 +64,7 @@ pub async fn describe<G: DescribedGroup>(
     ask: fn(Text) -> GroupRequest,
 ) -> Vec<G> {
     let mut described = Vec::with_capacity(group_ids.len());
-    for id in group_ids {
+    for id in repeats::distinct(group_ids) {
         let found = match is_served {
             Ok(()) => {
                 groups::ask(broker, context, AclOperation::Describe, &id, ask(id.clone())).await

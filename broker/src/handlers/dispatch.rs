@@ -39,7 +39,7 @@ pub fn read_header(
     frame: Bytes,
 ) -> Result<IncomingRequest, RequestRejection> {
     let frame_bytes = frame.len();
-    let mut body = Reader::new(frame);
+    let mut body = Reader::of_request(frame);
     let header = RequestHeader::read(&mut body).map_err(RequestRejection::Malformed)?;
     let api = ApiKey::from_number(header.api_key)
         .and_then(api_table::find)
@@ -152,7 +152,7 @@ where
     H: FnOnce(&Broker, &RequestContext, R) -> R::Response,
 {
     let IncomingRequest { context, body, .. } = request;
-    let mut time = HandlingTime::new(broker);
+    let mut time = HandlingTime::of_request(broker, &context);
     let request = time.run(|| context.decode::<R>(body))?;
     let response = time.run(|| handle(broker, &context, request));
     Ok(StartedRequest::Done(finish::<R>(broker, &context, response, &time)))
@@ -170,7 +170,7 @@ where
     F: Future<Output = R::Response> + Send,
 {
     let IncomingRequest { context, body, .. } = request;
-    let mut time = HandlingTime::new(broker);
+    let mut time = HandlingTime::of_request(broker, &context);
     let request = time.run(|| context.decode::<R>(body))?;
     Ok(answer_decoded::<R, F>(broker, context, request, time, handle))
 }

@@ -8,6 +8,7 @@
 //! nodes may be followers. A consumer may read from a follower, up to the high watermark that the
 //! follower knows (KIP-392).
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -41,6 +42,8 @@ mod wait;
 
 /// The replica id of a tool, which may read any replica up to the end of its log.
 const DEBUGGING_REPLICA: i32 = -2;
+/// Up to this many partitions, a fetch is not searched for repeated ones.
+const FEW_PARTITIONS: usize = 1_000;
 
 /// The error of the first partition that failed, or NONE.
 #[must_use]
@@ -105,7 +108,8 @@ pub async fn handle(
     };
     let rack = request.rack_id.detach();
     let deadline = Instant::now() + max_wait;
-    let session_request = session_request(request, by_id);
+    let mut session_request = session_request(request, by_id);
+    remove_repeats(&broker, &mut session_request.wanted);
     let session = match broker.sessions.resolve(session_request, Instant::now().into_std()) {
         Ok(session) => session,
         Err(code) => return fault(code),
@@ -174,6 +178,15 @@ fn replica_id(request: &FetchRequest, version: i16) -> NodeId {
 fn full_wait(max_wait_ms: i32) -> Duration {
     let wait_ms = u64::try_from(max_wait_ms).unwrap_or(0);
     Duration::from_millis(if wait_ms > 0 { wait_ms + 1 } else { 0 })
+}
+
+/// Keeps a fetch from costing more than one for all partitions of the broker. Only a fetch that
+/// names more than those pays for the search.
+fn remove_repeats(broker: &Broker, wanted: &mut Vec<(FetchPartitionKey, PartitionFetchParams)>) {
+    if wanted.len() > FEW_PARTITIONS && wanted.len() > broker.replicas.count() {
+        let mut seen = HashSet::new();
+        wanted.retain(|(key, _)| seen.insert(key.clone()));
+    }
 }
 
 fn session_request(request: FetchRequest, by_id: bool) -> FetchSessionRequest {

@@ -4,6 +4,7 @@
 //! The broker that is asked changes the levels of its own loggers; the active controller changes
 //! everything else.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -33,10 +34,10 @@ pub async fn handle(
     let (loggers, mut resources): (Vec<_>, Vec<_>) =
         request.resources.into_iter().partition(|it| it.resource_type == BROKER_LOGGER);
     let validate_only = request.validate_only;
+    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+    loggers.iter().for_each(|logger| *counts.entry(&logger.resource_name).or_default() += 1);
     let changed = loggers.iter().map(|logger| {
-        let has_same_name =
-            |other: &&IncrementalAlterConfigsResource| other.resource_name == logger.resource_name;
-        let is_once = loggers.iter().filter(has_same_name).count() == 1;
+        let is_once = counts.get(&*logger.resource_name) == Some(&1);
         alter_loggers(&broker, &context, logger, is_once, validate_only)
     });
     let mut answered: Vec<_> = changed.collect();

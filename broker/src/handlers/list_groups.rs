@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use milena_cluster::group::{Answer, GroupRequest};
+use milena_cluster::request_limits::MAX_FILTER_NAMES;
 use milena_protocol::api::list_groups::{ListGroupsRequest, ListGroupsResponse};
 use milena_protocol::error_code::ErrorCode;
 
@@ -20,6 +21,9 @@ pub async fn handle(
     context: RequestContext,
     request: ListGroupsRequest,
 ) -> ListGroupsResponse {
+    if request.states_filter.len().max(request.types_filter.len()) > MAX_FILTER_NAMES {
+        return ListGroupsResponse { error_code: ErrorCode::INVALID_REQUEST, ..Default::default() };
+    }
     let LoadedShards { shards, missing: mut fault } = broker.groups.all().await;
     let mut groups = Vec::new();
     for shard in shards {

@@ -6,7 +6,10 @@
 
 use std::sync::Arc;
 
-use milena_cluster::transaction::{TransactionRequest, TransactionResponse, empty_list_response};
+use milena_cluster::request_limits::MAX_FILTER_NAMES;
+use milena_cluster::transaction::{
+    TransactionIdFilter, TransactionRequest, TransactionResponse, empty_list_response,
+};
 use milena_protocol::api::list_transactions::{ListTransactionsRequest, ListTransactionsResponse};
 use milena_protocol::error_code::ErrorCode;
 
@@ -14,17 +17,20 @@ use crate::broker::Broker;
 use crate::drivers::coordinator::LoadedShards;
 use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource};
+use crate::system::blocking::run_blocking_in_place;
 
 /// Lists the transactions that the client may describe.
 pub async fn handle(
     broker: Arc<Broker>,
     context: RequestContext,
-    request: ListTransactionsRequest,
+    mut request: ListTransactionsRequest,
 ) -> ListTransactionsResponse {
-    let mut all = empty_list_response(&request);
-    if !all.error_code.is_none() {
-        return all;
+    let fault = |error_code| ListTransactionsResponse { error_code, ..Default::default() };
+    if request.state_filters.len() > MAX_FILTER_NAMES {
+        return fault(ErrorCode::INVALID_REQUEST);
     }
+    let filter = TransactionIdFilter::take_from(&mut request);
+    let mut all = empty_list_response(&request);
     let LoadedShards { shards, missing } = broker.transactions.all().await;
     all.error_code = missing.unwrap_or(ErrorCode::NONE);
     for shard in shards {
@@ -40,5 +46,9 @@ pub async fn handle(
         let resource = AclResource::TransactionalId(&listed.transactional_id);
         broker.authorizer.sees(&context.peer.requester, AclOperation::Describe, resource)
     });
-    all
+    let listed = std::mem::take(&mut all.transaction_states);
+    match run_blocking_in_place(|| filter.apply(listed)) {
+        Ok(transaction_states) => ListTransactionsResponse { transaction_states, ..all },
+        Err(code) => fault(code),
+    }
 }

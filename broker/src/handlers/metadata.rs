@@ -134,7 +134,10 @@ async fn wait_for_new_leaders(metadata: &MetadataCache, absent: &UnreachableLead
 /// Each topic once: a small request must not cause a huge answer.
 fn distinct(asked: &[MetadataRequestTopic]) -> impl Iterator<Item = &MetadataRequestTopic> {
     let mut seen = BTreeSet::new();
-    asked.iter().filter(move |topic| seen.insert((&topic.name, topic.topic_id)))
+    asked.iter().filter(move |topic| {
+        // The name beside an id is ignored.
+        seen.insert((topic.name.as_ref().filter(|_| !is_by_id(topic)), topic.topic_id))
+    })
 }
 
 /// Refuses topics without a name or with an id before version 12, the first one in which ids can be

@@ -70,6 +70,7 @@ pub mod produce;
 pub mod produce_batches;
 pub mod push_telemetry;
 pub mod quorum;
+pub mod repeats;
 pub mod resolve;
 pub mod sasl;
 pub mod share_acknowledge;

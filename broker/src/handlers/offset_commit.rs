@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use milena_cluster::group::{CommitAnswer, GroupRequest};
+use milena_cluster::request_limits::check_partitions;
 use milena_protocol::api::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestTopic, OffsetCommitResponse,
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
@@ -37,6 +38,11 @@ pub async fn handle(
         let (answer, admitted) = admit(&broker, &context, topic);
         topics.push(answer);
         known.extend(admitted.map(|admitted| (topic_at, admitted)));
+    }
+    // Each record repeats the group's id and the topic's name.
+    let sizes = known.iter().map(|(_, topic)| (topic.name.len(), topic.partitions.len()));
+    if check_partitions(&group, sizes).is_err() {
+        return refused(request, ErrorCode::INVALID_COMMIT_OFFSET_SIZE);
     }
     if !known.is_empty() {
         let sent = known.iter().map(|(_, topic)| topic.clone()).collect();

@@ -3,9 +3,11 @@
 //! Topics and partitions that do not exist, or may not be read, are refused here one by one; the
 //! other rules are in `milena_cluster::group`.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use milena_cluster::group::GroupRequest;
+use milena_cluster::request_limits::check_partitions;
 use milena_protocol::api::offset_delete::{
     OffsetDeleteRequest, OffsetDeleteRequestTopic, OffsetDeleteResponse,
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
@@ -64,6 +66,13 @@ async fn delete(
     if let Err(error_code) = groups::check(broker, context, AclOperation::Delete, &group) {
         return OffsetDeleteResponse { error_code, ..Default::default() };
     }
+    let sizes = request.topics.iter().map(|topic| (topic.name.len(), topic.partitions.len()));
+    if check_partitions(&group, sizes).is_err() {
+        return OffsetDeleteResponse {
+            error_code: ErrorCode::INVALID_REQUEST,
+            ..Default::default()
+        };
+    }
     let (refused, topics): (Vec<_>, Vec<_>) =
         request.topics.into_iter().map(|topic| admit(broker, context, topic)).unzip();
     let topics = topics.into_iter().filter(|topic| !topic.partitions.is_empty()).collect();
@@ -115,8 +124,11 @@ fn admit(
 
 /// Adds the refused partitions to the coordinator's answer, topic by topic.
 fn join(answered: &mut Vec<OffsetDeleteResponseTopic>, refused: Vec<OffsetDeleteResponseTopic>) {
+    let mut positions: BTreeMap<_, _> =
+        answered.iter().map(|it| it.name.clone()).zip(0..).collect();
     for topic in refused.into_iter().filter(|topic| !topic.partitions.is_empty()) {
-        match answered.iter_mut().find(|known| known.name == topic.name) {
+        let position: usize = *positions.entry(topic.name.clone()).or_insert(answered.len());
+        match answered.get_mut(position) {
             Some(known) => known.partitions.extend(topic.partitions),
             None => answered.push(topic),
         }

@@ -8,6 +8,7 @@
 use std::sync::Arc;
 
 use milena_cluster::group::GroupRequest;
+use milena_cluster::request_limits::check_partitions;
 use milena_protocol::api::offset_fetch::{
     OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics, OffsetFetchResponse,
     OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions,
@@ -17,6 +18,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex};
 
 use super::groups;
+use super::repeats::NamedOffsets;
 use super::resolve::{self, TopicKey};
 use crate::broker::Broker;
 use crate::request::RequestContext;
@@ -36,8 +38,11 @@ pub async fn handle(
     let is_stable = request.require_stable;
     if context.version >= 8 {
         let mut answers = Vec::with_capacity(request.groups.len());
-        for group in request.groups {
-            answers.push(fetch(&broker, &context, group, is_stable).await);
+        let mut named = NamedOffsets::default();
+        for mut group in request.groups {
+            if remove_repeats(&mut named, &mut group) {
+                answers.push(fetch(&broker, &context, group, is_stable).await);
+            }
         }
         return OffsetFetchResponse { groups: answers, ..Default::default() };
     }
@@ -49,8 +54,9 @@ pub async fn handle(
         });
         named.collect()
     });
-    let group =
+    let mut group =
         OffsetFetchRequestGroup { group_id: request.group_id, topics, ..Default::default() };
+    remove_repeats(&mut NamedOffsets::default(), &mut group);
     let group = fetch(&broker, &context, group, is_stable).await;
     OffsetFetchResponse {
         topics: group.topics.into_iter().map(as_before_version_8).collect(),
@@ -75,6 +81,10 @@ async fn fetch(
     };
     if let Err(code) = groups::check(broker, context, AclOperation::Describe, &group_id) {
         return fail(group_id, code);
+    }
+    let sizes = asked.topics.iter().flatten().map(|it| (it.name.len(), it.partition_indexes.len()));
+    if check_partitions(&group_id, sizes).is_err() {
+        return fail(group_id, ErrorCode::INVALID_REQUEST);
     }
     let asks_for_all = asked.topics.is_none();
     let mut unknown = Vec::new();
@@ -153,4 +163,15 @@ fn as_before_version_8(topic: OffsetFetchResponseTopics) -> OffsetFetchResponseT
         name: topic.name,
         partitions: topic.partitions.into_iter().map(before).collect(),
     }
+}
+
+/// Removes the partitions that the request has named before. Returns false if the entry asks for
+/// all offsets of its group once more.
+fn remove_repeats(named: &mut NamedOffsets, group: &mut OffsetFetchRequestGroup) -> bool {
+    let Some(topics) = &mut group.topics else { return named.add_whole_group(&group.group_id) };
+    let named = named.of_group(&group.group_id);
+    for topic in topics {
+        named.retain_new(&topic.name, topic.topic_id, &mut topic.partition_indexes);
+    }
+    true
 }

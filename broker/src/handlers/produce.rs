@@ -15,6 +15,7 @@ use milena_protocol::api::produce::{
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp, Uuid};
+use milena_protocol::record::expansion::ExpansionBudget;
 use milena_protocol::record::{Batch, Compression, SharedBatch};
 use milena_storage::{AppendError, StorageError};
 use tokio::time::Instant;
@@ -36,7 +37,7 @@ use crate::replicas::partition::{
 use crate::request::refused_batches::{BatchSequences, NamedPartition};
 use crate::request::{ConnectionPeer, RequestContext};
 use crate::security::AclOperation;
-use crate::system::blocking::run_blocking_in_place;
+use crate::system::blocking::{run_blocking_in_place, run_in_place_if};
 use crate::telemetry::stages;
 
 /// The client id that may write to Kafka's internal topics.
@@ -135,14 +136,15 @@ fn append(
         now: broker.clock.now(),
         verified,
         appends: Vec::new(),
+        expansion: ExpansionBudget::default(),
         hints: LeaderHints::new(broker, &context.peer),
     };
-    let responses = request
-        .topics
-        .into_iter()
-        .enumerate()
-        .map(|(topic_at, topic)| run.topic(topic_at, topic, refused))
-        .collect();
+    let is_costly = context.frame_bytes >= COSTLY_REQUEST_BYTES
+        && request.compressed_bytes() >= COSTLY_REQUEST_BYTES;
+    let topics = request.topics.into_iter().enumerate();
+    let responses = run_in_place_if(is_costly, || {
+        topics.map(|(topic_at, topic)| run.topic(topic_at, topic, refused)).collect()
+    });
     let node_endpoints = run.hints.endpoints().map(node_endpoint).collect();
     let mut response = ProduceResponse { responses, node_endpoints, ..Default::default() };
     if request.acks != -1 || run.appends.is_empty() {
@@ -206,6 +208,7 @@ struct ProduceAppender<'a> {
     now: Timestamp,
     verified: VerificationResults,
     appends: Vec<PendingAppend>,
+    expansion: ExpansionBudget,
     hints: LeaderHints<'a>,
 }
 
@@ -270,6 +273,7 @@ impl ProduceAppender<'_> {
         batch: BatchInRequest,
     ) -> ProducePartitionResponse {
         let records = produced.batch.map_err(|fault| *fault);
+        let records = records.and_then(|records| charge_expansion(&mut self.expansion, records));
         let stored = records.and_then(|records| match batch.error_before {
             Some(code) => self.store_after_refusal(&partition, &records, batch.at, code),
             None => self.store(&partition, &records, batch.at),
@@ -405,13 +409,29 @@ fn node_endpoint(endpoint: AdvertisedEndpoint) -> ProduceNodeEndpoint {
 
 /// A compressed batch from this size on may hold so many records that others would wait for them.
 const COSTLY_FROM_BYTES: usize = 4 * 1024;
+/// The same for the compressed batches of a request together, however small each is.
+const COSTLY_REQUEST_BYTES: usize = 64 * 1024;
 
 /// Whether checking a batch may take longer than the connections of this thread should wait.
 fn is_costly(batch: &Batch<'_>) -> bool {
-    batch.total_bytes() >= COSTLY_FROM_BYTES
-        && batch.attributes().codec() != Some(Compression::None)
+    batch.attributes().codec() != Some(Compression::None)
+        && (batch.total_bytes() >= COSTLY_FROM_BYTES || ExpansionBudget::must_measure(batch))
 }
 
+/// Rejects a batch that decompresses to more than its request has left.
+fn charge_expansion(
+    budget: &mut ExpansionBudget,
+    batch: SharedBatch,
+) -> Result<SharedBatch, AppendFault> {
+    let view = batch.view();
+    if ExpansionBudget::must_measure(&view) && !run_blocking_in_place(|| budget.charge(&view)) {
+        return Err(AppendFault::explained(ErrorCode::MESSAGE_TOO_LARGE, EXPANDS_TOO_FAR));
+    }
+    Ok(batch)
+}
+
+const EXPANDS_TOO_FAR: &str = "the batches of a request may decompress to 1100 times their size \
+                               plus 256 MiB: send smaller requests";
 const NO_TRANSACTION: &str = "the coordinator of its transaction does not let the batch in";
 const FOLLOWS_REFUSED: &str = "the batch before this one was refused: send both again";
 

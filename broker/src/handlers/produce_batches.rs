@@ -81,6 +81,14 @@ impl ProducedBatches {
     pub fn partitions(&self) -> impl Iterator<Item = &PartitionBatch> {
         self.topics.iter().flat_map(|topic| &topic.partitions)
     }
+
+    /// The size of its compressed batches, in bytes.
+    #[must_use]
+    pub fn compressed_bytes(&self) -> usize {
+        let batches = self.partitions().filter_map(|it| Some(it.batch.as_ref().ok()?.view()));
+        let compressed = batches.filter(|it| it.attributes().codec() != Some(Compression::None));
+        compressed.map(|batch| batch.total_bytes()).sum()
+    }
 }
 
 impl PartitionBatch {

@@ -15,29 +15,45 @@ use milena_protocol::message::Message;
 use super::api_table::{self, AnsweringNode};
 use crate::broker::Broker;
 use crate::request::RequestContext;
+use crate::system::blocking::run_in_place_if;
 
 /// How long a request keeps a processor busy, measured only if a quota limits that. Time on the
 /// threads for blocking work is not included.
 #[derive(Debug)]
-pub struct HandlingTime(Option<Duration>);
+pub struct HandlingTime {
+    spent: Option<Duration>,
+    /// Whether the worker's other tasks move to another thread during the work.
+    is_costly: bool,
+}
+
+/// The size from which a request may name so many things that its handler takes milliseconds.
+const COSTLY_FROM_BYTES: usize = 32 * 1024;
 
 impl HandlingTime {
     /// Begins to measure, if a quota needs it.
     #[must_use]
     pub fn new(broker: &Broker) -> Self {
         let is_needed = broker.limits.quotas().are_limited(QuotaKind::Request);
-        Self(is_needed.then_some(Duration::ZERO))
+        Self { spent: is_needed.then_some(Duration::ZERO), is_costly: false }
+    }
+
+    /// As [`Self::new`], and keeps a large request from stalling other connections.
+    #[must_use]
+    pub fn of_request(broker: &Broker, context: &RequestContext) -> Self {
+        Self { is_costly: context.frame_bytes >= COSTLY_FROM_BYTES, ..Self::new(broker) }
     }
 
     /// Measures nothing: the request costs no time.
     #[must_use]
     pub fn free() -> Self {
-        Self(None)
+        Self { spent: None, is_costly: false }
     }
 
     /// Adds the time of a piece of work.
     pub fn run<T>(&mut self, work: impl FnOnce() -> T) -> T {
-        let Some(spent) = &mut self.0 else { return work() };
+        let is_costly = self.is_costly;
+        let work = || run_in_place_if(is_costly, work);
+        let Some(spent) = &mut self.spent else { return work() };
         let began_at = Instant::now();
         let done = work();
         *spent += began_at.elapsed();
@@ -62,7 +78,7 @@ pub fn settle<R: Request>(
     let told_ms = response.throttle_time_ms().map_or(0, |told_ms| *told_ms);
     let told = Duration::from_millis(u64::try_from(told_ms).unwrap_or(0));
     let is_denied = response.error_code() == Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
-    let spent = time.0.filter(|_| is_denied || !is_between_nodes(R::KEY));
+    let spent = time.spent.filter(|_| is_denied || !is_between_nodes(R::KEY));
     let own = spent.map_or(Duration::ZERO, |spent| {
         let quota = broker.limits.quotas().find(QuotaKind::Request, context);
         quota.map_or(Duration::ZERO, |quota| quota.charge(spent.as_secs_f64() * 100.0))

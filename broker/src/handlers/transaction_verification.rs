@@ -119,16 +119,12 @@ pub fn status(
             places.into_iter().map(|one| (one.at, Ok(one.guard))).collect(),
         );
     }
-    let mut topics: Vec<AddPartitionsToTxnTopic> = Vec::new();
-    for UnverifiedPartition { topic: name, partition, .. } in &places {
-        match topics.iter_mut().find(|topic| topic.name == *name) {
-            Some(topic) => topic.partitions.push(partition.index()),
-            None => {
-                let partitions = vec![partition.index()];
-                topics.push(AddPartitionsToTxnTopic { name: name.clone(), partitions });
-            }
-        }
+    let mut by_topic: BTreeMap<Text, Vec<PartitionIndex>> = BTreeMap::new();
+    for UnverifiedPartition { topic, partition, .. } in &places {
+        by_topic.entry(topic.clone()).or_default().push(partition.index());
     }
+    let topic = |(name, partitions)| AddPartitionsToTxnTopic { name, partitions };
+    let topics = by_topic.into_iter().map(topic).collect();
     let transaction = AddPartitionsToTxnTransaction {
         transactional_id: id.clone(),
         producer_id: producer.id,
@@ -209,14 +205,13 @@ async fn ask_once(
     places: &[UnverifiedPartition],
 ) -> VerificationResults {
     let result = transactions::verify_partitions(broker, transaction.clone()).await;
-    let code_of = |name: &Text, index: PartitionIndex| {
-        let topic = result.topic_results.iter().find(|topic| topic.name == *name)?;
-        let mut results = topic.results_by_partition.iter();
-        let found = results.find(|result| result.partition_index == index)?;
-        Some(found.partition_error_code)
-    };
+    let codes = result.topic_results.iter().flat_map(|topic| {
+        let results = topic.results_by_partition.iter();
+        results.map(|it| ((&topic.name, it.partition_index), it.partition_error_code))
+    });
+    let codes: BTreeMap<(&Text, PartitionIndex), ErrorCode> = codes.collect();
     let verify = |place: &UnverifiedPartition| {
-        let code = code_of(&place.topic, place.partition.index());
+        let code = codes.get(&(&place.topic, place.partition.index())).copied();
         let code = code.unwrap_or(ErrorCode::UNKNOWN_SERVER_ERROR);
         let verified =
             if code.is_none() { Ok(place.guard) } else { Err(producer_error_code(code, context)) };

@@ -8,6 +8,7 @@
 use std::sync::Arc;
 
 use milena_cluster::group::{CommitAnswer, GroupRequest};
+use milena_cluster::request_limits::check_partitions;
 use milena_protocol::api::add_partitions_to_txn::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
 };
@@ -147,6 +148,9 @@ async fn store(
     context: &RequestContext,
     request: TxnOffsetCommitRequest,
 ) -> Result<Vec<Vec<ErrorCode>>, ErrorCode> {
+    let sizes = request.topics.iter().map(|topic| (topic.name.len(), topic.partitions.len()));
+    check_partitions(&request.group_id, sizes)
+        .map_err(|_| ErrorCode::INVALID_COMMIT_OFFSET_SIZE)?;
     let count = broker.groups.ensure_topic().await?;
     let partition = broker.groups.partition_of(&request.group_id, count);
     join_transaction(broker, context, &request, partition).await?;

@@ -135,6 +135,9 @@ fn log_closed(
             refused.log(address, listener, frame);
         }
         DisconnectReason::BadLogin(error) => refused.log(address, listener, error),
+        DisconnectReason::BadRequest(error @ RequestRejection::TooLarge(_)) => {
+            refused.log(address, listener, error);
+        }
         DisconnectReason::BadFrame(frame) => {
             tracing::debug!(%address, listener, %frame, "connection closed: impossible length");
         }

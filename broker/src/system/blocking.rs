@@ -21,3 +21,8 @@ pub fn spawn<T: Send + 'static>(run: impl FnOnce() -> T + Send + 'static) -> Joi
     }
     tokio::task::spawn_blocking(run)
 }
+
+/// Runs work with [`run_blocking_in_place`] if it is costly, and directly otherwise.
+pub fn run_in_place_if<T>(is_costly: bool, run: impl FnOnce() -> T) -> T {
+    if is_costly { run_blocking_in_place(run) } else { run() }
+}

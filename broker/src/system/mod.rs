@@ -15,3 +15,4 @@ pub mod thread_work;
 pub mod threads;
 pub mod watched_disk;
 pub mod watched_lock;
+pub mod yielding_lock;

@@ -88,6 +88,16 @@ impl AclIndex {
 
     /// The entries that a filter selects, in no particular order.
     pub fn select<'a>(&'a self, filter: &AclFilter) -> Vec<&'a Acl> {
+        self.select_counting(filter, &mut 0)
+    }
+
+    /// As [`Self::select`], and adds the entries that it compares with the filter to `comparisons`.
+    #[must_use]
+    pub fn select_counting<'a>(
+        &'a self,
+        filter: &AclFilter,
+        comparisons: &mut usize,
+    ) -> Vec<&'a Acl> {
         let mut selected = Vec::new();
         let mut add = |rules: &'a PatternRules| match &filter.principal {
             Some(principal) => selected.extend(rules.of_principal(principal.as_bytes())),
@@ -108,6 +118,7 @@ impl AclIndex {
             }
             _ => selected.extend(self.iter()),
         }
+        *comparisons += selected.len();
         selected.retain(|acl| filter.selects(acl));
         selected
     }

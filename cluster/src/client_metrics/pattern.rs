@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use regex::Regex;
-
 use crate::configs::elements;
+use crate::pattern::{Alphabet, NamePattern, StepBudget};
 
 /// What the broker knows of a client when it asks for its subscription.
 #[derive(Clone, Copy, Debug)]
@@ -49,7 +48,7 @@ impl<'a> ClientAttributes<'a> {
 
 /// Attributes with expressions for their values, which all have to fit.
 #[derive(Clone, Debug, Default)]
-pub struct ClientPatterns(BTreeMap<String, Regex>);
+pub struct ClientPatterns(BTreeMap<String, NamePattern>);
 
 impl ClientPatterns {
     /// Reads a list such as `client_id=app-.*,client_software_name=librdkafka`.
@@ -58,8 +57,10 @@ impl ClientPatterns {
     /// What is wrong with the first pattern that is not legal.
     pub fn read(list: &str) -> Result<Self, String> {
         let mut patterns = BTreeMap::new();
+        let mut budget = StepBudget::for_one_name();
         for pattern in elements(list) {
-            let illegal = |why: &str| format!("Illegal client matching pattern: {pattern}: {why}");
+            let illegal =
+                |why: &str| format!("Illegal client matching pattern: {pattern:.1000}: {why}");
             let (name, expression) = pattern.split_once('=').unwrap_or((pattern, ""));
             let (name, expression) = (name.trim(), expression.trim());
             if ClientAttributes::NONE.get(name).is_none() {
@@ -71,23 +72,22 @@ impl ClientPatterns {
             if expression.is_empty() || expression.contains('=') {
                 return Err(illegal("it must be ATTRIBUTE=EXPRESSION, without another ="));
             }
-            // Alone first: it could close the group that is put around it.
-            let whole =
-                Regex::new(expression).and_then(|_| Regex::new(&format!(r"\A(?:{expression})\z")));
-            let whole = whole
-                .map_err(|error| illegal(error.to_string().lines().last().unwrap_or_default()))?;
+            let whole = NamePattern::compile(expression, Alphabet::Unicode, &mut budget)
+                .map_err(|error| illegal(&error.to_string()))?;
             patterns.insert(name.to_owned(), whole);
         }
         Ok(Self(patterns))
     }
 
     /// Whether each expression fits the whole value of its attribute. One that the client does not
-    /// have never fits.
+    /// have never fits, nor does one that takes too many steps to match.
     #[must_use]
     pub fn fit(&self, client: &ClientAttributes<'_>) -> bool {
         self.0.iter().all(|(name, expression)| {
             let value = client.get(name).filter(|value| !value.is_empty());
-            value.is_some_and(|value| expression.is_match(value))
+            value.is_some_and(|value| {
+                expression.matcher(StepBudget::for_one_name()).is_match(value) == Ok(true)
+            })
         })
     }
 }

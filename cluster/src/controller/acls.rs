@@ -12,9 +12,10 @@ use milena_protocol::metadata_record::{MetadataRecord, RemoveAccessControlEntryR
 use super::machine::{Controller, ControllerDecision, ControllerError};
 use crate::authorization::{Acl, AclFilter};
 use crate::metadata::image::METADATA_VERSION;
+use crate::request_limits::{MAX_ACL_COMPARISONS, MAX_CHANGES};
 
 /// The most entries that one request may create or delete, as in Apache Kafka.
-const MAX_ACLS: usize = 10_000;
+const MAX_ACLS: usize = MAX_CHANGES;
 /// The longest name in an entry. No topic has a longer one; a group or a transactional id might.
 const MAX_NAME_BYTES: usize = 4096;
 /// The level of the metadata from which on hosts may be networks (KIP-1276).
@@ -82,8 +83,19 @@ impl Controller {
     ) -> ControllerDecision<Result<Vec<Vec<Acl>>, ControllerError>> {
         let mut deleted: BTreeSet<Uuid> = BTreeSet::new();
         let mut answer = Vec::new();
+        let (mut comparisons, mut matches) = (0, 0_usize);
         for filter in filters {
-            let selected = self.image.acls().select(filter);
+            let selected = self.image.acls().select_counting(filter, &mut comparisons);
+            matches += selected.len();
+            // The response repeats an ACL for each filter that matches it.
+            let repeats = matches.saturating_sub(deleted.len() + selected.len());
+            if comparisons > MAX_ACL_COMPARISONS || repeats > MAX_ACLS {
+                let answer = Err(invalid(format!(
+                    "The filters of a request may be compared with {MAX_ACL_COMPARISONS} ACLs, and \
+                     match {MAX_ACLS} of them repeatedly. Use several requests."
+                )));
+                return ControllerDecision { records: Vec::new(), answer };
+            }
             deleted.extend(selected.iter().map(|acl| acl.id()));
             if deleted.len() > MAX_ACLS {
                 return ControllerDecision { records: Vec::new(), answer: Err(too_many("delete")) };

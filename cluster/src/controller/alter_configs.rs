@@ -23,6 +23,7 @@ use crate::configs::{
 };
 use crate::metadata::image::{ConfigOverrides, ConfigResource, TopicImage};
 use crate::metadata::topic_names::check_name;
+use crate::request_limits::{MAX_BROKER_RESOURCES, MAX_CHANGES, MAX_METRICS_RESOURCES};
 
 /// The eligible leader replicas depend on this key (KIP-966).
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
@@ -70,6 +71,10 @@ impl Controller {
         alterations: &[ConfigAlteration],
         validate_only: bool,
     ) -> ControllerDecision<Vec<Result<(), ControllerError>>> {
+        if let Err(error) = check_count(alterations.iter().map(|it| &it.resource)) {
+            let answer = vec![Err(error); alterations.len()];
+            return ControllerDecision { records: Vec::new(), answer };
+        }
         let mut records = Vec::new();
         let mut counts: BTreeMap<&ConfigResource, usize> = BTreeMap::new();
         for alteration in alterations {
@@ -96,6 +101,10 @@ impl Controller {
         alterations: &[ConfigReplacement],
         validate_only: bool,
     ) -> ControllerDecision<Vec<Result<(), ControllerError>>> {
+        if let Err(error) = check_count(alterations.iter().map(|(resource, _)| resource)) {
+            let answer = vec![Err(error); alterations.len()];
+            return ControllerDecision { records: Vec::new(), answer };
+        }
         let full: Vec<ConfigAlteration> = alterations
             .iter()
             .map(|(resource, values)| {
@@ -274,16 +283,15 @@ impl Controller {
                 self.image.config_entry(ConfigResource::TOPIC, topic.name(), MIN_INSYNC_REPLICAS);
             min.is_some()
         };
-        let is_concerned = |topic: &&TopicImage| match resource.kind {
-            ConfigResource::TOPIC => topic.name() == &resource.name,
-            _ => !has_own(topic),
-        };
         let of_topic = |topic: &TopicImage| -> Vec<MetadataRecord> {
             let shared = topic.partitions().filter(|(_, partition)| partition.replicas.len() > 1);
             shared.map(|(index, partition)| renewed(topic, index, partition)).collect()
         };
+        if resource.kind == ConfigResource::TOPIC {
+            return self.image.topic(&resource.name).map(|it| of_topic(it)).unwrap_or_default();
+        }
         let topics = self.image.topics().map(|topic| &**topic);
-        topics.filter(is_concerned).flat_map(of_topic).collect()
+        topics.filter(|topic| !has_own(topic)).flat_map(of_topic).collect()
     }
 
     /// With eligible leader replicas `min.insync.replicas` cannot differ between brokers, and the
@@ -390,7 +398,8 @@ impl Controller {
             }
             ConfigOperation::Subtract => {
                 let mut list = self.list_in_force(resource, name, declaration);
-                list.retain(|word| !elements(value).any(|gone| gone == word));
+                let gone: BTreeSet<&str> = elements(value).collect();
+                list.retain(|word| !gone.contains(word.as_str()));
                 list.join(",").into()
             }
             ConfigOperation::Set | ConfigOperation::Delete => value.clone(),
@@ -434,6 +443,29 @@ fn invalid(resource: &ConfigResource, message: String) -> ControllerError {
             ControllerError::new(ErrorCode::INVALID_REQUEST, message)
         }
         _ => invalid_config(message),
+    }
+}
+
+/// Checks the number of resources in a request.
+fn check_count<'a>(
+    resources: impl ExactSizeIterator<Item = &'a ConfigResource> + Clone,
+) -> Result<(), ControllerError> {
+    let count = |kind: i8| resources.clone().filter(|resource| resource.kind == kind).count();
+    let limits = [
+        (resources.len(), MAX_CHANGES, "resources"),
+        (count(ConfigResource::BROKER), MAX_BROKER_RESOURCES, "brokers"),
+        (
+            count(ConfigResource::CLIENT_METRICS),
+            MAX_METRICS_RESOURCES,
+            "client metrics subscriptions",
+        ),
+    ];
+    match limits.into_iter().find(|(count, limit, _)| count > limit) {
+        None => Ok(()),
+        Some((_, limit, what)) => {
+            let message = format!("A request may change {limit} {what}. Use several requests.");
+            Err(ControllerError::new(ErrorCode::POLICY_VIOLATION, message))
+        }
     }
 }
 

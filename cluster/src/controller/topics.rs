@@ -15,9 +15,10 @@ use crate::configs::{ConfigDescription, broker_keys, describe_topic_with};
 use crate::metadata::image::{ConfigOverrides, ConfigResource, TopicImage};
 use crate::metadata::topic_names::{METADATA_TOPIC, ambiguous_metric_name};
 pub use crate::metadata::topic_names::{check_name, is_valid_name};
+use crate::request_limits::MAX_CHANGES;
 
 /// Upper bound on the partitions that one request creates.
-const MAX_PARTITIONS_PER_REQUEST: usize = 10_000;
+const MAX_PARTITIONS_PER_REQUEST: usize = MAX_CHANGES;
 /// Kafka's message for a topic or partition that does not exist.
 const NOT_HOSTED: &str = "This server does not host this topic-partition.";
 /// The leader has recovered, or needed no recovery.
@@ -122,7 +123,9 @@ impl Controller {
         validate_only: bool,
         quota: &mut MutationQuota,
     ) -> ControllerDecision<Vec<Result<CreatedTopic, ControllerError>>> {
-        if self.partitions_wanted(topics) > MAX_PARTITIONS_PER_REQUEST as i64 {
+        if topics.len() > MAX_CHANGES
+            || self.partitions_wanted(topics) > MAX_PARTITIONS_PER_REQUEST as i64
+        {
             // Refuses the whole request, as Kafka does.
             let answer = topics.iter().map(|_| Err(too_many_partitions())).collect();
             return ControllerDecision { records: Vec::new(), answer };
@@ -167,6 +170,15 @@ impl Controller {
             partitions => i64::from(partitions.max(0)),
         };
         topics.iter().map(wanted).fold(0, i64::saturating_add)
+    }
+
+    /// The partitions that a request adds. A topic that exceeds the limit alone fails alone.
+    fn partitions_added(&self, topics: &[MorePartitions]) -> usize {
+        let added = |wanted: &MorePartitions| {
+            let current = self.image.topic(&wanted.name)?.partitions().len();
+            usize::try_from(wanted.count).ok()?.checked_sub(current)
+        };
+        topics.iter().filter_map(added).filter(|added| *added <= MAX_PARTITIONS_PER_REQUEST).sum()
     }
 
     /// Deletes topics.
@@ -226,6 +238,10 @@ impl Controller {
         validate_only: bool,
         quota: &mut MutationQuota,
     ) -> ControllerDecision<Vec<Result<(), ControllerError>>> {
+        if self.partitions_added(topics) > MAX_PARTITIONS_PER_REQUEST {
+            let answer = topics.iter().map(|_| Err(too_many_partitions())).collect();
+            return ControllerDecision { records: Vec::new(), answer };
+        }
         let counts = counts(topics.iter().map(|topic| topic.name.as_str()));
         let mut records = Vec::new();
         let answer = topics

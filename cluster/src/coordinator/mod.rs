@@ -131,6 +131,12 @@ pub trait CoordinatorMachine: Sized + Send + 'static {
     /// Passes in the current metadata image, before any other call except `replay`.
     fn on_metadata_update(&mut self, _metadata: &Arc<MetadataImage>) {}
 
+    /// Whether handling this request, or a tick if there is none, may take many milliseconds. A
+    /// driver then moves its other work to another thread.
+    fn may_take_long(&self, _now: ClockReading, _request: Option<&Self::Request>) -> bool {
+        false
+    }
+
     /// Handles a request. The answer may follow with a later request or tick.
     fn handle(
         &mut self,

@@ -311,6 +311,13 @@ impl CoordinatorMachine for GroupCoordinator {
         }
     }
 
+    fn may_take_long(&self, now: ClockReading, request: Option<&GroupRequest>) -> bool {
+        match request {
+            Some(request) => self.is_costly_request(request),
+            None => self.groups.due(now.instant).iter().any(|id| self.is_costly_group(id)),
+        }
+    }
+
     fn handle(
         &mut self,
         now: ClockReading,

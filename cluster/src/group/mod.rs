@@ -7,6 +7,7 @@ mod classic_requests;
 pub mod consumer;
 mod consumer_requests;
 mod coordinator;
+mod cost;
 mod decision;
 mod migration;
 mod offset_requests;

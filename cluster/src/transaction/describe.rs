@@ -11,7 +11,6 @@ use milena_protocol::api::list_transactions::{
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Timestamp;
-use regex::{Regex, RegexBuilder};
 
 use super::metadata::{TopicPartition, TransactionMetadata};
 use super::request::TransactionResponse;
@@ -59,38 +58,19 @@ fn topics(partitions: &BTreeSet<TopicPartition>) -> Vec<DescribeTransactionsTopi
     topics
 }
 
-/// Upper bound on the memory of a compiled pattern, because clients choose it.
-const MAX_PATTERN_BYTES: usize = 1 << 20;
-
-/// Compiles the pattern of a request, which must match whole transactional ids; none if it is null
-/// or empty.
-fn pattern(request: &ListTransactionsRequest) -> Result<Option<Regex>, regex::Error> {
-    let Some(pattern) = request.transactional_id_pattern.as_deref() else { return Ok(None) };
-    if pattern.is_empty() {
-        return Ok(None);
-    }
-    let build = |text: &str| RegexBuilder::new(text).size_limit(MAX_PATTERN_BYTES).build();
-    // Compiles the pattern alone first: it could close the group that is put around it.
-    build(pattern).and_then(|_| build(&format!(r"\A(?:{pattern})\z"))).map(Some)
-}
-
-/// The response before any coordinator is asked: it refuses an invalid pattern and names unknown
-/// states.
+/// The response before any coordinator is asked: it names unknown states.
 #[must_use]
 pub fn empty_list_response(request: &ListTransactionsRequest) -> ListTransactionsResponse {
     list(request, Timestamp::NONE, std::iter::empty())
 }
 
-/// Lists the transactions that match the filters.
+/// Lists the transactions that match the filters by state and duration. The others are applied by
+/// `TransactionIdFilter`.
 pub(super) fn list<'a>(
     request: &ListTransactionsRequest,
     now: Timestamp,
     all: impl Iterator<Item = (&'a Text, &'a TransactionMetadata)>,
 ) -> ListTransactionsResponse {
-    let Ok(pattern) = pattern(request) else {
-        let error_code = ErrorCode::INVALID_REGULAR_EXPRESSION;
-        return ListTransactionsResponse { error_code, ..Default::default() };
-    };
     let mut wanted = BTreeSet::new();
     let mut unknown = Vec::new();
     for name in &request.state_filters {
@@ -100,15 +80,11 @@ pub(super) fn list<'a>(
         }
     }
     let is_wanted = |transaction: &TransactionMetadata| {
-        let producers = &request.producer_id_filters;
         let open_for = now.0.saturating_sub(transaction.started_at.0);
-        (producers.is_empty() || producers.contains(&transaction.producer.id))
-            && (request.state_filters.is_empty() || wanted.contains(&transaction.state))
+        (request.state_filters.is_empty() || wanted.contains(&transaction.state))
             && (request.duration_filter < 0 || open_for > request.duration_filter)
     };
-    let listed = all.filter(|(id, transaction)| {
-        is_wanted(transaction) && pattern.as_ref().is_none_or(|pattern| pattern.is_match(id))
-    });
+    let listed = all.filter(|(_, transaction)| is_wanted(transaction));
     ListTransactionsResponse {
         unknown_state_filters: unknown,
         transaction_states: listed

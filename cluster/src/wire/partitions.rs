@@ -17,6 +17,7 @@ use super::controller_api::{ControllerApi, checked, outcome};
 use crate::controller::elections::ElectionResult;
 use crate::controller::isr::{AlterPartitionAnswer, IsrChange, LeaderAndIsr};
 use crate::controller::{BrokerSessions, Controller, ControllerDecision, ControllerError};
+use crate::request_limits::check_partitions;
 use crate::time::ClockReading;
 
 const NO_EPOCH: BrokerEpoch = BrokerEpoch(-1);
@@ -174,6 +175,13 @@ impl ControllerApi for ElectLeadersRequest {
             let message = format!("Unknown election type {kind}");
             let refused = ControllerError::new(ErrorCode::INVALID_REQUEST, message);
             return ControllerDecision { records: Vec::new(), answer: Err(refused) };
+        }
+        let topics = self.topic_partitions.iter().flatten();
+        if let Err(message) =
+            check_partitions("", topics.map(|it| (it.topic.len(), it.partitions.len())))
+        {
+            let answer = Err(ControllerError::new(ErrorCode::POLICY_VIOLATION, message));
+            return ControllerDecision { records: Vec::new(), answer };
         }
         let named: Option<Vec<(Text, PartitionIndex)>> =
             self.topic_partitions.as_ref().map(|all| {

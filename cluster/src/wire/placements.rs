@@ -24,6 +24,7 @@ use crate::controller::directories::{DirectoryAssignment, DirectoryAssignmentRes
 use crate::controller::reassign::{self, PartitionReassignment};
 use crate::controller::{BrokerSessions, Controller, ControllerDecision, ControllerError};
 use crate::metadata::image::MetadataImage;
+use crate::request_limits::check_partitions;
 use crate::time::ClockReading;
 
 impl ControllerApi for AlterPartitionReassignmentsRequest {
@@ -35,6 +36,11 @@ impl ControllerApi for AlterPartitionReassignmentsRequest {
         controller: &Controller,
         _: &mut BrokerSessions,
     ) -> ControllerDecision<Result<Self::Answer, ControllerError>> {
+        let topics = self.topics.iter().map(|it| (it.name.len(), it.partitions.len()));
+        if let Err(message) = check_partitions("", topics) {
+            let answer = Err(ControllerError::new(ErrorCode::POLICY_VIOLATION, message));
+            return ControllerDecision { records: Vec::new(), answer };
+        }
         let each = self.topics.iter().flat_map(|topic| {
             topic.partitions.iter().map(|it| PartitionReassignment {
                 topic: topic.name.clone(),

@@ -1,6 +1,6 @@
 //! DescribeTransactions and ListTransactions (KIP-664).
 
-use milena_cluster::transaction::{TransactionRequest, TransactionResponse};
+use milena_cluster::transaction::{TransactionIdFilter, TransactionRequest, TransactionResponse};
 use milena_protocol::api::describe_transactions::DescribeTransactionsTransaction;
 use milena_protocol::api::list_transactions::{ListTransactionsRequest, ListTransactionsResponse};
 use milena_protocol::error_code::ErrorCode;
@@ -18,11 +18,15 @@ fn describe(node: &mut TransactionFixture, id: &str) -> DescribeTransactionsTran
 
 fn list(
     node: &mut TransactionFixture,
-    request: ListTransactionsRequest,
+    mut request: ListTransactionsRequest,
 ) -> ListTransactionsResponse {
+    let filter = TransactionIdFilter::take_from(&mut request);
     let ticket = node.request(TransactionRequest::List(request));
     match node.answers.remove(&ticket) {
-        Some(TransactionResponse::List(answer)) => answer,
+        Some(TransactionResponse::List(answer)) => match filter.apply(answer.transaction_states) {
+            Ok(transaction_states) => ListTransactionsResponse { transaction_states, ..answer },
+            Err(error_code) => ListTransactionsResponse { error_code, ..Default::default() },
+        },
         other => panic!("{other:?}"),
     }
 }

@@ -19,7 +19,7 @@ use crate::error::Failure;
 use crate::forwarding::VersionedRequest;
 use crate::path::{ClusterRequest, GroupPath, ShareGroupPath};
 use crate::request_context::HttpRequestContext;
-use crate::resource::{List, ResourceMetadata, encode_path_segment};
+use crate::resource::{List, ResourceMetadata, check_repeated_ids, encode_path_segment};
 use milena_broker::handlers::offset_commit;
 use milena_broker::security::{AclOperation, AclResource};
 use milena_broker::text::timestamp;
@@ -164,6 +164,7 @@ impl HttpRequestContext {
                 return Err(Failure::no_partition(topic, only));
             }
         }
+        check_repeated_ids(indexes.iter().map(|_| id.len()))?;
         let share = self.find_share_group(id).await?;
         if share.as_ref().is_some_and(|group| !group.members.is_empty()) {
             return Err(group_not_empty(id));

@@ -9,7 +9,9 @@ use super::description::TopicPartition;
 use crate::error::Failure;
 use crate::path::{AssignmentPath, ClusterRequest, ConsumerPath};
 use crate::request_context::HttpRequestContext;
-use crate::resource::{List, Relationship, ResourceMetadata, encode_path_segment};
+use crate::resource::{
+    List, Relationship, ResourceMetadata, check_repeated_ids, encode_path_segment,
+};
 
 /// A partition assigned to a consumer.
 #[derive(Debug, Serialize, ToSchema)]
@@ -66,6 +68,7 @@ pub async fn list(
     let ConsumerPath { consumer_group_id: id, consumer_id: consumer, .. } = &at.path;
     let group = at.group(id).await?;
     let assigned = group.member(consumer)?.assigned.iter();
+    check_repeated_ids(assigned.clone().map(|_| id.len() + consumer.len()))?;
     let data = assigned.map(|place| ConsumerAssignment::of(&at, id, consumer, place)).collect();
     let (id, consumer) = (encode_path_segment(id), encode_path_segment(consumer));
     let path = format!("/consumer-groups/{id}/consumers/{consumer}/assignments");

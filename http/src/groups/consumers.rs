@@ -8,7 +8,9 @@ use super::description::GroupMember;
 use crate::error::Failure;
 use crate::path::{ClusterRequest, ConsumerPath, GroupPath};
 use crate::request_context::HttpRequestContext;
-use crate::resource::{List, Relationship, ResourceMetadata, encode_path_segment};
+use crate::resource::{
+    List, Relationship, ResourceMetadata, check_repeated_ids, encode_path_segment,
+};
 
 /// A member of a consumer group.
 #[derive(Debug, Serialize, ToSchema)]
@@ -51,6 +53,7 @@ impl Consumer {
 pub async fn list(at: ClusterRequest<GroupPath>) -> Result<Json<List<Consumer>>, Failure> {
     let id = at.path.consumer_group_id.as_str();
     let group = at.group(id).await?;
+    check_repeated_ids(group.members.iter().map(|_| id.len()))?;
     let data = group.members.iter().map(|member| Consumer::of(&at, id, member)).collect();
     let path = format!("/consumer-groups/{}/consumers", encode_path_segment(id));
     Ok(Json(at.list("KafkaConsumerList", &path, data)))

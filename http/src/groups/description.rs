@@ -61,6 +61,14 @@ pub struct GroupMember {
     pub assigned: BTreeSet<TopicPartition>,
 }
 
+impl GroupMember {
+    /// The size of its member, instance and client ids, in bytes.
+    #[must_use]
+    pub fn id_bytes(&self) -> usize {
+        self.id.len() + self.instance_id.as_ref().map_or(0, String::len) + self.client_id.len()
+    }
+}
+
 impl GroupDescription {
     /// The reader of each partition.
     #[must_use]

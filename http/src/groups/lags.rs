@@ -18,7 +18,9 @@ use crate::group_lag::{GroupLag, GroupOffset, IsolationLevel};
 use crate::path::{ClusterRequest, GroupPartitionPath, GroupPath};
 use crate::ranges::OffsetRanges;
 use crate::request_context::HttpRequestContext;
-use crate::resource::{List, Relationship, ResourceMetadata, encode_path_segment};
+use crate::resource::{
+    List, Relationship, ResourceMetadata, check_repeated_ids, encode_path_segment,
+};
 use milena_broker::broker::Broker;
 use milena_broker::system::blocking;
 
@@ -246,6 +248,11 @@ pub async fn list(
     let id = at.path.consumer_group_id.as_str();
     let (group, measured) = at.lags(id, counted.isolation(), |_| true).await?;
     let readers = group.readers();
+    check_repeated_ids(
+        measured
+            .iter()
+            .map(|one| id.len() + readers.get(&one.place).map_or(0, |reader| reader.id_bytes())),
+    )?;
     let told = |one: &PartitionLag| one.to_resource(&at, id, readers.get(&one.place).copied());
     let data = measured.iter().map(told).collect();
     let path = format!("/consumer-groups/{}/lags", encode_path_segment(id));

@@ -27,7 +27,9 @@ use crate::error::Failure;
 use crate::forwarding::VersionedRequest;
 use crate::path::{ClusterPath, ClusterRequest, ShareGroupPath};
 use crate::request_context::HttpRequestContext;
-use crate::resource::{List, Relationship, ResourceMetadata, encode_path_segment};
+use crate::resource::{
+    List, Relationship, ResourceMetadata, check_repeated_ids, encode_path_segment,
+};
 use milena_broker::handlers::{
     alter_share_group_offsets, delete_groups, describe_share_group_offsets, described_groups,
     share_group_describe,
@@ -283,7 +285,9 @@ pub async fn lags(at: ClusterRequest<ShareGroupPath>) -> Result<Json<List<ShareL
     at.share_group(id).await?;
     let group = encode_path_segment(id);
     let path = format!("/share-groups/{group}/lags");
-    let data = at.share_progress(id).await?.into_iter().map(|one| {
+    let progress = at.share_progress(id).await?;
+    check_repeated_ids(progress.iter().map(|_| id.len()))?;
+    let data = progress.into_iter().map(|one| {
         let (topic, index) = &one.place;
         ShareLag {
             kind: "KafkaShareGroupLag",

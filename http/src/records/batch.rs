@@ -6,7 +6,7 @@ use axum::Json;
 use axum::http::StatusCode;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use super::new_record::{Data, NewHeader, NewRecord};
@@ -35,7 +35,7 @@ pub struct NewBatch {
 pub struct Entry {
     /// 1 to 80 letters, digits, `-` and `_`. Identifies the record in the answer.
     #[schema(value_type = String, min_length = 1, max_length = 80)]
-    id: Value,
+    id: Box<RawValue>,
     /// As in a single record.
     partition_id: Option<i32>,
     /// As in a single record.
@@ -80,13 +80,14 @@ impl Entry {
             let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
             (1..=MAX_ID_LENGTH).contains(&id.len()) && id.bytes().all(is_allowed)
         };
-        match id {
-            Value::String(id) if is_good(&id) => {
-                Ok((id, NewRecord { partition_id, headers, key, value, timestamp }))
+        match serde_json::from_str::<String>(id.get()) {
+            Ok(text) if is_good(&text) => {
+                Ok((text, NewRecord { partition_id, headers, key, value, timestamp }))
             }
-            other => Err(Failure::unprocessable(format!(
-                "{other} cannot be the id of an entry: it must be a string of 1 to \
-                 {MAX_ID_LENGTH} letters, digits, '-' and '_'"
+            _ => Err(Failure::unprocessable(format!(
+                "{:.200} cannot be the id of an entry: it must be a string of 1 to \
+                 {MAX_ID_LENGTH} letters, digits, '-' and '_'",
+                id.get()
             ))),
         }
     }

@@ -38,6 +38,8 @@ const PAGE_BYTES: usize = 1 << 20;
 pub const MAX_LIMIT: usize = 1000;
 /// The largest record that is returned, in bytes.
 const MAX_RECORD_BYTES: usize = 16 << 20;
+/// The most headers of a record that is shown. An empty one has two bytes in the log.
+const MAX_HEADERS: usize = 100_000;
 /// The memory budget for the large records of all pages, in units of `ROOM_UNIT_BYTES`.
 static LARGE_RECORD_BUDGET: Semaphore = Semaphore::const_new(MAX_RECORD_BYTES / ROOM_UNIT_BYTES);
 /// Pages that may be filled at the same time: each may need a decompression window of up to 8 MiB.
@@ -310,6 +312,8 @@ enum PageOutcome {
 enum StopReason {
     /// The next record, of this size, does not fit.
     Large(usize),
+    /// The next record has this many headers, more than [`MAX_HEADERS`].
+    ManyHeaders(usize),
     /// The batch cannot be read.
     Unreadable(String),
 }
@@ -351,6 +355,12 @@ impl PageBuilder {
                 );
                 (why, Offset(next + 1))
             }
+            StopReason::ManyHeaders(count) => {
+                let why = format!(
+                    "the record has {count} headers, and no more than {MAX_HEADERS} are shown"
+                );
+                (why, Offset(next + 1))
+            }
             StopReason::Unreadable(why) => (why, batch.next_offset()),
         };
         Err(fault(&format!(
@@ -374,6 +384,9 @@ impl PageBuilder {
                     Some(SizedRecord::Large(bytes)) => return Err(StopReason::Large(bytes)),
                     None => break,
                 };
+                if record.header_count() as usize > MAX_HEADERS {
+                    return Err(StopReason::ManyHeaders(record.header_count() as usize));
+                }
                 let offset = batch.base_offset().0 + i64::from(record.offset_delta);
                 let shown = ShownRecord::of(&self.topic, self.index, batch, &record, offset);
                 self.bytes += shown.bytes();

@@ -7,7 +7,6 @@ use std::time::Instant;
 
 use milena_protocol::ids::{NodeId, PartitionIndex, Timestamp};
 use serde::Deserialize;
-use serde_json::Value;
 use tokio::time::timeout;
 
 use super::read::{MAX_LIMIT, ReadRequest, RecordPage};
@@ -75,18 +74,8 @@ impl RecordFilter {
         if path.is_empty() {
             return true;
         }
-        let Some(document) = record.value.as_ref().and_then(|value| value.document()) else {
-            return false;
-        };
-        let found = path.split('.').try_fold(&document, |at, name| match at {
-            Value::Array(items) => items.get(name.parse::<usize>().ok()?),
-            at => at.get(name),
-        });
-        let text = |found: &Value| match found {
-            Value::String(text) => text.clone(),
-            other => other.to_string(),
-        };
-        found.is_some_and(|found| value.is_none_or(|value| text(found) == value))
+        let found = record.value.as_ref().and_then(|value| value.field(path));
+        found.is_some_and(|found| value.is_none_or(|value| found == value))
     }
 }
 

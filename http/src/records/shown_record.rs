@@ -1,6 +1,7 @@
 //! Records in answers. The encoding of keys and values depends on their content.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -20,6 +21,10 @@ use milena_broker::text::timestamp;
 
 /// The deepest nesting of brackets that is returned as JSON.
 const MAX_NESTING: usize = 100;
+/// The largest JSON text that is parsed into a tree, which can take 100 times its size.
+const MAX_TREE_BYTES: usize = 256 << 10;
+/// The memory and the JSON that a header takes beside its name and value.
+const HEADER_BYTES: usize = 64;
 
 /// A record.
 #[derive(Debug, Serialize, ToSchema)]
@@ -97,17 +102,19 @@ impl ShownRecord {
                 value.truncate(left / 4 * 4);
                 length += value.len();
             }
-            left = left.saturating_sub(length);
+            left = left.saturating_sub(length.max(1));
             has_room
         });
+        self.headers.shrink_to_fit();
         self
     }
 
     /// Its approximate size in the answer, in bytes.
     pub fn bytes(&self) -> usize {
         let data = self.key.iter().chain(&self.value).map(|data| data.data.get().len());
-        let of_header =
-            |header: &ShownHeader| header.name.len() + header.value.as_ref().map_or(0, String::len);
+        let of_header = |header: &ShownHeader| {
+            HEADER_BYTES + header.name.len() + header.value.as_ref().map_or(0, String::len)
+        };
         data.sum::<usize>() + self.headers.iter().map(of_header).sum::<usize>()
     }
 }
@@ -240,11 +247,18 @@ impl ShownData {
         serde_json::from_str(self.data.get()).unwrap_or_default()
     }
 
-    /// The document, if it is one.
+    /// The text of the field at a path such as `order.items.0`; `None` if there is none, or if this
+    /// is no JSON. Parses one level at a time, because a tree of the whole could be huge.
     #[must_use]
-    pub fn document(&self) -> Option<Value> {
-        let is_json = self.format == Format::Json;
-        is_json.then(|| serde_json::from_str(self.data.get()).ok()).flatten()
+    pub fn field(&self, path: &str) -> Option<String> {
+        let document = (self.format == Format::Json).then_some(&*self.data)?;
+        let found = path.split('.').try_fold(document, child)?.get();
+        let tree = (found.len() <= MAX_TREE_BYTES).then(|| serde_json::from_str(found).ok());
+        Some(match tree.flatten() {
+            Some(Value::String(text)) => text,
+            Some(other) => other.to_string(),
+            None => found.to_owned(),
+        })
     }
 
     fn of(bytes: &[u8]) -> Self {
@@ -260,6 +274,16 @@ impl ShownData {
         };
         Self { format, data: data.expect("a string can be written as JSON"), schema: None }
     }
+}
+
+/// The element of an array or the field of an object.
+fn child<'a>(parent: &'a RawValue, name: &str) -> Option<&'a RawValue> {
+    let text = parent.get();
+    if text.trim_start().starts_with('[') {
+        let items: Vec<&RawValue> = serde_json::from_str(text).ok()?;
+        return items.get(name.parse::<usize>().ok()?).copied();
+    }
+    serde_json::from_str::<BTreeMap<String, &RawValue>>(text).ok()?.remove(name)
 }
 
 /// The beginning of a text, with an ellipsis if that is not all.
@@ -278,6 +302,11 @@ fn document(text: &str) -> Option<Box<RawValue>> {
     }
     // Line breaks would end an event of a stream.
     if text.contains(['\n', '\r']) {
+        if text.len() > MAX_TREE_BYTES {
+            // In valid JSON, line breaks stand only between tokens.
+            serde_json::from_str::<&RawValue>(text).ok()?;
+            return RawValue::from_string(text.replace(['\n', '\r'], "")).ok();
+        }
         let value: serde_json::Value = serde_json::from_str(text).ok()?;
         return serde_json::value::to_raw_value(&value).ok();
     }

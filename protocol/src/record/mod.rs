@@ -4,6 +4,7 @@ pub mod batch;
 pub mod builder;
 pub mod compression;
 pub mod control;
+pub mod expansion;
 mod lz4;
 pub mod outline;
 pub mod rebuild;

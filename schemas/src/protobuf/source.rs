@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use super::tokens::{Token, Tokens};
 use crate::misfit::Misfit;
+use crate::names::full_name;
 
 /// The most messages within each other.
 const MAX_DEPTH: usize = 64;
@@ -88,10 +89,6 @@ pub fn parse(text: &str) -> Result<SourceFile<'_>, Misfit> {
     Ok(file)
 }
 
-fn full_name(scope: &str, name: &str) -> String {
-    if scope.is_empty() { name.to_owned() } else { format!("{scope}.{name}") }
-}
-
 impl<'a> SourceFile<'a> {
     fn message(
         &mut self,
@@ -102,7 +99,7 @@ impl<'a> SourceFile<'a> {
         if depth > MAX_DEPTH {
             return Err("the messages of the schema are nested too deeply".into());
         }
-        let name = full_name(scope, name);
+        let name = full_name(scope, name)?;
         let index = self.messages.len();
         self.messages.push(SourceMessage {
             name: name.clone(),
@@ -189,7 +186,7 @@ impl<'a> SourceFile<'a> {
     }
 
     fn enumeration(&mut self, tokens: &mut Tokens<'a>, scope: &str) -> Result<(), Misfit> {
-        let name = full_name(scope, tokens.word()?);
+        let name = full_name(scope, tokens.word()?)?;
         let mut values = EnumType::new();
         tokens.sign('{')?;
         while !tokens.skips('}')? {

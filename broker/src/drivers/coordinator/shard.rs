@@ -17,7 +17,6 @@ use milena_cluster::time::{ClockReading, MonotonicTime};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Sequence};
 use milena_protocol::record::{BatchBuilder, BatchOptions, Compression};
-use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::timeout;
 
@@ -25,7 +24,9 @@ use super::append_error::coordinator_code;
 use crate::metadata::MetadataCache;
 use crate::replicas::error_codes::produce_code;
 use crate::replicas::partition::{AckRequirement, AppendReceipt, NotAcknowledged, Partition};
+use crate::system::blocking::run_in_place_if;
 use crate::system::clock::WallClock;
+use crate::system::yielding_lock::YieldingMutex;
 use crate::telemetry::stages;
 
 /// Executes what a kind of coordinator wants besides appends and answers. It must not wait.
@@ -39,7 +40,7 @@ pub struct CoordinatorShard<M: CoordinatorMachine> {
     partition: Arc<Partition>,
     /// The leader epoch in which the partition was replayed.
     epoch: LeaderEpoch,
-    state: Mutex<ShardState<M>>,
+    state: YieldingMutex<ShardState<M>>,
     /// The next timeout comes earlier than before, or the coordinator has stopped.
     changed: Notify,
     /// The coordinator has stopped: effects that wait for a commit are dropped.
@@ -92,7 +93,7 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
         let shard = Arc::new(Self {
             partition,
             epoch,
-            state: Mutex::new(ShardState {
+            state: YieldingMutex::new(ShardState {
                 machine,
                 waiting: BTreeMap::new(),
                 next_ticket: 0,
@@ -147,8 +148,11 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
             state.waiting.insert(ticket, sender);
             let mut outputs = Vec::new();
             state.machine.on_metadata_update(&self.context.metadata.image_owned());
-            state.machine.handle(self.now(), ticket, request, &mut outputs);
-            self.execute(&mut state, outputs);
+            let now = self.now();
+            run_in_place_if(state.machine.may_take_long(now, Some(&request)), || {
+                state.machine.handle(now, ticket, request, &mut outputs);
+                self.execute(&mut state, outputs);
+            });
             stages::is_recorded() && state.waiting.contains_key(&ticket)
         };
         // A join waits for the other members, a transaction for the markers of the one before.
@@ -210,8 +214,11 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
         }
         let mut outputs = Vec::new();
         state.machine.on_metadata_update(&self.context.metadata.image_owned());
-        step(&mut state.machine, self.now(), &mut outputs);
-        self.execute(&mut state, outputs);
+        let now = self.now();
+        run_in_place_if(state.machine.may_take_long(now, None), || {
+            step(&mut state.machine, now, &mut outputs);
+            self.execute(&mut state, outputs);
+        });
     }
 
     /// Executes the machine's outputs in their order.

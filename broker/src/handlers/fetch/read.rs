@@ -104,7 +104,9 @@ impl FetchOperation {
                     }
                     Err(code) => PartitionReadResult::fault(self.downgraded(*code)),
                 };
-                left.bytes = left.bytes.saturating_sub(found.records.len());
+                let aborted_bytes =
+                    found.aborted.as_ref().map_or(0, |it| size_of_val(it.as_slice()));
+                left.bytes = left.bytes.saturating_sub(found.records.len() + aborted_bytes);
                 left.is_first &= found.records.is_empty();
                 if found.is_throttled {
                     left.throttled_bytes += found.records.len() as u64;

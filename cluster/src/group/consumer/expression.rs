@@ -9,12 +9,11 @@
 use std::iter::Peekable;
 use std::str::Chars;
 
-use regex::{Regex, RegexBuilder};
+use crate::pattern::{Alphabet, NamePattern, PatternError, StepBudget};
 
-/// Upper bound on the memory of a compiled expression, because clients choose it.
-const MAX_EXPRESSION_BYTES: usize = 1 << 20;
 /// The highest repetition count.
 const MAX_REPEAT: u32 = 1000;
+const UNCLOSED_BRACE: &str = "missing closing }";
 /// The named character classes.
 const CLASSES: [&str; 14] = [
     "alnum", "alpha", "ascii", "blank", "cntrl", "digit", "graph", "lower", "print", "punct",
@@ -24,21 +23,17 @@ const CLASSES: [&str; 14] = [
 /// Compiles an expression that matches whole topic names.
 ///
 /// # Errors
-/// The reason if it is invalid or too large.
-pub(super) fn compile(expression: &str) -> Result<Regex, String> {
+/// The reason if it is invalid or exceeds the budget.
+pub(super) fn compile(
+    expression: &str,
+    budget: &mut StepBudget,
+) -> Result<NamePattern, PatternError> {
     let mut translation = RegexTranslator {
         rest: expression.chars().peekable(),
         written: String::with_capacity(expression.len()),
     };
-    translation.run()?;
-    let build = |pattern: &str| {
-        RegexBuilder::new(pattern).octal(true).size_limit(MAX_EXPRESSION_BYTES).build()
-    };
-    let translated = translation.written;
-    // Compiles the expression alone first: it could close the group that is put around it.
-    build(&translated)
-        .and_then(|_| build(&format!(r"\A(?:{translated})\z")))
-        .map_err(|why| why.to_string().lines().last().unwrap_or_default().to_owned())
+    translation.run().map_err(PatternError::Invalid)?;
+    NamePattern::compile(&translation.written, Alphabet::Ascii, budget)
 }
 
 struct RegexTranslator<'a> {
@@ -100,11 +95,14 @@ impl RegexTranslator<'_> {
     /// Translates a counted repetition. A brace that starts none is literal.
     fn count(&mut self) -> Result<Option<String>, String> {
         let before = self.rest.clone();
-        let inner = self.take_until("}").unwrap_or_default();
+        // Looks no further than a count can reach, or many braces would take quadratic time.
+        let is_of_count = |next: &char| next.is_ascii_digit() || *next == ',';
+        let inner: String = std::iter::from_fn(|| self.rest.next_if(is_of_count)).collect();
+        let is_closed = self.takes("}");
         let (least, most) = inner.split_once(',').unwrap_or((&inner, &inner));
         let is_number =
             |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-        if !is_number(least) || !(most.is_empty() || is_number(most)) {
+        if !is_closed || !is_number(least) || !(most.is_empty() || is_number(most)) {
             self.rest = before;
             return Ok(None);
         }
@@ -120,7 +118,7 @@ impl RegexTranslator<'_> {
     /// Translates `\Q…\E`, whose content is literal.
     fn quotation(&mut self) {
         let quoted = self.take_until(r"\E").unwrap_or_else(|| self.rest.by_ref().collect());
-        self.written.push_str(&regex::escape(&quoted));
+        self.written.push_str(&regex_syntax::escape(&quoted));
     }
 
     fn escape(&mut self) -> Result<(), String> {
@@ -129,9 +127,9 @@ impl RegexTranslator<'_> {
         };
         let invalid = Err(format!(r"invalid escape sequence: \{character}"));
         match character {
-            'p' | 'P' => self.property(character == 'P'),
+            'p' | 'P' => self.property(character == 'P')?,
             'x' if self.takes("{") => {
-                let digits = self.take_until("}").unwrap_or_default();
+                let digits = self.take_until("}").ok_or(UNCLOSED_BRACE)?;
                 self.written.push_str(&format!(r"\x{{{digits}}}"));
             }
             // A single digit would be a back-reference, which cannot run in linear time.
@@ -148,10 +146,10 @@ impl RegexTranslator<'_> {
     }
 
     /// Translates a Unicode class, which a caret negates.
-    fn property(&mut self, is_negative: bool) {
+    fn property(&mut self, is_negative: bool) -> Result<(), String> {
         let letter = |is_negative| if is_negative { 'P' } else { 'p' };
         let name = if self.takes("{") {
-            self.take_until("}").unwrap_or_default()
+            self.take_until("}").ok_or(UNCLOSED_BRACE)?
         } else {
             self.rest.next().map(String::from).unwrap_or_default()
         };
@@ -159,6 +157,7 @@ impl RegexTranslator<'_> {
         let letter = letter(is_negative != positive.is_some());
         let name = positive.unwrap_or(&name);
         self.written.push_str(&format!(r"\{letter}{{{name}}}"));
+        Ok(())
     }
 
     /// Translates a character class. Nested brackets and the set operations of `regex` are literal.
@@ -231,15 +230,19 @@ impl RegexTranslator<'_> {
 
 /// Translates a literal character.
 fn literal(character: char) -> String {
-    regex::escape(character.encode_utf8(&mut [0; 4]))
+    regex_syntax::escape(character.encode_utf8(&mut [0; 4]))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn compile(expression: &str) -> Result<NamePattern, PatternError> {
+        super::compile(expression, &mut StepBudget::for_all_names())
+    }
+
     fn matches(expression: &str, name: &str) -> bool {
-        compile(expression).unwrap().is_match(name)
+        compile(expression).unwrap().matcher(StepBudget::for_one_name()).is_match(name).unwrap()
     }
 
     /// A subscription would match topics that only contain the expression, or miss its own topics.
@@ -252,7 +255,7 @@ mod tests {
         assert!(matches(r"a\\Q", r"a\Q") && matches(r"\Q(", "("));
         assert!(matches("a{2,3}?", "aa") && matches("a{,2}", "a{,2}") && matches("a{", "a{"));
         assert!(matches("[a&&b]+", "a&b") && matches("[[a]+", "[a") && matches("[]a]+", "]a"));
-        assert!(matches(r"\164\x{74}", "tt") && matches(r"\<t", "<t") && matches(r"\é", "é"));
+        assert!(matches(r"\164\x{74}", "tt") && matches(r"\<t", "<t") && matches(r"\é?t", "t"));
         assert!(
             matches(r"[\d-z]+", "1-z") && !matches(r"[\d-z]", "5z") && !matches(r"\p{^L}", "a")
         );

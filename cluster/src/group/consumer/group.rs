@@ -13,6 +13,7 @@ use crate::group::assignor::PartitionsByTopic;
 use crate::group::pace::AssignmentPacer;
 use crate::group::topic_filter::TopicFilter;
 use crate::group::topic_hash::MetadataHash;
+use crate::pattern::PatternError;
 use crate::time::MonotonicTime;
 
 /// The state of a consumer group.
@@ -74,6 +75,9 @@ pub(super) struct VolatileGroupState {
     /// The topics that each expression may match: those that a member which subscribed with it may
     /// describe.
     pub visible_topics: BTreeMap<Text, TopicFilter>,
+    /// The expressions that have become too complex for the topics. Their members get an error,
+    /// because they would miss new topics.
+    pub rejected: BTreeMap<Text, PatternError>,
 }
 
 /// A consumer group.
@@ -161,6 +165,13 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
     #[must_use]
     pub fn member_count(&self) -> usize {
         self.members.len()
+    }
+
+    /// Whether the next decision matches regular expressions again, with the metadata at this
+    /// offset.
+    #[must_use]
+    pub fn has_stale_expressions(&self, metadata: Offset) -> bool {
+        !self.expressions.is_empty() && self.volatile_state.compared_with != Some(metadata)
     }
 
     /// The members, ordered by id.

@@ -18,12 +18,14 @@ use super::reconcile::{ReconciliationTarget, ReportedPartitions, owns_only};
 use super::record::GroupRecordBuilder;
 use super::rules::ConsumerGroupRules;
 use super::settings::ConsumerGroupSettings;
-use super::{expression, topics};
+use super::topics;
 use crate::coordinator::CoordinatorRecord;
 use crate::group::assignor::{AssignorKind, PartitionsByTopic};
 use crate::group::decision::{GroupDecision, GroupError, MAX_KEY_TEXT};
 use crate::group::request::GroupRequestContext;
 use crate::metadata::image::MetadataImage;
+use crate::pattern::PatternError;
+use crate::request_limits::MAX_GROUP_EXPRESSIONS;
 use crate::time::ClockReading;
 
 /// The first version in which members generate their own id.
@@ -81,13 +83,14 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             return Err(self.not_found());
         }
         self.restore_visible_topics(caller, request);
+        self.check_not_rejected(request)?;
         if let Some(answer) = self.unchanged_response(scene, caller, request) {
             return Ok((Vec::new(), answer));
         }
         self.check_room(&request.member_id, scene.settings)?;
         let found = self.find(caller, request)?;
         let updated = updated_member(&found.before, caller, request);
-        self.check_expression(&updated)?;
+        self.check_expression(scene, caller, &found.before, &updated)?;
         if let (Some(_), Some(expression)) = (&request.subscribed_topic_regex, &updated.expression)
         {
             let visible = caller.visible_topics.clone();
@@ -456,21 +459,44 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
     }
 
     /// Checks an expression that no other member uses yet.
-    fn check_expression(&self, member: &ConsumerGroupMember) -> Result<(), GroupError> {
+    fn check_expression(
+        &self,
+        scene: &GroupContext<'_>,
+        caller: &GroupRequestContext,
+        before: &ConsumerGroupMember,
+        member: &ConsumerGroupMember,
+    ) -> Result<(), GroupError> {
         let Some(expression) = &member.expression else { return Ok(()) };
         if self.expressions.contains_key(expression) {
             return Ok(());
         }
-        let invalid = |why: String| {
-            let message = format!(
-                "SubscribedTopicRegex `{expression}` is not a valid regular expression: {why}."
-            );
-            GroupError::new(ErrorCode::INVALID_REGULAR_EXPRESSION, message)
-        };
+        let invalid =
+            |why: String| Err(invalid_expression(expression, &PatternError::Invalid(why)));
         if expression.len() > MAX_KEY_TEXT {
-            return Err(invalid("it is too long".to_owned()));
+            return invalid("it is too long".to_owned());
         }
-        expression::compile(expression).map(drop).map_err(invalid)
+        if self.expressions.len() >= MAX_GROUP_EXPRESSIONS
+            && self.subscription_counts.after(&[before], None).1.len() >= MAX_GROUP_EXPRESSIONS
+        {
+            return invalid(format!(
+                "the members of a group may use {MAX_GROUP_EXPRESSIONS} different ones"
+            ));
+        }
+        let matching = topics::matching(expression, scene.topics, &caller.visible_topics);
+        matching.map(drop).map_err(|error| invalid_expression(expression, &error))
+    }
+
+    /// Fails a member that keeps an expression which can no longer be matched.
+    fn check_not_rejected(
+        &self,
+        request: &ConsumerGroupHeartbeatRequest,
+    ) -> Result<(), GroupError> {
+        let own = || self.members.get(&request.member_id)?.expression.as_ref();
+        let expression = request.subscribed_topic_regex.as_ref().or_else(own);
+        match expression.and_then(|it| self.volatile_state.rejected.get_key_value(it)) {
+            Some((expression, error)) => Err(invalid_expression(expression, error)),
+            None => Ok(()),
+        }
     }
 
     /// Keeps the state of a plan that is not in the log.
@@ -479,6 +505,8 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             self.volatile_state.hashed.clone_from(&plan.hashed);
         }
         self.volatile_state.visible_topics.retain(|it, _| plan.expressions.contains_key(it));
+        self.volatile_state.rejected.extend(plan.rejected.clone());
+        self.volatile_state.rejected.retain(|it, _| plan.expressions.contains_key(it));
         if !plan.has_news {
             self.volatile_state.compared_with = Some(scene.topics.offset());
         }
@@ -575,6 +603,14 @@ fn check(
         }
         _ => Ok(()),
     }
+}
+
+fn invalid_expression(expression: &str, error: &PatternError) -> GroupError {
+    // The message has to fit into a string of the protocol.
+    let message = format!(
+        "SubscribedTopicRegex `{expression:.1000}` is not a valid regular expression: {error}."
+    );
+    GroupError::new(ErrorCode::INVALID_REGULAR_EXPRESSION, message)
 }
 
 fn is_supported(name: &str, settings: &ConsumerGroupSettings) -> bool {

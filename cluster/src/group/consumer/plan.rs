@@ -13,12 +13,13 @@ use super::member::ConsumerGroupMember;
 use super::record::GroupRecordBuilder;
 use super::rules::ConsumerGroupRules;
 use super::settings::ConsumerGroupSettings;
-use super::{expression, topics};
+use super::topics;
 use crate::group::assignor::{
     AssignorKind, GroupAssignment, GroupSpec, MemberSubscription, PartitionsByTopic,
 };
 use crate::group::topic_hash::MetadataHash;
 use crate::metadata::image::MetadataImage;
+use crate::pattern::PatternError;
 use crate::time::{ClockReading, MonotonicTime};
 
 /// The epoch before the first member joins; as in Kafka, the first group epoch is 2.
@@ -53,6 +54,8 @@ pub(super) struct RebalancePlan {
     /// The new target assignment, if one was computed.
     pub assignment: Option<GroupAssignment>,
     pub expressions: BTreeMap<Text, ResolvedExpression>,
+    /// The expressions that could not be matched again, and keep their topics.
+    pub rejected: BTreeMap<Text, PatternError>,
     /// The hash over the subscribed topics, if it was computed.
     pub hashed: Option<MetadataHash>,
     /// Whether the group epoch increases or an expression matches other topics. Only replayed
@@ -73,6 +76,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             assignment_epoch: self.assignment_epoch,
             assignment: None,
             expressions: self.expressions.clone(),
+            rejected: BTreeMap::new(),
             hashed: None,
             has_news: false,
             item_count: 0,
@@ -120,7 +124,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             self.members.len() + usize::from(change.updated.is_some()) - before.len();
         let (mut names, wanted) = self.subscription_counts.after(&before, change.updated);
         let record_count = records.list.len();
-        let expressions = self.look_up(scene, wanted, records);
+        let (expressions, rejected) = self.look_up(scene, wanted, records);
         names.extend(expressions.values().flat_map(|expression| &expression.topics));
         let known = self.volatile_state.hashed.as_ref();
         let hashed = MetadataHash::of(known, &names, scene.topics);
@@ -141,6 +145,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             assignment_epoch,
             assignment: None,
             expressions,
+            rejected,
             hashed,
             has_news,
             item_count: 0,
@@ -162,33 +167,37 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         members
     }
 
-    /// Resolves the expressions, again if the topics may have changed.
+    /// Resolves the expressions, again if the topics may have changed. Also returns those for which
+    /// that failed.
     fn look_up(
         &self,
         scene: &GroupContext<'_>,
         wanted: BTreeSet<&Text>,
         records: &mut GroupRecordBuilder<'_>,
-    ) -> BTreeMap<Text, ResolvedExpression> {
+    ) -> (BTreeMap<Text, ResolvedExpression>, BTreeMap<Text, PatternError>) {
         for expression in self.expressions.keys().filter(|it| !wanted.contains(it)) {
             records.expression(expression, None);
         }
         let version = scene.topics.offset();
         let is_old = self.volatile_state.compared_with != Some(version);
-        let mut found = BTreeMap::new();
+        let (mut found, mut rejected) = (BTreeMap::new(), BTreeMap::new());
         for text in wanted {
             let known = self.expressions.get(text);
-            let visible = self.volatile_state.visible_topics.get(text);
+            let is_rejected = self.volatile_state.rejected.contains_key(text);
+            let visible = self.volatile_state.visible_topics.get(text).filter(|_| !is_rejected);
             // After a start the topics stay as they are until a member says what it may see.
             if let Some(known) = known.filter(|_| !is_old || visible.is_none()) {
                 found.insert(text.clone(), known.clone());
                 continue;
             }
-            // An expression that an earlier release accepted and this one does not matches nothing.
-            let topics = expression::compile(text)
-                .ok()
-                .zip(visible)
-                .map(|(expression, visible)| topics::matching(&expression, scene.topics, visible))
-                .unwrap_or_default();
+            let topics = match visible.map(|it| topics::matching(text, scene.topics, it)) {
+                Some(Ok(topics)) => topics,
+                None => BTreeSet::new(),
+                Some(Err(error)) => {
+                    rejected.insert(text.clone(), error);
+                    known.map(|known| known.topics.clone()).unwrap_or_default()
+                }
+            };
             let expression =
                 ResolvedExpression { topics, version: version.0, timestamp: scene.now.wall };
             if known.is_none_or(|known| known.topics != expression.topics) {
@@ -201,7 +210,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             }
             found.insert(text.clone(), expression);
         }
-        found
+        (found, rejected)
     }
 
     fn assign(

@@ -4,22 +4,33 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use milena_protocol::codec::Text;
 use milena_protocol::ids::Uuid;
-use regex::Regex;
 
+use super::expression;
 use super::group::ResolvedExpression;
 use super::member::ConsumerGroupMember;
 use crate::group::topic_filter::TopicFilter;
 use crate::metadata::image::MetadataImage;
+use crate::pattern::{PatternError, StepBudget};
 
 /// The visible topics whose names match an expression.
+///
+/// # Errors
+/// The reason if the expression is invalid or too complex for these topics.
 pub(super) fn matching(
-    expression: &Regex,
+    expression: &str,
     topics: &MetadataImage,
     visible: &TopicFilter,
-) -> BTreeSet<Text> {
-    let names = topics.topics().map(|topic| topic.name());
-    let matching = names.filter(|name| expression.is_match(name));
-    matching.filter(|name| visible.allows(name)).cloned().collect()
+) -> Result<BTreeSet<Text>, PatternError> {
+    let mut budget = StepBudget::for_all_names();
+    let pattern = expression::compile(expression, &mut budget)?;
+    let mut matcher = pattern.matcher(budget);
+    let mut matching = BTreeSet::new();
+    for name in topics.topics().map(|topic| topic.name()) {
+        if matcher.is_match(name)? && visible.allows(name) {
+            matching.insert(name.clone());
+        }
+    }
+    Ok(matching)
 }
 
 /// The topic names that a member subscribes to, including those that match its expression.

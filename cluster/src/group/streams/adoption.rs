@@ -76,6 +76,7 @@ impl<R: StreamsGroupRules> GroupDraft<R> {
                 return Err(GroupError::new(ErrorCode::INVALID_REQUEST, message));
             }
         }
+        topology::check_size(&topology)?;
         partition_counts::resolve(&topology, scene.topics)?;
         // Others that stayed with an older topology may not run this one either: they join again.
         let others = self.group.members.values().filter(|member| member.id != *member_id);

@@ -7,6 +7,7 @@ use milena_protocol::codec::Text;
 use milena_protocol::coordinator_record::streams_group::{
     StreamsGroupMetadataLastAssignmentConfig, StreamsGroupMetadataValue,
 };
+use milena_protocol::ids::Offset;
 
 use super::assignor::{self, TaskSpec};
 use super::group::StreamsGroup;
@@ -23,6 +24,8 @@ use crate::time::{ClockReading, MonotonicTime};
 
 /// The epoch before the first member joins; as in Kafka, the first group epoch is 2.
 const UNUSED_EPOCH: i32 = 1;
+/// A decision about this many tasks takes milliseconds.
+const MANY_TASKS: i64 = 2_000;
 
 /// An empty group gets its first tasks once no member has joined for this long. Members that start
 /// together then need not hand tasks to each other.
@@ -82,6 +85,16 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
             || (is_behind && self.assigns_at() <= scene.now.instant)
             || self.has_gathered(scene.now.instant)
             || self.volatile_state.resolved.is_none()
+    }
+
+    /// Whether the next decision resolves the topology again, with the metadata at this offset, or
+    /// may copy and assign many tasks.
+    #[must_use]
+    pub fn is_costly(&self, metadata: Offset) -> bool {
+        let state = &self.volatile_state;
+        let tasks = state.resolved.iter().flat_map(|resolved| resolved.tasks.values());
+        state.compared_with != Some(metadata)
+            || tasks.map(|(count, _)| i64::from(*count)).sum::<i64>() >= MANY_TASKS
     }
 
     /// Whether the group has waited long enough for more members.

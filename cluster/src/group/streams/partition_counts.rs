@@ -18,6 +18,10 @@ use crate::group::decision::GroupError;
 use crate::metadata::image::MetadataImage;
 use milena_protocol::ids::PartitionIndex;
 
+/// The most partitions that a topology may read, counted for each subtopology. It bounds the tasks,
+/// which the coordinator builds and assigns one by one.
+const MAX_INPUT_PARTITIONS: i64 = 200_000;
+
 /// An internal topic that has to be created.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InternalTopicSpec {
@@ -100,6 +104,7 @@ pub(super) fn resolve(
         resolved.problem = Some(TopologyProblem::IncorrectlyPartitioned(detail));
         return Ok(resolved);
     }
+    check_input_partitions(subtopologies, &counts)?;
     let mut to_create: BTreeMap<&Text, InternalTopicSpec> = BTreeMap::new();
     let mut tasks = BTreeMap::new();
     for subtopology in subtopologies {
@@ -140,6 +145,22 @@ pub(super) fn resolve(
     Ok(resolved)
 }
 
+fn check_input_partitions(
+    subtopologies: &[StreamsGroupTopologySubtopology],
+    counts: &BTreeMap<&Text, i32>,
+) -> Result<(), GroupError> {
+    let inputs = subtopologies.iter().flat_map(topology::sources);
+    let count: i64 = inputs.filter_map(|name| counts.get(name).copied()).map(i64::from).sum();
+    if count <= MAX_INPUT_PARTITIONS {
+        return Ok(());
+    }
+    let message = format!(
+        "The subtopologies read {count} partitions together, and the limit is \
+         {MAX_INPUT_PARTITIONS}. Split the application."
+    );
+    Err(GroupError::new(ErrorCode::STREAMS_INVALID_TOPOLOGY, message))
+}
+
 fn specify(topic: &StreamsGroupTopologyTopicInfo, partitions: i32) -> InternalTopicSpec {
     let configs = topic.topic_configs.iter().map(|it| (it.key.clone(), it.value.clone()));
     InternalTopicSpec {
@@ -160,10 +181,10 @@ fn count_repartition_topics<'a>(
     counts: &mut BTreeMap<&'a Text, i32>,
 ) -> Result<(), GroupError> {
     let invalid = |message| Err(GroupError::new(ErrorCode::STREAMS_INVALID_TOPOLOGY, message));
-    let mut writers: BTreeMap<&Text, Vec<&StreamsGroupTopologySubtopology>> = BTreeMap::new();
-    for subtopology in subtopologies {
+    let mut writers: BTreeMap<&Text, Vec<usize>> = BTreeMap::new();
+    for (index, subtopology) in subtopologies.iter().enumerate() {
         for name in &subtopology.repartition_sink_topics {
-            writers.entry(name).or_default().push(subtopology);
+            writers.entry(name).or_default().push(index);
         }
     }
     let mut open: BTreeSet<&Text> = BTreeSet::new();
@@ -181,12 +202,19 @@ fn count_repartition_topics<'a>(
         }
     }
     while !open.is_empty() {
+        // Once for each subtopology, not for each topic that it writes.
+        let largest_input = |subtopology| {
+            let mut inputs = topology::sources(subtopology);
+            inputs
+                .try_fold(None, |most: Option<i32>, name| Some(most.max(Some(*counts.get(name)?))))
+        };
+        let largest_inputs: Vec<_> = subtopologies.iter().map(largest_input).collect();
         let decided: Vec<(&Text, i32)> = open
             .iter()
             .filter_map(|name| {
-                let feeds = writers.get(*name)?.iter().flat_map(|it| topology::sources(it));
-                let known: Option<Vec<i32>> = feeds.map(|feed| counts.get(feed).copied()).collect();
-                Some((*name, known?.into_iter().max()?))
+                let feeds = writers.get(*name)?.iter().map(|index| *largest_inputs.get(*index)?);
+                let known: Option<Vec<Option<i32>>> = feeds.collect();
+                Some((*name, known?.into_iter().flatten().max()?))
             })
             .collect();
         if decided.is_empty() {

@@ -20,6 +20,12 @@ use crate::metadata::topic_names;
 /// The topics of brokers, which no application may use.
 const INTERNAL_TOPICS: [&str; 3] =
     ["__consumer_offsets", "__transaction_state", "__share_group_state"];
+/// The most subtopologies in a topology.
+const MAX_SUBTOPOLOGIES: usize = 1_000;
+/// The most topics in a topology, counted each time that a subtopology names one.
+const MAX_TOPIC_REFERENCES: usize = 10_000;
+/// The longest id of a subtopology, in bytes. Each of its tasks repeats it.
+const MAX_SUBTOPOLOGY_ID_BYTES: usize = 255;
 
 /// Reads the topology in a request.
 ///
@@ -55,6 +61,29 @@ pub(super) fn read(
         ));
     }
     Ok(topology)
+}
+
+/// Checks the size of a topology that a group is about to adopt.
+///
+/// # Errors
+/// STREAMS_INVALID_TOPOLOGY with the limit that it exceeds.
+pub(super) fn check_size(topology: &StreamsGroupTopologyValue) -> Result<(), GroupError> {
+    let parts = &topology.subtopologies;
+    let references = parts.iter().map(|it| {
+        sources(it).count() + it.repartition_sink_topics.len() + it.state_changelog_topics.len()
+    });
+    let longest_id = parts.iter().map(|it| it.subtopology_id.len()).max().unwrap_or(0);
+    for (count, limit, what) in [
+        (parts.len(), MAX_SUBTOPOLOGIES, "subtopologies"),
+        (references.sum(), MAX_TOPIC_REFERENCES, "references to topics"),
+        (longest_id, MAX_SUBTOPOLOGY_ID_BYTES, "bytes in the id of a subtopology"),
+    ] {
+        if count > limit {
+            let message = format!("The topology has {count} {what}, and the limit is {limit}.");
+            return Err(GroupError::new(ErrorCode::STREAMS_INVALID_TOPOLOGY, message));
+        }
+    }
+    Ok(())
 }
 
 /// All topics of a topology.

@@ -12,6 +12,7 @@ use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
 use milena_storage::disk::{DirectoryEntry, DiskSpace, OpenMode};
 use milena_storage::{DirectoryOptions, Disk, LogConfig, LogDirectory, RealDisk};
 use parking_lot::Condvar;
+use parking_lot::Mutex;
 use tempfile::TempDir;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 

@@ -1,0 +1,56 @@
+//! The limit on the work for a regular expression.
+
+use std::fmt;
+
+/// Why a regular expression is rejected.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum PatternError {
+    /// Its syntax is invalid, for this reason.
+    Invalid(String),
+    /// Compiling or matching it exceeds the limit.
+    TooComplex,
+}
+
+impl fmt::Display for PatternError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Invalid(reason) => reason,
+            Self::TooComplex => {
+                "it is too complex to compile and match; use fewer repetitions, alternatives and \
+                 Unicode classes"
+            }
+        })
+    }
+}
+
+impl std::error::Error for PatternError {}
+
+/// The steps that are left for compiling and matching. A step is about one visit of an automaton's
+/// state, and allocates a few bytes at most.
+#[derive(Debug)]
+pub struct StepBudget {
+    left: usize,
+}
+
+impl StepBudget {
+    /// The budget for one expression and all names that a request matches with it.
+    #[must_use]
+    pub const fn for_all_names() -> Self {
+        Self { left: 5_000_000 }
+    }
+
+    /// The budget for expressions that are matched with one name each.
+    #[must_use]
+    pub const fn for_one_name() -> Self {
+        Self { left: 1_000_000 }
+    }
+
+    pub(super) fn left(&self) -> usize {
+        self.left
+    }
+
+    pub(super) fn spend(&mut self, steps: usize) -> Result<(), PatternError> {
+        self.left = self.left.checked_sub(steps).ok_or(PatternError::TooComplex)?;
+        Ok(())
+    }
+}

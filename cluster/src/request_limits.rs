@@ -1,0 +1,64 @@
+//! Limits on what one request may ask of the controller or of a coordinator, which each decide one
+//! request at a time. `docs/limits.md` lists them with their errors.
+
+/// The most topics, partitions, ACLs or configured resources that a request may create or change.
+/// Apache Kafka's controller writes at most this many records for a request.
+pub const MAX_CHANGES: usize = 10_000;
+/// The most partitions that a request may name for elections, reassignments or a group's offsets.
+pub const MAX_NAMED_PARTITIONS: usize = 250_000;
+/// The most bytes of group ids and topic names, counted for each partition, in such a request.
+pub const MAX_PARTITION_KEY_BYTES: usize = 32 << 20;
+/// The most comparisons of a filter with an ACL in a DeleteAcls request.
+pub const MAX_ACL_COMPARISONS: usize = 10_000_000;
+/// The most brokers whose configuration a request may describe or change.
+pub const MAX_BROKER_RESOURCES: usize = 500;
+/// The most client metrics subscriptions that a request may change. Each has regular expressions.
+pub const MAX_METRICS_RESOURCES: usize = 32;
+/// The most groups and client metrics subscriptions whose configuration a request may describe.
+/// They have one under any name, so the cluster's size does not bound the response.
+pub const MAX_DESCRIBED_GROUPS: usize = 20_000;
+/// The most states or types in the filter of a ListGroups or ListTransactions request.
+pub const MAX_FILTER_NAMES: usize = 100;
+/// The most different regular expressions in a consumer group. All of them are matched again when
+/// the metadata changes.
+pub const MAX_GROUP_EXPRESSIONS: usize = 32;
+
+/// Checks the partitions of a request, given as the length of a topic's name and a count, against
+/// [`MAX_NAMED_PARTITIONS`] and [`MAX_PARTITION_KEY_BYTES`]. `group` is empty if there is none.
+///
+/// # Errors
+/// A message for the client that names the limit.
+pub fn check_partitions(
+    group: &str,
+    topics: impl IntoIterator<Item = (usize, usize)>,
+) -> Result<(), String> {
+    let (mut partitions, mut key_bytes) = (0_usize, 0_usize);
+    for (name_bytes, count) in topics {
+        partitions = partitions.saturating_add(count);
+        key_bytes = key_bytes.saturating_add(count.saturating_mul(group.len() + name_bytes));
+    }
+    if partitions > MAX_NAMED_PARTITIONS {
+        return Err(format!(
+            "The request names {partitions} partitions, and the limit is {MAX_NAMED_PARTITIONS}. \
+             Use several requests."
+        ));
+    }
+    if key_bytes > MAX_PARTITION_KEY_BYTES {
+        return Err(format!(
+            "The names of the request, repeated for its {partitions} partitions, have {key_bytes} \
+             bytes, and the limit is {MAX_PARTITION_KEY_BYTES}. Use several requests or shorter \
+             names."
+        ));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_group_with_100_000_partitions_and_long_names_is_within_the_limits() {
+        assert_eq!(check_partitions(&"g".repeat(80), [(249, 100); 1000]), Ok(()));
+    }
+}

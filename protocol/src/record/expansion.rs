@@ -1,0 +1,140 @@
+//! Bounds how far the batches of one request may expand when they are decompressed.
+//!
+//! Snappy, LZ4 and gzip cannot expand by more than [`MAX_PLAIN_RATIO`]. Zstandard can expand 30
+//! times more, so a request shares one allowance for the excess. The block headers of a batch give
+//! an upper bound of its size; only a batch whose bound is above the ratio is measured.
+
+use std::io;
+
+use super::batch::Batch;
+use super::compression::{Compression, Decoder};
+use super::validate::MAX_PLAIN_BYTES;
+
+/// The decompressed bytes that each byte of a batch pays for.
+pub const MAX_PLAIN_RATIO: usize = 1_100;
+/// The most bytes that a block of Zstandard decompresses to (RFC 8878).
+const ZSTD_BLOCK_BYTES: usize = 128 * 1024;
+const ZSTD_MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
+
+/// The decompressed bytes beyond [`MAX_PLAIN_RATIO`] that a request has left.
+#[derive(Debug)]
+pub struct ExpansionBudget {
+    left_bytes: usize,
+}
+
+impl Default for ExpansionBudget {
+    /// Enough for one batch of any valid size.
+    fn default() -> Self {
+        Self { left_bytes: MAX_PLAIN_BYTES }
+    }
+}
+
+impl ExpansionBudget {
+    /// Whether a batch may expand by more than [`MAX_PLAIN_RATIO`]. Decompresses nothing.
+    #[must_use]
+    pub fn must_measure(batch: &Batch<'_>) -> bool {
+        batch.attributes().codec() == Some(Compression::Zstd)
+            && zstd_bound(batch.records_bytes()).is_none_or(|bound| bound > paid_bytes(batch))
+    }
+
+    /// Decompresses a batch and charges its excess. Returns false if that is more than is left.
+    /// A batch that is invalid by itself passes, so that its validation names the cause.
+    #[must_use]
+    pub fn charge(&mut self, batch: &Batch<'_>) -> bool {
+        let allowed_bytes = paid_bytes(batch).saturating_add(self.left_bytes);
+        let plain_bytes = measure(batch, allowed_bytes.min(MAX_PLAIN_BYTES));
+        let excess_bytes = plain_bytes.saturating_sub(paid_bytes(batch));
+        self.left_bytes = self.left_bytes.saturating_sub(excess_bytes);
+        plain_bytes <= allowed_bytes
+    }
+}
+
+fn paid_bytes(batch: &Batch<'_>) -> usize {
+    batch.total_bytes().saturating_mul(MAX_PLAIN_RATIO)
+}
+
+/// The bytes that a batch decompresses to before its end or an error, up to `limit_bytes` + 1.
+fn measure(batch: &Batch<'_>, limit_bytes: usize) -> usize {
+    let codec = batch.attributes().codec().unwrap_or_default();
+    let Ok(decoder) = Decoder::begin(codec, batch.records_bytes(), usize::MAX) else { return 0 };
+    let mut limited = io::Read::take(decoder, limit_bytes as u64 + 1);
+    // The bytes before an error were work too.
+    let _ = io::copy(&mut limited, &mut io::sink());
+    limit_bytes + 1 - limited.limit() as usize
+}
+
+/// An upper bound of the decompressed size; `None` unless the bytes are exactly one frame.
+fn zstd_bound(frame: &[u8]) -> Option<usize> {
+    let (descriptor, rest) = frame.strip_prefix(&ZSTD_MAGIC)?.split_first()?;
+    let is_one_segment = descriptor & 0x20 != 0;
+    let size_bytes = match descriptor >> 6 {
+        0 => usize::from(is_one_segment),
+        flag => 1 << flag,
+    };
+    let dictionary_bytes = (1_usize << (descriptor & 3)) / 2;
+    let mut rest = rest.get(usize::from(!is_one_segment) + dictionary_bytes + size_bytes..)?;
+    let mut bound = 0_usize;
+    loop {
+        let ([low, middle, high], body) = rest.split_first_chunk::<3>()?;
+        let header = u32::from_le_bytes([*low, *middle, *high, 0]);
+        let size = (header >> 3) as usize;
+        let (stored_bytes, plain_bytes) = match (header >> 1) & 3 {
+            0 => (size, size),
+            1 => (1, size),
+            _ => (size, ZSTD_BLOCK_BYTES),
+        };
+        rest = body.get(stored_bytes..)?;
+        bound = bound.saturating_add(plain_bytes);
+        if header & 1 == 1 {
+            let checksum_bytes = if descriptor & 4 == 0 { 0 } else { 4 };
+            return (rest.len() == checksum_bytes).then_some(bound);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::*;
+    use crate::ids::Timestamp;
+    use crate::record::compression::compress;
+    use crate::record::{BatchBuilder, BatchOptions};
+
+    fn zstd_batch(value: &[u8]) -> Bytes {
+        let options = BatchOptions { compression: Compression::Zstd, ..Default::default() };
+        let mut builder = BatchBuilder::new(options);
+        builder.append(Timestamp(1), None, Some(value), &[]);
+        builder.build().unwrap()
+    }
+
+    fn text(lines: usize) -> Vec<u8> {
+        (0..lines).flat_map(|line| format!("order {}\n", line * 7919).into_bytes()).collect()
+    }
+
+    #[test]
+    fn the_bound_is_never_below_the_size() {
+        for plain in [Vec::new(), text(1), text(100), text(50_000), vec![0; 1 << 20]] {
+            let frame = compress(Compression::Zstd, None, &plain).unwrap();
+            assert!(zstd_bound(&frame).unwrap() >= plain.len());
+            assert_eq!(zstd_bound(&frame.repeat(2)), None);
+        }
+    }
+
+    #[test]
+    fn ordinary_batches_are_not_decompressed_twice() {
+        for lines in [1, 100, 50_000] {
+            let bytes = zstd_batch(&text(lines));
+            assert!(!ExpansionBudget::must_measure(&Batch::parse(&bytes).unwrap().0), "{lines}");
+        }
+    }
+
+    #[test]
+    fn batches_share_the_allowance() {
+        let bytes = zstd_batch(&vec![0; 4 << 20]);
+        let (batch, _) = Batch::parse(&bytes).unwrap();
+        assert!(ExpansionBudget::must_measure(&batch));
+        let mut budget = ExpansionBudget { left_bytes: 9 << 20 };
+        assert_eq!([(); 3].map(|()| budget.charge(&batch)), [true, true, false]);
+    }
+}
