@@ -465,6 +465,22 @@ fn a_removed_voter_becomes_an_observer() {
     assert_eq!(member.role(), "observer");
 }
 
+#[test]
+fn a_restarted_follower_still_reaches_a_leader_that_removes_itself() {
+    let endpoint = QuorumEndpoint { name: "CONTROLLER".into(), host: "one".into(), port: 9093 };
+    let leader = Voter { endpoints: vec![endpoint.clone()], ..Voter::bare(key(1)) };
+    let mut found = RestoredMember { state: state(5, 1), log: log(5, 10), ..restored(2, &[]) };
+    found.base.voters = [leader, Voter::bare(key(2)), Voter::bare(key(3))].into_iter().collect();
+    let mut member = MemberFixture::new(found);
+    let fetch = fetches(&member.step(QuorumInput::Tick))[0];
+    let removal = ReplicatedBatch {
+        control: vec![(Offset(10), MembershipRecord::Voters(voters(&[2, 3])))],
+        ..batch(10, 11, 5)
+    };
+    member.answer(&fetch, 5, 1, ErrorCode::NONE, batches(10, vec![removal]));
+    assert_eq!(member.machine.endpoints(NodeId(1)), [endpoint]);
+}
+
 /// If a leader removes itself and crashes, the others may need the end of its log, and could never
 /// elect a leader.
 #[test]

@@ -12,7 +12,7 @@ use milena_protocol::ids::NodeId;
 use super::machine::QuorumParticipant;
 use super::roles::QuorumRole;
 use super::rules::QuorumRules;
-use super::voters::{DYNAMIC_VOTERS, MovedVoter, QuorumEndpoint, ReplicaKey, Voter};
+use super::voters::{DYNAMIC_VOTERS, MovedVoter, QuorumEndpoint, ReplicaKey, Voter, VoterSet};
 use crate::time::ClockReading;
 
 impl<R: QuorumRules> QuorumParticipant<R> {
@@ -60,6 +60,16 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         let Some(voter) = self.voters().voter(id) else { return &[] };
         let moved = self.moved.get(&id).filter(|moved| moved.recorded == *voter);
         moved.map_or(&voter.endpoints, |moved| &moved.endpoints)
+    }
+
+    /// Keeps the endpoints of a leader that is not among the `next` voters. It leads until its
+    /// removal is committed, which takes the fetches of its followers.
+    pub(super) fn remember_leader_outside(&mut self, next: &VoterSet) {
+        let Some(leader) = self.leader().filter(|id| next.voter(*id).is_none()) else { return };
+        let endpoints = self.endpoints(leader).to_vec();
+        if let Some(following) = self.following_mut() {
+            following.endpoints = endpoints;
+        }
     }
 
     /// The current endpoints of the voters for which the voter set has outdated ones.

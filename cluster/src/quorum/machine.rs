@@ -521,7 +521,10 @@ impl<R: QuorumRules> QuorumParticipant<R> {
     pub(super) fn apply_membership_record(&mut self, offset: Offset, control: MembershipRecord) {
         match control {
             MembershipRecord::KraftVersion(version) => self.voters.set_version(offset, version),
-            MembershipRecord::Voters(set) => self.voters.set_voters(offset, set),
+            MembershipRecord::Voters(set) => {
+                self.remember_leader_outside(&set);
+                self.voters.set_voters(offset, set);
+            }
         }
         if let QuorumRole::Leader(leader) = &mut self.role {
             leader.set_voters(self.voters.voters());
