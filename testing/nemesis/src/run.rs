@@ -45,8 +45,12 @@ pub type RunError = Box<dyn Error + Send + Sync>;
 
 /// Settings for runs with damage or a compacted topic: many sealed segments, and a cleaner and a
 /// scrubber that come to them within a round.
-const BUSY_STORAGE: [&str; 3] =
-    ["log.roll.ms=10000", "log.cleaner.backoff.ms=200", "milena.scrub.interval.ms=3000"];
+const BUSY_STORAGE: [&str; 4] = [
+    "log.roll.ms=10000",
+    "log.cleaner.backoff.ms=200",
+    "milena.log.scrub.interval.ms=3000",
+    "milena.log.scrub.bytes.per.second=268435456",
+];
 /// How long clients run before the first fault, once each partition has a record, and after the
 /// last one.
 const CALM: Duration = Duration::from_secs(2);
