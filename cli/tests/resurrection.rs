@@ -11,6 +11,9 @@ use milena_protocol::api::alter_partition_reassignments::{
     AlterPartitionReassignmentsPartition, AlterPartitionReassignmentsRequest,
     AlterPartitionReassignmentsTopic,
 };
+use milena_protocol::api::delete_records::{
+    DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
+};
 use milena_protocol::api::write_txn_markers::{
     WriteTxnMarkersMarker, WriteTxnMarkersRequest, WriteTxnMarkersTopic,
 };
@@ -283,6 +286,31 @@ fn a_replica_that_is_removed_and_added_while_away_is_rebuilt() {
     compact_once(&mut leader, &mut connect_all(&cluster));
     let contents = Contents::read(&mut cluster.node(away).connect());
     assert_eq!((contents.history("deleted"), contents.history("kept")), (vec![], vec![true]));
+}
+
+#[test]
+fn a_replica_that_missed_delete_records_has_applied_it_when_it_is_in_sync() {
+    let mut cluster = Cluster::start(3, &SETTINGS);
+    cluster.until_live(&[1, 2, 3]);
+    assert_eq!(create_replicated(&mut cluster.connect(), TOPIC, 1, 3, &[]), ErrorCode::NONE);
+    until_in_sync(&cluster, 3);
+    let leader_id = leader_of(&cluster);
+    let (away, mut leader) = (leader_id % 3 + 1, cluster.node(leader_id).connect());
+    put(&mut leader, "deleted", Some("v"));
+    let offset = put(&mut leader, "kept", Some("v"));
+    cluster.node(away).stop();
+    until_in_sync(&cluster, 2);
+    let partition = DeleteRecordsPartition { partition_index: PartitionIndex(0), offset };
+    let topics = vec![DeleteRecordsTopic { name: TOPIC.into(), partitions: vec![partition] }];
+    let response = leader.ask(&DeleteRecordsRequest { topics, timeout_ms: 10_000 }, 2);
+    assert_eq!(response.topics[0].partitions[0].error_code, ErrorCode::NONE);
+    cluster.node(away).start();
+    let mut replica = cluster.node(away).connect();
+    until("the replica is in sync", || {
+        topic(&mut leader, TOPIC).partitions[0].isr_nodes.contains(&NodeId(away))
+    });
+    let response = replica.ask(&fetch_request(TOPIC, offset.0, 0), 12);
+    assert_eq!(response.responses[0].partitions[0].log_start_offset, offset);
 }
 
 fn delete_index_files(partition: &Path) {

@@ -19,9 +19,9 @@
 //! last offset of its batch. A second line `topic partition epochs CRC` has the checksum of the
 //! leader epochs below `offset`.
 //!
-//! The files of log start offsets and high watermarks end with the line `__milena_checksum 0 -N`,
-//! where N - 1 is the CRC-32 of the other lines. Kafka and earlier releases accept that line, and
-//! drop it when they write the file, so it is never stale.
+//! The first three end with the line `__milena_checksum 0 -N`, where N - 1 is the CRC-32 of the
+//! other lines. Kafka and earlier releases accept that line, and drop it when they write the file,
+//! so it is never stale.
 //!
 //! Lines of the first three say nothing of the topic's id. So a log whose name had one before it
 //! may take records only after the older log's lines are gone from the files: see
@@ -244,7 +244,7 @@ impl CheckpointStore {
                 lines.push(format!("{topic} {partition} epochs {checksum}"));
             }
         }
-        if matches!(page, CheckpointFile::LogStart | CheckpointFile::HighWatermark) {
+        if !matches!(page, CheckpointFile::FirstDirty | CheckpointFile::Tail) {
             lines.push(checksum_line(lines.iter()));
         }
         let body = checkpoint::render(lines.into_iter());
@@ -383,6 +383,6 @@ mod tests {
         let expected = LogCheckpoints { tail: None, ..marks };
         assert_eq!(load(&other).marks("orders", PartitionIndex(3)), expected);
         let text = std::fs::read(directory.path().join("recovery-point-offset-checkpoint"));
-        assert_eq!(text.unwrap(), b"0\n1\norders 3 5\n");
+        assert_eq!(text.unwrap(), b"0\n2\norders 3 5\n__milena_checksum 0 -1814320047\n");
     }
 }

@@ -125,6 +125,7 @@ struct Results {
 
 fn results(root: &Path) -> Results {
     let (log, directory) = open(root);
+    assert_eq!(log.incomplete().and_then(|it| it.expected_end), None, "no record is lost");
     let (reader, start, end) = (log.reader(), log.log_start_offset(), log.log_end_offset());
     let at_time = |step| reader.offset_for_timestamp(Timestamp(NOW.0 + step * 7), end).unwrap();
     let mut by_time = vec![reader.max_timestamp_offset().unwrap()];
@@ -266,18 +267,25 @@ fn deleting_whole_kinds_of_derived_files_changes_no_result() {
 }
 
 #[test]
-fn every_flipped_bit_of_epochs_and_log_start_is_detected() {
+fn a_changed_digit_in_a_checkpoint_is_detected() {
     let original = tempfile::tempdir().unwrap();
     build(original.path(), 2);
     let observe = |root: &Path| {
         let (log, _directory) = open(root);
-        (log.log_start_offset(), log.reader().epochs())
+        let lost_until = log.incomplete().and_then(|it| it.expected_end);
+        (log.log_start_offset(), log.reader().epochs(), lost_until)
     };
     let expected = observe(copy_of(original.path()).path());
-    for file in ["orders-0/leader-epoch-checkpoint", "log-start-offset-checkpoint"] {
+    for file in [
+        "orders-0/leader-epoch-checkpoint",
+        "log-start-offset-checkpoint",
+        "recovery-point-offset-checkpoint",
+        "replication-offset-checkpoint",
+    ] {
         let bytes = std::fs::read(original.path().join(file)).unwrap();
         // The low bits turn one digit into another.
-        for (at, bit) in (0..bytes.len()).flat_map(|at| (0..2).map(move |bit| (at, bit))) {
+        let digits = (0..bytes.len()).filter(|at| bytes[*at].is_ascii_digit());
+        for (at, bit) in digits.flat_map(|at| (0..2).map(move |bit| (at, bit))) {
             let (root, mut flipped) = (copy_of(original.path()), bytes.clone());
             flipped[at] ^= 1 << bit;
             std::fs::write(root.path().join(file), flipped).unwrap();
@@ -306,7 +314,7 @@ fn emptied_index_files_are_written_again() {
     }
 }
 
-/// Flips a bit in the last batch of the first segment, so that a scan of it fails.
+/// Damages a batch near the end of the first segment, so that a scan of it fails.
 fn damage_first_segment(root: &Path) {
     let path = root.join("orders-0/00000000000000000000.log");
     let mut bytes = std::fs::read(&path).unwrap();

@@ -54,11 +54,11 @@ impl InitialCopyState {
     }
 }
 
-/// Marks a compacted log that other replicas may not have waited for: it has lost committed
+/// Marks a compacted log that other replicas may not have waited for: it may have lost
 /// records, or is left from an earlier assignment. Blocks.
 pub(super) fn mark_outdated(log: &mut Log) -> Result<(), StorageError> {
     let has_records = log.log_start_offset() < log.log_end_offset();
-    if has_records && log.config().cleanup.compact {
+    if has_records && log.config().cleanup.compact && log.copy_source().is_none() {
         log.set_copy_source(Some(CopySource::default()))?;
     }
     Ok(())

@@ -263,10 +263,9 @@ impl ReplicaManager {
             &config.log,
             assignment.is_expected,
         )?;
-        let is_added = partition.adding_replicas.contains(&self.node)
-            && !partition.isr.contains(&self.node)
-            && log.copy_source().is_none();
-        if is_added || log.damage().is_some_and(|damage| damage.may_be_missed) {
+        let is_added =
+            partition.adding_replicas.contains(&self.node) && !partition.isr.contains(&self.node);
+        if is_added || log.incomplete().is_some() {
             initial_copy::mark_outdated(&mut log)?;
         }
         let copy = self.directories.find_copy(topic.name(), topic.id(), *index);
