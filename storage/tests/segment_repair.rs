@@ -457,9 +457,10 @@ fn a_less_compacted_replica_brings_no_deleted_value_back() {
 fn a_more_compacted_replica_takes_no_tombstone_away() {
     let (compacted, uncompacted) = with_tombstone();
     let replica = uncompacted.restart(|files| {
-        let is_tombstone = |batch: milena_protocol::record::Batch<'_>| batch.base_offset().0 == 15;
         for path in files {
-            if let Some(n) = Batches::new(&std::fs::read(path).unwrap()).position(is_tombstone) {
+            let bytes = std::fs::read(path).unwrap();
+            let mut offsets = Batches::new(&bytes).map(|batch| batch.base_offset());
+            if let Some(n) = offsets.position(|offset| offset == Offset(15)) {
                 damage_batch(path, n);
             }
         }
