@@ -6,7 +6,9 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
+use milena_protocol::api::fetch::FetchRequest;
 use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::NodeId;
 use milena_protocol::record::run::Batches;
 use process::MILENA;
 use process::broker::{create_replicated, fetch_request, large, produce, records_of, until};
@@ -286,17 +288,23 @@ fn restrict_topic(cluster: &Cluster) {
 }
 
 #[test]
-fn a_repair_needs_no_permission_on_the_topic_and_a_skip_does() {
-    let (cluster, _) = filled(2, &[FAST_SCRUBBER, ACLS].concat());
+fn a_node_reads_for_a_repair_without_a_permission_on_the_topic() {
+    let (cluster, _) = filled(1, &ACLS);
     restrict_topic(&cluster);
-    let (first, second) = (segments(&cluster.nodes[0]), segments(&cluster.nodes[1]));
-    let intact = std::fs::read(&first[0]).unwrap();
-    flip(&first[0], 1, 900);
-    until("the repair", || std::fs::read(&first[0]).unwrap() == intact);
-    cluster.up().for_each(|node| node.process().pause());
-    [&first[1], &second[1]].into_iter().for_each(|path| flip(path, 1, 900));
-    cluster.up().for_each(|node| node.process().resume());
-    until_reported(&cluster, "2 damaged ranges without an intact replica");
+    let request = FetchRequest { replica_id: NodeId(-2), ..fetch_request(TOPIC, 0, 0) };
+    let error = || cluster.connect().ask(&request, 12).responses[0].partitions[0].error_code;
+    assert_eq!(error(), ErrorCode::NONE);
+    // With an entry for the cluster, the client is no longer allowed to act as a node.
+    assert!(milena(&cluster, &["acl", "add", "*", "describe", "--cluster"]).status.success());
+    until("the ACL", || error() == ErrorCode::TOPIC_AUTHORIZATION_FAILED);
+}
+
+#[test]
+fn a_skip_needs_the_permission_to_delete_records() {
+    let (cluster, _) = filled(1, &[FAST_SCRUBBER, ACLS].concat());
+    restrict_topic(&cluster);
+    flip(&segments(&cluster.nodes[0])[1], 1, 900);
+    until_reported(&cluster, "1 damaged range without an intact replica");
     let skip = ["topic", "skip-damaged", TOPIC, "-p", "0", "--i-accept-that-records-are-lost"];
     let error = String::from_utf8(milena(&cluster, &skip).stderr).unwrap();
     assert!(error.contains("you may not delete records of orders"), "{error}");
