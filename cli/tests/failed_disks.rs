@@ -14,7 +14,8 @@ use std::process::Command;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::record::run::Batches;
 use process::broker::{
-    batch, create, create_replicated, fetch_request, large, produce, records_of, until,
+    TOPIC, alter, batch, create, create_replicated, fetch_request, large, produce, records_of,
+    until,
 };
 use process::cluster::{Cluster, describe, topic};
 use process::small_disk::SmallDisk;
@@ -201,6 +202,40 @@ fn a_full_disk_within_allocated_space_recovers_when_space_is_freed() {
     disk.free();
     assert_eq!(produce_one(connection, "orders"), ErrorCode::NONE);
     assert_eq!(fetch_count(connection, "orders"), Ok(2 + accepted));
+}
+
+#[test]
+fn a_single_node_waits_for_space_for_its_metadata_log() {
+    let Some(disk) = SmallDisk::make(32) else { return };
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let mut command = disk.command(MILENA);
+    command.stderr(log.reopen().unwrap());
+    let process = Process::launch(command, &disk.path().join("data"), &[]);
+    let connection = &mut process.connect();
+    assert_eq!(create(connection, "orders", 1, &[]), ErrorCode::NONE);
+    assert_eq!(produce_one(connection, "orders"), ErrorCode::NONE);
+    // As if the other program had taken the space of the reserve too.
+    let reserve = disk.seen_from_outside().join("data/reserve");
+    until("the reserve is gone", || {
+        reserve.metadata().is_ok_and(|it| it.len() > 0) && fs::remove_file(&reserve).is_ok()
+    });
+    disk.fill();
+
+    let mut admin = process.connect();
+    // Together more than the metadata log has allocated.
+    let changes = std::thread::spawn(move || {
+        for broker in 1..=8 {
+            let replicas: Vec<_> = (0..3_000).map(|index| format!("{index}:{broker}")).collect();
+            let setting = ("leader.replication.throttled.replicas", &*replicas.join(","));
+            assert_eq!(alter(&mut admin, TOPIC, "orders", &[setting]), ErrorCode::NONE);
+        }
+    });
+    let is_reported = || fs::read_to_string(log.path()).unwrap().contains("metadata log is full");
+    until("the full disk is reported", is_reported);
+    assert_eq!(fetch_count(connection, "orders"), Ok(1));
+    disk.free();
+    changes.join().unwrap();
+    assert_eq!(produce_one(connection, "orders"), ErrorCode::NONE);
 }
 
 fn assert_start_fails(command: Command, log: &Path, data: &Path, words: &[&str]) {

@@ -99,7 +99,7 @@ impl MetadataPublisher {
                 && !error.is_offline()
             {
                 let path = directory.path().display();
-                tracing::error!(%path, %error, "cannot write the broker's epoch to a data directory");
+                tracing::error!(%path, %error, "cannot write the broker's epoch");
             }
         }
     }

@@ -5,6 +5,7 @@ use std::cell::Cell;
 use std::error::Error;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use milena_cluster::controller::Controller;
@@ -22,6 +23,7 @@ use milena_protocol::metadata_record::MetadataRecord;
 use milena_storage::{AppendContext, AppendOrigin, Log, ReadError, ReadLimit};
 
 use super::error::FatalError;
+use super::full_disk::append_when_there_is_space;
 use super::known_voters::KnownVoters;
 use crate::drivers::metadata_log::QuorumFiles;
 
@@ -70,8 +72,13 @@ impl MetadataStore {
         self.proposed = Some(records);
     }
 
-    /// Appends a batch of this node, which leads the quorum.
-    pub fn append(&mut self, append: &LeaderBatch) -> Result<(), FatalError> {
+    /// Appends a batch of this node, which leads the quorum. On a full disk it waits for at most
+    /// `space_timeout`.
+    pub fn append(
+        &mut self,
+        append: &LeaderBatch,
+        space_timeout: Duration,
+    ) -> Result<(), FatalError> {
         let bytes: Bytes = batch::encode_batch(append)
             .map_err(|error| FatalError(format!("cannot encode a metadata batch: {error}")))?;
         let context = AppendContext {
@@ -79,9 +86,8 @@ impl MetadataStore {
             now: append.timestamp,
             origin: AppendOrigin::Controller,
         };
-        let appended = self
-            .log
-            .append_as_leader(&bytes, context)
+        let write = || self.log.append_as_leader(&bytes, context);
+        let appended = append_when_there_is_space(space_timeout, write)
             .map_err(|error| FatalError(format!("cannot append to the metadata log: {error}")))?;
         assert_eq!(appended.base_offset, append.base_offset, "the log and the quorum disagree");
         self.bytes_since_snapshot += bytes.len() as u64;

@@ -8,6 +8,7 @@
 mod decisions;
 mod driver;
 mod error;
+mod full_disk;
 mod handle;
 mod known_voters;
 mod leader_duties;

@@ -44,6 +44,8 @@ pub(super) struct QuorumDriver {
     pub(super) member: KraftMember,
     pub(super) store: MetadataStore,
     pub(super) decisions: PendingDecisions,
+    /// Whether it runs on a thread of its own, which may wait for a full disk.
+    pub(super) may_block: bool,
     calls: PendingCalls,
     /// None in a quorum of one, which sends nothing.
     outbox: Option<QuorumOutbox>,
@@ -66,6 +68,7 @@ impl QuorumDriver {
         Self {
             view: watch::Sender::new(QuorumView::of(&member, MonotonicTime::default())),
             member,
+            may_block: false,
             store,
             decisions: PendingDecisions::default(),
             calls: PendingCalls::default(),
@@ -236,7 +239,9 @@ impl QuorumDriver {
                 tracing::info!(epoch = epoch.0, "no leader of the metadata quorum is known here");
             }
             QuorumOutput::Append(append) => {
-                self.store.append(&append)?;
+                let waits = self.may_block && self.view.borrow().members.len() == 1;
+                let timeout = waits.then_some(super::full_disk::SPACE_TIMEOUT);
+                self.store.append(&append, timeout.unwrap_or_default())?;
                 self.meter.appended(append.content.record_count(), append.end_offset());
             }
             QuorumOutput::AppendReplicated(batch) => {

@@ -79,6 +79,7 @@ impl ControllerDriver {
     }
 
     fn run(&mut self, events: &Receiver<ControllerEvent>) -> Result<(), FatalError> {
+        self.quorum.may_block = true;
         let mut stalls = StallDetector::default();
         loop {
             let first = match work_queue::wait(events, self.idle_time()) {
