@@ -12,7 +12,7 @@ use milena_client::connection::{Connection, ConnectionOptions};
 use milena_protocol::api::create_topics::{CreateTopicsRequest, CreateTopicsTopic};
 
 use crate::process::MILENA;
-use crate::process::broker::{POLL_PAUSE, until};
+use crate::process::broker::until;
 
 /// Free ports that no other node of these tests gets. They are below the system's range for port 0
 /// and outgoing connections, so they stay free while a node is down.
@@ -173,12 +173,7 @@ impl Node {
     pub fn until_output(&self, line: &str, holds: impl Fn(&str) -> bool) {
         until(line, || {
             let output = self.run(line);
-            let is_met = output.status.success() && holds(&String::from_utf8_lossy(&output.stdout));
-            if !is_met {
-                // Each attempt starts a process.
-                std::thread::sleep(20 * POLL_PAUSE);
-            }
-            is_met
+            output.status.success() && holds(&String::from_utf8_lossy(&output.stdout))
         });
     }
 
