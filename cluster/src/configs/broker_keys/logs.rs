@@ -12,7 +12,7 @@ use super::super::values::{CleanupPolicy, CompressionType};
 keys! { LOGS_KEYS =>
     /// How fast the scrubber reads the logs of a node to find damage; 0 disables it.
     MILENA_LOG_SCRUB_BYTES_PER_SECOND: u64 = long("milena.log.scrub.bytes.per.second")
-        .default("8388608").at_least(0).at_run_time().unlisted();
+        .default("4194304").at_least(0).at_run_time().unlisted();
     /// The time from the start of one pass of the scrubber to the start of the next.
     MILENA_LOG_SCRUB_INTERVAL_MS: Duration = long("milena.log.scrub.interval.ms")
         .default("86400000").at_least(100).at_run_time().unlisted();
