@@ -16,6 +16,7 @@ use crate::admission::{self, AdmittedBatch, AppendOrigin};
 use crate::disk::paths::create_segment_file;
 use crate::environment::LogNumber;
 use crate::error::{AppendError, StorageError};
+use crate::evidence::ReachedOffset;
 use crate::health;
 use crate::map::{MapError, MapWriter};
 use crate::segment::{Segment, SegmentFileKind, TimestampOffset};
@@ -124,7 +125,7 @@ impl LogState {
         if position == 0 {
             tail.first_timestamp = Some(incoming.max_timestamp);
             if log_end == self.log_start() {
-                self.note_reached_offset(incoming.last_offset.plus(1));
+                self.note_reached_offset(ReachedOffset::AtLeast(incoming.last_offset.plus(1)));
             }
         }
         if tail.bytes_since_index > self.config.load().index_interval_bytes as usize {

@@ -10,7 +10,8 @@ use milena_protocol::ids::Offset;
 use crate::disk::OpenMode;
 use crate::error::StorageError;
 use crate::evidence::{
-    FileEnding, INCOMPLETE, IncompleteLog, LOST_RECORDS, REACHED_OFFSET, read_offset, write_offset,
+    FileEnding, INCOMPLETE, IncompleteLog, LOST_RECORDS, REACHED_OFFSET, ReachedOffset,
+    read_offset, write_offset,
 };
 use crate::health;
 use crate::ledger::LogCheckpoints;
@@ -31,12 +32,16 @@ impl Log {
         // An idle log with records needs no second witness, which keeps the start fast.
         let is_vouched = checkpoint == Some(end) || evidence.ending == FileEnding::Unwritten;
         let needs_file = evidence.has_reached_offset && (!is_vouched || end == state.log_start());
-        let reached = needs_file.then(|| read_offset(&state.directory.join(REACHED_OFFSET)));
+        let read = || ReachedOffset::read(&state.directory.join(REACHED_OFFSET));
+        let reached = needs_file.then(read).flatten();
+        let was_written = matches!(reached, Some(ReachedOffset::AtLeast(offset)) if offset == end)
+            && checkpoint != Some(end);
         let damage = state.damage.as_ref().filter(|damage| damage.may_be_missed);
-        let known_end = checkpoint.max(reached.flatten()).max(damage.map(|damage| damage.end));
+        let known_end =
+            checkpoint.max(reached.map(ReachedOffset::offset)).max(damage.map(|damage| damage.end));
         let known_end = known_end.unwrap_or(Offset::ZERO);
         let is_cut = match evidence.ending {
-            FileEnding::Exact => end != known_end,
+            FileEnding::Exact => end != known_end || was_written,
             FileEnding::Unwritten => end < known_end,
             FileEnding::Broken => true,
         };
@@ -61,7 +66,7 @@ impl Log {
             state.checkpoint_log_start();
         }
         if is_doubtful || evidence.is_trimmed {
-            state.note_reached_offset(end);
+            state.note_reached_offset(ReachedOffset::Exactly(end));
         }
         Ok(())
     }

@@ -2,7 +2,7 @@
 //!
 //! | file in the log's directory | content |
 //! |---|---|
-//! | `reached-offset` | an end offset that the log has reached, in decimal |
+//! | `reached-offset` | an end offset that the log has reached, in decimal; followed by `+` if it was being written to |
 //! | `incomplete` | the log may lack records; the end offset that it had, if that is known |
 //! | `lost-records` | one line for each loss of records, until an operator deletes the file |
 //!
@@ -125,6 +125,40 @@ impl RecoveryEvidence {
     }
 }
 
+/// The content of `reached-offset`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum ReachedOffset {
+    /// The log's file was cut to end here.
+    Exactly(Offset),
+    /// The log was being written to, so a file that ends here was cut by something else.
+    AtLeast(Offset),
+}
+
+impl ReachedOffset {
+    pub(crate) fn read(path: &Path) -> Option<Self> {
+        let text = std::fs::read_to_string(path).ok()?;
+        let line = text.strip_suffix('\n')?;
+        Some(match line.strip_suffix('+') {
+            Some(number) => Self::AtLeast(Offset(number.parse().ok()?)),
+            None => Self::Exactly(Offset(line.parse().ok()?)),
+        })
+    }
+
+    pub(crate) fn offset(self) -> Offset {
+        let (Self::Exactly(offset) | Self::AtLeast(offset)) = self;
+        offset
+    }
+}
+
+impl fmt::Display for ReachedOffset {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Exactly(offset) => write!(f, "{offset}"),
+            Self::AtLeast(offset) => write!(f, "{offset}+"),
+        }
+    }
+}
+
 /// The offset in one of the small files; `None` if it has none.
 pub(crate) fn read_offset(path: &Path) -> Option<Offset> {
     std::fs::read_to_string(path).ok()?.strip_suffix('\n')?.parse().ok().map(Offset)
@@ -135,7 +169,7 @@ pub(crate) fn read_offset(path: &Path) -> Option<Offset> {
 pub(crate) fn write_offset(
     disk: &dyn Disk,
     path: &Path,
-    offset: Option<Offset>,
+    offset: Option<impl fmt::Display>,
 ) -> io::Result<File> {
     let file = disk.open(path, OpenMode::Replace)?;
     if let Some(offset) = offset {

@@ -29,7 +29,7 @@ use crate::disk::OpenMode;
 use crate::environment::{DirectoryEnvironment, LogNumber, SYNC_INTERVAL};
 use crate::epochs::LeaderEpochHistory;
 use crate::error::{ReadError, StorageError};
-use crate::evidence::{self, REACHED_OFFSET, RecoveryEvidence};
+use crate::evidence::{self, REACHED_OFFSET, ReachedOffset, RecoveryEvidence};
 use crate::growth::{GrowthPace, NextSegment};
 use crate::ledger::LogCheckpoints;
 use crate::map::MapWriter;
@@ -343,7 +343,7 @@ impl LogState {
 
     /// Leaves an end offset that the log has reached for the next process, which otherwise could
     /// not tell an emptied or cut file from one that ends here.
-    pub(crate) fn note_reached_offset(&self, end: Offset) {
+    pub(crate) fn note_reached_offset(&self, end: ReachedOffset) {
         let path = self.directory.join(REACHED_OFFSET);
         // Without the file the next process only knows less, and the log itself is unaffected.
         let _ = evidence::write_offset(&*self.environment.disk, &path, Some(end));

@@ -22,7 +22,7 @@ use crate::derived::log_start;
 use crate::disk::OpenMode;
 use crate::environment::DirectoryEnvironment;
 use crate::error::{ReadError, StorageError};
-use crate::evidence::{self, REACHED_OFFSET};
+use crate::evidence::{self, REACHED_OFFSET, ReachedOffset};
 use crate::health;
 use crate::index::{OffsetIndex, TimeIndex, TransactionIndex};
 use crate::ledger::CheckpointFile;
@@ -238,7 +238,7 @@ impl LogState {
         // A reader that still sees the old end finds nothing behind the new one.
         self.segments.store(Arc::new(segments.to_vec()));
         self.reset_offsets(start, end);
-        self.note_reached_offset(end);
+        self.note_reached_offset(ReachedOffset::Exactly(end));
         self.recompute_sealed_bytes();
         tail.epochs_changed |= self.epochs.write().truncate_to(end);
         tail.is_trimmed = true;

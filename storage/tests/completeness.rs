@@ -155,6 +155,13 @@ fn a_cut_log_is_incomplete_without_any_checkpoint() {
 }
 
 #[test]
+fn a_log_cut_to_its_first_batch_is_incomplete_before_its_first_checkpoint() {
+    let fixture = Fixture::killed(false);
+    fixture.cut(0, batch_bytes());
+    assert_eq!(fixture.incomplete(), Some(IncompleteLog::default()));
+}
+
+#[test]
 fn a_batch_that_a_kill_has_torn_leaves_the_log_complete() {
     let fixture = Fixture::killed(false);
     let size = fs::metadata(fixture.segment(0)).unwrap().len();
