@@ -170,12 +170,12 @@ pub fn replications(size: ExplorationSize) -> Vec<ReplicationModel> {
         right(two),
         right(replication::ReplicationScope { epochs: 2, changes: 2, crashes: 2, ..durable }),
         right(replication::ReplicationScope { epochs: 2, changes: 3, crashes: 0, ..three }),
-        right(one_damaged_log()),
+        leader_killed(one_damaged_log()),
+        leader_killed(replication::ReplicationScope { min_insync: 2, ..one_damaged_log() }),
     ];
     if size == ExplorationSize::Large {
         runs.extend([
             right(replication::ReplicationScope { changes: 5, ..two }),
-            right(replication::ReplicationScope { min_insync: 2, ..one_damaged_log() }),
             right(replication::ReplicationScope { epochs: 3, changes: 3, crashes: 2, ..durable }),
         ]);
     }
@@ -225,6 +225,20 @@ fn two_replicas() -> replication::ReplicationScope {
         damages: 0,
         is_durable: false,
     }
+}
+
+/// The right rules, from the state in which both replicas have acknowledged a record and the leader
+/// is killed.
+fn leader_killed(scope: replication::ReplicationScope) -> ReplicationModel {
+    use replication::{ReplicationAction, ReplicationDesign, ReplicationMessage};
+    let mut opening = vec![ReplicationAction::Append(0)];
+    for log_end in [(0, 0), (1, 1)] {
+        let fetch =
+            ReplicationMessage::Fetch { from: 1, to: 0, broker_epoch: 1, epoch: 1, log_end };
+        opening.extend([ReplicationAction::Fetch(1), ReplicationAction::Serve(fetch, true)]);
+    }
+    opening.push(ReplicationAction::Kill(0));
+    ReplicationModel { design: ReplicationDesign::Right, scope, opening }
 }
 
 /// Enough steps for the last replica in sync to lose its log and hand over.
