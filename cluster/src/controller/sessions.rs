@@ -37,6 +37,8 @@ struct BrokerSession {
     metadata_offset: Offset,
     /// The offset that all other brokers must have read before this one may stop.
     stops_after: Option<Offset>,
+    /// Whether the broker registered with an earlier controller.
+    is_inherited: bool,
 }
 
 impl BrokerSession {
@@ -49,6 +51,7 @@ impl BrokerSession {
             excused: Duration::ZERO,
             metadata_offset: Offset::NONE,
             stops_after: None,
+            is_inherited: false,
         }
     }
 
@@ -63,7 +66,8 @@ impl BrokerSessions {
     #[must_use]
     pub fn begin(now: MonotonicTime, timeout: Duration, image: &MetadataImage) -> Self {
         let known = |broker: &BrokerImage| {
-            (broker.id, BrokerSession::of(broker, (!broker.fenced).then_some(now)))
+            let session = BrokerSession::of(broker, (!broker.fenced).then_some(now));
+            (broker.id, BrokerSession { is_inherited: true, ..session })
         };
         let mut sessions = Self { timeout, brokers: image.brokers().map(known).collect() };
         sessions.update_from_image(now, image);
@@ -129,11 +133,13 @@ impl BrokerSessions {
         }
     }
 
-    /// Whether a broker has reported its progress to this controller. Until then its session only
-    /// presumes that it runs.
+    /// Whether a broker has registered with this controller, or reported its progress to it. Until
+    /// then its session only presumes that it runs.
     #[must_use]
     pub fn has_reported(&self, id: NodeId) -> bool {
-        self.brokers.get(&id).is_some_and(|known| known.metadata_offset != Offset::NONE)
+        self.brokers
+            .get(&id)
+            .is_some_and(|known| !known.is_inherited || known.metadata_offset != Offset::NONE)
     }
 
     /// Whether the process of an unfenced broker has ended.
