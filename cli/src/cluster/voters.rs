@@ -9,7 +9,7 @@ use milena_protocol::ids::NodeId;
 use super::arguments::ClusterArguments;
 use super::quorum;
 use crate::connect::block_on;
-use crate::outage::await_controller;
+use crate::outage::{self, await_controller};
 use crate::output::{CliError, write_json};
 use milena_broker::config::HostPort;
 
@@ -64,7 +64,12 @@ pub fn run(arguments: &Voters, out: &mut impl Write) -> Result<(), CliError> {
                 await_controller(&admin, remove(&admin, &before, NodeId(*node))).await?;
             }
         }
-        Ok((await_controller(&admin, admin.describe_quorum()).await?, None))
+        // A leader that has removed itself resigns, so an election may be under way.
+        let after = match outage::quorum(&admin).await? {
+            Some(after) => after,
+            None => await_controller(&admin, admin.describe_quorum()).await?,
+        };
+        Ok((after, None))
     })?;
     if arguments.shared.json {
         return Ok(write_json(&quorum::json(&status), out)?);
