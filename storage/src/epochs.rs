@@ -139,6 +139,13 @@ impl LeaderEpochHistory {
         true
     }
 
+    /// Lets the first epoch begin at an earlier offset.
+    pub(crate) fn extend_first_to(&mut self, start: Offset) {
+        if let Some(first) = self.entries.first_mut() {
+            first.start_offset = first.start_offset.min(start);
+        }
+    }
+
     fn clamp_first(&mut self, start: Offset) -> bool {
         match self.entries.first_mut() {
             Some(first) if first.start_offset < start => {

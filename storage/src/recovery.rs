@@ -149,6 +149,13 @@ pub(crate) fn recover(
         segment.sealed.store(true, Ordering::Release);
         segment.finished.store(true, Ordering::Release);
     }
+    if start.offset <= first
+        && target.marks.recovery_point.is_none()
+        && target.config.cleanup.compact
+    {
+        // All epochs come from the batches, and compaction may have removed the first ones.
+        recovery.epochs.extend_first_to(first);
+    }
     recovery.epochs.advance_start(log_start);
     let bases: Vec<Offset> = segments.iter().map(|segment| segment.base_offset).collect();
     let saving = SavedSnapshots {

@@ -254,7 +254,8 @@ fn deleting_whole_kinds_of_derived_files_changes_no_result() {
         &["index", "snapshot", "producers", "txncheck", "epoch-checkpoint", TAIL_CHECKPOINT],
         &["index", "snapshot", "producers", "txncheck", "checkpoint"],
     ];
-    for seed in (0..4).chain([seed()]) {
+    // With seed 25, compaction removes the first batch while the log has one epoch.
+    for seed in (0..4).chain([25, seed()]) {
         let original = tempfile::tempdir().unwrap();
         build(original.path(), seed);
         let expected = results(copy_of(original.path()).path());
