@@ -134,17 +134,25 @@ impl BatchRules {
         if base > cursor.next_offset && next.is_some_and(|next| next.base_offset < end) {
             return Err(DamageKind::BaseOffset);
         }
-        // A neighbour of the same epoch outvotes the epoch file, which may be damaged itself.
-        let is_alone = cursor.epoch != Some(epoch) && next.is_none_or(|next| next.epoch != epoch);
-        if is_alone && !self.has_expected_epoch(batch) {
-            return Err(DamageKind::LeaderEpoch);
+        if !self.has_expected_epoch(batch) {
+            // The epoch file may be damaged itself, so it needs the support of both neighbours.
+            let previous = cursor.epoch.map(|epoch| (cursor.next_offset.plus(-1), epoch));
+            let next = next.map(|next| (next.base_offset, next.epoch));
+            let mut neighbours = previous.into_iter().chain(next);
+            if neighbours.all(|(offset, other)| other != epoch && self.expects(offset, other)) {
+                return Err(DamageKind::LeaderEpoch);
+            }
         }
         Ok(BatchCursor { next_offset: end, epoch: Some(epoch) })
     }
 
     /// Whether the log's epochs agree with the batch, or do not cover its offset.
     pub(crate) fn has_expected_epoch(&self, batch: &Batch<'_>) -> bool {
-        let expected = self.epochs.epoch_at(batch.base_offset());
-        expected == LeaderEpoch::NONE || expected == batch.leader_epoch()
+        self.expects(batch.base_offset(), batch.leader_epoch())
+    }
+
+    fn expects(&self, offset: Offset, epoch: LeaderEpoch) -> bool {
+        let expected = self.epochs.epoch_at(offset);
+        expected == LeaderEpoch::NONE || expected == epoch
     }
 }

@@ -325,7 +325,9 @@ fn two_replicas_with_different_damage_repair_each_other() {
 fn records_of_another_leader_epoch_are_no_copy() {
     let mut diverged = Replica::new(config());
     let replica = Replica::filled();
-    for bytes in batches(&replica.log) {
+    for mut bytes in batches(&replica.log) {
+        // A client's batch has base offset 0.
+        bytes[..8].fill(0);
         diverged.log.append_as_leader(&bytes, context(1)).unwrap();
     }
     let replica = replica.restart(|files| damage_batch(&files[0], 2));

@@ -46,7 +46,8 @@ impl UnreadLog<'_> {
     }
 
     fn agrees_with(&self, epochs: &LeaderEpochHistory) -> bool {
-        let starts = epochs.entries().iter().map(|entry| entry.start_offset);
+        // An entry that damage has moved below the log's start has displaced those before it.
+        let starts = epochs.entries().iter().map(|entry| entry.start_offset.max(self.log_start));
         let mut boundaries = starts.chain([self.end]);
         // Batches that cannot be read contradict nothing.
         boundaries.all(|boundary| self.agrees_around(epochs, boundary) != Ok(false))
