@@ -5,6 +5,7 @@ or duplicated, and then keeps the directories and logs of the nodes.
 """
 
 import argparse
+import os
 import pathlib
 import shutil
 import sys
@@ -171,4 +172,7 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    status = main()
+    sys.stdout.flush()
+    # Clients that still run would crash while the interpreter shuts down.
+    os._exit(status)
