@@ -112,12 +112,14 @@ impl Controller {
         let UncheckedRegistration { registration, features, .. } = application;
         let id = registration.id;
         let before = self.predecessor(registration);
-        // After a restart of all nodes a broker need not wait for the session that the new
-        // controller has given its predecessor: one process at a time has a directory.
+        // After all nodes have moved, a broker need not wait for the session that the new
+        // controller has given its predecessor: one process at a time has a directory. From the
+        // registered address the request may be a delayed one of a run that has ended.
         let is_replaced = |before: &BrokerImage| {
             let has_its_disks = !before.log_dirs.is_empty()
                 && before.log_dirs.iter().all(|it| registration.log_dirs.contains(it));
-            has_succeeded(application, before) || has_its_disks && !sessions.has_reported(id)
+            let has_moved = has_its_disks && before.endpoints != registration.endpoints;
+            has_succeeded(application, before) || has_moved && !sessions.has_reported(id)
         };
         if before.is_some_and(|it| sessions.is_live(now, id) && !is_replaced(it)) {
             let message = format!(
