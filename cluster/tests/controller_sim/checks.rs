@@ -28,6 +28,26 @@ pub struct MetadataTransition<'a> {
     pub hosts: &'a BTreeMap<NodeId, BrokerHost>,
 }
 
+/// A partition without any eligible replica is led by its last known leader as soon as that has a
+/// working directory again.
+fn last_leader_returns(
+    image: &MetadataImage,
+    before: &PartitionImage,
+    after: &PartitionImage,
+) -> CheckResult {
+    let is_waiting = after.leader == NodeId::NONE && after.isr.is_empty() && after.elr.is_empty();
+    let has_new_directory = |id: &NodeId| {
+        let (Some(old), Some(new)) = (before.directory_of(*id), after.directory_of(*id)) else {
+            return false;
+        };
+        old != new
+            && image.broker(*id).is_some_and(|it| it.is_active() && it.has_online_directory(new))
+    };
+    ensure(!is_waiting || !after.last_known_elr.iter().any(has_new_directory), || {
+        "its last known leader is back on another disk, and is not elected".into()
+    })
+}
+
 /// What was seen so far.
 #[derive(Debug, Default)]
 pub struct ControllerInvariants {
@@ -109,6 +129,7 @@ impl ControllerInvariants {
             "its partition epoch does not grow".into()
         })?;
         self.election(change, key, before, after)?;
+        last_leader_returns(change.after, before, after)?;
         self.moved(change, before, after)?;
         self.contents(change, key, after)
     }
