@@ -27,7 +27,7 @@ use crate::index::{
     IndexVerification, OffsetEntry, OffsetIndex, TimeEntry, TimeIndex, TransactionIndex,
 };
 use crate::map::SegmentMap;
-use crate::verified::{SegmentIntegrity, VerifiedRanges};
+use crate::verified::{SegmentIntegrity, VERIFIED_SLACK_BYTES, VerifiedRanges};
 
 mod checks;
 mod faults;
@@ -456,7 +456,10 @@ impl Segment {
         let end = start.saturating_add(max_bytes).min(size);
         let checked_from = usize::try_from(self.checked_from.load(Ordering::Acquire));
         let unchecked = start..end.min(checked_from.unwrap_or(usize::MAX));
+        // The search for a fresh batch begins at an index entry, which is older in a quiet log.
+        let is_near_fresh = unchecked.end < end && unchecked.len() <= VERIFIED_SLACK_BYTES;
         if !unchecked.is_empty()
+            && !is_near_fresh
             && !self.verified.lock().expire(environment.seconds()).nearly_covers(&unchecked)
         {
             return true;

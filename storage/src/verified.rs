@@ -11,7 +11,7 @@ use crate::batch_check::{BatchCursor, DamagedRange};
 const VERIFIED_RANGES: usize = 16;
 /// A read may begin so far before what is verified and still count as verified: a search begins at
 /// an index entry.
-const VERIFIED_SLACK_BYTES: usize = 64 << 10;
+pub(crate) const VERIFIED_SLACK_BYTES: usize = 64 << 10;
 /// How long a range counts as verified. Its pages may be evicted and read again from the disk.
 const VERIFIED_SECONDS: u32 = 10;
 

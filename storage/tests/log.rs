@@ -744,3 +744,15 @@ fn a_segment_is_allocated_whole_where_that_is_asked_for() {
     append(&mut log, &[vec![2; 100]]).unwrap();
     assert!(blocks(1) < 200_000, "{}", blocks(1));
 }
+
+/// Every fetch from the end of a quiet partition would go through a blocking thread.
+#[test]
+fn a_fresh_batch_after_a_pause_is_read_without_blocking() {
+    let root = tempfile::tempdir().unwrap();
+    let directory = open_directory(root.path(), Arc::new(RealDisk));
+    let mut log = open_log(&directory, LogConfig::default());
+    append(&mut log, &[value(0)]).unwrap();
+    directory.maintain().unwrap();
+    append(&mut log, &[value(1)]).unwrap();
+    assert!(!log.reader().may_block(Offset(1), limit(Offset(2), 1 << 20, true)));
+}
