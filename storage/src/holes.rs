@@ -62,11 +62,13 @@ pub(crate) fn prepare_directory(
     entries: &[DirectoryEntry],
 ) -> io::Result<Vec<Offset>> {
     let mut suspects = Vec::new();
-    let mut logs = Vec::new();
+    let (mut logs, mut removed) = (BTreeSet::new(), BTreeSet::new());
     for entry in entries {
         let stem = |suffix| SegmentFileKind::parse(entry.name.strip_suffix(suffix)?);
         if let Some((base, SegmentFileKind::Log)) = stem("") {
-            logs.push(base);
+            logs.insert(base);
+        } else if let Some((base, SegmentFileKind::Log)) = stem(".deleted") {
+            removed.insert(base);
         } else if let Some((base, _)) = stem(MARKER_SUFFIX) {
             suspects.push(base);
         } else if stem(REPAIR_SUFFIX).is_some() {
@@ -75,6 +77,16 @@ pub(crate) fn prepare_directory(
     }
     for base in suspects.extract_if(.., |base| !logs.contains(base)) {
         disk.remove_file(&marker_path(directory, base))?;
+    }
+    // A kill has interrupted the removal of a segment. Its indexes would pass for a missing one's.
+    for entry in entries {
+        if let Some((base, SegmentFileKind::OffsetIndex | SegmentFileKind::TimeIndex)) =
+            SegmentFileKind::parse(&entry.name)
+            && removed.contains(&base)
+            && !logs.contains(&base)
+        {
+            disk.remove_file(&directory.join(&entry.name))?;
+        }
     }
     if logs.len() > 1 {
         suspects.extend(orphans(entries));

@@ -123,14 +123,20 @@ pub(crate) struct CheckpointStore {
     log_start_changed: AtomicBool,
     /// The files have lines of logs that are gone or shorter, which would count as losses.
     is_outdated: AtomicBool,
+    /// Kafka or an earlier release was the last to write the recovery points.
+    pub(crate) is_inherited: bool,
 }
 
 impl CheckpointStore {
     /// Reads the files; the tail marks only if `kernel` wrote them.
     pub(crate) fn load(root: PathBuf, kernel: KernelIdentity) -> Self {
         let mut marks: BTreeMap<CheckpointKey, LogCheckpoints> = BTreeMap::new();
+        let mut is_inherited = false;
         for page in CheckpointFile::ALL {
             let text = std::fs::read_to_string(root.join(page.name())).unwrap_or_default();
+            is_inherited |= page == CheckpointFile::RecoveryPoint
+                && !text.contains(CHECKSUM_TOPIC)
+                && checkpoint::parse(&text).is_some();
             let body = if page == CheckpointFile::Tail {
                 tail_body(&text, &kernel)
             } else {
@@ -154,6 +160,7 @@ impl CheckpointStore {
             writing: Mutex::new(()),
             log_start_changed: AtomicBool::new(false),
             is_outdated: AtomicBool::new(false),
+            is_inherited,
         }
     }
 

@@ -181,8 +181,10 @@ pub(crate) fn recover(
     // Other programs and earlier releases do not checkpoint the start that retention leaves.
     let known_start = target.marks.log_start.unwrap_or(Offset::ZERO);
     if first > known_start && evidence.has_reached_offset && !evidence.has_deleted_segments {
-        evidence.note_gap(known_start);
         evidence.is_start_lost = files.indexes.iter().any(|base| *base < first);
+        if evidence.is_start_lost || !environment.checkpoints.is_inherited {
+            evidence.note_gap(known_start);
+        }
     }
     let tail = LogTail {
         writer: None,

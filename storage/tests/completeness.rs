@@ -293,3 +293,27 @@ fn a_new_segment_does_not_replace_an_unknown_file() {
     assert!(log.roll(NOW).is_err());
     assert_eq!(fs::read(fixture.segment(30)).unwrap(), b"restored from a backup");
 }
+
+#[test]
+fn retention_by_an_earlier_release_leaves_a_log_complete() {
+    let fixture = Fixture::killed(true);
+    for extension in ["log", "index", "timeindex"] {
+        let path = fixture.segment(0).with_extension(extension);
+        if path.exists() {
+            fs::remove_file(path).unwrap();
+        }
+    }
+    let recovery_points = fixture.root().join("recovery-point-offset-checkpoint");
+    fs::write(recovery_points, "0\n1\norders 0 30\n").unwrap();
+    assert_eq!(fixture.incomplete(), None);
+}
+
+#[test]
+fn a_kill_while_a_segment_is_removed_leaves_no_evidence_of_a_loss() {
+    let fixture = Fixture::killed(true);
+    fs::rename(fixture.segment(0), fixture.segment(0).with_extension("log.deleted")).unwrap();
+    let index = fixture.segment(0).with_extension("timeindex");
+    assert!(index.exists());
+    assert_eq!(fixture.incomplete(), None);
+    assert!(!index.exists());
+}
