@@ -87,7 +87,7 @@ pub(crate) fn recover(
     if !target.is_new {
         files = LogFiles::settled(environment, &directory)
             .map_err(|error| io_error(&directory, error))?;
-        if target.marks.log_start.is_none() {
+        if target.marks.log_start.is_none() && files.has_log_start {
             let name = (&*target.topic, target.partition);
             target.marks.log_start =
                 log_start::restore(environment, &directory, name, target.topic_id);
@@ -275,6 +275,8 @@ struct LogFiles {
     windows: Vec<Offset>,
     /// The base offsets of time indexes, which every sealed segment with timestamps has.
     indexes: Vec<Offset>,
+    /// Whether there is a second copy of the log start offset.
+    has_log_start: bool,
     evidence: RecoveryEvidence,
 }
 
@@ -325,6 +327,7 @@ impl LogFiles {
         let (mut files, mut checks) = (Self::default(), Vec::new());
         for entry in entries {
             files.evidence.note_entry(&entry);
+            files.has_log_start |= entry.name == log_start::FILE_NAME;
             match SegmentFileKind::parse(&entry.name) {
                 Some((offset, SegmentFileKind::Log)) => files.logs.push(offset),
                 Some((offset, SegmentFileKind::Snapshot)) => files.snapshots.push(offset),

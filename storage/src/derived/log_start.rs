@@ -13,7 +13,7 @@ use crate::checkpoint::{self, DurabilityLevel};
 use crate::environment::DirectoryEnvironment;
 use crate::error::StorageError;
 
-const FILE_NAME: &str = "milena-log-start";
+pub(crate) const FILE_NAME: &str = "milena-log-start";
 
 /// Puts the start offset of a valid copy back into the checkpoint, and returns it.
 pub(crate) fn restore(
