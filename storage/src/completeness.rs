@@ -180,7 +180,7 @@ impl Log {
         self.state.directory.join(LOST_RECORDS)
     }
 
-    fn register_loss_report(&self) {
+    pub(crate) fn register_loss_report(&self) {
         let key = (self.topic().to_owned(), self.partition());
         self.state.environment.loss_reports.lock().insert(key);
     }

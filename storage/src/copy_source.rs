@@ -11,7 +11,7 @@ use crate::checkpoint::{self, DurabilityLevel};
 use crate::error::StorageError;
 use crate::log::Log;
 
-const FILE_NAME: &str = "milena-copy-source";
+pub(crate) const FILE_NAME: &str = "milena-copy-source";
 
 /// Where a log is being copied from.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -10,6 +10,7 @@
 
 use std::fs::File;
 use std::io;
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
@@ -19,7 +20,7 @@ use crate::disk::{Disk, OpenMode};
 use crate::error::StorageError;
 use crate::health;
 use crate::log::Log;
-use crate::segment::{Segment, SegmentFileKind};
+use crate::segment::SegmentFileKind;
 use crate::state::LogState;
 
 const COMMITTED_SUFFIX: &str = ".quarantined";
@@ -109,7 +110,7 @@ impl LogState {
             if segment.base_offset > from && std::fs::hard_link(&source, &path).is_ok() {
                 continue;
             }
-            let copied = copy(&*environment.disk, segment, position as u64, &path);
+            let copied = copy(&*environment.disk, &source, position as u64..segment.size(), &path);
             environment.check_io("quarantine records", copied)?;
         }
         let synced = environment.disk.sync_directory(&self.directory);
@@ -117,13 +118,23 @@ impl LogState {
     }
 }
 
-/// Copies a segment's batches from a byte position on into a new file.
-fn copy(disk: &dyn Disk, segment: &Segment, start: u64, path: &Path) -> io::Result<()> {
-    let source = File::open(segment.path(SegmentFileKind::Log))?;
+/// Whether a file has quarantined records that only an operator may delete.
+pub(crate) fn is_permanent(name: &str) -> bool {
+    name.ends_with(COMMITTED_SUFFIX) && !name.ends_with(UNCONFIRMED_SUFFIX)
+}
+
+/// Copies bytes of a file into a new one, and syncs it.
+pub(crate) fn copy(
+    disk: &dyn Disk,
+    source: &Path,
+    Range { start, end }: Range<u64>,
+    path: &Path,
+) -> io::Result<()> {
+    let source = File::open(source)?;
     let target = disk.open(path, OpenMode::CreateNew)?;
     let mut buffer = Vec::new();
-    for position in (start..segment.size()).step_by(COPY_BYTES) {
-        let left = usize::try_from(segment.size() - position).unwrap_or(usize::MAX);
+    for position in (start..end).step_by(COPY_BYTES) {
+        let left = usize::try_from(end - position).unwrap_or(usize::MAX);
         buffer.resize(left.min(COPY_BYTES), 0);
         source.read_exact_at(&mut buffer, position)?;
         disk.write_at(&target, &buffer, position - start)?;

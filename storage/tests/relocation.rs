@@ -211,3 +211,21 @@ fn a_copy_takes_the_place_of_a_lost_log() {
     let log = found.directory.open_log(TOPIC, TOPIC_ID, PARTITION, config()).unwrap();
     assert_eq!(values(&log), sent.values);
 }
+
+/// A move would acknowledge a loss in the operator's place, and delete quarantined records.
+#[test]
+fn reports_and_quarantined_records_move_with_the_log() {
+    let root = tempfile::tempdir().unwrap();
+    let mut node = Node::start(root.path(), Arc::new(RealDisk));
+    let mut sent = Sent::default();
+    (0..3).for_each(|_| assert!(node.write(&mut sent)));
+    let file = node.log.quarantine_from(Offset(2), NOW).unwrap().unwrap().files.remove(0);
+    let records = std::fs::read(&file).unwrap();
+    node.log.report_loss("offset 2 is lost").unwrap();
+    let source = Some(milena_storage::CopySource::default());
+    node.log.set_copy_source(source).unwrap();
+    assert!(node.relocate(&mut sent));
+    assert_eq!(std::fs::read(node.log.path().join(file.file_name().unwrap())).unwrap(), records);
+    assert_eq!(node.directories[1].loss_reports()[0].description, "offset 2 is lost");
+    assert_eq!(node.log.copy_source(), source);
+}

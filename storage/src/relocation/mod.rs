@@ -15,6 +15,7 @@ mod error;
 mod locate;
 mod relocate;
 mod segments;
+mod side_files;
 mod tail;
 mod take_over;
 

@@ -94,9 +94,9 @@ impl LogRelocation {
             epochs.truncate_to(end);
         }
         // What was compacted when the first segment of a copy from before was copied is not known:
-        // all of it is looked at once more.
+        // all of it is looked at once more. The checkpoint stays, to tell that the log has gaps.
         let known = source.environment.checkpoints.marks(topic, partition).first_dirty;
-        let first_dirty = known.filter(|_| end == Offset::NONE);
+        let first_dirty = known.map(|dirty| if end == Offset::NONE { dirty } else { Offset::ZERO });
         let segments = WholeSegments { end, epochs: epochs.unwrap_or_default(), next: None };
         let mut relocation = Self {
             source,

@@ -6,7 +6,7 @@ use milena_protocol::ids::Timestamp;
 
 use super::error::{MoveError, log_error};
 use super::relocate::{CopyForm, LogRelocation};
-use super::tail;
+use super::{side_files, tail};
 use crate::error::StorageError;
 use crate::log::Log;
 use crate::move_mark;
@@ -25,6 +25,7 @@ impl LogRelocation {
     /// [`MoveError`]; the move has to begin anew.
     pub fn settle(&mut self) -> Result<(), MoveError> {
         let CopyForm::Log(copy) = &self.form else { return Ok(()) };
+        side_files::copy_quarantined(&self.source, &copy.state)?;
         // The next start, or the opening below, reads only what comes behind that.
         copy.flush().and_then(|()| copy.state.save()).map_err(MoveError::Target)?;
         // Deleted records must not come back with the copy.
@@ -68,6 +69,7 @@ impl LogRelocation {
         source.ensure_available().map_err(log_error)?;
         let is_durable = log.config().flush_messages == 1;
         inherit(&source, copy).map_err(MoveError::Target)?;
+        side_files::copy_markers(&source, &copy.state)?;
         if is_durable {
             copy.flush().map_err(MoveError::Target)?;
         }
@@ -83,6 +85,9 @@ impl LogRelocation {
         source.set_deleted();
         // The mark holds in memory whether or not the new directory takes it.
         let _ = log.persist_incomplete_mark();
+        if log.loss_report_path().exists() {
+            log.register_loss_report();
+        }
         if is_durable && let Err(error) = disk.sync_directory(&new.directory) {
             // What is acknowledged from here on must not be lost with the name.
             environment.health.take_offline("take over a log", &error);

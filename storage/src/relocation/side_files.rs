@@ -1,0 +1,58 @@
+//! Files beside a log that cannot be derived from its batches, and so move with it.
+
+use std::io;
+use std::path::Path;
+
+use super::error::{MoveError, log_error};
+use crate::checkpoint::{self, DurabilityLevel};
+use crate::copy_source;
+use crate::error::StorageError;
+use crate::evidence::LOST_RECORDS;
+use crate::health;
+use crate::quarantine;
+use crate::state::LogState;
+
+/// Copies the quarantined records that only an operator may delete. They may be large.
+pub(super) fn copy_quarantined(source: &LogState, copy: &LogState) -> Result<(), MoveError> {
+    let (environment, disk) = (&copy.environment, &*copy.environment.disk);
+    let entries = source.environment.disk.list(&source.directory);
+    let entries = entries.map_err(|error| failure(source, &source.directory, &error))?;
+    for entry in entries.iter().filter(|entry| quarantine::is_permanent(&entry.name)) {
+        let (from, to) = (source.directory.join(&entry.name), copy.directory.join(&entry.name));
+        let failed = |error: io::Error| failure(source, &from, &error);
+        let bytes = from.metadata().map_err(failed)?.len();
+        if to.exists() {
+            disk.remove_file(&to).map_err(failed)?;
+        }
+        if !environment.has_room(environment.reserve_bytes + bytes).map_err(MoveError::Target)? {
+            return Err(MoveError::Target(StorageError::Full));
+        }
+        quarantine::copy(disk, &from, 0..bytes, &to).map_err(failed)?;
+        disk.sync_directory(&copy.directory).map_err(failed)?;
+    }
+    Ok(())
+}
+
+/// Copies the report of lost records and the source of an unfinished initial copy.
+pub(super) fn copy_markers(source: &LogState, copy: &LogState) -> Result<(), MoveError> {
+    let environment = &copy.environment;
+    for name in [LOST_RECORDS, copy_source::FILE_NAME] {
+        let (from, to) = (source.directory.join(name), copy.directory.join(name));
+        let content = match std::fs::read(&from) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+            read => read.map_err(|error| failure(source, &from, &error))?,
+        };
+        let durability = DurabilityLevel::PowerLoss;
+        let written = checkpoint::replace_atomically(&*environment.disk, &to, &content, durability);
+        environment.check_io("copy a log's marker", written).map_err(MoveError::Target)?;
+    }
+    Ok(())
+}
+
+fn failure(source: &LogState, path: &Path, error: &io::Error) -> MoveError {
+    match (source.ensure_available(), health::transient_error("copy a file", error)) {
+        (Err(gone), _) => log_error(gone),
+        (Ok(()), Some(transient)) => MoveError::Target(transient),
+        (Ok(()), None) => MoveError::Copy(format!("{}: {error}", path.display())),
+    }
+}
