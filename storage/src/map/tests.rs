@@ -115,6 +115,7 @@ fn a_view_that_the_kernel_cannot_read_is_marked_and_never_sent() {
 
 #[test]
 fn pages_are_not_replaced_during_a_send() {
+    const POLL_PAUSE: std::time::Duration = std::time::Duration::from_millis(1);
     let (file, map) = filled(1 << 20);
     let slices = [IoSlice::new(map.bytes(0..10_000).unwrap())];
     let (_reader, mut pipe) = io::pipe().unwrap();
@@ -123,7 +124,7 @@ fn pages_are_not_replaced_during_a_send() {
             file.set_len(0).unwrap();
             let reader = scope.spawn(|| map.touch(0));
             while map.fault_position().is_none() {
-                std::thread::sleep(std::time::Duration::from_millis(1));
+                std::thread::sleep(POLL_PAUSE);
             }
             // The other thread stays in the handler however long this takes.
             let sent = (0..1_000).map(|_| pipe.write_vectored(&slices)).find(Result::is_ok);
