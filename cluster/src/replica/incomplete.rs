@@ -14,7 +14,7 @@
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
 
-use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset};
+use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset, Uuid};
 
 use super::proposal::{IsrProposal, ProposalId};
 use super::rules::{KafkaReplicaRules, ReplicaRules};
@@ -145,6 +145,14 @@ impl<R: ReplicaRules> IncompleteReplica<R> {
             self.was_excluded = true;
             return IncompleteAction::Follow;
         }
+        let has_others = partition.replicas.iter().any(|id| *id != self.node && is_electable(id));
+        let is_lost = partition.directory_of(self.node) == Some(Uuid::LOST_DIRECTORY);
+        if has_others && is_lost && !partition.isr.contains(&self.node) {
+            // Apache Kafka's controller leaves a lost replica in the ELR, but does not elect it.
+            // Its next place in the ISR is earned by the log that it has now.
+            self.was_excluded = true;
+            return IncompleteAction::Withdraw;
+        }
         let has_gap = own.has_gap && self.withdrawals < MAX_WITHDRAWALS_FOR_GAP;
         if self.was_excluded && own.has_caught_up && !has_gap {
             return IncompleteAction::Complete;
@@ -154,7 +162,6 @@ impl<R: ReplicaRules> IncompleteReplica<R> {
             // The controller cannot be told of a lost log.
             return if is_leader { IncompleteAction::Lead } else { IncompleteAction::Follow };
         }
-        let has_others = partition.replicas.iter().any(|id| *id != self.node && is_electable(id));
         if has_others && (is_leader || !self.was_excluded) {
             IncompleteAction::Withdraw
         } else if is_leader {
@@ -213,5 +220,47 @@ impl<R: ReplicaRules> IncompleteReplica<R> {
             is_recovering: false,
         };
         IncompleteAction::HandOver { successor, end_offset: extent.end_offset, proposal }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_protocol::metadata_record::FeatureLevelRecord;
+
+    use super::*;
+    use crate::configs::StaticValues;
+    use crate::controller::Controller;
+    use crate::metadata::image::METADATA_VERSION;
+
+    #[test]
+    fn a_lost_replica_that_kafka_keeps_in_the_elr_is_complete_once_it_has_joined_the_isr() {
+        let (own, leader) = (NodeId(1), NodeId(2));
+        let mut controller = Controller::new(leader, StaticValues::new(), MetadataImage::default());
+        let name = METADATA_VERSION.into();
+        let level = FeatureLevelRecord { name, feature_level: DIRECTORIES };
+        let base = controller.image().offset().plus(1);
+        controller.replay(base, LeaderEpoch(1), &[level.into()]).unwrap();
+        let eligible = PartitionImage {
+            replicas: vec![own, leader],
+            directories: vec![Uuid::LOST_DIRECTORY, Uuid::from_u128(2 << 64)],
+            isr: vec![leader],
+            removing_replicas: Vec::new(),
+            adding_replicas: Vec::new(),
+            elr: vec![own],
+            last_known_elr: Vec::new(),
+            leader,
+            leader_epoch: LeaderEpoch(1),
+            partition_epoch: 1,
+            leader_recovery_state: 0,
+        };
+        let joined = PartitionImage { isr: vec![leader, own], elr: Vec::new(), ..eligible.clone() };
+        let extent = LogExtent { last_epoch: LeaderEpoch(1), end_offset: Offset(10) };
+        let log = OwnLog { extent, has_caught_up: true, has_gap: false };
+        let mut replica: IncompleteReplica = IncompleteReplica::new(own);
+        let actions = [&eligible, &eligible, &joined]
+            .map(|partition| replica.decide(controller.image(), partition, log, false));
+        let expected =
+            [IncompleteAction::Withdraw, IncompleteAction::Withdraw, IncompleteAction::Complete];
+        assert_eq!(actions, expected);
     }
 }

@@ -24,7 +24,8 @@ use crate::system::blocking;
 const CHUNK_BYTES: i32 = 1 << 20;
 /// The last version of Fetch that names topics. Every release serves it.
 const FETCH_VERSION: i16 = 12;
-/// The replica id with which a fetch also returns records above the high watermark.
+/// The replica id with which a fetch also returns records above the high watermark. Apache Kafka
+/// treats it as a consumer's.
 const DEBUGGING_REPLICA: NodeId = NodeId(-2);
 /// How long a read waits for the leader to learn its epoch or to commit its records.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(1);
