@@ -39,7 +39,9 @@ pub async fn handle(
     let image = broker.metadata.image_owned();
     let registered = image.broker(broker.node_id);
     let cordoned = registered.and_then(|it| it.cordoned_log_dirs.as_deref()).unwrap_or_default();
-    let partitions = broker.replicas.all();
+    // Read once, or a replica whose move ends meanwhile could be listed in no directory.
+    let partitions = broker.replicas.all().into_iter().map(|it| (it.directory_id(), it));
+    let partitions: Vec<_> = partitions.collect();
     let moves = broker.replicas.moves().all();
     let unusable = broker.replicas.unusable_directories().iter();
     let unusable = unusable.map(|failure| DescribeLogDirsResult {
@@ -56,8 +58,8 @@ pub async fn handle(
         .iter()
         .map(|directory| {
             let mut topics: BTreeMap<Text, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
-            for partition in &partitions {
-                let here = partition.directory_id() == directory.id();
+            for (directory_id, partition) in &partitions {
+                let here = *directory_id == directory.id();
                 if !here || !is_wanted(partition.topic(), partition.index()) {
                     continue;
                 }
