@@ -29,6 +29,7 @@ pub const LOGGERS: &[&str] = &[
     "milena_broker::metadata",
     "milena_broker::network",
     "milena_broker::node",
+    "milena_broker::peers",
     "milena_broker::quorum_network",
     "milena_broker::registration",
     "milena_broker::replicas",
