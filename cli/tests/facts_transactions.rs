@@ -9,7 +9,7 @@ use milena_protocol::api::describe_transactions::{
     DescribeTransactionsRequest, DescribeTransactionsTransaction,
 };
 use milena_protocol::api::end_txn::{EndTxnRequest, EndTxnResponse};
-use milena_protocol::api::fetch::FetchPartitionResponse;
+use milena_protocol::api::fetch::{FetchPartitionResponse, FetchRequest};
 use milena_protocol::api::find_coordinator::FindCoordinatorRequest;
 use milena_protocol::api::init_producer_id::InitProducerIdRequest;
 use milena_protocol::api::list_transactions::ListTransactionsRequest;
@@ -144,7 +144,10 @@ fn what_is_committed_is_seen_and_what_is_aborted_is_named() {
     assert_eq!(stable(&mut broker), 3);
     let third = ended(&mut broker, second, false);
     until("the marker is written", || stable(&mut broker) == 5);
-    let aborted = committed(&mut broker).aborted_transactions.unwrap_or_default();
+    // A response names the aborted transactions of its records, and ends with a segment.
+    let request = FetchRequest { isolation_level: 1, ..fetch_request("t", 3, 0) };
+    let response = broker.connection.ask(&request, 12).responses[0].partitions[0].clone();
+    let aborted = response.aborted_transactions.unwrap_or_default();
     assert_eq!(aborted.len(), 1);
     assert_eq!((aborted[0].producer_id, aborted[0].first_offset), (first.0, Offset(3)));
     assert_eq!(write(&mut broker, second, 1, 12), ErrorCode::INVALID_PRODUCER_EPOCH);
