@@ -124,8 +124,15 @@ impl Client {
                 return Err(ClientError::BadAddress { given: given.clone() });
             }
         }
+        let mut attempts_left = options.bootstrap.len();
         let client = Self::unconnected_over(options, transport);
-        client.refresh(Topics::None, false).await?;
+        while let Err(error) = client.refresh(Topics::None, false).await {
+            attempts_left = attempts_left.saturating_sub(1);
+            // A broker may stop between the handshake and its response, while the others run.
+            if attempts_left == 0 || !matches!(error, ClientError::Disconnected { .. }) {
+                return Err(error);
+            }
+        }
         Ok(client)
     }
 
