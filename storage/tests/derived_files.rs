@@ -241,7 +241,8 @@ fn assert_same(found: &Results, expected: &Results, case: &str) {
 
 #[test]
 fn damage_to_any_derived_file_changes_no_result() {
-    for seed in [3, seed()] {
+    // With the second seed, a flipped bit moves the start of an epoch into a gap of compaction.
+    for seed in seeds(&[3, 921_889]) {
         check_each_file(seed);
     }
 }
@@ -255,7 +256,7 @@ fn deleting_whole_kinds_of_derived_files_changes_no_result() {
         &["index", "snapshot", "producers", "txncheck", "checkpoint"],
     ];
     // With seed 25, compaction removes the first batch while the log has one epoch.
-    for seed in (0..4).chain([25, seed()]) {
+    for seed in seeds(&[0, 1, 2, 3, 25]) {
         let original = tempfile::tempdir().unwrap();
         build(original.path(), seed);
         let expected = results(copy_of(original.path()).path());

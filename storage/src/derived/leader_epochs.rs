@@ -37,7 +37,8 @@ impl UnreadLog<'_> {
             return Ok((rebuilt, is_changed));
         };
         stored.truncate_to(self.end);
-        if checksum == Some(stored.checksum_below(self.end)) || self.agrees_with(&stored) {
+        let is_unchanged = checksum == Some(stored.checksum_below(self.end));
+        if is_unchanged || self.agrees_with(&stored, checksum.is_some()) {
             return Ok((stored, false));
         }
         // No checksum covers the epoch in a batch either: the damage may be there.
@@ -45,12 +46,14 @@ impl UnreadLog<'_> {
         Ok(if is_plausible { (rebuilt, true) } else { (stored, false) })
     }
 
-    fn agrees_with(&self, epochs: &LeaderEpochHistory) -> bool {
+    /// With `is_changed`, the file differs from its checksum. Then an epoch must begin with a
+    /// batch: within a gap of compaction, nothing would contradict a damaged offset.
+    fn agrees_with(&self, epochs: &LeaderEpochHistory, is_changed: bool) -> bool {
         // An entry that damage has moved below the log's start has displaced those before it.
         let starts = epochs.entries().iter().map(|entry| entry.start_offset.max(self.log_start));
         let mut boundaries = starts.chain([self.end]);
         // Batches that cannot be read contradict nothing.
-        boundaries.all(|boundary| self.agrees_around(epochs, boundary) != Ok(false))
+        boundaries.all(|boundary| self.agrees_around(epochs, boundary, is_changed) != Ok(false))
     }
 
     /// Compares the batches from the last one before an offset to the first one from it on.
@@ -58,9 +61,12 @@ impl UnreadLog<'_> {
         &self,
         epochs: &LeaderEpochHistory,
         boundary: Offset,
+        must_begin_batch: bool,
     ) -> Result<bool, ReadError> {
         let mut agrees = true;
+        let mut is_placed = !must_begin_batch || boundary <= self.log_start || boundary >= self.end;
         let mut compare = |batch: &Batch<'_>| {
+            is_placed |= batch.base_offset() == boundary;
             let (first, last) = (batch.base_offset().max(self.log_start), batch.last_offset());
             if first <= last && last < self.end && batch.leader_epoch().0 >= 0 {
                 agrees &= [first, last].map(|at| epochs.epoch_at(at)) == [batch.leader_epoch(); 2];
@@ -92,7 +98,7 @@ impl UnreadLog<'_> {
             has_next =
                 segment.batch_at(&map, 0, segment.limit(&map))?.inspect(&mut compare).is_some();
         }
-        Ok(agrees)
+        Ok(agrees && is_placed)
     }
 
     /// The epochs of the batches, and whether all batches could be read and their epochs never

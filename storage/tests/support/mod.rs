@@ -128,6 +128,11 @@ impl Random {
     }
 }
 
+/// The seeds of a test: these, or only `SEED` if that is set.
+pub fn seeds(fixed: &[u64]) -> Vec<u64> {
+    if std::env::var_os("SEED").is_some() { vec![seed()] } else { fixed.to_vec() }
+}
+
 /// The seed of this run: `SEED`, or one drawn from the clock; printed, so that it can be given.
 pub fn seed() -> u64 {
     let seed = std::env::var("SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or_else(|| {
