@@ -19,7 +19,7 @@ pub enum PlantedBug {
     AcknowledgedByLeader,
     /// A node that comes back without its unsynced records says that it has lost nothing.
     LossyRestartKeepsItsPlace,
-    /// Votes and metadata count although they are not on the disk.
+    /// Votes and metadata count although they are not on the disk. A cluster survives this.
     UnsyncedMetadataCounts,
     /// Whoever is there leads, whatever it has.
     UncleanElections,
@@ -49,7 +49,14 @@ impl PlantedBug {
         Self::DeletedRecordsComeBack,
     ];
 
-    /// A seed that finds it soon.
+    /// Whether brokers defend themselves against it, so that no check can find it: a voter notices
+    /// that it has lost metadata, and does not vote before it has caught up.
+    #[must_use]
+    pub fn is_survived(self) -> bool {
+        self == Self::UnsyncedMetadataCounts
+    }
+
+    /// A seed that finds it soon, or would without the brokers' defence.
     #[must_use]
     pub fn revealing_seed(self) -> u64 {
         match self {

@@ -79,7 +79,7 @@ fn planted_bugs_are_found() {
     let seeds = number("BROKERS_BUG_SEEDS").unwrap_or(BUG_SEEDS);
     let stops_at_first = number("BROKERS_BUG_SEEDS").is_none();
     let mut missed = Vec::new();
-    for bug in PlantedBug::ALL {
+    for bug in PlantedBug::ALL.into_iter().filter(|bug| !bug.is_survived()) {
         let mut found = Vec::new();
         let known = Some(bug.revealing_seed()).filter(|_| stops_at_first);
         for seed in known.into_iter().chain(0..seeds) {
@@ -101,6 +101,12 @@ fn planted_bugs_are_found() {
         }
     }
     assert!(missed.is_empty(), "not found: {}", missed.join(", "));
+}
+
+#[test]
+fn a_cluster_survives_disks_that_do_not_sync_metadata() {
+    let bug = PlantedBug::UnsyncedMetadataCounts;
+    assert_eq!(end_of(&played(bug.revealing_seed(), Some(bug))).1, None);
 }
 
 /// Lines of a transcript that have to come again. Later ones have differed by milliseconds;
