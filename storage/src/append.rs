@@ -175,7 +175,12 @@ impl LogState {
         let limit = config.longest_segment_ms().saturating_sub(jitter);
         // Age goes by the records' own time, where they have one, so that a copy of old data rolls
         // where the original did.
-        let age = match self.first_timestamp(tail, segment)? {
+        let first_timestamp = self.first_timestamp(tail, segment);
+        if matches!(first_timestamp, Err(StorageError::Deleted)) && !self.is_deleted() {
+            // Nothing of ours shortens the active segment during an append.
+            segment.check_readable(&self.environment, 0)?;
+        }
+        let age = match first_timestamp? {
             first if first.0 >= 0 => incoming.max_timestamp.0.saturating_sub(first.0),
             _ => {
                 if tail.created_at == Timestamp::NONE {

@@ -97,6 +97,20 @@ fn no_batch_is_appended_to_a_truncated_segment() {
 }
 
 #[test]
+fn appending_to_a_truncated_segment_that_is_not_mapped_takes_its_log_offline() {
+    let Fixture { log, directory, root } = Fixture::new(2);
+    directory.maintain().unwrap();
+    drop((log, directory));
+    let directory = open_directory(root.path(), Arc::new(RealDisk));
+    let log = open_log(&directory, LogConfig::default());
+    let mut fixture = Fixture { log, directory, root };
+    truncate(fixture.root.path(), "log", 0);
+    let appended = append(&mut fixture.log, &[vec![1]]);
+    assert!(matches!(appended, Err(AppendError::Storage(StorageError::Offline { .. }))));
+    fixture.assert_only_the_log_is_offline();
+}
+
+#[test]
 fn sealing_does_not_fill_a_truncated_segment_with_zeros() {
     let mut fixture = Fixture::new(20);
     fixture.log.roll(NOW).unwrap();

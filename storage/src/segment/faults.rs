@@ -53,7 +53,7 @@ impl Segment {
     /// Takes the log or the directory offline unless the file is complete and can be read at
     /// `position`.
     #[cold]
-    pub(super) fn check_readable(
+    pub(crate) fn check_readable(
         &self,
         environment: &DirectoryEnvironment,
         position: usize,
