@@ -33,7 +33,6 @@ pub async fn query_replica_positions(
         topic: partition.topic().clone(),
         topic_id: partition.topic_id(),
         partitions: vec![wanted],
-        ..Default::default()
     };
     let request = FetchRequest {
         replica_id: DEBUGGING_REPLICA,
