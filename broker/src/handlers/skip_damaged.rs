@@ -14,8 +14,8 @@ use milena_protocol::ids::{Offset, PartitionIndex};
 use super::resolve::{self, TopicKey};
 use crate::broker::Broker;
 use crate::request::RequestContext;
-use crate::security::AclOperation;
-use crate::security::audit::AuditedChange;
+use crate::security::audit::{self, AuditedChange};
+use crate::security::{AclOperation, AclResourceType};
 
 /// The key. Its value is `TOPIC:PARTITION:START_OFFSET:END_OFFSET`, with an exclusive end.
 pub const SKIP_DAMAGED_KEY: &str = "milena.skip.damaged";
@@ -65,7 +65,8 @@ fn skip(
     }
     if !validate_only {
         let change = format!("skip damaged offsets {start} to {} of partition {index}", end - 1);
-        broker.audit.changed(context.origin(), AuditedChange::new(format!("TOPIC:{name}"), change));
+        let resource = audit::resource(AclResourceType::Topic, name);
+        broker.audit.changed(context.origin(), AuditedChange::new(resource, change));
         board.request_skip(log, Offset(start)..Offset(end));
     }
     Ok(())
