@@ -556,7 +556,7 @@ impl LogDirectory {
     /// # Errors
     /// When the disk refuses.
     pub fn delete_log(&self, topic: &str, partition: PartitionIndex) -> Result<(), StorageError> {
-        if let Some((path, delay)) = self.rename_log_directory(topic, partition, "delete")? {
+        if let Some((path, delay)) = self.rename_log_directory(topic, partition, "delete", None)? {
             self.registry.unlink_directory(path, delay);
         }
         Ok(())
@@ -569,7 +569,7 @@ impl LogDirectory {
         topic: &str,
         partition: PartitionIndex,
     ) -> Result<(), StorageError> {
-        if let Some((path, _)) = self.rename_log_directory(topic, partition, "delete")? {
+        if let Some((path, _)) = self.rename_log_directory(topic, partition, "delete", None)? {
             self.registry.unlink_directory(path, Duration::ZERO);
         }
         Ok(())
@@ -584,14 +584,16 @@ impl LogDirectory {
         topic: &str,
         partition: PartitionIndex,
     ) -> Result<(), StorageError> {
-        self.rename_log_directory(topic, partition, "stray").map(|_| ())
+        self.rename_log_directory(topic, partition, "stray", None).map(|_| ())
     }
 
+    /// Removes the log's checkpoints too, unless they belong to the topic `expected_id`.
     fn rename_log_directory(
         &self,
         topic: &str,
         partition: PartitionIndex,
         suffix: &str,
+        expected_id: Option<Uuid>,
     ) -> Result<Option<(PathBuf, Duration)>, StorageError> {
         let environment = &self.registry.environment;
         environment.health.ensure_online()?;
@@ -614,7 +616,10 @@ impl LogDirectory {
         let rename = || environment.disk.rename(&self.log_path(topic, partition), &path);
         let renamed = state.map_or_else(rename, |state| state.with_segments_locked(rename));
         environment.check_io("rename a log", renamed)?;
-        environment.checkpoints.remove(topic, partition);
+        let tail = environment.checkpoints.marks(topic, partition).tail;
+        if tail.is_none_or(|mark| Some(mark.topic_id) != expected_id) {
+            environment.checkpoints.remove(topic, partition);
+        }
         Ok(Some((path, Duration::from_millis(delay))))
     }
 

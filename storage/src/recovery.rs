@@ -729,6 +729,9 @@ impl LogRecovery<'_> {
         for segment in segments.drain(index..).rev() {
             if let Some(damage) = &mut self.damage {
                 damage.later_segments += 1;
+            }
+            // An empty file cannot be mapped.
+            if let Some(damage) = self.damage.as_mut().filter(|_| segment.size() > 0) {
                 let map = File::open(segment.path(SegmentFileKind::Log)).and_then(|file| {
                     let len = usize::try_from(segment.size()).unwrap_or(usize::MAX);
                     SegmentMap::read_only(&file, len)

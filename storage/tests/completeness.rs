@@ -7,7 +7,7 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use milena_protocol::ids::Offset;
+use milena_protocol::ids::{Offset, Uuid};
 use milena_protocol::record::run::Batches;
 use milena_storage::{IncompleteLog, Log, LogConfig, LogDirectory, RealDisk};
 use support::{NOW, PARTITION, TOPIC, TOPIC_ID, append, batch, open_directory, open_log, read_all};
@@ -316,4 +316,45 @@ fn a_kill_while_a_segment_is_removed_leaves_no_evidence_of_a_loss() {
     assert!(index.exists());
     assert_eq!(fixture.incomplete(), None);
     assert!(!index.exists());
+}
+
+#[test]
+fn a_cut_segment_before_an_empty_one_opens_as_an_incomplete_log() {
+    let fixture = Fixture::killed(true);
+    fixture.delete_checkpoints();
+    fixture.cut(10, 5 * batch_bytes() + 70);
+    fixture.cut(20, 0);
+    let (directory, log) = fixture.open();
+    assert_eq!(log.log_end_offset(), Offset(15));
+    assert!(log.incomplete().is_some() && !directory.is_offline());
+}
+
+/// Replaces a log that does not have `topic_id`, as a broker does.
+fn replace_mismatched_log(fixture: &Fixture, topic_id: Uuid) -> Option<IncompleteLog> {
+    let directory = fixture.directory();
+    let open = || directory.open_log(TOPIC, topic_id, PARTITION, LogConfig::default());
+    assert!(open().is_err());
+    directory.quarantine_mismatched_log(TOPIC, topic_id, PARTITION).unwrap();
+    directory.replace_missing_log(TOPIC, topic_id, PARTITION).unwrap();
+    open().unwrap().incomplete()
+}
+
+#[test]
+fn a_log_with_a_damaged_topic_id_is_replaced_by_one_that_expects_its_records() {
+    let fixture = Fixture::killed(true);
+    let text = format!("version: 0\ntopic_id: {}\n", Uuid::from_u128(7 << 64));
+    fs::write(fixture.log().join("partition.metadata"), text).unwrap();
+    assert_eq!(replace_mismatched_log(&fixture, TOPIC_ID), expecting(30));
+}
+
+#[test]
+fn a_recreated_topic_does_not_expect_the_records_of_the_deleted_one() {
+    for has_tail_checkpoint in [true, false] {
+        let fixture = Fixture::killed(true);
+        if !has_tail_checkpoint {
+            fs::remove_file(fixture.root().join("milena-tail-checkpoint")).unwrap();
+        }
+        let incomplete = replace_mismatched_log(&fixture, Uuid::from_u128(7 << 64));
+        assert_eq!(incomplete.and_then(|it| it.expected_end), None);
+    }
 }

@@ -86,14 +86,15 @@ impl DataDirectories {
         let open =
             |directory: &LogDirectory| directory.open_log(topic, topic_id, index, config.clone());
         let log = match open(&directory) {
-            // The topic was deleted and created again while this node was away.
+            // The topic was deleted and created again while this node was away, or the log's
+            // topic id is damaged.
             Err(
                 error
                 @ (OpenLogError::TopicIdMismatch { .. } | OpenLogError::TopicIdMissing { .. }),
             ) => {
                 let partition = PartitionName(topic, index);
                 tracing::warn!(%partition, %error, "foreign log put aside");
-                directory.quarantine_log(topic, index)?;
+                directory.quarantine_mismatched_log(topic, topic_id, index)?;
                 directory = Arc::clone(named);
                 if is_expected {
                     directory.replace_missing_log(topic, topic_id, index)?;

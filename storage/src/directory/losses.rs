@@ -55,6 +55,20 @@ impl LogDirectory {
         Ok(())
     }
 
+    /// Quarantines a log whose `partition.metadata` does not have `expected_id`. Checkpoints that
+    /// have this id stay, so that [`Self::replace_missing_log`] knows which records are lost.
+    ///
+    /// # Errors
+    /// When the disk fails.
+    pub fn quarantine_mismatched_log(
+        &self,
+        topic: &str,
+        expected_id: Uuid,
+        partition: PartitionIndex,
+    ) -> Result<(), StorageError> {
+        self.rename_log_directory(topic, partition, "stray", Some(expected_id)).map(|_| ())
+    }
+
     /// Drops the checkpoints of logs that are not here and not expected, so that a later log of the
     /// same name does not seem to have lost records.
     pub fn forget_absent_logs(&self, is_expected: impl Fn(&str, PartitionIndex) -> bool) {
