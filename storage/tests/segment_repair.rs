@@ -347,6 +347,36 @@ fn a_damaged_header_is_restored_without_another_replica() {
     }
 }
 
+/// Copies the first segment over the second, which has as many records.
+fn assert_copied_segment_needs_a_replica(value_bytes: usize, batches_per_segment: usize) {
+    let mut source = Replica::new(config());
+    for number in 0..16 {
+        let batch = batch_at(NOW, &[vec![number; value_bytes]]);
+        source.log.append_as_leader(&batch, context(0)).unwrap();
+    }
+    source.settle();
+    let replica = source.follower().restart(|files| {
+        assert_eq!(positions(&files[0]).len(), batches_per_segment + 1);
+        std::fs::copy(&files[0], &files[1]).unwrap();
+    });
+    let damage = replica.scrub().remove(0);
+    let restored = LogRepair::begin(&replica.log.reader(), &damage).unwrap().restore_headers();
+    assert_eq!(restored, Ok(false));
+    assert_eq!(replica.repair_from(&source), Ok(()));
+    assert_eq!((batches(&replica.log), replica.scrub()), (batches(&source.log), vec![]));
+}
+
+#[test]
+fn a_segment_overwritten_by_another_is_fetched_from_a_replica() {
+    // With four batches in a segment, each base offset is wrong by only one bit.
+    assert_copied_segment_needs_a_replica(400, 4);
+}
+
+#[test]
+fn a_segment_of_one_batch_overwritten_by_another_is_fetched_from_a_replica() {
+    assert_copied_segment_needs_a_replica(1500, 1);
+}
+
 /// Transactions of one producer that span segments; every other one is aborted.
 fn transactional() -> Replica {
     let mut replica = Replica::new(config());

@@ -10,20 +10,27 @@ use milena_protocol::record::batch::{
 use milena_protocol::record::builder::{BatchBuilder, BatchOptions};
 use milena_protocol::record::control::{ControlType, end_transaction_marker};
 
+use crate::batch_check::PREFIX_BYTES;
 use crate::epochs::LeaderEpochHistory;
 use crate::index::AbortedTransaction;
 
 const LAST_OFFSET_DELTA_POSITION: usize = ATTRIBUTES_POSITION + 2;
 
-/// Recomputes the header fields that the checksum does not cover. Succeeds only if every checksum
-/// matches and the batches fill `offsets` exactly, which leaves one possible value for each field.
+/// Recomputes the header fields of one batch that the checksum does not cover. Succeeds only if
+/// every checksum matches, the batches fill `offsets` exactly, and no other batch has to change.
+///
+/// Batches that were copied from other offsets have valid checksums too. A base offset is therefore
+/// only restored if one bit is wrong and its segment has another batch that confirms the place.
 pub(super) fn restore_headers(
     mut bytes: Vec<u8>,
     offsets: &Range<Offset>,
     epochs: &LeaderEpochHistory,
+    segment_bytes: u64,
 ) -> Option<Vec<u8>> {
     let (mut rest, mut next) = (&mut bytes[..], offsets.start);
+    let mut restored_batches = 0;
     while !rest.is_empty() {
+        let stored: [u8; PREFIX_BYTES] = *rest.first_chunk()?;
         *rest.get_mut(MAGIC_POSITION)? = 2;
         if !Batch::parse(rest).is_ok_and(|(batch, _)| batch.verify_crc().is_ok()) {
             // The length may be damaged, if this is the only batch left.
@@ -36,11 +43,17 @@ pub(super) fn restore_headers(
         let (len, count) = (batch.total_bytes(), i64::from(batch.last_offset_delta()) + 1);
         let known = Some(epochs.epoch_at(next)).filter(|epoch| *epoch != LeaderEpoch::NONE);
         let epoch = known.unwrap_or(batch.leader_epoch());
+        let wrong_bits = (batch.base_offset().0 ^ next.0).count_ones();
+        let has_neighbour = (len as u64) < segment_bytes;
+        if wrong_bits > u32::from(has_neighbour) {
+            return None;
+        }
         patch::place(rest, next, epoch);
+        restored_batches += usize::from(!rest.starts_with(&stored));
         next = next.plus(count);
         rest = rest.get_mut(len..)?;
     }
-    (next == offsets.end).then_some(bytes)
+    (next == offsets.end && restored_batches <= 1).then_some(bytes)
 }
 
 /// Batches without records that cover lost offsets, as compaction leaves them. Abort markers are

@@ -125,8 +125,8 @@ impl LogRepair {
         Some(self.next.max(self.state.log_start())).filter(|next| *next < self.rules.offsets.end)
     }
 
-    /// Tries to complete the repair from the damaged bytes themselves, which works if only fields
-    /// outside the checksum have changed. Returns whether it did.
+    /// Tries to complete the repair from the damaged bytes themselves, which works if only one
+    /// batch's fields outside the checksum have changed. Returns whether it did.
     ///
     /// # Errors
     /// When a disk operation fails.
@@ -138,7 +138,8 @@ impl LogRepair {
         }
         let bytes = remains.bytes(damage.bytes.start, len as usize);
         let bytes = self.state.environment.check_io("read a segment", bytes)?.to_vec();
-        match fill::restore_headers(bytes, &damage.offsets, &self.rules.epochs) {
+        let size = self.segments.first().map_or(0, |segment| segment.source.size());
+        match fill::restore_headers(bytes, &damage.offsets, &self.rules.epochs, size) {
             Some(batches) => {
                 Batches::new(&batches).try_for_each(|it| self.push(&it)).map(|()| true)
             }
