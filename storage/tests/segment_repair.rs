@@ -412,6 +412,23 @@ fn a_repaired_segment_knows_its_aborted_transactions() {
 }
 
 #[test]
+fn a_repair_keeps_no_index_entry_from_a_damaged_abort_marker() {
+    let source = transactional();
+    let replica = source.follower().restart(|files| {
+        // The third batch is an abort marker. Its entry is rebuilt from the wrong offset.
+        flip(&files[0], positions(&files[0])[2] + 4, 4);
+        std::fs::remove_file(files[0].with_extension("txnindex")).unwrap();
+    });
+    let (reader, end) = (replica.log.reader(), replica.log.log_end_offset());
+    let first = reader.read(Offset(0), ReadLimit::new(Offset(1), 1 << 20)).unwrap();
+    drop(reader.aborted_in(&first, end));
+    drop(replica.scrub());
+    assert_eq!(replica.repair_from(&source), Ok(()));
+    let aborted = |replica: &Replica| replica.log.reader().aborted_transactions(Offset(0), end);
+    assert_eq!(aborted(&replica), aborted(&source));
+}
+
+#[test]
 fn aborted_transactions_are_not_looked_up_across_a_hole() {
     let replica = transactional().restart(|files| {
         for extension in ["log", "txnindex"] {

@@ -196,8 +196,8 @@ impl SegmentRewrite {
             aborted.into_iter().for_each(|transaction| index.push(transaction));
             let (_, bytes) = index.unwritten();
             disk.write_at(&transactions, &bytes, 0)?;
-            index.written(bytes.len() as u64);
-            *segment.transactions.lock() = Some(index);
+            // Loaded again after the swap, so that a rebuild from the batches replaces all entries.
+            *segment.transactions.lock() = None;
             [&offsets, &times, &transactions].into_iter().try_for_each(|it| disk.sync_data(it))
         };
         self.state.environment.check_io("write an index", write())

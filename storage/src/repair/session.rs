@@ -26,7 +26,7 @@ use crate::checkpoint::DurabilityLevel;
 use crate::disk::OpenMode;
 use crate::error::StorageError;
 use crate::file_window::FileWindow;
-use crate::index::{AbortedTransaction, TransactionIndex};
+use crate::index::AbortedTransaction;
 use crate::ledger::CheckpointFile;
 use crate::producers::{ProducerChange, ProducerStateManager};
 use crate::reader::LogReader;
@@ -258,12 +258,15 @@ impl LogRepair {
     /// The transaction index of the first segment. An inserted segment finds that of the missing
     /// one under its name.
     fn known_aborts(&self) -> Vec<AbortedTransaction> {
-        let entries = |index: &mut TransactionIndex| {
-            let mut entries = Vec::new();
-            index.collect(Offset(i64::MIN), Offset(i64::MAX), &mut entries);
-            entries
-        };
-        self.segments.first().map(|it| it.source.with_transactions(entries)).unwrap_or_default()
+        let Some(source) = self.segments.first().map(|it| &it.source) else { return Vec::new() };
+        let mut entries = Vec::new();
+        source.with_transactions(|it| it.collect(Offset(i64::MIN), Offset(i64::MAX), &mut entries));
+        // An entry that was derived from a damaged base offset would end every search early.
+        let segments = self.state.segments.load();
+        let next = segments.iter().map(|it| it.base_offset).find(|it| *it > source.base_offset);
+        let offsets = source.base_offset..next.unwrap_or(Offset(i64::MAX));
+        entries.retain(|it| offsets.contains(&it.last_offset) && it.first_offset <= it.last_offset);
+        entries
     }
 
     /// Whether [`commit`](Self::commit) would make progress. A part of a range is enough in a log
