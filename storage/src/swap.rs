@@ -66,7 +66,7 @@ pub(crate) fn finish(disk: &dyn Disk, directory: &Path, base: Offset) -> io::Res
 pub(crate) fn undo(disk: &dyn Disk, directory: &Path, base: Offset) -> io::Result<()> {
     for suffix in [SWAP_SUFFIX, CLEANED_SUFFIX] {
         for kind in INDEXES.into_iter().chain([SegmentFileKind::Log]) {
-            remove_if_there(disk, &with_suffix(&kind.path(directory, base), suffix))?;
+            disk.remove_if_present(&with_suffix(&kind.path(directory, base), suffix))?;
         }
     }
     Ok(())
@@ -159,7 +159,7 @@ impl SwapFiles {
     ) -> io::Result<()> {
         for (offset, kind) in &self.old {
             if *offset == base || (*offset > base && *offset < end) {
-                remove_if_there(disk, &kind.path(directory, *offset))?;
+                disk.remove_if_present(&kind.path(directory, *offset))?;
             }
         }
         Ok(())
@@ -186,10 +186,6 @@ fn end_of_swap(directory: &Path, base: Offset) -> io::Result<Option<Offset>> {
 
 fn rename_if_there(disk: &dyn Disk, from: &Path, to: &Path) -> io::Result<()> {
     if from.exists() { disk.rename(from, to) } else { Ok(()) }
-}
-
-fn remove_if_there(disk: &dyn Disk, path: &Path) -> io::Result<()> {
-    if path.exists() { disk.remove_file(path) } else { Ok(()) }
 }
 
 #[cfg(test)]

@@ -402,7 +402,7 @@ impl LogState {
                 SegmentFileKind::parse(&entry.name)
                 && offset > end
             {
-                let removed = environment.disk.remove_file(&self.directory.join(&entry.name));
+                let removed = environment.disk.remove_if_present(&self.directory.join(&entry.name));
                 environment.check_io("remove a snapshot", removed)?;
             }
         }

@@ -400,7 +400,7 @@ impl<'p> CompactionPass<'p> {
             if let Some((offset, SegmentFileKind::Snapshot)) = SegmentFileKind::parse(&entry.name)
                 && within.contains(&offset)
             {
-                let removed = environment.disk.remove_file(&directory.join(&entry.name));
+                let removed = environment.disk.remove_if_present(&directory.join(&entry.name));
                 environment.check_io("remove a snapshot", removed)?;
             }
         }

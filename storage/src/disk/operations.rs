@@ -96,6 +96,17 @@ pub trait Disk: Send + Sync + fmt::Debug + 'static {
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
     /// Removes a file.
     fn remove_file(&self, path: &Path) -> io::Result<()>;
+
+    /// Removes a file that another thread may have removed already.
+    ///
+    /// # Errors
+    /// As [`Disk::remove_file`], unless the file is missing.
+    fn remove_if_present(&self, path: &Path) -> io::Result<()> {
+        match self.remove_file(path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => removed,
+        }
+    }
     /// Makes a directory; its parent must exist.
     fn create_directory(&self, path: &Path) -> io::Result<()>;
     /// Removes an empty directory.

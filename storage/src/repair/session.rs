@@ -352,10 +352,8 @@ impl LogRepair {
             for segment in self.segments.iter().filter(|_| is_rebuild) {
                 // It may hold an open transaction whose marker the other replica has removed.
                 let snapshot = segment.source.path(SegmentFileKind::Snapshot);
-                if snapshot.exists() {
-                    let removed = environment.disk.remove_file(&snapshot);
-                    environment.check_io("remove a snapshot", removed)?;
-                }
+                let removed = environment.disk.remove_if_present(&snapshot);
+                environment.check_io("remove a snapshot", removed)?;
             }
             let swapped = self.segments.iter_mut().try_for_each(|it| it.swap_in(offsets));
             swapped
