@@ -283,7 +283,12 @@ fn run_nemesis(run: &Run) -> Result<bool, CommandError> {
     let build = |language: &Language| run.programs.build(*language, scratch.path());
     let foreign = run.foreign.iter().map(build).collect::<Result<Vec<_>, _>>()?;
     let previous = run.previous.as_deref().map(|binary| BrokerProgram::milena(Some(binary)));
-    let damages = if run.damages.is_empty() { Damage::value_variants() } else { &run.damages };
+    let mut damages = run.damages.clone();
+    if damages.is_empty() {
+        damages.extend(Damage::value_variants());
+        // A link stays for the whole run, and the previous release empties linked segments.
+        damages.retain(|damage| previous.is_none() || *damage != Damage::LinkDirectory);
+    }
     let plan = RunPlan {
         broker: match run.broker {
             BrokerName::Milena => BrokerProgram::milena(run.programs.binary.as_deref())?,
@@ -293,7 +298,7 @@ fn run_nemesis(run: &Run) -> Result<bool, CommandError> {
         nodes: usize::from(run.nodes),
         wiring,
         faults: run.faults.clone(),
-        damages: damages.to_vec(),
+        damages,
         pace: FaultPace::Rests {
             lasting: run.fault_seconds,
             rest: run.rest_seconds,
