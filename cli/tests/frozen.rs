@@ -1,6 +1,6 @@
 //! Failover after SIGSTOP of one of three nodes, and what clients see of a killed one.
 //!
-//! An early failover is told from one by the session timeout without a clock: the frozen broker is
+//! No clock is needed to distinguish an early failover from a session timeout: the frozen broker is
 //! not fenced yet.
 
 mod process;

@@ -155,7 +155,7 @@ impl SegmentMap {
         published == size || published > size && self.is_writable
     }
 
-    /// Reads a byte that nobody is writing: a published one, or any for the writer itself.
+    /// Reads a byte that no thread is writing: a published one, or any for the writer itself.
     #[inline]
     fn touch(&self, position: usize) -> Option<u8> {
         // SAFETY: the position is inside the mapping, and a fault on it is handled.

@@ -162,7 +162,7 @@ impl Node {
         })
     }
 
-    /// The broker, which answers requests once [`Node::serve_until`] has begun.
+    /// The broker, which serves requests once [`Node::serve_until`] has begun.
     #[must_use]
     pub fn broker(&self) -> &Arc<Broker> {
         &self.broker

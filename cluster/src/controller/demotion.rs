@@ -12,7 +12,7 @@ use crate::metadata::image::PartitionImage;
 
 impl Controller {
     /// Removes a broker from each ISR that keeps a leader and `min.insync.replicas` without it. The
-    /// answer is the number of changed partitions.
+    /// result is the number of changed partitions.
     #[must_use]
     pub fn demote_broker(&self, id: NodeId) -> ControllerDecision<usize> {
         let involves =

@@ -5,7 +5,7 @@
 //! | --- | --- |
 //! | outside the ISR and the ELR | follows, and joins the ISR like any other replica |
 //! | in one of them, beside other replicas | withdraws: reports its log as lost, and the controller removes it |
-//! | as the leader, and the only replica in them | serves nobody, and compares all logs by the fetches of its followers |
+//! | as the leader, and the only replica in them | rejects clients, and compares all logs by the fetches of its followers |
 //!
 //! If another log is better, the leader proposes that replica for the ISR. It is then no longer the
 //! only one, withdraws, and the controller elects the other. Only requests of Kafka's protocol are

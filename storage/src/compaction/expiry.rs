@@ -4,7 +4,7 @@
 //! cleaner's checkpoint may be wrong. A tombstone is removed only if
 //!
 //! * every replica has it, and no copy of the log is being made in another directory,
-//! * an earlier pass covered it, so whoever copies this log from now on gets no older value,
+//! * an earlier pass covered it, so a replica that copies this log from now on gets no older value,
 //! * its key is in this pass's offset map, so the pass removes any older value that is left,
 //! * and the pass has not kept an earlier batch without looking at its records.
 //!

@@ -16,7 +16,7 @@ use crate::system::clock::WallClock;
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 /// The longest pause between reads while consumers wait for the outcome of a transaction.
 const MAX_OUTCOME_PAUSE: Duration = Duration::from_secs(1);
-/// The longest pause between reads before the cleanup, for which nobody waits.
+/// The longest pause between reads before the cleanup, which no request waits for.
 const MAX_CLEANUP_PAUSE: Duration = Duration::from_secs(30);
 
 /// Starts a task for the remaining steps, if there are any.
