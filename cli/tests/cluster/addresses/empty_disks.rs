@@ -1,0 +1,37 @@
+//! A voter of `controller.quorum.voters` restarts on an empty disk.
+
+use std::fs;
+
+use super::node::{Node, start_all, voters_setting};
+
+/// Replaces the disk of a follower, and waits until the leader lists the new one as a voter.
+fn replace_disk(prepare: impl Fn(&Node)) {
+    let mut nodes = [Node::new(), Node::new(), Node::new()];
+    let voters = voters_setting(nodes.iter().map(Node::second_address));
+    let words =
+        |id, node: &Node| [node.with_controller_listener(id), vec![voters.clone()]].concat();
+    start_all(&mut nodes, words);
+    prepare(&nodes[0]);
+    let table = String::from_utf8(nodes[0].run("cluster voters").stdout).unwrap();
+    let follower = table.lines().find(|row| row.contains(" voter ")).unwrap();
+    let id: usize = follower.split_whitespace().next().unwrap().parse().unwrap();
+
+    let node = &mut nodes[id - 1];
+    node.lose_disk();
+    node.start(&words(id, node));
+    let properties = fs::read_to_string(node.data().join("meta.properties")).unwrap();
+    let directory = properties.lines().find_map(|line| line.strip_prefix("directory.id=")).unwrap();
+    node.until_output("cluster voters", |table| {
+        table.lines().any(|row| row.contains(directory) && !row.contains("observer"))
+    });
+}
+
+#[test]
+fn a_configured_voter_votes_again() {
+    replace_disk(|_| {});
+}
+
+#[test]
+fn a_voter_in_the_log_replaces_its_lost_directory() {
+    replace_disk(|node| node.until_success("cluster features upgrade kraft.version=1"));
+}

@@ -1,0 +1,9 @@
+//! Nodes whose addresses or disks change, and nodes in containers.
+
+mod clients;
+mod containers;
+mod empty_disks;
+mod moves;
+mod name;
+mod node;
+mod swaps;

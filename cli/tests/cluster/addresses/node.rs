@@ -1,0 +1,219 @@
+//! A node that can restart on other ports and another disk, and whose start need not succeed.
+
+use std::fs::{self, File};
+use std::io::{Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::path::PathBuf;
+use std::process::{Child, Command, ExitStatus, Output};
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+
+use milena_client::connection::{Connection, ConnectionOptions};
+use milena_harness::milena;
+use milena_protocol::api::create_topics::{CreateTopicsRequest, CreateTopicsTopic};
+
+use milena_harness::process::broker::until;
+
+/// Free ports that no other node of these tests gets. They are below the system's range for port 0
+/// and outgoing connections, so they stay free while a node is down.
+fn free_ports(count: usize) -> Vec<u16> {
+    static NEXT: AtomicU32 = AtomicU32::new(0);
+    let next = || (std::process::id() + NEXT.fetch_add(1, Ordering::Relaxed)) % 1000;
+    let ports = std::iter::repeat_with(|| 26_000 + next() as u16).take(1000);
+    ports.filter(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok()).take(count).collect()
+}
+
+pub struct Node {
+    root: tempfile::TempDir,
+    /// The port of the listener for clients.
+    pub port: u16,
+    /// The port of the listener for controllers or nodes, if it has one.
+    pub second_port: u16,
+    http_port: u16,
+    /// Ports that it has left. Like the address of a stopped container, they never respond.
+    abandoned: Vec<TcpListener>,
+    child: Option<Child>,
+}
+
+impl Node {
+    pub fn new() -> Self {
+        let ports = free_ports(3);
+        let root = tempfile::tempdir().unwrap();
+        let (port, second_port, http_port) = (ports[0], ports[1], ports[2]);
+        Self { root, port, second_port, http_port, abandoned: Vec::new(), child: None }
+    }
+
+    pub fn address(&self) -> String {
+        format!("127.0.0.1:{}", self.port)
+    }
+
+    pub fn second_address(&self) -> String {
+        format!("127.0.0.1:{}", self.second_port)
+    }
+
+    pub fn data(&self) -> PathBuf {
+        self.root.path().join("data")
+    }
+
+    /// The settings of a node whose controller has a listener of its own.
+    pub fn with_controller_listener(&self, id: usize) -> Vec<String> {
+        let (clients, controllers) = (self.address(), self.second_address());
+        vec![
+            format!("node.id={id}"),
+            format!("listeners=PLAINTEXT://{clients},CONTROLLER://{controllers}"),
+            "controller.listener.names=CONTROLLER".to_owned(),
+        ]
+    }
+
+    /// Starts it without waiting. Words that begin with `--` are options, the others settings.
+    pub fn spawn(&mut self, words: &[String]) {
+        let defaults = [
+            format!("log.dirs={}", self.data().display()),
+            format!("listeners=PLAINTEXT://{}", self.address()),
+            format!("http.listeners=http://127.0.0.1:{}", self.http_port),
+        ];
+        let mut command = Command::new(milena());
+        command.args(["serve", "--log-level", "error"]);
+        for word in defaults.iter().chain(words) {
+            if !word.starts_with("--") {
+                command.arg("--set");
+            }
+            command.arg(word);
+        }
+        let output = File::create(self.root.path().join("output")).unwrap();
+        self.child = Some(command.stdout(output).spawn().unwrap());
+    }
+
+    /// Starts it, and waits until it serves clients.
+    pub fn start(&mut self, words: &[String]) {
+        self.spawn(words);
+        self.until_serving();
+    }
+
+    pub fn output(&self) -> String {
+        fs::read_to_string(self.root.path().join("output")).unwrap()
+    }
+
+    pub fn until_serving(&self) {
+        until("the node serves", || self.output().contains("  started  "));
+    }
+
+    pub fn kill(&mut self) {
+        if let Some(mut child) = self.child.take() {
+            let _ = child.kill();
+            let _ = child.wait();
+        }
+    }
+
+    /// Sends it a signal, and waits until it has ended.
+    pub fn end_by(&mut self, signal: &str) -> ExitStatus {
+        let child = self.child.as_mut().unwrap();
+        let sent = Command::new("kill").args([signal, &child.id().to_string()]).status();
+        assert!(sent.unwrap().success());
+        until("the node ends", || child.try_wait().unwrap().is_some());
+        self.child.take().unwrap().wait().unwrap()
+    }
+
+    /// Kills it and gives it what a new container has: other ports, and its files in a place where
+    /// it cannot tell that nothing of them was lost.
+    pub fn relocate(&mut self) {
+        self.kill();
+        let old = [self.address(), self.second_address()];
+        self.abandoned.extend(old.iter().flat_map(TcpListener::bind));
+        let ports = free_ports(2);
+        (self.port, self.second_port) = (ports[0], ports[1]);
+        let before = self.root.path().join("before");
+        fs::rename(self.data(), &before).unwrap();
+        let _ = fs::remove_file(before.join("debug.sock"));
+        let copied = Command::new("cp").arg("-Rp").arg(&before).arg(self.data()).status();
+        assert!(copied.unwrap().success());
+        fs::remove_dir_all(before).unwrap();
+    }
+
+    pub fn lose_disk(&mut self) {
+        self.kill();
+        fs::remove_dir_all(self.data()).unwrap();
+    }
+
+    /// The response to a GET; empty if there is none.
+    pub fn get(&self, path: &str) -> String {
+        let mut response = String::new();
+        if let Ok(mut stream) = TcpStream::connect(("127.0.0.1", self.http_port)) {
+            stream.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
+            let request = format!("GET {path} HTTP/1.1\r\nconnection: close\r\n\r\n");
+            let _ = stream.write_all(request.as_bytes());
+            let _ = stream.read_to_string(&mut response);
+        }
+        response
+    }
+
+    pub fn until_status(&self, path: &str, status: u16) -> String {
+        let (expected, mut response) = (format!("HTTP/1.1 {status}"), String::new());
+        until(&format!("{status} from {path}"), || {
+            response = self.get(path);
+            response.starts_with(&expected)
+        });
+        response
+    }
+
+    /// Runs a command of `milena` against this node.
+    pub fn run(&self, line: &str) -> Output {
+        let mut command = Command::new(milena());
+        command.args(line.split(' '));
+        let local = self.data().join("local.properties");
+        if local.exists() {
+            command.arg("--command-config").arg(local);
+        } else {
+            command.args(["-b", &self.address()]);
+        }
+        command.output().unwrap()
+    }
+
+    /// Repeats a command until it succeeds with an output that meets a condition.
+    pub fn until_output(&self, line: &str, holds: impl Fn(&str) -> bool) {
+        until(line, || {
+            let output = self.run(line);
+            output.status.success() && holds(&String::from_utf8_lossy(&output.stdout))
+        });
+    }
+
+    /// Sends CreateTopics to this very node, and waits for the response.
+    pub fn create_topic(&self, name: &str) {
+        let topic = CreateTopicsTopic {
+            name: name.into(),
+            num_partitions: 1,
+            replication_factor: 1,
+            ..Default::default()
+        };
+        let request =
+            CreateTopicsRequest { topics: vec![topic], timeout_ms: 10_000, validate_only: false };
+        tokio::runtime::Runtime::new().unwrap().block_on(async {
+            let connection = Connection::open(&self.address(), ConnectionOptions::default()).await;
+            connection.unwrap().ask(&request).await.unwrap();
+        });
+    }
+
+    pub fn until_success(&self, line: &str) {
+        self.until_output(line, |_| true);
+    }
+}
+
+impl Drop for Node {
+    fn drop(&mut self) {
+        self.kill();
+    }
+}
+
+/// Starts the nodes together, each with the words for its id, and waits until all serve.
+pub fn start_all(nodes: &mut [Node], words: impl Fn(usize, &Node) -> Vec<String>) {
+    for (id, node) in (1..).zip(nodes.iter_mut()) {
+        node.spawn(&words(id, node));
+    }
+    nodes.iter().for_each(Node::until_serving);
+}
+
+/// `controller.quorum.voters` with these addresses, for the ids from 1 on.
+pub fn voters_setting(addresses: impl Iterator<Item = String>) -> String {
+    let voters: Vec<String> = (1..).zip(addresses).map(|(id, at)| format!("{id}@{at}")).collect();
+    format!("controller.quorum.voters={}", voters.join(","))
+}

@@ -1,0 +1,468 @@
+//! Operations on a cluster: moving replicas with and without a limit, also when a node or the
+//! command dies; moving leadership; and useful errors when nodes are down.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Write;
+use std::process::{Child, Command, Stdio};
+
+use milena_client::admin::{Admin, ConfigChange, ConfigEntry, ConfigSource, Resource};
+use milena_client::client::{Client, ClientOptions};
+use milena_client::producer::{NewRecord, Producer, ProducerOptions};
+use milena_harness::milena;
+use milena_harness::process::broker::{create, create_replicated, until};
+use milena_harness::process::cluster::{Cluster, topic};
+use milena_protocol::api::elect_leaders::ElectLeadersRequest;
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::{NodeId, PartitionIndex};
+
+const OF_LEADERS: &str = "leader.replication.throttled.replicas";
+const LEADER_RATE: &str = "leader.replication.throttled.rate";
+const FOLLOWER_RATE: &str = "follower.replication.throttled.rate";
+const TOPIC: &str = "two";
+const PARTITIONS: i32 = 6;
+
+fn ask<T>(address: &str, ask: impl AsyncFnOnce(Admin) -> T) -> T {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    runtime.block_on(async {
+        let client = Client::connect(ClientOptions::new(address)).await.expect("a broker");
+        ask(Admin::new(client)).await
+    })
+}
+
+/// The throttle settings of a resource.
+fn limits(address: &str, resource: &Resource) -> BTreeMap<String, String> {
+    let entries = ask(address, async |admin| admin.describe_configs(resource, false).await);
+    let is_set = |entry: &ConfigEntry| {
+        let is_own = matches!(entry.source, ConfigSource::Topic | ConfigSource::Broker);
+        is_own && entry.name.contains("throttled")
+    };
+    let set = entries.expect("an answer").into_iter().filter(is_set);
+    set.map(|entry| (entry.name, entry.value.unwrap_or_default())).collect()
+}
+
+fn set(address: &str, resource: &Resource, settings: &[(&str, &str)]) {
+    let change =
+        |(name, value): &(&str, &str)| ConfigChange::Set((*name).to_owned(), (*value).to_owned());
+    let changes: Vec<_> = settings.iter().map(change).collect();
+    ask(address, async |admin| admin.alter_configs(resource, &changes, false).await).expect("set");
+}
+
+fn is_moving(address: &str) -> bool {
+    !ask(address, async |admin| admin.reassignments().await).expect("an answer").is_empty()
+}
+
+fn on_topic() -> Resource {
+    Resource::Topic(TOPIC.to_owned())
+}
+
+fn on_broker(id: i32) -> Resource {
+    Resource::Broker(NodeId(id))
+}
+
+/// Three nodes, and a topic with several batches in each partition and two replicas of each.
+fn filled() -> Cluster {
+    let mut cluster = Cluster::alone(&[]);
+    cluster.grow(1, &[]);
+    cluster.grow(1, &[]);
+    cluster.until_voters(&[1, 2, 3]);
+    let mut connection = cluster.node(1).connect();
+    assert_eq!(create_replicated(&mut connection, TOPIC, PARTITIONS, 2, &[]), ErrorCode::NONE);
+    for node in &cluster.nodes {
+        until("the topic is known", || topic(&mut node.connect(), TOPIC).error_code.is_none());
+    }
+    ask(&cluster.node(1).address(), async |admin| {
+        let producer = Producer::new(admin.client().clone(), ProducerOptions::default());
+        for number in 0..3 * PARTITIONS {
+            let partition = Some(PartitionIndex(number % PARTITIONS));
+            let record = NewRecord { partition, ..NewRecord::new(TOPIC).value(vec![7; 1000]) };
+            producer.send(record).await.unwrap().wait().await.unwrap();
+        }
+    });
+    cluster
+}
+
+/// The replicas of each partition of a topic, according to the first running node.
+fn replicas(cluster: &Cluster, name: &str) -> Vec<Vec<i32>> {
+    let ids = |nodes: &Vec<NodeId>| {
+        let mut ids: Vec<i32> = nodes.iter().map(|id| id.0).collect();
+        ids.sort_unstable();
+        ids
+    };
+    let partitions = topic(&mut cluster.connect(), name).partitions;
+    partitions.iter().map(|partition| ids(&partition.replica_nodes)).collect()
+}
+
+/// The command `milena` with these arguments, connected to this address.
+fn milena(line: &str, address: &str) -> Command {
+    let mut command = Command::new(milena());
+    command.args(line.split_whitespace()).args(["-b", address]);
+    command.stdout(Stdio::piped()).stderr(Stdio::piped());
+    command
+}
+
+/// Starts to drain node 3 so slowly that it does not end. Returns once the move has started.
+fn begin(address: &str) -> Child {
+    let child = milena("cluster drain 3 --throttle 1", address).spawn().expect("it runs");
+    until("something moves", || is_moving(address));
+    child
+}
+
+/// Kills the command. The moves that it started continue.
+fn cut_short(mut child: Child, address: &str) {
+    child.kill().expect("the process is ours");
+    child.wait().expect("it ends");
+    assert!(is_moving(address), "one byte per second cannot complete the move");
+}
+
+/// Runs a command to its end.
+fn run(line: &str, address: &str) -> (bool, String) {
+    end(milena(line, address).spawn().expect("it runs"))
+}
+
+fn end(child: Child) -> (bool, String) {
+    let output = child.wait_with_output().expect("it ends");
+    let said = [output.stdout, output.stderr].concat();
+    (output.status.success(), String::from_utf8_lossy(&said).into_owned())
+}
+
+/// Moves would use the whole network in spite of the limit, or an operator's own limits would be
+/// lost afterwards.
+#[test]
+fn a_limit_holds_during_a_drain_and_gives_way_to_those_of_before() {
+    let mut cluster = filled();
+    let address = cluster.node(1).address();
+    set(&address, &on_topic(), &[(OF_LEADERS, "0:9")]);
+    set(&address, &on_broker(1), &[(LEADER_RATE, "5000000")]);
+    let resources = || [on_topic(), on_broker(1), on_broker(2), on_broker(3)];
+    let before = resources().map(|resource| limits(&address, &resource));
+
+    let draining = begin(&address);
+    for id in 1..=3 {
+        let limits = limits(&address, &on_broker(id));
+        for rate in [LEADER_RATE, FOLLOWER_RATE] {
+            assert_eq!(limits.get(rate).map(String::as_str), Some("1"), "broker {id}: {limits:?}");
+        }
+    }
+    let lists = limits(&address, &on_topic());
+    assert!(lists[OF_LEADERS].starts_with("0:9,"), "{lists:?}");
+    assert_eq!(lists.len(), 2, "{lists:?}");
+    assert!(is_moving(&address), "one byte per second cannot complete the move");
+
+    // The operator may raise the limit during the command.
+    for id in 1..=3 {
+        set(&address, &on_broker(id), &[(LEADER_RATE, "100000000"), (FOLLOWER_RATE, "100000000")]);
+    }
+    let (done, said) = end(draining);
+    assert!(done && said.contains("broker 3 has no replicas left"), "{said}");
+    assert!(said.contains("the previous limits are back on brokers 1"), "{said}");
+    assert_eq!(resources().map(|resource| limits(&address, &resource)), before);
+}
+
+/// A failing command would remove the limit of moves that continue.
+#[test]
+fn a_drain_that_fails_leaves_its_limit_and_says_so() {
+    let mut cluster = filled();
+    let address = cluster.node(1).address();
+    let draining = begin(&address);
+    // A partition with replicas on all three brokers cannot be moved.
+    let mut connection = cluster.node(1).connect();
+    assert_eq!(create_replicated(&mut connection, "three", 1, 3, &[]), ErrorCode::NONE);
+    let (done, said) = end(draining);
+    assert!(!done && said.contains("the limit of 1 byte per second stays"), "{said}");
+    for id in 1..=3 {
+        assert_eq!(limits(&address, &on_broker(id)).len(), 2, "broker {id}");
+    }
+    assert!(is_moving(&address), "one byte per second cannot complete the move");
+
+    // A command that starts no move sets no limit.
+    let before = limits(&address, &on_broker(1));
+    let (done, said) = run("cluster drain 3 --throttle 7", &address);
+    assert!(!done && !said.contains("the limit of 7"), "{said}");
+    assert_eq!(limits(&address, &on_broker(1)), before);
+}
+
+/// An interrupted command could not be repeated: the moves that it started would block it or copy
+/// everything twice.
+#[test]
+fn a_drain_that_was_cut_short_is_run_again() {
+    let mut cluster = filled();
+    let address = cluster.node(1).address();
+    let held = replicas(&cluster, TOPIC).iter().filter(|ids| ids.contains(&3)).count();
+    cut_short(begin(&address), &address);
+    // It would take minutes if the new limit did not apply to moves in progress.
+    let (done, said) = run("cluster drain 3 --throttle 100000000", &address);
+    assert!(
+        done && said.contains(&format!("broker 3 has no replicas left; {held} partition")),
+        "{said}"
+    );
+    assert_eq!(replicas(&cluster, TOPIC), vec![vec![1, 2]; PARTITIONS as usize]);
+}
+
+/// A drain would wait for ever for a dead broker without naming it, and so would the next one.
+#[test]
+fn a_drain_names_the_broker_that_it_waits_for_and_finds_another_one() {
+    let mut cluster = filled();
+    cluster.grow(1, &[]);
+    let address = cluster.node(1).address();
+    let screen = tempfile::NamedTempFile::new().unwrap();
+    let mut command = milena("cluster drain 3 --throttle 1", &address);
+    let draining = command.stdout(screen.reopen().unwrap()).spawn().expect("it runs");
+    until("something moves", || is_moving(&address));
+    cluster.node(4).kill();
+    until("the warning is printed", || {
+        let said = std::fs::read_to_string(screen.path()).unwrap();
+        said.contains("waiting for broker 4, which is fenced")
+    });
+    cut_short(draining, &address);
+    let (done, said) = run("cluster drain 3 --throttle 100000000", &address);
+    assert!(done, "{said}");
+    assert_eq!(replicas(&cluster, TOPIC), vec![vec![1, 2]; PARTITIONS as usize]);
+}
+
+/// One dead broker would keep others from being drained, or would lose its replicas although it is
+/// only restarting.
+#[test]
+fn a_broker_is_drained_while_another_one_is_dead() {
+    let mut cluster = filled();
+    cluster.grow(1, &[]);
+    let address = cluster.node(1).address();
+    cluster.until_live(&[1, 2, 3, 4]);
+    let mut connection = cluster.node(1).connect();
+    // On every broker, so the test does not depend on the placement.
+    assert_eq!(create_replicated(&mut connection, "all", 1, 4, &[]), ErrorCode::NONE);
+    cluster.node(2).kill();
+    cluster.until_live(&[1, 3, 4]);
+    for line in ["cluster drain 3", "cluster drain 3 --fewer-replicas"] {
+        let (done, said) = run(line, &address);
+        let expected = "broker 2 is fenced. Start it, or remove it first";
+        assert!(!done && said.contains(expected), "{said}");
+    }
+    assert!(!is_moving(&address));
+
+    // Topics with two replicas fit on the two other brokers.
+    let deleted = ask(&address, async |admin| admin.delete_topics(&["all"]).await);
+    assert_eq!(deleted.expect("an answer"), [("all".to_owned(), Ok(()))]);
+    let moved = |ids: Vec<i32>| if ids.contains(&3) { vec![1, 4] } else { ids };
+    let expected: Vec<_> = replicas(&cluster, TOPIC).into_iter().map(moved).collect();
+    let (done, said) = run("cluster drain 3", &address);
+    assert!(done, "{said}");
+    assert_eq!(replicas(&cluster, TOPIC), expected);
+}
+
+/// A topic created on a single node would have one replica and one leader for ever, and so would
+/// new topics.
+#[test]
+fn a_topic_gets_as_many_replicas_as_it_is_told() {
+    // Set on all nodes, because any of them may be the controller later.
+    let soon = ["leader.imbalance.check.interval.seconds=1"];
+    let mut cluster = Cluster::alone(&soon);
+    assert_eq!(create(&mut cluster.connect(), "early", 2, &[]), ErrorCode::NONE);
+    cluster.grow(2, &soon);
+    let address = cluster.node(1).address();
+    let (done, said) = run("topic alter early --replicas 4", &address);
+    assert!(!done && said.contains("4 replicas, with 3 live brokers"), "{said}");
+    let (done, said) = run("topic alter early --replicas 3 --partitions 3", &address);
+    assert!(done && said.contains("early: 3 replicas of each partition now"), "{said}");
+    until("all replicas are in sync", || {
+        let partitions = topic(&mut cluster.connect(), "early").partitions;
+        partitions.len() == 3 && partitions.iter().all(|one| one.isr_nodes.len() == 3)
+    });
+    until("each broker leads its share", || {
+        let partitions = topic(&mut cluster.connect(), "early").partitions;
+        let leaders: BTreeSet<i32> = partitions.iter().map(|one| one.leader_id.0).collect();
+        leaders == BTreeSet::from([1, 2, 3])
+    });
+    let (done, said) = run("topic create late --partitions 3", &address);
+    assert!(done, "{said}");
+    until("three copies by default", || {
+        let partitions = topic(&mut cluster.connect(), "late").partitions;
+        partitions.len() == 3 && partitions.iter().all(|one| one.isr_nodes.len() == 3)
+    });
+    let (done, said) = run("topic alter early --replicas 1 --json", &address);
+    let told: serde_json::Value = serde_json::from_str(&said).expect("JSON");
+    assert!(done && told["replicas"] == 1, "{said}");
+    for partition in topic(&mut cluster.connect(), "early").partitions {
+        assert_eq!(partition.replica_nodes, [partition.leader_id]);
+    }
+    let (done, said) = run("topic alter nowhere --replicas 1", &address);
+    assert!(!done && said.contains("milena topic list"), "{said}");
+}
+
+/// A restarted node would lead nothing until the next automatic check, even if an operator asks for
+/// it.
+#[test]
+fn leaders_go_back_when_an_operator_asks() {
+    let settings =
+        ["auto.leader.rebalance.enable=false", "controller.quorum.auto.join.enable=false"];
+    let mut cluster = Cluster::alone(&settings);
+    cluster.grow(1, &settings);
+    assert_eq!(create_replicated(&mut cluster.connect(), TOPIC, 2, 2, &[]), ErrorCode::NONE);
+    let leaders = |cluster: &Cluster| {
+        let partitions = topic(&mut cluster.connect(), TOPIC).partitions;
+        let mut leaders: Vec<i32> = partitions.iter().map(|it| it.leader_id.0).collect();
+        leaders.sort_unstable();
+        leaders
+    };
+    until("each leads one", || leaders(&cluster) == [1, 2]);
+    cluster.node(2).kill();
+    until("one leads both", || leaders(&cluster) == [1, 1]);
+    cluster.node(2).start();
+    until("all replicas are in sync", || {
+        let partitions = topic(&mut cluster.connect(), TOPIC).partitions;
+        partitions.iter().all(|it| it.isr_nodes.len() == 2)
+    });
+    assert_eq!(leaders(&cluster), [1, 1]);
+    // Sent to a broker that has to forward it.
+    let answer = cluster.node(2).connect().ask(&ElectLeadersRequest::default(), 2);
+    assert_eq!(answer.error_code, ErrorCode::NONE);
+    until("each leads one again", || leaders(&cluster) == [1, 2]);
+}
+
+/// All replicas would be copied before the command finds out that the node cannot be removed.
+#[test]
+fn a_voter_that_cannot_go_is_not_drained() {
+    let cluster = Cluster::start(3, &[]);
+    cluster.until_live(&[1, 2, 3]);
+    let address = cluster.nodes[0].process().address.clone();
+    assert_eq!(create_replicated(&mut cluster.connect(), TOPIC, 3, 2, &[]), ErrorCode::NONE);
+    until("it is known", || topic(&mut cluster.connect(), TOPIC).error_code.is_none());
+    let before = replicas(&cluster, TOPIC);
+    let (done, said) = run("cluster remove 3", &address);
+    assert!(!done && said.contains("milena cluster features upgrade kraft.version=1"), "{said}");
+    assert_eq!(replicas(&cluster, TOPIC), before);
+}
+
+/// A repeated script would fail although there is nothing left to do.
+#[test]
+fn a_change_of_the_voters_that_is_made_already_is_no_error() {
+    let mut cluster = Cluster::alone(&[]);
+    cluster.grow(1, &["controller.quorum.auto.join.enable=false"]);
+    let address = cluster.node(1).address();
+    let (done, said) = run("cluster voters remove 2", &address);
+    assert!(done && said.contains("node 2 is an observer already"), "{said}");
+    let (done, said) = run("cluster voters add 1", &address);
+    assert!(done && said.contains("node 1 is a voter already"), "{said}");
+    let (done, said) = run("cluster voters add 3", &address);
+    assert!(!done && said.contains("is not an observer"), "{said}");
+}
+
+/// Moving leadership would need Apache Kafka's tools, and after a restart leaders would stay where
+/// they are until the next automatic check.
+#[test]
+fn leaders_are_moved_and_given_back() {
+    let mut cluster = filled();
+    let first = |cluster: &Cluster| topic(&mut cluster.connect(), TOPIC).partitions[0].clone();
+    let replicas = first(&cluster).replica_nodes;
+    let [before, after] = [replicas[0].0, replicas[1].0];
+    let address = cluster.node(before).address();
+    let (done, said) = run(&format!("cluster leaders move {TOPIC} -p 0 --to {after}"), &address);
+    assert!(done && said.contains(&format!("broker {after} as its leader now")), "{said}");
+    until("it leads", || first(&cluster).leader_id.0 == after);
+    assert_eq!(
+        first(&cluster).replica_nodes,
+        [after, before].map(NodeId),
+        "the broker has become the leader"
+    );
+    let third = 6 - before - after;
+    let (done, said) = run(&format!("cluster leaders move {TOPIC} -p 0 --to {third}"), &address);
+    assert!(!done && said.contains("its replicas are on"), "{said}");
+
+    cluster.node(after).kill();
+    until("the other broker leads", || first(&cluster).leader_id.0 == before);
+    let (done, said) = run("cluster leaders elect", &address);
+    assert!(!done && said.contains("no election in"), "{said}");
+    cluster.node(after).start();
+    until("all are in sync", || {
+        let partitions = topic(&mut cluster.connect(), TOPIC).partitions;
+        partitions.iter().all(|one| one.isr_nodes.len() == 2)
+    });
+    let (done, said) = run("cluster leaders", &address);
+    assert!(done && said.contains("not led by the preferred broker"), "{said}");
+    until("the preferred leaders are elected", || run("cluster leaders elect", &address).0);
+    until("it leads again", || first(&cluster).leader_id.0 == after);
+}
+
+/// An operator would wait a minute for each command, and then read that no broker can be reached
+/// although one answers.
+#[test]
+fn without_a_majority_each_command_says_so_within_seconds() {
+    const NO_CONTROLLER: &str = "no controller is active";
+    let mut cluster = filled();
+    let address = cluster.node(1).address();
+    run("group seek readers --topic two --to beginning", &address);
+    for id in [2, 3] {
+        cluster.node(id).kill();
+    }
+    until("the leader has noticed the loss of its majority", || !run("cluster voters", &address).0);
+    let began_at = std::time::Instant::now();
+    let commands = [
+        ("cluster info", true, "no answer"),
+        ("cluster info", true, NO_CONTROLLER),
+        ("cluster leaders", true, "BROKER"),
+        ("cluster features", false, "does not answer"),
+        ("cluster config list", false, "does not answer"),
+        ("cluster health", false, "NOT healthy"),
+        ("cluster health", false, "3 brokers, 3 voters"),
+        ("cluster voters", false, "must run"),
+        ("cluster voters remove 2", false, "milena quorum recover"),
+        ("cluster drain 2", false, NO_CONTROLLER),
+        ("cluster remove 2", false, NO_CONTROLLER),
+        ("cluster leaders elect", false, NO_CONTROLLER),
+        ("cluster config set log.cleaner.threads=2", false, NO_CONTROLLER),
+        ("topic create new", false, NO_CONTROLLER),
+        ("topic delete two", false, NO_CONTROLLER),
+        ("topic alter two --set retention.ms=7200000", false, NO_CONTROLLER),
+        ("topic list", true, TOPIC),
+        ("topic describe two", true, "PARTITION"),
+        ("topic consume two -e", false, "milena cluster health"),
+        ("group list", false, "does not answer"),
+        ("group seek readers --topic two --to end", false, "milena cluster health"),
+        ("txn list", false, "does not answer"),
+    ];
+    let mut producing = milena("topic produce two", &address);
+    let mut producing = producing.stdin(Stdio::piped()).spawn().expect("it runs");
+    producing.stdin.take().expect("it is piped").write_all(b"one\ntwo\n").expect("it reads");
+    // In parallel, because each waits for the same timeout.
+    let children = commands.map(|(line, ..)| milena(line, &address).spawn().expect("it runs"));
+    for ((line, works, expected), child) in commands.into_iter().zip(children) {
+        let (done, said) = end(child);
+        assert!(done == works && said.contains(expected), "{line}: {said}");
+    }
+    let (done, said) = end(producing);
+    assert!(!done && said.contains("waiting for acknowledgements"), "{said}");
+    assert!(said.contains(NO_CONTROLLER) && said.contains("2 not acknowledged"), "{said}");
+    let took = began_at.elapsed();
+    assert!(
+        took < std::time::Duration::from_secs(25),
+        "a question is held back for 30 s: {took:?}"
+    );
+    // By itself, because the reader above needs the records.
+    let (done, said) = run("topic trim two --all", &address);
+    assert!(!done && said.contains(NO_CONTROLLER), "{said}");
+}
+
+/// After a power cut an operator would wait half a minute for each command, and then learn only
+/// that a node does not answer.
+#[test]
+fn a_node_that_restarts_without_a_majority_says_so_within_seconds() {
+    let mut cluster = filled();
+    let address = cluster.node(1).address();
+    for id in [1, 2, 3] {
+        cluster.node(id).kill();
+    }
+    let log = tempfile::tempfile().expect("a file");
+    let mut node = cluster.node(1).attempt(log);
+    until("it listens", || std::net::TcpStream::connect(&address).is_ok());
+    let began_at = std::time::Instant::now();
+    let lines = ["cluster health", "topic list", "topic create new", "topic consume two -e"];
+    let children = lines.map(|line| milena(line, &address).spawn().expect("it runs"));
+    let answers = children.map(end);
+    let took = began_at.elapsed();
+    node.kill().expect("the process is ours");
+    node.wait().expect("it ends");
+    for (line, (done, said)) in lines.into_iter().zip(answers) {
+        assert!(!done && said.contains("2 voters do not answer"), "{line}: {said}");
+        assert!(said.contains("milena quorum recover"), "{line}: {said}");
+    }
+    assert!(took < std::time::Duration::from_secs(20), "a request is held back for 30 s: {took:?}");
+}

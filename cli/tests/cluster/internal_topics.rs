@@ -1,0 +1,58 @@
+//! Groups of a cluster that started as a single node and continues without that node.
+
+use std::collections::BTreeSet;
+
+use milena_harness::group_client;
+use milena_harness::process::broker::{create, until};
+use milena_harness::process::cluster::{Cluster, Node, topic};
+use milena_protocol::api::offset_fetch::{
+    OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics,
+};
+use milena_protocol::ids::PartitionIndex;
+
+const GROUP: &str = "group";
+const TOPIC: &str = "read";
+
+/// The committed offset of the group, according to a node that coordinates it.
+fn committed(node: &Node) -> Option<i64> {
+    let asked = OffsetFetchRequestTopics {
+        name: TOPIC.into(),
+        partition_indexes: vec![PartitionIndex(0)],
+        ..Default::default()
+    };
+    let group = OffsetFetchRequestGroup {
+        group_id: GROUP.into(),
+        topics: Some(vec![asked]),
+        ..Default::default()
+    };
+    let request = OffsetFetchRequest { groups: vec![group], ..Default::default() };
+    let answer = node.connect().ask(&request, 8).groups.remove(0);
+    let found = answer.topics.first().filter(|_| answer.error_code.is_none())?;
+    found.partitions.first().map(|partition| partition.committed_offset.0)
+}
+
+/// Every group of a cluster would be lost with its first node, however many nodes have joined
+/// since.
+#[test]
+fn groups_outlive_the_first_node() {
+    let settings = ["offsets.topic.num.partitions=5", "transaction.state.log.num.partitions=5"];
+    let mut cluster = Cluster::alone(&settings);
+    let mut connection = cluster.connect();
+    assert!(create(&mut connection, TOPIC, 1, &[]).is_none());
+    group_client::commit_without_membership(&mut connection, GROUP, (TOPIC, 0, 7));
+    group_client::find(&mut connection, "transaction", 1);
+
+    cluster.grow(2, &[]);
+    cluster.until_voters(&[1, 2, 3]);
+    for name in ["__consumer_offsets", "__transaction_state"] {
+        until("three copies of everything", || {
+            let partitions = topic(&mut connection, name).partitions;
+            partitions.len() == 5 && partitions.iter().all(|it| it.isr_nodes.len() == 3)
+        });
+        let partitions = topic(&mut connection, name).partitions;
+        let preferred: BTreeSet<i32> = partitions.iter().map(|it| it.replica_nodes[0].0).collect();
+        assert_eq!(preferred, BTreeSet::from([1, 2, 3]), "each node leads its share of {name}");
+    }
+    cluster.node(1).kill();
+    until("the group's offset", || cluster.up().any(|node| committed(node) == Some(7)));
+}

@@ -1,0 +1,11 @@
+//! Clusters of real nodes: forming, changing and failing over.
+
+mod addresses;
+mod disks;
+mod drain;
+mod frozen;
+mod internal_topics;
+mod join;
+mod roles;
+mod three_nodes;
+mod transactions;

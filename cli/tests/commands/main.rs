@@ -1,0 +1,9 @@
+//! The command line against real nodes.
+
+mod basics;
+mod dead_letters;
+mod documents;
+mod profiles;
+mod start;
+mod transactions;
+mod watch;

@@ -1,0 +1,222 @@
+//! Full disks: produce requests are refused, everything else works, and no record is lost. Also
+//! disks that do not report their free space.
+
+use std::io::Write;
+use std::net::TcpStream;
+use std::time::{Duration, Instant};
+
+use milena_harness::milena;
+use milena_harness::process;
+use milena_harness::process::broker::{
+    Broker, TOPIC, batch, create, large, list, produce, records_of, until,
+};
+use milena_harness::process::small_disk::SmallDisk;
+use milena_harness::process::{Connection, Process};
+use milena_harness::rest_client::Answer;
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::Offset;
+use serde_json::Value;
+
+const SETTINGS: &[&str] = &[
+    "http.listeners=http://127.0.0.1:0",
+    "log.retention.check.interval.ms=50",
+    "log.segment.delete.delay.ms=0",
+    // The records have timestamps of 1970.
+    "log.retention.ms=-1",
+];
+const BATCH_BYTES: usize = 100_000;
+
+fn start(disk: &SmallDisk) -> (Process, Connection) {
+    let directory = disk.path().join("data");
+    let process = Process::launch(disk.command(milena()), &directory, SETTINGS);
+    let connection = process.connect();
+    (process, connection)
+}
+
+/// Produces until the disk is full. Returns the number of accepted batches.
+fn fill(connection: &mut Connection, topic: &str) -> i64 {
+    for count in 0.. {
+        let answer = produce(connection, topic, large(BATCH_BYTES), -1);
+        match answer.error_code {
+            ErrorCode::NONE => {}
+            // Clients retry after this error.
+            ErrorCode::KAFKA_STORAGE_ERROR => return count,
+            other => panic!("refused with {other}"),
+        }
+    }
+    unreachable!("the disk never fills")
+}
+
+/// Whether `milena cluster health` and the node itself report the full disk. They must agree.
+fn is_told_full(process: &Process) -> bool {
+    let command = ["cluster", "health", "--json", "-b", &process.address];
+    let output = std::process::Command::new(milena()).args(command).output().unwrap();
+    let is_full = |told: &Value| {
+        let findings = told["findings"].as_array().expect("a list");
+        findings.iter().any(|finding| finding["kind"] == "full disks")
+    };
+    let by_command = is_full(&serde_json::from_slice(&output.stdout).unwrap());
+    let address = process.http.as_deref().unwrap();
+    let mut stream = TcpStream::connect(address).unwrap();
+    write!(stream, "GET /readyz HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n").unwrap();
+    let answer = Answer::read(stream);
+    assert_eq!(answer.status, 200, "{}", answer.body);
+    assert_eq!(is_full(&answer.json()), by_command);
+    by_command
+}
+
+/// Reads a topic from start to end. Returns the number of records.
+fn read(connection: &mut Connection, topic: &str) -> i64 {
+    let mut next = list(connection, topic, -2, 11).offset.0;
+    let (start, end) = (next, list(connection, topic, -1, 11).offset.0);
+    while next < end {
+        let request = process::broker::fetch_request(topic, next, 0);
+        let answer = connection.ask(&request, 12).responses[0].partitions[0].clone();
+        assert!(answer.error_code.is_none(), "{}", answer.error_code);
+        let records = records_of(&answer);
+        let batches = milena_protocol::record::run::Batches::new(&records);
+        next = batches.inspect(|batch| batch.verify_crc().unwrap()).last().unwrap().next_offset().0;
+    }
+    end - start
+}
+
+fn broker(disk: &SmallDisk) -> Broker {
+    let (process, connection) = start(disk);
+    Broker { directory: tempfile::tempdir().unwrap(), process, connection }
+}
+
+/// A broker that has filled its disk would lose records, stop, or need manual help to continue.
+#[test]
+fn a_broker_that_filled_its_disk_goes_on_by_itself() {
+    let Some(disk) = SmallDisk::make(48) else { return };
+    let mut broker = broker(&disk);
+    let segments = [("segment.bytes", "1048576")];
+    for topic in ["kept", "trimmed", "dropped"] {
+        assert!(create(&mut broker.connection, topic, 1, &segments).is_none());
+        for _ in 0..50 {
+            let answer = produce(&mut broker.connection, topic, large(BATCH_BYTES), -1);
+            assert!(answer.error_code.is_none());
+        }
+    }
+    let mut kept = 50;
+    for _ in 0..2 {
+        kept += fill(&mut broker.connection, "kept");
+        // Acknowledged records are there and can be read.
+        assert_eq!(read(&mut broker.connection, "kept"), kept);
+        assert_eq!(read(&mut broker.connection, "trimmed"), 50);
+        assert!(is_told_full(&broker.process));
+        // Also after a kill and a start with the full disk.
+        broker.process.kill();
+        (broker.process, broker.connection) = start(&disk);
+    }
+    assert!(kept > 100, "{kept}");
+    // Deleting records frees space.
+    assert_eq!(broker.delete_records("trimmed", 49).low_watermark, Offset(49));
+    until("room after deleting records", || {
+        broker.produce("trimmed", large(BATCH_BYTES)).error_code.is_none()
+    });
+    let more = fill(&mut broker.connection, "kept");
+    // So does deleting a topic.
+    assert!(broker.delete_topic("dropped").is_none());
+    until("space after deleting a topic", || {
+        broker.produce("kept", large(BATCH_BYTES)).error_code.is_none()
+    });
+    assert_eq!(read(&mut broker.connection, "kept"), kept + more + 1);
+}
+
+/// The remedies that an operator has on a full disk would be refused, or help only after minutes.
+#[test]
+fn every_remedy_makes_room_within_seconds() {
+    let Some(disk) = SmallDisk::make(48) else { return };
+    let directory = disk.path().join("data");
+    // With the defaults of most brokers: deleted files stay for a minute, and retention runs every
+    // five minutes.
+    let settings = ["http.listeners=http://127.0.0.1:0"];
+    let process = Process::launch(disk.command(milena()), &directory, &settings);
+    let connection = process.connect();
+    let mut broker = Broker { directory: tempfile::tempdir().unwrap(), process, connection };
+    // The records have timestamps of 1970, and each topic has a single, active segment.
+    for topic in ["kept", "trimmed", "shortened", "dropped"] {
+        assert!(create(&mut broker.connection, topic, 1, &[("retention.ms", "-1")]).is_none());
+        for _ in 0..40 {
+            let answer = produce(&mut broker.connection, topic, large(BATCH_BYTES), -1);
+            assert!(answer.error_code.is_none());
+        }
+    }
+    let remedies: [fn(&mut Broker) -> ErrorCode; 3] = [
+        |broker| broker.delete_records("trimmed", -1).error_code,
+        |broker| broker.alter(TOPIC, "shortened", &[("retention.ms", "1000")]),
+        |broker| broker.delete_topic("dropped"),
+    ];
+    for (number, remedy) in remedies.into_iter().enumerate() {
+        fill(&mut broker.connection, "kept");
+        assert!(is_told_full(&broker.process));
+        assert_eq!(remedy(&mut broker), ErrorCode::NONE, "remedy {number}");
+        let began = Instant::now();
+        until("room for thirty batches", || {
+            (0..30).all(|_| broker.produce("kept", large(BATCH_BYTES)).error_code.is_none())
+        });
+        assert!(
+            began.elapsed() < Duration::from_secs(10),
+            "remedy {number}: {:?}",
+            began.elapsed()
+        );
+    }
+}
+
+/// If another process fills the disk to the last byte, the broker would crash.
+#[test]
+fn a_broker_survives_a_disk_filled_by_another_process() {
+    let Some(disk) = SmallDisk::make(24) else { return };
+    let mut broker = broker(&disk);
+    assert!(create(&mut broker.connection, "t", 1, &[]).is_none());
+    assert!(broker.produce("t", large(BATCH_BYTES)).error_code.is_none());
+    disk.fill();
+    let taken = 1 + fill(&mut broker.connection, "t");
+    assert_eq!(read(&mut broker.connection, "t"), taken);
+    // There is a little space for metadata: a topic may be created that has no space for its log
+    // yet.
+    let new = create(&mut broker.connection, "new", 1, &[]);
+    assert_eq!(read(&mut broker.connection, "t"), taken, "after {new}");
+    broker.process.kill();
+    (broker.process, broker.connection) = start(&disk);
+    assert_eq!(read(&mut broker.connection, "t"), taken);
+    disk.free();
+    until("room for records", || broker.produce("t", large(BATCH_BYTES)).error_code.is_none());
+    until("room for the topic", || {
+        !new.is_none() || broker.produce("new", batch(&[1])).error_code.is_none()
+    });
+    until("room for topics", || {
+        let code = create(&mut broker.connection, "late", 1, &[]);
+        code.is_none() || code == ErrorCode::TOPIC_ALREADY_EXISTS
+    });
+    assert!(broker.produce("late", batch(&[1])).error_code.is_none());
+    assert!(!is_told_full(&broker.process));
+    assert_eq!(read(&mut broker.connection, "t"), taken + 1);
+}
+
+/// A file system in memory without a limit would count as full, or a service without access to
+/// `/proc/sys` would not start.
+#[test]
+fn a_system_that_tells_little_is_served_all_the_same() {
+    for mount in [
+        "mount -t ramfs ramfs \"$1\"",
+        "mount -t tmpfs -o size=0 tmpfs \"$1\"",
+        "mount -t tmpfs -o size=64m tmpfs \"$1\" && mount -t tmpfs tmpfs /proc/sys",
+    ] {
+        let Some(disk) = SmallDisk::mounted(mount) else { return };
+        let mut broker = broker(&disk);
+        assert!(create(&mut broker.connection, "t", 1, &[]).is_none(), "{mount}");
+        for round in 1..3 {
+            for _ in 0..20 {
+                let answer = broker.produce("t", large(BATCH_BYTES));
+                assert!(answer.error_code.is_none(), "{mount}: {}", answer.error_code);
+            }
+            assert_eq!(read(&mut broker.connection, "t"), round * 20, "{mount}");
+            assert!(!is_told_full(&broker.process), "{mount}");
+            broker.process.kill();
+            (broker.process, broker.connection) = start(&disk);
+            assert_eq!(read(&mut broker.connection, "t"), round * 20, "{mount}, after a kill");
+        }
+    }
+}

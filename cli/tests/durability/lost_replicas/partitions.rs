@@ -1,0 +1,147 @@
+//! Replicas of partitions that have lost records while their brokers were down.
+
+use std::fs;
+
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::record::run::Batches;
+
+use super::support::*;
+use milena_harness::process::broker::{alter, batch, produce, until};
+use milena_harness::process::cluster::{Cluster, FindBy};
+
+const TOPIC_RESOURCE: i8 = 2;
+const UNCLEAN: (&str, &str) = ("unclean.leader.election.enable", "true");
+
+/// Controller 1, and brokers from 2 on.
+fn split(brokers: usize, settings: &[&str]) -> Cluster {
+    Cluster::split(1, brokers, FindBy::Voters, settings)
+}
+
+#[test]
+fn each_broker_may_lose_another_partition_in_a_kill_of_all() {
+    let mut cluster = Cluster::start(3, &[]);
+    let names = |node: i32| ["deleted", "emptied", "cut"].map(|kind| format!("{kind}{node}"));
+    (1..=3).flat_map(names).for_each(|name| fill(&cluster, &name, &[]));
+    kill_all(&mut cluster);
+    for node in 1..=3 {
+        let [deleted, emptied, cut] = names(node).map(|name| log_of(&mut cluster, node, &name));
+        fs::remove_dir_all(deleted).unwrap();
+        keep_batches(&emptied, 0);
+        keep_batches(&cut, 7);
+        delete_checkpoints(cluster.node(node).directory());
+    }
+    cluster.start_all();
+    (1..=3).flat_map(names).for_each(|name| until_all_have(&cluster, &name, RECORDS));
+    until_healthy(&cluster);
+}
+
+#[test]
+fn the_last_replica_in_sync_waits_for_the_best_log_also_across_restarts() {
+    let mut cluster = split(3, &["min.insync.replicas=1"]);
+    fill(&cluster, "orders", &[]);
+    cluster.node(2).stop();
+    write(&cluster, "orders", 5);
+    stop_brokers(&mut cluster, 4);
+    fs::remove_dir_all(log_of(&mut cluster, 4, "orders")).unwrap();
+    cluster.node(4).start();
+    cluster.node(4).kill();
+    delete_checkpoints(cluster.node(4).directory());
+    cluster.node(4).start();
+    cluster.node(2).start();
+    until_reported(&cluster, "orders-0 on node 4: waits for broker 3");
+    let rejected = produce(&mut cluster.node(4).connect(), "orders", batch(&[1]), 1);
+    assert_eq!(rejected.error_code, ErrorCode::NOT_LEADER_OR_FOLLOWER);
+    cluster.node(3).start();
+    until_all_have(&cluster, "orders", RECORDS + 5);
+    until_healthy(&cluster);
+}
+
+#[test]
+fn an_eligible_replica_that_starts_first_leaves_the_lead_to_the_other() {
+    let mut cluster = split(3, &["min.insync.replicas=2"]);
+    fill(&cluster, "orders", &[]);
+    stop_brokers(&mut cluster, 4);
+    keep_batches(&log_of(&mut cluster, 4, "orders"), 0);
+    cluster.node(4).start();
+    cluster.node(3).start();
+    until_all_have(&cluster, "orders", RECORDS);
+}
+
+#[test]
+fn the_last_known_leader_on_an_empty_disk_hands_over() {
+    let mut cluster = split(2, &["min.insync.replicas=1", "broker.session.timeout.ms=3000"]);
+    fill(&cluster, "orders", &[]);
+    stop_brokers(&mut cluster, 3);
+    let disk = cluster.node(3).directory().to_owned();
+    fs::remove_dir_all(&disk).unwrap();
+    fs::create_dir(&disk).unwrap();
+    cluster.node(2).start();
+    cluster.node(3).start();
+    until_all_have(&cluster, "orders", RECORDS);
+}
+
+#[test]
+fn a_replica_without_its_first_segment_fetches_it_again() {
+    let mut cluster = split(2, &["min.insync.replicas=1"]);
+    fill(&cluster, "orders", &[("segment.ms", "1")]);
+    until("a later record begins another segment", || {
+        let mut brokers = cluster.brokers();
+        brokers.any(|it| produce(&mut it.connect(), "orders", batch(&[9]), -1).error_code.is_none())
+    });
+    stop_brokers(&mut cluster, 3);
+    fs::remove_file(first_segment(&log_of(&mut cluster, 3, "orders"))).unwrap();
+    cluster.start_all();
+    until_all_have(&cluster, "orders", RECORDS + 1);
+    until_healthy(&cluster);
+}
+
+#[test]
+fn unclean_election_ends_the_wait_for_a_broker_that_is_gone() {
+    let mut cluster = split(3, &["min.insync.replicas=1"]);
+    fill(&cluster, "orders", &[]);
+    stop_brokers(&mut cluster, 4);
+    keep_batches(&log_of(&mut cluster, 4, "orders"), 3);
+    cluster.node(4).start();
+    cluster.node(3).start();
+    until_reported(&cluster, "waits for broker 2");
+    assert_eq!(
+        alter(&mut cluster.connect(), TOPIC_RESOURCE, "orders", &[UNCLEAN]),
+        ErrorCode::NONE
+    );
+    until_all_have(&cluster, "orders", RECORDS);
+}
+
+#[test]
+fn a_loss_without_another_replica_fails_health_until_it_is_acknowledged() {
+    let mut cluster = Cluster::alone(&[]);
+    fill(&cluster, "orders", &[]);
+    cluster.node(1).stop();
+    let log = log_of(&mut cluster, 1, "orders");
+    keep_batches(&log, 12);
+    cluster.start_all();
+    write(&cluster, "orders", 1);
+    until_all_have(&cluster, "orders", 13);
+    kill_all(&mut cluster);
+    cluster.start_all();
+    until_reported(&cluster, "orders-0 on node 1: offsets 12 to 19 are lost");
+    fs::remove_file(log.join("lost-records")).unwrap();
+    until_healthy(&cluster);
+}
+
+#[test]
+fn committed_records_that_a_follower_truncates_are_quarantined() {
+    let mut cluster = split(2, &["min.insync.replicas=1"]);
+    fill(&cluster, "orders", &[UNCLEAN]);
+    cluster.node(2).stop();
+    write(&cluster, "orders", 5);
+    cluster.node(3).stop();
+    cluster.node(2).start();
+    write(&cluster, "orders", 1);
+    cluster.node(3).start();
+    until_all_have(&cluster, "orders", RECORDS + 1);
+    until_reported(&cluster, "orders-0 on node 3: committed offsets 20 to 24 were truncated");
+    let kept = files_ending(&log_of(&mut cluster, 3, "orders"), ".quarantined");
+    let bytes = fs::read(&kept[0]).unwrap();
+    let offsets: Vec<i64> = Batches::new(&bytes).map(|batch| batch.base_offset().0).collect();
+    assert_eq!(offsets, [20, 21, 22, 23, 24]);
+}

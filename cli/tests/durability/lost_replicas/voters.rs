@@ -1,0 +1,113 @@
+//! Voters whose metadata logs are missing or shorter than they were.
+
+use std::fs;
+use std::path::Path;
+
+use milena_protocol::api::vote::{VotePartition, VoteRequest, VoteTopic};
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::{LeaderEpoch, NodeId, Offset};
+
+use super::support::*;
+use milena_harness::process::Connection;
+use milena_harness::process::broker::{create, until};
+use milena_harness::process::cluster::{Cluster, quorum, topic};
+
+/// Whether voter 2 would vote for voter 3, were that to have two records of this epoch.
+fn grants_pre_vote(address: &str, epoch: LeaderEpoch) -> bool {
+    let mut connection = None;
+    until("the voter listens", || {
+        connection = Connection::open(address);
+        connection.is_some()
+    });
+    let partition = VotePartition {
+        replica_epoch: epoch,
+        replica_id: NodeId(3),
+        last_offset_epoch: epoch,
+        last_offset: Offset(2),
+        pre_vote: true,
+        ..Default::default()
+    };
+    let topic = VoteTopic { topic_name: "__cluster_metadata".into(), partitions: vec![partition] };
+    let request = VoteRequest { cluster_id: None, voter_id: NodeId(2), topics: vec![topic] };
+    let response = connection.unwrap().ask(&request, 2).topics.remove(0).partitions.remove(0);
+    assert_eq!(response.error_code, ErrorCode::NONE);
+    response.vote_granted
+}
+
+/// Commits a topic on voters 1 and 2 only, damages voter 2, and asks for its vote.
+fn survives(damage: impl Fn(&Path)) {
+    let mut cluster = Cluster::start(3, &[]);
+    cluster.until_live(&[1, 2, 3]);
+    cluster.node(3).stop();
+    until("the topic is created", || {
+        let code = create(&mut cluster.connect(), "orders", 1, &[]);
+        [ErrorCode::NONE, ErrorCode::TOPIC_ALREADY_EXISTS].contains(&code)
+    });
+    let epoch = quorum(&mut cluster.connect()).leader_epoch;
+    let address = cluster.node(2).process().listeners["CONTROLLER"].clone();
+    kill_all(&mut cluster);
+    let damaged = cluster.node(2).directory().to_owned();
+    damage(&damaged.join(METADATA_LOG));
+    let [first, second, third] = cluster.nodes.as_mut_slice() else { unreachable!() };
+    let is_granted = std::thread::scope(|scope| {
+        scope.spawn(|| second.start());
+        let is_granted = grants_pre_vote(&address, epoch);
+        scope.spawn(|| third.start());
+        first.start();
+        is_granted
+    });
+    assert!(!is_granted, "it votes for a log without the topic");
+    for node in cluster.up() {
+        let mut connection = node.connect();
+        until("the topic is there", || topic(&mut connection, "orders").partitions.len() == 1);
+    }
+    until("it has caught up", || !damaged.join(METADATA_LOG).join("incomplete").exists());
+    until_healthy(&cluster);
+}
+
+#[test]
+fn a_voter_without_its_log_helps_no_lagging_voter_to_lead() {
+    survives(|log| fs::remove_dir_all(log).unwrap());
+}
+
+#[test]
+fn a_voter_with_a_shorter_log_helps_no_lagging_voter_to_lead() {
+    survives(|log| {
+        keep_batches(log, 1);
+        fs::remove_file(log.join("quorum-state")).unwrap();
+    });
+}
+
+#[test]
+fn two_voters_without_their_logs_elect_the_third() {
+    let mut cluster = Cluster::start(3, &[]);
+    fill(&cluster, "orders", &[]);
+    kill_all(&mut cluster);
+    for node in [1, 3] {
+        fs::remove_dir_all(cluster.node(node).directory().join(METADATA_LOG)).unwrap();
+    }
+    cluster.start_all();
+    until_all_have(&cluster, "orders", RECORDS);
+}
+
+#[test]
+fn the_founder_of_a_cluster_does_not_begin_it_again() {
+    let mut cluster = Cluster::alone(&[]);
+    cluster.grow(2, &[]);
+    cluster.until_voters(&[1, 2, 3]);
+    fill(&cluster, "orders", &[]);
+    cluster.node(1).stop();
+    fs::remove_dir_all(cluster.node(1).directory().join(METADATA_LOG)).unwrap();
+    cluster.node(1).start();
+    until_all_have(&cluster, "orders", RECORDS);
+}
+
+#[test]
+fn the_only_voter_names_the_metadata_that_it_has_lost() {
+    let mut cluster = Cluster::alone(&[]);
+    fill(&cluster, "orders", &[]);
+    cluster.node(1).stop();
+    fs::remove_dir_all(cluster.node(1).directory().join(METADATA_LOG)).unwrap();
+    cluster.start_all();
+    until_reported(&cluster, "__cluster_metadata-0 on node 1: offsets 0 to ");
+}

@@ -1,0 +1,11 @@
+//! Crashes, damaged files, failing disks and upgrades of real nodes.
+
+mod crash;
+mod disk_full;
+mod failed_disks;
+mod lost_replicas;
+mod released_formats;
+mod repair;
+mod resurrection;
+mod upgrade;
+mod upgrade_support;

@@ -1,0 +1,81 @@
+//! Data directories that earlier releases wrote and were killed on.
+//!
+//! `fixtures/make_data_directory.py` made each archive, with the release that first had its format.
+
+use std::process::Command;
+
+use milena_harness::milena;
+use milena_harness::process;
+use milena_harness::process::Process;
+use milena_harness::process::broker::until;
+use serde_json::{Value, json};
+
+const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
+const GROUPS: [&str; 6] =
+    ["audit", "billing", "reporting", "shipping", "warehouse", "notifications"];
+/// The archives grow older, and nothing in them shall expire.
+const SETTINGS: [&str; 2] =
+    ["offsets.retention.minutes=2000000000", "transaction.state.log.replication.factor=1"];
+
+/// A user who upgrades from 0.1.0 would lose records, settings, offsets or transactions.
+#[test]
+fn format_1_opens_whole() {
+    let directory = tempfile::tempdir().unwrap();
+    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/format-1.tar.gz");
+    let unpacked = Command::new("tar").args(["-xzf", archive, "-C"]).arg(directory.path()).status();
+    assert!(unpacked.unwrap().success());
+    // The second start finds what the first has made of the directory.
+    for _ in 0..2 {
+        let broker = Process::start(directory.path(), &SETTINGS);
+        check_topics(&broker);
+        check_groups(&broker);
+        check_transactions(&broker);
+        broker.kill();
+    }
+}
+
+fn check_topics(broker: &Process) {
+    let topics = ask_json(broker, "topic list");
+    let names: Vec<&Value> = topics.as_array().unwrap().iter().map(|it| &it["name"]).collect();
+    assert_eq!(json!(names), json!(["orders", "payments", "prices", "trimmed"]));
+    let records = CODECS.iter().flat_map(|codec| (0..20).map(move |number| (codec, number)));
+    let expected: String = records
+        .enumerate()
+        .map(|(offset, (codec, number))| format!("{offset},{number},{codec} {number},by=shop\n"))
+        .collect();
+    for partition in 0..2 {
+        let line = format!("topic consume orders -e -p {partition} -f %o,%k,%s,%h\\n");
+        assert_eq!(ask(broker, &line), expected);
+    }
+    assert_eq!(ask(broker, "topic consume trimmed -e -f %o,%s\\n"), "7,7\n8,8\n9,9\n");
+    let prices = ask(broker, "topic consume prices -e -f %o,%k,%s\\n");
+    assert_eq!(prices, "2,tea,3\n3,cake,4\n4,milk,5\n");
+    assert!(ask(broker, "topic describe prices").contains("cleanup.policy = compact"));
+}
+
+fn check_groups(broker: &Process) {
+    for (offset, group) in (1..).zip(GROUPS) {
+        let described = ask_json(broker, &format!("group describe {group}"));
+        assert_eq!(described["partitions"][0]["committed"], offset, "{described}");
+    }
+}
+
+/// The transaction that was open has timed out, and is aborted by its coordinator.
+fn check_transactions(broker: &Process) {
+    let read = || ask(broker, "topic consume payments -e --committed");
+    until("the open transaction has ended", || read() != "committed\n");
+    assert_eq!(read(), "committed\nbehind\n");
+}
+
+/// The output of a command that must succeed.
+fn ask(broker: &Process, line: &str) -> String {
+    let mut command = Command::new(process::milena());
+    command.args(line.split_whitespace()).env("MILENA_BOOTSTRAP", &broker.address);
+    let output = command.output().unwrap();
+    assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8(output.stdout).unwrap()
+}
+
+fn ask_json(broker: &Process, line: &str) -> Value {
+    serde_json::from_str(&ask(broker, &format!("{line} --json"))).unwrap()
+}

@@ -1,0 +1,348 @@
+//! Deleted and aborted records never come back, on real broker processes.
+
+use std::collections::HashSet;
+use std::io::{Read, Write};
+use std::path::Path;
+
+use bytes::Bytes;
+use milena_harness::process::broker::{
+    Broker, create_replicated, fetch_request, now_ms, produce, produce_request, records_of, until,
+};
+use milena_harness::process::cluster::{Cluster, topic};
+use milena_harness::process::{Connection, Process};
+use milena_protocol::api::alter_partition_reassignments::{
+    AlterPartitionReassignmentsPartition, AlterPartitionReassignmentsRequest,
+    AlterPartitionReassignmentsTopic,
+};
+use milena_protocol::api::delete_records::{
+    DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
+};
+use milena_protocol::api::write_txn_markers::{
+    WriteTxnMarkersMarker, WriteTxnMarkersRequest, WriteTxnMarkersTopic,
+};
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::{
+    NodeId, Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence, Timestamp,
+};
+use milena_protocol::record::compression::decompress;
+use milena_protocol::record::record::Records;
+use milena_protocol::record::run::Batches;
+use milena_protocol::record::{BatchBuilder, BatchOptions, Compression};
+
+const TOPIC: &str = "table";
+const SETTINGS: [&str; 2] =
+    ["log.cleaner.backoff.ms=50", "transaction.partition.verification.enable=false"];
+const COMPACTED: [(&str, &str); 5] = [
+    ("cleanup.policy", "compact"),
+    ("delete.retention.ms", "0"),
+    ("min.cleanable.dirty.ratio", "0"),
+    ("max.compaction.lag.ms", "100"),
+    ("min.insync.replicas", "1"),
+];
+const PRODUCER: ProducerId = ProducerId(77);
+
+fn record(options: BatchOptions, key: &str, value: Option<&str>) -> Bytes {
+    let mut builder = BatchBuilder::new(options);
+    builder.append(Timestamp(now_ms()), Some(key.as_bytes()), value.map(str::as_bytes), &[]);
+    builder.build().unwrap()
+}
+
+/// Writes a record, once the broker leads the partition. Returns its offset.
+fn put(leader: &mut Connection, key: &str, value: Option<&str>) -> Offset {
+    let mut offset = Offset::NONE;
+    until("the leader accepts a record", || {
+        let response = produce(leader, TOPIC, record(BatchOptions::default(), key, value), -1);
+        offset = response.base_offset;
+        response.error_code.is_none()
+    });
+    offset
+}
+
+fn begin_transaction(leader: &mut Connection, key: &str) {
+    let options = BatchOptions {
+        producer_id: PRODUCER,
+        producer_epoch: ProducerEpoch(0),
+        base_sequence: Sequence(0),
+        is_transactional: true,
+        ..Default::default()
+    };
+    let mut request = produce_request(TOPIC, record(options, key, Some("v")), -1);
+    request.transactional_id = Some("txn".into());
+    let response = leader.ask(&request, 11);
+    assert_eq!(response.responses[0].partition_responses[0].error_code, ErrorCode::NONE);
+}
+
+fn abort_transaction(leader: &mut Connection) {
+    let topic =
+        WriteTxnMarkersTopic { name: TOPIC.into(), partition_indexes: vec![PartitionIndex(0)] };
+    let marker = WriteTxnMarkersMarker {
+        producer_id: PRODUCER,
+        producer_epoch: ProducerEpoch(1),
+        transaction_result: false,
+        topics: vec![topic],
+        ..Default::default()
+    };
+    let response = leader.ask(&WriteTxnMarkersRequest { markers: vec![marker] }, 1);
+    assert_eq!(response.markers[0].topics[0].partitions[0].error_code, ErrorCode::NONE);
+}
+
+/// What a `read_committed` consumer gets from one replica.
+#[derive(Debug, Default)]
+struct Contents {
+    /// Each record's key, and whether it has a value.
+    records: Vec<(String, bool)>,
+    markers: usize,
+    end: Offset,
+}
+
+impl Contents {
+    fn read(replica: &mut Connection) -> Self {
+        let mut contents = Self::default();
+        loop {
+            let mut request = fetch_request(TOPIC, contents.end.0, 0);
+            request.isolation_level = 1;
+            let response = replica.ask(&request, 12).responses[0].partitions[0].clone();
+            let bytes = records_of(&response);
+            if bytes.is_empty() {
+                return contents;
+            }
+            // The tests have at most one transaction for each producer.
+            let aborted = response.aborted_transactions.iter().flatten();
+            let aborted: HashSet<ProducerId> = aborted.map(|it| it.producer_id).collect();
+            for batch in Batches::new(&bytes) {
+                contents.end = batch.next_offset();
+                if batch.attributes().is_control() {
+                    contents.markers += batch.record_count() as usize;
+                } else if !aborted.contains(&batch.producer_id()) {
+                    let (codec, mut plain) = (batch.attributes().codec().unwrap(), Vec::new());
+                    decompress(codec, batch.records_bytes(), 1 << 26, &mut plain).unwrap();
+                    for record in Records::new(&plain, batch.record_count()).map(Result::unwrap) {
+                        let key = String::from_utf8(record.key.unwrap().to_vec()).unwrap();
+                        contents.records.push((key, record.value.is_some()));
+                    }
+                }
+            }
+        }
+    }
+
+    /// Whether each record of a key has a value.
+    fn history(&self, key: &str) -> Vec<bool> {
+        self.records.iter().filter(|record| record.0 == key).map(|record| record.1).collect()
+    }
+}
+
+/// Waits until each of the replicas has run a pass that began after this call.
+fn compact_once(leader: &mut Connection, replicas: &mut [Connection]) {
+    put(leader, "filler", Some("old"));
+    let last = put(leader, "filler", Some("new"));
+    for replica in replicas {
+        until("a pass of the cleaner", || {
+            let contents = Contents::read(replica);
+            contents.end > last && contents.history("filler").len() == 1
+        });
+    }
+}
+
+fn retained_tombstones(process: &Process) -> u64 {
+    let mut socket = std::net::TcpStream::connect(process.http.as_ref().unwrap()).unwrap();
+    let request = "GET /metrics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
+    socket.write_all(request.as_bytes()).unwrap();
+    let mut page = String::new();
+    socket.read_to_string(&mut page).unwrap();
+    let value =
+        page.lines().find_map(|it| it.strip_prefix("milena_compaction_retained_tombstones "));
+    value.unwrap().parse().unwrap()
+}
+
+fn leader_of(cluster: &Cluster) -> i32 {
+    let mut leader = -1;
+    until("a running leader", || {
+        let partitions = topic(&mut cluster.connect(), TOPIC).partitions;
+        leader = partitions.first().map_or(-1, |partition| partition.leader_id.0);
+        cluster.up().any(|node| node.id == leader)
+    });
+    leader
+}
+
+fn until_in_sync(cluster: &Cluster, count: usize) {
+    for node in cluster.up() {
+        let mut connection = node.connect();
+        until("the size of the ISR", || {
+            let partitions = topic(&mut connection, TOPIC).partitions;
+            partitions.first().is_some_and(|partition| partition.isr_nodes.len() == count)
+        });
+    }
+}
+
+fn connect_all(cluster: &Cluster) -> Vec<Connection> {
+    cluster.up().map(|node| node.connect()).collect()
+}
+
+fn reassign(cluster: &Cluster, replicas: &[i32]) {
+    let partition = AlterPartitionReassignmentsPartition {
+        partition_index: PartitionIndex(0),
+        replicas: Some(replicas.iter().copied().map(NodeId).collect()),
+    };
+    let topic =
+        AlterPartitionReassignmentsTopic { name: TOPIC.into(), partitions: vec![partition] };
+    let request = AlterPartitionReassignmentsRequest {
+        timeout_ms: 10_000,
+        topics: vec![topic],
+        ..Default::default()
+    };
+    let response = cluster.connect().ask(&request, 0);
+    assert_eq!(response.responses[0].partitions[0].error_code, ErrorCode::NONE);
+}
+
+/// Three nodes with the topic on all of them.
+fn start_cluster() -> Cluster {
+    let settings = [&SETTINGS[..], &["http.listeners=http://127.0.0.1:0"]].concat();
+    let cluster = Cluster::start(3, &settings);
+    cluster.until_live(&[1, 2, 3]);
+    assert_eq!(create_replicated(&mut cluster.connect(), TOPIC, 1, 3, &COMPACTED), ErrorCode::NONE);
+    until_in_sync(&cluster, 3);
+    cluster
+}
+
+#[test]
+fn a_key_that_is_deleted_from_a_large_batch_stays_deleted() {
+    let mut broker = Broker::start(&SETTINGS);
+    assert_eq!(broker.create(TOPIC, &COMPACTED), ErrorCode::NONE);
+    let options = BatchOptions { compression: Compression::Zstd, ..Default::default() };
+    let (mut builder, value) = (BatchBuilder::new(options), vec![b'v'; 1_000_000]);
+    for key in 0..34 {
+        builder.append(Timestamp(now_ms()), Some(format!("k{key}").as_bytes()), Some(&value), &[]);
+    }
+    assert_eq!(broker.produce(TOPIC, builder.build().unwrap()).error_code, ErrorCode::NONE);
+    put(&mut broker.connection, "k7", None);
+    let mut replicas = [broker.process.connect()];
+    for _ in 0..2 {
+        compact_once(&mut broker.connection, &mut replicas);
+    }
+    let contents = Contents::read(&mut broker.connection);
+    assert_eq!((contents.history("k7"), contents.history("k8")), (vec![], vec![true]));
+}
+
+#[test]
+fn a_follower_that_was_away_serves_no_deleted_or_aborted_record() {
+    let mut cluster = start_cluster();
+    let first_leader = leader_of(&cluster);
+    let away = first_leader % 3 + 1;
+    let mut leader = cluster.node(first_leader).connect();
+    put(&mut leader, "deleted", Some("v"));
+    begin_transaction(&mut leader, "aborted");
+    cluster.node(away).stop();
+    until_in_sync(&cluster, 2);
+    put(&mut leader, "deleted", None);
+    abort_transaction(&mut leader);
+    for _ in 0..3 {
+        compact_once(&mut leader, &mut connect_all(&cluster));
+    }
+    // The follower that stayed leads from now on, and the first leader has restarted.
+    cluster.node(first_leader).kill();
+    cluster.node(first_leader).start();
+    until_in_sync(&cluster, 2);
+    let mut leader = cluster.node(leader_of(&cluster)).connect();
+    compact_once(&mut leader, &mut connect_all(&cluster));
+    for node in cluster.up() {
+        let contents = Contents::read(&mut node.connect());
+        assert_eq!((contents.history("deleted"), contents.markers), (vec![false], 1));
+        until("the metric counts both", || retained_tombstones(node.process()) == 2);
+    }
+    cluster.node(away).start();
+    until_in_sync(&cluster, 3);
+    let mut replicas = connect_all(&cluster);
+    until("all replicas remove the tombstone and the marker", || {
+        compact_once(&mut leader, &mut replicas);
+        replicas.iter_mut().map(Contents::read).all(|contents| {
+            assert_ne!(contents.history("deleted"), [true]);
+            assert_eq!(contents.history("aborted"), []);
+            contents.history("deleted").is_empty() && contents.markers == 0
+        })
+    });
+    until("the metric is zero", || cluster.up().all(|it| retained_tombstones(it.process()) == 0));
+}
+
+#[test]
+fn a_replica_that_is_removed_and_added_while_away_is_rebuilt() {
+    let mut cluster = start_cluster();
+    let leader_id = leader_of(&cluster);
+    let (away, other) = (leader_id % 3 + 1, (leader_id + 1) % 3 + 1);
+    let mut leader = cluster.node(leader_id).connect();
+    put(&mut leader, "kept", Some("v"));
+    put(&mut leader, "deleted", Some("v"));
+    cluster.node(away).stop();
+    reassign(&cluster, &[leader_id, other]);
+    put(&mut leader, "deleted", None);
+    until("the leader removes the tombstone", || {
+        compact_once(&mut leader, &mut connect_all(&cluster));
+        Contents::read(&mut leader).history("deleted").is_empty()
+    });
+    reassign(&cluster, &[leader_id, other, away]);
+    cluster.node(away).start();
+    until_in_sync(&cluster, 3);
+    compact_once(&mut leader, &mut connect_all(&cluster));
+    let contents = Contents::read(&mut cluster.node(away).connect());
+    assert_eq!((contents.history("deleted"), contents.history("kept")), (vec![], vec![true]));
+}
+
+#[test]
+fn a_replica_that_missed_delete_records_has_applied_it_when_it_is_in_sync() {
+    let mut cluster = Cluster::start(3, &SETTINGS);
+    cluster.until_live(&[1, 2, 3]);
+    assert_eq!(create_replicated(&mut cluster.connect(), TOPIC, 1, 3, &[]), ErrorCode::NONE);
+    until_in_sync(&cluster, 3);
+    let leader_id = leader_of(&cluster);
+    let (away, mut leader) = (leader_id % 3 + 1, cluster.node(leader_id).connect());
+    put(&mut leader, "deleted", Some("v"));
+    let offset = put(&mut leader, "kept", Some("v"));
+    cluster.node(away).stop();
+    until_in_sync(&cluster, 2);
+    let partition = DeleteRecordsPartition { partition_index: PartitionIndex(0), offset };
+    let topics = vec![DeleteRecordsTopic { name: TOPIC.into(), partitions: vec![partition] }];
+    let response = leader.ask(&DeleteRecordsRequest { topics, timeout_ms: 10_000 }, 2);
+    assert_eq!(response.topics[0].partitions[0].error_code, ErrorCode::NONE);
+    cluster.node(away).start();
+    let mut replica = cluster.node(away).connect();
+    until("the replica is in sync", || {
+        topic(&mut leader, TOPIC).partitions[0].isr_nodes.contains(&NodeId(away))
+    });
+    let response = replica.ask(&fetch_request(TOPIC, offset.0, 0), 12);
+    assert_eq!(response.responses[0].partitions[0].log_start_offset, offset);
+}
+
+fn delete_index_files(partition: &Path) {
+    for path in std::fs::read_dir(partition).unwrap().map(|entry| entry.unwrap().path()) {
+        if path.to_str().unwrap().ends_with("index") {
+            std::fs::remove_file(path).unwrap();
+        }
+    }
+}
+
+#[test]
+fn aborted_records_stay_hidden_after_the_index_files_are_deleted() {
+    let mut broker = Broker::start(&SETTINGS);
+    assert_eq!(broker.create(TOPIC, &[("segment.bytes", "1048576")]), ErrorCode::NONE);
+    put(&mut broker.connection, "first", Some("v"));
+    begin_transaction(&mut broker.connection, "aborted");
+    abort_transaction(&mut broker.connection);
+    for _ in 0..3 {
+        put(&mut broker.connection, "large", Some(&"v".repeat(600_000)));
+    }
+    let partition = broker.directory.path().join(format!("{TOPIC}-0"));
+    // Only then does the next start skip the first segment.
+    until("the tail checkpoint is in a later segment", || {
+        let tail = std::fs::read_to_string(broker.directory.path().join("milena-tail-checkpoint"));
+        tail.unwrap_or_default().lines().any(|line| {
+            let fields: Vec<&str> = line.split(' ').collect();
+            matches!(fields[..], [TOPIC, _, _, _, base, ..] if base != "0")
+        })
+    });
+    let Broker { directory, process, .. } = broker;
+    process.stop();
+    delete_index_files(&partition);
+    let process = Process::start(directory.path(), &SETTINGS);
+    let contents = Contents::read(&mut process.connect());
+    assert_eq!((contents.history("aborted"), contents.history("large").len()), (vec![], 3));
+    assert!(partition.join("00000000000000000000.txnindex").exists());
+}

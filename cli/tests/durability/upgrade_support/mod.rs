@@ -1,0 +1,262 @@
+//! A cluster that is unpacked from a fixture, and requests to its coordinators.
+
+use std::process::Command;
+
+use milena_harness::milena;
+use milena_protocol::api::add_offsets_to_txn::AddOffsetsToTxnRequest;
+use milena_protocol::api::delete_groups::DeleteGroupsRequest;
+use milena_protocol::api::end_txn::EndTxnRequest;
+use milena_protocol::api::find_coordinator::FindCoordinatorRequest;
+use milena_protocol::api::init_producer_id::InitProducerIdRequest;
+use milena_protocol::api::offset_commit::{
+    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use milena_protocol::api::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestTopic};
+use milena_protocol::api::txn_offset_commit::{
+    TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
+};
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::{Offset, PartitionIndex, ProducerEpoch, ProducerId};
+
+use milena_harness::process::broker::until;
+use milena_harness::process::cluster::free_ports;
+use milena_harness::process::{Connection, Process};
+
+const GROUP: i8 = 0;
+const TRANSACTION: i8 = 1;
+const RETRIABLE: [ErrorCode; 5] = [
+    ErrorCode::NOT_COORDINATOR,
+    ErrorCode::COORDINATOR_NOT_AVAILABLE,
+    ErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
+    ErrorCode::CONCURRENT_TRANSACTIONS,
+    ErrorCode::UNSTABLE_OFFSET_COMMIT,
+];
+/// The archives grow older, and their offsets must not expire.
+const SETTINGS: [&str; 3] = [
+    "offsets.retention.minutes=2000000000",
+    "transaction.state.log.replication.factor=1",
+    "log.cleaner.backoff.ms=100",
+];
+
+/// A transactional producer.
+#[derive(Clone, Debug)]
+pub struct Producer {
+    pub name: String,
+    pub id: ProducerId,
+    pub epoch: ProducerEpoch,
+}
+
+/// The nodes of a fixture.
+pub struct Fixture {
+    processes: Vec<Process>,
+    /// The data directory below `root` and the settings of each node.
+    nodes: Vec<(String, Vec<String>)>,
+    root: tempfile::TempDir,
+    /// The topic for whose partition 0 the groups commit.
+    topic: &'static str,
+}
+
+impl Fixture {
+    /// Starts the single node that 132bc03 left.
+    pub fn single_node() -> Self {
+        Self::open("format-1", "orders", vec![(String::new(), Vec::new())])
+    }
+
+    /// Starts five brokers, of which the first three are voters.
+    pub fn cluster(archive: &str) -> Self {
+        let ports = free_ports(8);
+        let voters: Vec<_> =
+            (1..=3).map(|id| format!("{id}@127.0.0.1:{}", ports[4 + id])).collect();
+        let node = |id: usize| {
+            let (mut roles, mut listeners) =
+                ("broker", format!("PLAINTEXT://127.0.0.1:{}", ports[id - 1]));
+            if id <= 3 {
+                roles = "broker,controller";
+                listeners += &format!(",CONTROLLER://127.0.0.1:{}", ports[4 + id]);
+            }
+            let settings = vec![
+                format!("node.id={id}"),
+                format!("process.roles={roles}"),
+                format!("listeners={listeners}"),
+                "controller.listener.names=CONTROLLER".to_owned(),
+                format!("controller.quorum.voters={}", voters.join(",")),
+            ];
+            (id.to_string(), settings)
+        };
+        Self::open(archive, "input", (1..=5).map(node).collect())
+    }
+
+    fn open(archive: &str, topic: &'static str, nodes: Vec<(String, Vec<String>)>) -> Self {
+        let root = tempfile::tempdir().unwrap();
+        let archive = format!("{}/tests/fixtures/{archive}.tar.gz", env!("CARGO_MANIFEST_DIR"));
+        let unpacked = Command::new("tar").args(["-xzf", &archive, "-C"]).arg(root.path()).status();
+        assert!(unpacked.unwrap().success());
+        let mut fixture = Self { processes: Vec::new(), nodes, root, topic };
+        fixture.restart();
+        fixture
+    }
+
+    /// Kills all nodes and starts them again.
+    pub fn restart(&mut self) {
+        self.processes.drain(..).for_each(Process::kill);
+        let start = |(directory, own): &(String, Vec<String>)| {
+            let settings: Vec<&str> = own.iter().map(String::as_str).chain(SETTINGS).collect();
+            Process::start(&self.root.path().join(directory), &settings)
+        };
+        let processes = std::thread::scope(|scope| {
+            let starts: Vec<_> =
+                self.nodes.iter().map(|it| scope.spawn(move || start(it))).collect();
+            starts.into_iter().map(|start| start.join().unwrap()).collect()
+        });
+        self.processes = processes;
+    }
+
+    /// The output of a command, once it succeeds.
+    pub fn run(&self, line: &str) -> String {
+        let mut stdout = Vec::new();
+        until(line, || {
+            let mut command = Command::new(milena());
+            command.args(line.split_whitespace());
+            let output = command.env("MILENA_BOOTSTRAP", &self.processes[0].address).output();
+            let output = output.unwrap();
+            eprint!("{}", String::from_utf8_lossy(&output.stderr));
+            stdout = output.stdout;
+            output.status.success()
+        });
+        String::from_utf8_lossy(&stdout).into_owned()
+    }
+
+    /// Raises `milena.version` to 1.
+    pub fn raise_level(&self) {
+        self.run("cluster features upgrade milena.version=1");
+    }
+
+    /// Whether the last record of a group in a partition of `__consumer_offsets` has a value; none
+    /// if there is no record.
+    pub fn is_stored(&self, group: &str, partition: i32) -> Option<bool> {
+        let line = format!("topic consume __consumer_offsets -e -p {partition} -f %S,%k\\n");
+        let records = self.run(&line);
+        records.lines().rfind(|it| it.contains(group)).map(|it| !it.starts_with("-1,"))
+    }
+
+    /// Sends a request to the coordinator of a key until its error is not retriable.
+    fn request<T>(
+        &self,
+        key_type: i8,
+        key: &str,
+        send: impl Fn(&mut Connection) -> (ErrorCode, T),
+    ) -> (ErrorCode, T) {
+        let mut result = None;
+        until(&format!("a response for {key}"), || {
+            let find = FindCoordinatorRequest { key: key.into(), key_type, ..Default::default() };
+            let port = format!(":{}", self.processes[0].connect().ask(&find, 3).port);
+            let coordinator = self.processes.iter().find(|it| it.address.ends_with(&port));
+            result = coordinator.map(|it| send(&mut it.connect()));
+            result.as_ref().is_some_and(|(code, _)| !RETRIABLE.contains(code))
+        });
+        result.unwrap()
+    }
+
+    fn expect<T>(
+        &self,
+        kind: i8,
+        key: &str,
+        send: impl Fn(&mut Connection) -> (ErrorCode, T),
+    ) -> T {
+        let (code, value) = self.request(kind, key, send);
+        assert_eq!(code, ErrorCode::NONE, "{key}");
+        value
+    }
+
+    /// The committed offset of a group once no transaction is pending, or −1.
+    pub fn committed(&self, group: &str) -> i64 {
+        let partition_indexes = vec![PartitionIndex(0)];
+        let request = OffsetFetchRequest {
+            group_id: group.into(),
+            topics: Some(vec![OffsetFetchRequestTopic {
+                name: self.topic.into(),
+                partition_indexes,
+            }]),
+            require_stable: true,
+            ..Default::default()
+        };
+        self.expect(GROUP, group, |connection| {
+            let response = connection.ask(&request, 7);
+            if !response.error_code.is_none() {
+                return (response.error_code, -1);
+            }
+            let partition = &response.topics[0].partitions[0];
+            (partition.error_code, partition.committed_offset.0)
+        })
+    }
+
+    pub fn commit(&self, group: &str, offset: i64) {
+        let partition =
+            OffsetCommitRequestPartition { committed_offset: Offset(offset), ..Default::default() };
+        let (name, partitions) = (self.topic.into(), vec![partition]);
+        let request = OffsetCommitRequest {
+            group_id: group.into(),
+            topics: vec![OffsetCommitRequestTopic { name, partitions, ..Default::default() }],
+            ..Default::default()
+        };
+        self.expect(GROUP, group, |it| {
+            (it.ask(&request, 8).topics[0].partitions[0].error_code, ())
+        });
+    }
+
+    pub fn delete_group(&self, group: &str) {
+        let request = DeleteGroupsRequest { groups_names: vec![group.into()] };
+        self.expect(GROUP, group, |it| (it.ask(&request, 2).results[0].error_code, ()));
+    }
+
+    /// Initializes a producer, which aborts an open transaction of its id.
+    pub fn init_producer(&self, name: &str) -> Producer {
+        let request = InitProducerIdRequest {
+            transactional_id: Some(name.into()),
+            transaction_timeout_ms: 600_000,
+            ..Default::default()
+        };
+        let response = self.expect(TRANSACTION, name, |connection| {
+            let response = connection.ask(&request, 4);
+            (response.error_code, response)
+        });
+        Producer { name: name.to_owned(), id: response.producer_id, epoch: response.producer_epoch }
+    }
+
+    pub fn add_offsets(&self, producer: &Producer, group: &str) {
+        let request = AddOffsetsToTxnRequest {
+            transactional_id: producer.name.as_str().into(),
+            producer_id: producer.id,
+            producer_epoch: producer.epoch,
+            group_id: group.into(),
+        };
+        self.expect(TRANSACTION, &producer.name, |it| (it.ask(&request, 3).error_code, ()));
+    }
+
+    pub fn commit_in_transaction(&self, producer: &Producer, group: &str, offset: i64) {
+        let committed_offset = Offset(offset);
+        let partition = TxnOffsetCommitRequestPartition { committed_offset, ..Default::default() };
+        let (name, partitions) = (self.topic.into(), vec![partition]);
+        let request = TxnOffsetCommitRequest {
+            transactional_id: producer.name.as_str().into(),
+            group_id: group.into(),
+            producer_id: producer.id,
+            producer_epoch: producer.epoch,
+            topics: vec![TxnOffsetCommitRequestTopic { name, partitions, ..Default::default() }],
+            ..Default::default()
+        };
+        self.expect(GROUP, group, |it| {
+            (it.ask(&request, 3).topics[0].partitions[0].error_code, ())
+        });
+    }
+
+    pub fn end_transaction(&self, producer: &Producer, committed: bool) -> ErrorCode {
+        let request = EndTxnRequest {
+            transactional_id: producer.name.as_str().into(),
+            producer_id: producer.id,
+            producer_epoch: producer.epoch,
+            committed,
+        };
+        self.request(TRANSACTION, &producer.name, |it| (it.ask(&request, 3).error_code, ())).0
+    }
+}

@@ -1,0 +1,426 @@
+//! Settings that are changed on a running broker take effect without a restart, and survive one.
+
+use std::fs::File;
+use std::process::Command;
+use std::time::Duration;
+
+use milena_harness::group_client;
+use milena_harness::milena;
+use milena_harness::process;
+use milena_harness::process::Process;
+use milena_harness::process::broker::{
+    BROKER, Broker, TOPIC, batch, batch_with, large, now_ms, produce_request, until,
+};
+use milena_harness::process::cluster::{Cluster, Node};
+use milena_protocol::api::api_versions::ApiVersionsRequest;
+use milena_protocol::api::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
+use milena_protocol::api::describe_configs::{
+    DescribeConfigsConfig, DescribeConfigsRequest, DescribeConfigsResource,
+};
+use milena_protocol::api::describe_log_dirs::DescribeLogDirsRequest;
+use milena_protocol::api::incremental_alter_configs::{
+    IncrementalAlterConfigsConfig, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResource,
+};
+use milena_protocol::api::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestTopic};
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::{Offset, PartitionIndex, Sequence};
+use milena_protocol::record::BatchOptions;
+
+/// The resource type of a broker's loggers.
+const BROKER_LOGGER: i8 = 8;
+/// The resource type of a group.
+const GROUP: i8 = 32;
+
+impl Broker {
+    fn unset(&mut self, kind: i8, name: &str, key: &str) -> ErrorCode {
+        let request = IncrementalAlterConfigsRequest {
+            resources: vec![IncrementalAlterConfigsResource {
+                resource_type: kind,
+                resource_name: name.into(),
+                configs: vec![IncrementalAlterConfigsConfig {
+                    name: key.into(),
+                    config_operation: 1,
+                    value: None,
+                }],
+            }],
+            validate_only: false,
+        };
+        self.connection.ask(&request, 1).responses[0].error_code
+    }
+}
+
+/// The log levels of the named loggers, or of all loggers if none is named.
+fn loggers(broker: &mut Broker, wanted: &[&str]) -> Vec<(String, String)> {
+    let request = DescribeConfigsRequest {
+        resources: vec![DescribeConfigsResource {
+            resource_type: BROKER_LOGGER,
+            resource_name: "1".into(),
+            configuration_keys: Some(wanted.iter().map(|name| (*name).into()).collect()),
+        }],
+        ..Default::default()
+    };
+    let configs = broker.connection.ask(&request, 4).results.remove(0).configs;
+    let shown = |it: DescribeConfigsConfig| (it.name.to_string(), it.value.unwrap().to_string());
+    configs.into_iter().map(shown).collect()
+}
+
+/// An operator would have to restart a broker to get more detailed logs, and lose the moment.
+#[test]
+fn log_levels_can_be_changed_while_the_broker_runs() {
+    let directory = tempfile::tempdir().unwrap();
+    let log = directory.path().join("log");
+    let mut command = Command::new(process::milena());
+    command.stderr(File::create(&log).unwrap());
+    let process = Process::launch(command, &directory.path().join("data"), &[]);
+    let connection = process.connect();
+    let mut broker = Broker { directory, process, connection };
+    let network = "milena_broker::network";
+    assert!(loggers(&mut broker, &[]).len() > 10);
+    let found = |name: &str, level: &str| vec![(name.to_owned(), level.to_owned())];
+    assert_eq!(loggers(&mut broker, &["root"]), found("root", "ERROR"));
+
+    assert!(broker.alter(BROKER_LOGGER, "1", &[(network, "DEBUG")]).is_none());
+    assert_eq!(loggers(&mut broker, &[network]), found(network, "DEBUG"));
+    drop(broker.process.connect());
+    let said = || std::fs::read_to_string(&log).unwrap();
+    until("the broker to tell of connections", || said().contains("connection closed"));
+
+    assert!(broker.unset(BROKER_LOGGER, "1", network).is_none());
+    assert_eq!(loggers(&mut broker, &[network]), found(network, "ERROR"));
+    let cases = [
+        ("1", "no::such::logger", "INFO", ErrorCode::INVALID_CONFIG),
+        ("1", "root", "LOUD", ErrorCode::INVALID_CONFIG),
+        ("2", "root", "INFO", ErrorCode::INVALID_REQUEST),
+    ];
+    for (id, logger, level, expected) in cases {
+        assert_eq!(broker.alter(BROKER_LOGGER, id, &[(logger, level)]), expected, "{logger}");
+    }
+    assert_eq!(broker.unset(BROKER_LOGGER, "1", "root"), ErrorCode::INVALID_REQUEST);
+}
+
+/// A member that joins at another broker right after the answer would start at the wrong position.
+#[test]
+fn every_broker_knows_a_setting_of_a_group_once_it_is_answered() {
+    let key = "share.auto.offset.reset";
+    let cluster = Cluster::start(3, &[]);
+    cluster.until_live(&[1, 2, 3]);
+    let mut connections: Vec<_> = cluster.nodes.iter().map(Node::connect).collect();
+    for round in 0..60 {
+        let value = ["earliest", "latest"][round % 2];
+        let request = IncrementalAlterConfigsRequest {
+            resources: vec![IncrementalAlterConfigsResource {
+                resource_type: GROUP,
+                resource_name: "g".into(),
+                configs: vec![IncrementalAlterConfigsConfig {
+                    name: key.into(),
+                    config_operation: 0,
+                    value: Some(value.into()),
+                }],
+            }],
+            validate_only: false,
+        };
+        let answer = connections[round % 3].ask(&request, 1);
+        assert_eq!(answer.responses[0].error_code, ErrorCode::NONE);
+        for (connection, node) in connections.iter_mut().zip(&cluster.nodes) {
+            let request = DescribeConfigsRequest {
+                resources: vec![DescribeConfigsResource {
+                    resource_type: GROUP,
+                    resource_name: "g".into(),
+                    configuration_keys: Some(vec![key.into()]),
+                }],
+                ..Default::default()
+            };
+            let shown = connection.ask(&request, 4).results.remove(0).configs.remove(0).value;
+            assert_eq!(shown.as_deref(), Some(value), "round {round}, node {}", node.id);
+        }
+    }
+}
+
+/// Groups would switch to a protocol that an administrator has disabled.
+#[test]
+fn the_consumer_protocol_can_be_switched_off() {
+    let off = "group.coordinator.rebalance.protocols=classic";
+    for (settings, expected) in
+        [(&[off] as &[&str], ErrorCode::UNSUPPORTED_VERSION), (&[], ErrorCode::NONE)]
+    {
+        let mut broker = Broker::start(settings);
+        group_client::find(&mut broker.connection, "g", 0);
+        let request = ConsumerGroupHeartbeatRequest {
+            group_id: "g".into(),
+            member_id: "m".into(),
+            rebalance_timeout_ms: 30_000,
+            subscribed_topic_names: Some(Vec::new()),
+            topic_partitions: Some(Vec::new()),
+            ..Default::default()
+        };
+        assert_eq!(broker.connection.ask(&request, 1).error_code, expected, "{settings:?}");
+    }
+}
+
+/// Committed offsets would be stored uncompressed in spite of the setting, or be lost at the next
+/// start.
+#[test]
+fn offsets_are_stored_in_the_codec_that_is_set() {
+    let settings = ["offsets.topic.num.partitions=1", "offsets.topic.compression.codec=4"];
+    let mut broker = Broker::start(&settings);
+    broker.create("t", &[]);
+    group_client::commit_without_membership(&mut broker.connection, "g", ("t", 0, 7));
+    let records = process::broker::records_of(&broker.fetch("__consumer_offsets", 0));
+    let (stored, _) = milena_protocol::record::Batch::parse(&records).unwrap();
+    let zstd = milena_protocol::record::Compression::Zstd;
+    assert_eq!(stored.attributes().codec(), Some(zstd));
+    let mut broker = broker.restart(&settings);
+    let topic =
+        OffsetFetchRequestTopic { name: "t".into(), partition_indexes: vec![PartitionIndex(0)] };
+    let request = OffsetFetchRequest {
+        group_id: "g".into(),
+        topics: Some(vec![topic]),
+        ..Default::default()
+    };
+    let found = broker.connection.ask(&request, 7).topics;
+    assert_eq!(found[0].partitions[0].committed_offset, Offset(7));
+}
+
+/// Clients that send an empty list to request all keys would get none.
+#[test]
+fn no_key_means_every_key() {
+    let mut broker = Broker::start(&[]);
+    broker.create("t", &[]);
+    for (kind, name) in [(TOPIC, "t"), (BROKER, "1"), (GROUP, "g")] {
+        let mut asked = |configuration_keys| {
+            let resource_name = name.into();
+            let resource =
+                DescribeConfigsResource { resource_type: kind, resource_name, configuration_keys };
+            let request =
+                DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
+            broker.connection.ask(&request, 4).results.remove(0).configs
+        };
+        let all = asked(None);
+        assert!(all.len() > 10, "{name}");
+        assert_eq!(asked(Some(Vec::new())), all, "{name}");
+        assert_eq!(asked(Some(vec!["no.such.key".into()])), [], "{name}");
+    }
+}
+
+/// Tools would show no node id if the broker has generated it.
+#[test]
+fn a_generated_node_id_is_shown() {
+    let mut broker = Broker::start(&[]);
+    let request = DescribeConfigsRequest {
+        resources: vec![DescribeConfigsResource {
+            resource_type: BROKER,
+            resource_name: "1".into(),
+            configuration_keys: Some(vec!["node.id".into()]),
+        }],
+        ..Default::default()
+    };
+    let response = broker.connection.ask(&request, 4);
+    let shown = &response.results[0].configs[0];
+    // The source is the broker's static configuration.
+    assert_eq!((shown.value.as_deref(), shown.config_source), (Some("1"), 4));
+}
+
+/// An administrator's limit would take effect only after a restart, or be lost by one.
+#[test]
+fn the_largest_batch_follows_topic_broker_and_cluster() {
+    let mut broker = Broker::start(&[]);
+    broker.create("t", &[]);
+    let batch = large(5000);
+    let is_taken = |broker: &mut Broker| broker.produce("t", batch.clone()).error_code.is_none();
+    assert!(is_taken(&mut broker));
+    assert!(broker.alter(BROKER, "", &[("message.max.bytes", "1000")]).is_none());
+    assert!(!is_taken(&mut broker));
+    // The broker's own value overrides the cluster's, and the topic's overrides both.
+    assert!(broker.alter(BROKER, "1", &[("message.max.bytes", "100000")]).is_none());
+    assert!(is_taken(&mut broker));
+    assert!(broker.alter(TOPIC, "t", &[("max.message.bytes", "1000")]).is_none());
+    assert!(!is_taken(&mut broker));
+    assert!(broker.unset(TOPIC, "t", "max.message.bytes").is_none());
+    assert!(is_taken(&mut broker));
+    assert!(broker.unset(BROKER, "1", "message.max.bytes").is_none());
+    let mut broker = broker.restart(&[]);
+    assert!(!is_taken(&mut broker));
+    assert!(broker.unset(BROKER, "", "message.max.bytes").is_none());
+    assert!(is_taken(&mut broker));
+}
+
+/// Space on a full disk could not be freed without a restart.
+#[test]
+fn retention_follows_the_broker() {
+    let mut broker = Broker::start(&["log.retention.check.interval.ms=20"]);
+    broker.create("t", &[]);
+    broker.produce("t", batch(&[now_ms() - 3_600_000]));
+    assert_eq!(broker.list("t", -2).offset, Offset(0));
+    assert!(broker.alter(BROKER, "", &[("log.retention.ms", "60000")]).is_none());
+    until("the old record to go", || broker.list("t", -2).offset == Offset(1));
+}
+
+/// Timestamp, compression and size settings could not be set for all topics at once.
+#[test]
+fn topics_inherit_what_the_broker_is_given() {
+    let mut broker = Broker::start(&[]);
+    broker.create("t", &[]);
+    let set = [("log.message.timestamp.type", "LogAppendTime"), ("compression.type", "gzip")];
+    assert!(broker.alter(BROKER, "", &set).is_none());
+    let began = now_ms();
+    assert!(broker.produce("t", batch(&[1])).log_append_time_ms.0 >= began);
+    let records = process::broker::records_of(&broker.fetch("t", 0));
+    let (stored, _) = milena_protocol::record::Batch::parse(&records).unwrap();
+    let gzip = milena_protocol::record::Compression::Gzip;
+    assert_eq!(stored.attributes().codec(), Some(gzip));
+}
+
+/// A setting would be accepted without effect because of a space or a capital letter.
+#[test]
+fn settings_mean_what_people_write() {
+    let mut broker = Broker::start(&["log.message.timestamp.type=LogAppendTime "]);
+    let began = now_ms();
+    let is_stamped = |broker: &mut Broker, topic: &str| {
+        broker.produce(topic, batch(&[1])).log_append_time_ms.0 >= began
+    };
+    broker.create("inherits", &[]);
+    assert!(is_stamped(&mut broker, "inherits"));
+    broker.create("own", &[("message.timestamp.type", " CreateTime"), ("preallocate", "TRUE")]);
+    assert!(!is_stamped(&mut broker, "own"));
+    assert!(broker.alter(TOPIC, "own", &[("message.timestamp.type", "LogAppendTime\t")]).is_none());
+    assert!(is_stamped(&mut broker, "own"));
+    assert!(broker.alter(BROKER, "", &[("compression.type", "zstd ")]).is_none());
+    broker.produce("own", batch(&[1]));
+    let records = process::broker::records_of(&broker.fetch("own", 2));
+    let (stored, _) = milena_protocol::record::Batch::parse(&records).unwrap();
+    let zstd = milena_protocol::record::Compression::Zstd;
+    assert_eq!(stored.attributes().codec(), Some(zstd));
+}
+
+/// A broker would refuse settings that it supports, or accept others.
+#[test]
+fn what_is_wrong_or_fixed_at_start_is_refused() {
+    let mut broker = Broker::start(&[]);
+    let wrong = [
+        ("message.max.bytes", "-5"),
+        ("message.max.bytes", "many"),
+        ("log.cleanup.policy", "shred"),
+        ("compression.type", "rar"),
+        ("socket.request.max.bytes", "1000"),
+        ("node.id", "7"),
+        ("listeners", "PLAINTEXT://127.0.0.1:1"),
+        ("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT"),
+        // These would lock every client out, delete all records, or leave no memory for compaction.
+        ("max.connections.per.ip", "0"),
+        ("log.retention.ms", "0"),
+        ("log.cleaner.dedupe.buffer.size", "10"),
+        ("cordoned.log.dirs", "/no/directory/of/this/broker"),
+        ("listener.name.plaintext.ssl.client.auth", "required"),
+    ];
+    for (key, value) in wrong {
+        let code = broker.alter(BROKER, "1", &[(key, value)]);
+        assert!(!code.is_none(), "{key}={value}");
+    }
+}
+
+/// A limit on connections would need a restart, which closes all of them.
+#[test]
+fn the_limit_of_connections_follows_the_broker() {
+    let mut broker = Broker::start(&[]);
+    assert!(broker.alter(BROKER, "", &[("max.connections", "2")]).is_none());
+    let mut second = broker.process.connect();
+    second.work_for(Duration::from_millis(100));
+    // The third connection replaces the one that has been idle longest.
+    let mut third = broker.process.connect();
+    assert!(third.ask(&ApiVersionsRequest::default(), 0).error_code.is_none());
+    assert_eq!(broker.connection.frame(), None);
+    broker.connection = third;
+    assert!(broker.alter(BROKER, "", &[("max.connections", "10")]).is_none());
+    let mut others: Vec<_> = (0..8).map(|_| broker.process.connect()).collect();
+    for connection in others.iter_mut().chain([&mut second, &mut broker.connection]) {
+        assert!(connection.ask(&ApiVersionsRequest::default(), 0).error_code.is_none());
+    }
+}
+
+/// One client machine could use all connections.
+#[test]
+fn the_limit_of_one_address_follows_the_broker() {
+    let mut broker = Broker::start(&["max.connections.per.ip=2"]);
+    let mut second = broker.process.connect();
+    assert!(second.ask(&ApiVersionsRequest::default(), 0).error_code.is_none());
+    assert_eq!(broker.process.connect().frame(), None);
+    assert!(broker.alter(BROKER, "", &[("max.connections.per.ip", "3")]).is_none());
+    let mut third = broker.process.connect();
+    assert!(third.ask(&ApiVersionsRequest::default(), 0).error_code.is_none());
+    assert_eq!(broker.process.connect().frame(), None);
+}
+
+/// A host with a limit of its own would get the general one, or need a restart to get another.
+#[test]
+fn the_limits_of_single_hosts_follow_the_broker() {
+    let own = "max.connections.per.ip.overrides";
+    let mut broker = Broker::start(&["max.connections.per.ip=1", &format!("{own}=127.0.0.1:2")]);
+    let mut second = broker.process.connect();
+    assert!(second.ask(&ApiVersionsRequest::default(), 0).error_code.is_none());
+    assert_eq!(broker.process.connect().frame(), None);
+    assert!(!broker.alter(BROKER, "", &[(own, "localhost")]).is_none());
+    assert!(broker.alter(BROKER, "", &[(own, "localhost:3")]).is_none());
+    until("the name is looked up", || {
+        let mut third = broker.process.connect();
+        third.send(&ApiVersionsRequest::default(), 0);
+        third.frame().is_some()
+    });
+}
+
+/// Clients of one listener would not be limited, or its limit would apply to all clients.
+#[test]
+fn the_limit_of_one_listener_follows_the_broker() {
+    let mut broker = Broker::start(&["listener.name.plaintext.max.connections=9"]);
+    let own = "listener.name.plaintext.max.connections";
+    assert!(broker.alter(BROKER, "1", &[(own, "1")]).is_none());
+    let mut next = broker.process.connect();
+    assert!(next.ask(&ApiVersionsRequest::default(), 0).error_code.is_none());
+    assert_eq!(broker.connection.frame(), None);
+}
+
+/// Old clients that the verification breaks could not be helped without a restart.
+#[test]
+fn the_check_of_old_clients_transactions_follows_the_broker() {
+    let mut broker = Broker::start(&[]);
+    broker.create("t", &[]);
+    let (producer_id, producer_epoch) = group_client::init_producer(&mut broker.connection, "id");
+    let options = BatchOptions {
+        producer_id,
+        producer_epoch,
+        base_sequence: Sequence(0),
+        is_transactional: true,
+        ..Default::default()
+    };
+    let mut request = produce_request("t", batch_with(options, &[1]), -1);
+    request.transactional_id = Some("id".into());
+    // The last version that requires AddPartitionsToTxn first, which is missing here.
+    let is_taken = |broker: &mut Broker| {
+        let answer = broker.connection.ask(&request, 11);
+        answer.responses[0].partition_responses[0].error_code.is_none()
+    };
+    assert!(!is_taken(&mut broker));
+    let off = [("transaction.partition.verification.enable", "false")];
+    assert!(broker.alter(BROKER, "", &off).is_none());
+    assert!(is_taken(&mut broker));
+}
+
+/// New partitions would be placed in a directory that is to be emptied, or its state would not be
+/// visible.
+#[test]
+fn a_cordoned_directory_gets_nothing_new() {
+    let place = tempfile::tempdir().unwrap();
+    let [first, second, third] =
+        ["1", "2", "3"].map(|name| place.path().join(name).display().to_string());
+    let directories = format!("log.dirs={first},{second},{third}");
+    let mut broker = Broker::start(&[&directories, &format!("cordoned.log.dirs={first}")]);
+    for name in ["a", "b", "c"] {
+        assert!(broker.create(name, &[]).is_none());
+    }
+    let described = broker.connection.ask(&DescribeLogDirsRequest { topics: None }, 5).results;
+    assert_eq!(described.iter().map(|it| it.topics.len()).sum::<usize>(), 3);
+    for directory in described {
+        let is_first = directory.log_dir == first.as_str();
+        assert_eq!(directory.is_cordoned, is_first, "{directory:?}");
+        assert!(!is_first || directory.topics.is_empty(), "{directory:?}");
+    }
+}

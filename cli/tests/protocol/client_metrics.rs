@@ -1,0 +1,278 @@
+//! The metrics that clients send (KIP-714), against a real broker process over a raw socket: as the
+//! broker asks for them, keeps them, shows them and passes them on.
+
+use std::io::{Read, Write};
+use std::net::TcpListener;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use milena_harness::milena;
+use milena_harness::process;
+use milena_harness::process::broker::until;
+use milena_harness::process::cluster::{Cluster, Node};
+use milena_harness::process::{Connection, Process};
+use milena_harness::rest_client::Rest;
+use milena_protocol::api::api_versions::ApiVersionsRequest;
+use milena_protocol::api::get_telemetry_subscriptions::{
+    GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse,
+};
+use milena_protocol::api::incremental_alter_configs::{
+    IncrementalAlterConfigsConfig, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResource,
+};
+use milena_protocol::api::push_telemetry::PushTelemetryRequest;
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::Uuid;
+use milena_protocol::record::compression::{Compression, compress};
+use serde_json::Value;
+
+/// The resource type of subscriptions.
+const CLIENT_METRICS: i8 = 16;
+/// The interval of the subscriptions here: the shortest one.
+const INTERVAL: (&str, &str) = ("interval.ms", "100");
+const LATENCY: &str = "org.apache.kafka.producer.request.latency.avg";
+
+/// Changes a subscription; no value resets a key. Returns the error.
+fn subscribe(connection: &mut Connection, name: &str, configs: &[(&str, &str)]) -> ErrorCode {
+    let config = |(name, value): &(&str, &str)| IncrementalAlterConfigsConfig {
+        name: (*name).into(),
+        config_operation: i8::from(value.is_empty()),
+        value: Some((*value).into()),
+    };
+    let resource = IncrementalAlterConfigsResource {
+        resource_type: CLIENT_METRICS,
+        resource_name: name.into(),
+        configs: configs.iter().map(config).collect(),
+    };
+    let request =
+        IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
+    connection.ask(&request, 1).responses[0].error_code
+}
+
+/// What a client is asked for.
+fn subscription(connection: &mut Connection, client: Uuid) -> GetTelemetrySubscriptionsResponse {
+    connection.ask(&GetTelemetrySubscriptionsRequest { client_instance_id: client }, 0)
+}
+
+fn push(
+    connection: &mut Connection,
+    (client, subscription_id): (Uuid, i32),
+    codec: Compression,
+    metrics: Vec<u8>,
+) -> ErrorCode {
+    let request = PushTelemetryRequest {
+        client_instance_id: client,
+        subscription_id,
+        terminating: false,
+        compression_type: codec.id(),
+        metrics: metrics.into(),
+    };
+    connection.ask(&request, 0).error_code
+}
+
+/// A field of a Protobuf message that is a message or a text of up to 127 bytes.
+fn field(number: u8, contents: &[u8]) -> Vec<u8> {
+    let length = u8::try_from(contents.len()).ok().filter(|length| *length < 128).unwrap();
+    [&[number << 3 | 2, length], contents].concat()
+}
+
+/// A gauge with one value, as clients send it.
+fn gauge(name: &str, value: f64) -> Vec<u8> {
+    let point = [&[4 << 3 | 1][..], &value.to_le_bytes()].concat();
+    let metric = [field(1, name.as_bytes()), field(5, &field(1, &point))].concat();
+    field(1, &field(2, &field(2, &metric)))
+}
+
+/// Runs the command line against a broker.
+fn run(process: &Process, line: &str) -> String {
+    let mut command = Command::new(milena());
+    command.args(line.split(' ')).env("MILENA_BOOTSTRAP", &process.address);
+    let done = command.output().unwrap();
+    assert!(done.status.success(), "{line}: {}", String::from_utf8_lossy(&done.stderr));
+    // Metrics in a topic are no text.
+    String::from_utf8_lossy(&done.stdout).into_owned()
+}
+
+/// Nobody would see what clients report, or a subscription would not reach them.
+#[test]
+fn metrics_of_clients_arrive_and_are_shown() {
+    let topic = "client-telemetry-metrics";
+    let rest = Rest::start_with(&[&format!("milena.client.metrics.topic={topic}")]);
+    let mut connection = rest.process.connect();
+    let software = ApiVersionsRequest {
+        client_software_name: "probe".into(),
+        client_software_version: "1.2".into(),
+        ..Default::default()
+    };
+    let served = connection.ask(&software, 4).api_keys;
+    assert!([71, 72].iter().all(|key| served.iter().any(|api| api.api_key == *key)));
+
+    let first = subscription(&mut connection, Uuid::ZERO);
+    let (client, old_id) = (first.client_instance_id, first.subscription_id);
+    assert!(client != Uuid::ZERO && first.requested_metrics.len() > 5 && first.delta_temporality);
+    assert_eq!(first.accepted_compression_types, [4, 3, 1, 2]);
+    assert_eq!(subscription(&mut connection, client).error_code.0, 89, "it has just asked");
+    let wanted =
+        [("metrics", "*"), INTERVAL, ("match", "client_id=te.t,client_software_name=probe")];
+    assert_eq!(subscribe(&mut connection, "all", &wanted), ErrorCode::NONE);
+    let pushed = push(&mut connection, (client, old_id), Compression::None, gauge(LATENCY, 1.0));
+    assert_eq!(pushed, ErrorCode::UNKNOWN_SUBSCRIPTION_ID);
+    let second = subscription(&mut connection, client);
+    assert_eq!((second.push_interval_ms, second.requested_metrics), (100, vec!["".into()]));
+
+    let codecs = [Compression::Zstd, Compression::Lz4, Compression::Gzip, Compression::Snappy];
+    for (codec, latency) in codecs.into_iter().zip(1_u8..) {
+        let metrics = compress(codec, None, &gauge(LATENCY, latency.into())).unwrap();
+        until("the interval is over", || {
+            let id = (client, second.subscription_id);
+            let pushed = push(&mut connection, id, codec, metrics.clone());
+            assert!(pushed.is_none() || pushed == ErrorCode::THROTTLING_QUOTA_EXCEEDED, "{pushed}");
+            pushed.is_none()
+        });
+    }
+
+    let listed: Value = serde_json::from_str(&run(&rest.process, "client list --json")).unwrap();
+    let ours = |list: &Value| {
+        let mut list = list.as_array().unwrap().iter();
+        list.find(|one| one["client_instance_id"] == client.to_string()).unwrap().clone()
+    };
+    let shown = ours(&listed);
+    assert_eq!((&shown["client_id"], &shown["software_name"]), (&"test".into(), &"probe".into()));
+    assert_eq!(shown["principal"], "User:ANONYMOUS");
+    assert_eq!(shown["figures"]["produce_latency_ms"], 4.0);
+    assert_eq!(ours(&rest.get(&rest.at("/clients")).1["data"])["client_id"], "test");
+    let described = run(&rest.process, "client describe test");
+    assert!(described.contains(LATENCY) && described.contains("probe 1.2"), "{described}");
+    let (status, one) = rest.get(&rest.at(&format!("/clients/{client}")));
+    assert_eq!((status, &one["data"][0]["metrics"][0]["name"]), (200, &LATENCY.into()));
+    let page = rest.call("GET", "/metrics", "").body;
+    let series = "kafka_client_producer_request_latency_avg{client_id=\"test\",group=\"\",\
+                  principal=\"User:ANONYMOUS\"} 4";
+    assert!(page.contains(series), "{page}");
+    until("the topic has all of them", || {
+        let records = run(&rest.process, &format!("topic consume {topic} --exit"));
+        records.matches(LATENCY).count() == 4 && records.contains("client_software_version")
+    });
+}
+
+/// A client that turns to another broker would have to ask again, or be listed once for each.
+#[test]
+fn any_broker_takes_the_metrics_of_a_client() {
+    let cluster = Cluster::start(2, &[]);
+    let mut connections: Vec<Connection> = cluster.brokers().map(Node::connect).collect();
+    let software = ApiVersionsRequest {
+        client_software_name: "probe".into(),
+        client_software_version: "1.2".into(),
+        ..Default::default()
+    };
+    for connection in &mut connections {
+        assert!(connection.ask(&software, 4).error_code.is_none());
+    }
+    let asked = subscription(&mut connections[0], Uuid::ZERO);
+    let id = (asked.client_instance_id, asked.subscription_id);
+    for connection in connections.iter_mut().rev() {
+        let metrics = gauge(LATENCY, 1.0);
+        assert_eq!(push(connection, id, Compression::None, metrics), ErrorCode::NONE);
+    }
+    let node = cluster.brokers().next().unwrap();
+    let listed: Value = serde_json::from_str(&run(node.process(), "client list --json")).unwrap();
+    let id = asked.client_instance_id.to_string();
+    let ours = listed.as_array().unwrap().iter().filter(|one| one["client_instance_id"] == *id);
+    let ours: Vec<_> = ours.collect();
+    assert_eq!((ours.len(), &ours[0]["connections"]), (1, &2.into()), "{listed}");
+}
+
+/// A collector would get no metrics of clients, or not know whose they are.
+#[test]
+fn a_collector_gets_what_clients_send() {
+    let collector = TcpListener::bind("127.0.0.1:0").unwrap();
+    let endpoint = format!("milena.otlp.endpoint=http://{}", collector.local_addr().unwrap());
+    let broker = process::broker::Broker::start(&[&endpoint]);
+    let mut connection = broker.process.connect();
+    let asked = subscription(&mut connection, Uuid::ZERO);
+    let id = (asked.client_instance_id, asked.subscription_id);
+    assert_eq!(push(&mut connection, id, Compression::None, gauge(LATENCY, 1.0)), ErrorCode::NONE);
+    let message = loop {
+        // The broker sends its own metrics, too, as JSON.
+        let (mut stream, _) = collector.accept().unwrap();
+        let mut message = Vec::new();
+        let mut part = [0; 4096];
+        let end = asked.client_instance_id.to_string();
+        stream.set_read_timeout(Some(Duration::from_secs(1))).unwrap();
+        while let Ok(count @ 1..) = stream.read(&mut part) {
+            message.extend_from_slice(&part[..count]);
+            if String::from_utf8_lossy(&message).contains(&end) {
+                break;
+            }
+        }
+        let _ = stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n");
+        let message = String::from_utf8_lossy(&message).into_owned();
+        if message.contains(&end) {
+            break message;
+        }
+    };
+    assert!(
+        message.starts_with("POST /v1/metrics ") && message.contains("x-protobuf"),
+        "{message}"
+    );
+}
+
+/// A mistake in a subscription would be found only when nothing arrives, or one that is deleted
+/// would go on.
+#[test]
+fn subscriptions_are_checked_and_deleted() {
+    let broker = process::broker::Broker::start(&["milena.client.metrics.interval.ms=0"]);
+    let mut connection = broker.process.connect();
+    for (configs, error) in [
+        (("match", "client_id=("), ErrorCode::INVALID_CONFIG),
+        (("match", "client=a"), ErrorCode::INVALID_CONFIG),
+        (("interval.ms", "99"), ErrorCode::INVALID_REQUEST),
+        (("interval.ms", "soon"), ErrorCode::INVALID_CONFIG),
+        (("intervall", "100"), ErrorCode::INVALID_REQUEST),
+    ] {
+        assert_eq!(subscribe(&mut connection, "a", &[configs]), error, "{configs:?}");
+    }
+    let name = |prefix: &str| vec![prefix.into()];
+    assert_eq!(subscribe(&mut connection, "", &[INTERVAL]), ErrorCode::INVALID_REQUEST);
+    assert_eq!(subscribe(&mut connection, "a", &[("metrics", "x."), INTERVAL]), ErrorCode::NONE);
+    let other = [("metrics", "y."), ("match", "client_id=other")];
+    assert_eq!(subscribe(&mut connection, "b", &other), ErrorCode::NONE);
+    let asked = subscription(&mut connection, Uuid::ZERO);
+    assert_eq!((asked.requested_metrics, asked.push_interval_ms), (name("x."), 100));
+    let none = [("metrics", ""), ("interval.ms", "")];
+    assert_eq!(subscribe(&mut connection, "a", &none), ErrorCode::NONE);
+    let asked = subscription(&mut connection, asked.client_instance_id);
+    assert_eq!((asked.requested_metrics, asked.push_interval_ms), (Vec::new(), 300_000));
+}
+
+/// A few bytes of a client could fill the memory of the broker, or a client would stop to send
+/// metrics until it is restarted.
+#[test]
+fn metrics_that_grow_are_refused() {
+    let broker = process::broker::Broker::start(&[]);
+    let mut connection = broker.process.connect();
+    let used = || {
+        let status = Path::new("/proc").join(broker.process.id().to_string()).join("status");
+        let status = std::fs::read_to_string(status).unwrap_or_default();
+        let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
+        line.and_then(|line| line.trim().strip_suffix(" kB")?.parse::<usize>().ok()).unwrap_or(0)
+    };
+    let mut ask = |codec, metrics| {
+        let asked = subscription(&mut connection, Uuid::ZERO);
+        let id = (asked.client_instance_id, asked.subscription_id);
+        push(&mut connection, id, codec, metrics)
+    };
+    let before = used();
+    let zeros = vec![0; 300 << 20];
+    for codec in [Compression::Zstd, Compression::Gzip] {
+        let metrics = compress(codec, Some(1), &zeros).unwrap();
+        // Of what a client may send compressed, gzip needs the most for such a text.
+        let metrics = metrics[..metrics.len().min(1 << 20)].to_vec();
+        assert_eq!(ask(codec, metrics), ErrorCode::TELEMETRY_TOO_LARGE, "{codec:?}");
+    }
+    assert!(used() - before < 20 << 10, "it used {} kB more", used() - before);
+    assert_eq!(ask(Compression::None, vec![0; (1 << 20) + 1]), ErrorCode::TELEMETRY_TOO_LARGE);
+    assert_eq!(ask(Compression::Gzip, vec![1; 100]), ErrorCode::INVALID_RECORD);
+    assert_eq!(ask(Compression::None, vec![1; 100]), ErrorCode::INVALID_RECORD);
+    assert_eq!(ask(Compression::None, gauge(LATENCY, 1.0)), ErrorCode::NONE);
+}

@@ -1,0 +1,174 @@
+//! Compacted topics over Kafka's protocol, against a real broker process.
+
+#[path = "../../../storage/tests/support/refusal.rs"]
+mod refusal;
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use milena_harness::process::broker::{Broker, batch, now_ms, records_of, until};
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::{Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
+use milena_protocol::record::batch::Batch;
+use milena_protocol::record::builder::{BatchBuilder, BatchOptions};
+use milena_protocol::record::record::Records;
+use milena_protocol::record::run::Batches;
+use refusal::{optional_calls_of_a_process, refused};
+
+const FAST: [&str; 2] = ["log.cleaner.backoff.ms=20", "log.retention.check.interval.ms=20"];
+
+fn keyed(pairs: &[(&str, &str)]) -> Bytes {
+    let mut builder = BatchBuilder::new(BatchOptions::default());
+    for (key, value) in pairs {
+        builder.append(Timestamp(now_ms()), Some(key.as_bytes()), Some(value.as_bytes()), &[]);
+    }
+    builder.build().unwrap()
+}
+
+fn text(bytes: Option<&[u8]>) -> String {
+    String::from_utf8(bytes.unwrap().to_vec()).unwrap()
+}
+
+/// Every record of a topic, as a consumer reads it from the beginning.
+fn consume(broker: &mut Broker, topic: &str) -> Vec<(i64, String, String)> {
+    let end = broker.list(topic, -1).offset;
+    let (mut found, mut at) = (Vec::new(), Offset(0));
+    while at < end {
+        let answer = broker.fetch(topic, at.0);
+        assert!(answer.error_code.is_none());
+        let records = records_of(&answer);
+        for batch in Batches::new(&records) {
+            batch.verify_crc().unwrap();
+            collect(&batch, &mut found);
+            at = at.max(batch.next_offset());
+        }
+    }
+    found
+}
+
+fn collect(batch: &Batch<'_>, found: &mut Vec<(i64, String, String)>) {
+    for record in Records::new(batch.records_bytes(), batch.record_count()) {
+        let record = record.unwrap();
+        let offset = batch.base_offset().plus(i64::from(record.offset_delta));
+        found.push((offset.0, text(record.key), text(record.value)));
+    }
+}
+
+/// A compacted topic would grow for ever, lose the last value of a key or change its offset, or be
+/// compacted again after each start.
+#[test]
+fn a_compacted_topic_converges_to_one_value_per_key() {
+    write_compact_and_recover();
+}
+
+/// On an old kernel, a network file system or in a sandbox, records could not be read, compaction
+/// would give up, or the first record would take the directory offline.
+#[test]
+fn a_broker_that_is_refused_calls_keeps_its_records() {
+    for (name, refusals) in optional_calls_of_a_process() {
+        println!("without {name}");
+        refused(&refusals, write_compact_and_recover);
+    }
+}
+
+fn write_compact_and_recover() {
+    let mut broker = Broker::start(&FAST);
+    let configs = [
+        ("cleanup.policy", "compact"),
+        ("min.cleanable.dirty.ratio", "0.01"),
+        ("segment.bytes", "1048576"),
+        ("segment.ms", "100"),
+        ("max.compaction.lag.ms", "100"),
+        ("file.delete.delay.ms", "0"),
+    ];
+    assert!(broker.create("table", &configs).is_none());
+    let mut last: BTreeMap<String, (i64, String)> = BTreeMap::new();
+    for round in 0..20i64 {
+        let pairs: Vec<(String, String)> =
+            (0..10).map(|key| (format!("k{key}"), format!("{round}-{key}"))).collect();
+        let pairs: Vec<(&str, &str)> =
+            pairs.iter().map(|(key, value)| (&key[..], &value[..])).collect();
+        let base = broker.produce("table", keyed(&pairs)).base_offset;
+        for (index, (key, value)) in pairs.into_iter().enumerate() {
+            last.insert(key.to_owned(), (base.0 + index as i64, value.to_owned()));
+        }
+    }
+    let expected: Vec<(i64, String, String)> =
+        last.into_iter().map(|(key, (offset, value))| (offset, key, value)).collect();
+    until("one value per key", || consume(&mut broker, "table").len() == expected.len());
+    assert_eq!(consume(&mut broker, "table"), expected);
+    assert_eq!(broker.list("table", -1).offset, Offset(200));
+    let mut broker = broker.restart(&FAST);
+    assert_eq!(consume(&mut broker, "table"), expected);
+    assert_eq!(broker.list("table", -2).offset, Offset(0), "retention by age deletes nothing");
+}
+
+/// Every record of a topic, read by a consumer that continues after the offset of its last record.
+fn consume_by_records(broker: &mut Broker, topic: &str) -> Vec<(i64, String, String)> {
+    let end = broker.list(topic, -1).offset.0;
+    let (mut found, mut at) = (Vec::new(), 0);
+    while at < end {
+        let mut given = Vec::new();
+        for batch in Batches::new(&records_of(&broker.fetch(topic, at))) {
+            collect(&batch, &mut given);
+        }
+        given.retain(|(offset, ..)| *offset >= at);
+        let last = given.last().map(|(offset, ..)| *offset);
+        at = 1 + last.unwrap_or_else(|| panic!("no record from {at} on, of {end}"));
+        found.append(&mut given);
+    }
+    found
+}
+
+/// Clients that continue after the offset of their last record (kafka-go, kafkajs) would request
+/// the same offset for ever if compaction has left no record in its segment.
+#[test]
+fn a_consumer_that_counts_records_gets_through_a_compacted_topic() {
+    let mut broker = Broker::start(&FAST);
+    let configs = [
+        ("cleanup.policy", "compact"),
+        ("min.cleanable.dirty.ratio", "0.01"),
+        ("segment.bytes", "1048576"),
+        ("segment.ms", "100"),
+        ("max.compaction.lag.ms", "100"),
+    ];
+    assert!(broker.create("table", &configs).is_none());
+    // Each batch is the last one of a producer, so compaction has to keep it.
+    let write = |broker: &mut Broker, producer: i64, records: usize, value: &str| {
+        let options = BatchOptions {
+            producer_id: ProducerId(producer),
+            producer_epoch: ProducerEpoch(0),
+            base_sequence: Sequence(0),
+            ..BatchOptions::default()
+        };
+        let mut builder = BatchBuilder::new(options);
+        for index in 0..records {
+            let key = format!("k{}", index % 10);
+            builder.append(Timestamp(now_ms()), Some(key.as_bytes()), Some(value.as_bytes()), &[]);
+        }
+        assert!(broker.produce("table", builder.build().unwrap()).error_code.is_none());
+    };
+    for producer in 0..40 {
+        write(&mut broker, 1000 + producer, 100, &"v".repeat(1000));
+    }
+    write(&mut broker, 2000, 10, "last");
+    let expected: Vec<(i64, String, String)> =
+        (0..10).map(|key| (4000 + key, format!("k{key}"), "last".to_owned())).collect();
+    until("one value per key", || consume_by_records(&mut broker, "table") == expected);
+    let mut broker = broker.restart(&FAST);
+    assert_eq!(consume_by_records(&mut broker, "table"), expected);
+}
+
+/// A record without a key, which compaction cannot handle, would be accepted, or records of a topic
+/// with only `compact` would be deleted by retention.
+#[test]
+fn a_compacted_topic_refuses_what_it_cannot_keep() {
+    let mut broker = Broker::start(&FAST);
+    assert!(broker.create("table", &[("cleanup.policy", "compact")]).is_none());
+    let mut builder = BatchBuilder::new(BatchOptions::default());
+    builder.append(Timestamp(now_ms()), None, Some(b"v"), &[]);
+    let refused = broker.produce("table", builder.build().unwrap());
+    assert_eq!(refused.error_code, ErrorCode::INVALID_RECORD);
+    assert!(broker.produce("table", batch(&[now_ms()])).error_code.is_none());
+    assert_eq!(broker.delete_records("table", -1).error_code, ErrorCode::POLICY_VIOLATION);
+}

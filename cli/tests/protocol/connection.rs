@@ -1,0 +1,133 @@
+//! Guarantees for a connection, against a real broker process over a raw socket.
+
+use milena_harness::process::broker::{Broker, batch, fetch_request, produce_request};
+use milena_protocol::api::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
+use milena_protocol::api::describe_cluster::DescribeClusterRequest;
+use milena_protocol::api::metadata::{MetadataRequest, MetadataResponse};
+use milena_protocol::codec::Reader;
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::NodeId;
+use milena_protocol::message::Message;
+
+/// Bytes that are not a request would be answered, or crash the broker.
+#[test]
+fn what_is_no_request_closes_the_connection() {
+    let broker = Broker::start(&[]);
+    let frames: [&[u8]; 5] = [
+        &[0xff, 0xff, 0xff, 0xff],
+        &[0x7f, 0xff, 0xff, 0xff],
+        // Key 99; a removed key; Metadata in version 99; a body that ends early.
+        &[0, 0, 0, 10, 0, 99, 0, 0, 0, 0, 0, 1, 0xff, 0xff],
+        &[0, 0, 0, 10, 0, 4, 0, 0, 0, 0, 0, 1, 0xff, 0xff],
+        &[0, 0, 0, 12, 0, 3, 0, 1, 0, 0, 0, 1, 0xff, 0xff, 0x7f, 0xff],
+    ];
+    for frame in frames {
+        let mut connection = broker.process.connect();
+        connection.send_raw(frame);
+        assert_eq!(connection.frame(), None, "{frame:?}");
+    }
+    let mut connection = broker.process.connect();
+    assert!(connection.ask(&ApiVersionsRequest::default(), 0).error_code.is_none());
+}
+
+/// A newer client would not learn which versions the broker supports.
+#[test]
+fn api_versions_of_the_future_are_answered_in_version_0() {
+    let mut broker = Broker::start(&[]);
+    broker.connection.send_raw(&[0, 0, 0, 11, 0, 18, 0, 99, 0, 0, 0, 7, 0xff, 0xff, 0]);
+    let mut frame = Reader::new(broker.connection.frame().unwrap());
+    assert_eq!(&frame.take(4).unwrap()[..], [0, 0, 0, 7]);
+    let response = ApiVersionsResponse::read(&mut frame, 0).unwrap();
+    assert_eq!(response.error_code, ErrorCode::UNSUPPORTED_VERSION);
+    assert_eq!((response.api_keys.len(), response.api_keys[0].max_version), (1, 5));
+    let bad = ApiVersionsRequest { client_software_name: "-bad-".into(), ..software() };
+    let response = broker.connection.ask(&bad, 3);
+    assert_eq!(response.error_code, ErrorCode::INVALID_REQUEST);
+    let response = broker.connection.ask(&software(), 4);
+    // Produce is advertised from version 0, although versions 0 to 2 are refused, as in Kafka.
+    let produce = response.api_keys.iter().find(|api| api.api_key == 0).unwrap();
+    assert_eq!((produce.min_version, produce.max_version), (0, 13));
+    assert!(response.finalized_features.iter().any(|f| &*f.name == "metadata.version"));
+}
+
+fn software() -> ApiVersionsRequest {
+    ApiVersionsRequest {
+        client_software_name: "test".into(),
+        client_software_version: "1.0".into(),
+        ..Default::default()
+    }
+}
+
+/// A client of Kafka 4.4 would continue with a node that has taken over another node's address, or
+/// need a second request on every connection.
+#[test]
+fn a_client_is_told_when_it_reaches_another_node_than_it_means_to() {
+    let mut broker = Broker::start(&[]);
+    let id = broker.connection.ask(&DescribeClusterRequest::default(), 1).cluster_id;
+    let told = |broker: &mut Broker, cluster: Option<&str>, node| {
+        let (cluster_id, node_id) = (cluster.map(Into::into), NodeId(node));
+        let request = ApiVersionsRequest { cluster_id, node_id, ..software() };
+        let answer = broker.connection.ask(&request, 5);
+        assert_eq!(answer.api_keys.is_empty(), !answer.error_code.is_none());
+        answer.error_code
+    };
+    let cases = [
+        (None, -1, ErrorCode::NONE),
+        (Some(&*id), 1, ErrorCode::NONE),
+        (Some(&*id), 2, ErrorCode::REBOOTSTRAP_REQUIRED),
+        (Some("another"), 1, ErrorCode::REBOOTSTRAP_REQUIRED),
+        (Some(&*id), -1, ErrorCode::INVALID_REQUEST),
+        (None, 1, ErrorCode::INVALID_REQUEST),
+        (None, 0, ErrorCode::INVALID_REQUEST),
+    ];
+    for (cluster, node, expected) in cases {
+        assert_eq!(told(&mut broker, cluster, node), expected, "{cluster:?} {node}");
+    }
+    // Behind a load balancer, one address leads to any of the nodes.
+    let mut broker = broker.restart(&["milena.cluster.check.enable=false"]);
+    assert_eq!(told(&mut broker, Some(&id), 2), ErrorCode::NONE);
+    assert_eq!(told(&mut broker, None, 1), ErrorCode::INVALID_REQUEST);
+}
+
+/// A client whose id or topic is not valid UTF-8 would be disconnected without an answer.
+#[test]
+fn text_that_is_not_utf_8_gets_an_answer() {
+    let mut broker = Broker::start(&[]);
+    // ApiVersions 0 of the client "caf\xe9", encoded in Latin-1.
+    let frame = [0, 0, 0, 14, 0, 18, 0, 0, 0, 0, 0, 7, 0, 4, b'c', b'a', b'f', 0xe9];
+    broker.connection.send_raw(&frame);
+    let mut answer = Reader::new(broker.connection.frame().unwrap());
+    assert_eq!(&answer.take(4).unwrap()[..], [0, 0, 0, 7]);
+    assert!(ApiVersionsResponse::read(&mut answer, 0).unwrap().error_code.is_none());
+    // Metadata 1 of the topic "\xe9".
+    let frame = [0, 0, 0, 17, 0, 3, 0, 1, 0, 0, 0, 8, 0xff, 0xff, 0, 0, 0, 1, 0, 1, 0xe9];
+    broker.connection.send_raw(&frame);
+    let mut answer = Reader::new(broker.connection.frame().unwrap());
+    assert_eq!(&answer.take(4).unwrap()[..], [0, 0, 0, 8]);
+    let topic = MetadataResponse::read(&mut answer, 1).unwrap().topics.remove(0);
+    assert_eq!(topic.error_code, ErrorCode::INVALID_TOPIC_EXCEPTION);
+    assert_eq!(topic.name.as_deref(), Some("\u{fffd}"));
+}
+
+/// A client that pipelines requests would mix up the answers.
+#[test]
+fn pipelined_requests_are_answered_in_their_order() {
+    let mut broker = Broker::start(&[]);
+    broker.create("t", &[("flush.messages", "1")]);
+    let connection = &mut broker.connection;
+    // Durable produces wait for the disk and the others do not; the fetch does not wait.
+    for _ in 0..20 {
+        connection.send(&produce_request("t", batch(&[1]), -1), 12);
+        connection.send(&produce_request("t", batch(&[1]), 1), 12);
+        connection.send(&ApiVersionsRequest::default(), 0);
+        connection.send(&fetch_request("t", 0, 0), 12);
+        connection.send(&MetadataRequest::default(), 12);
+    }
+    for round in 0..20 {
+        for kind in 0..5 {
+            let mut frame = Reader::new(connection.frame().unwrap());
+            let expected = connection.sent() - 100 + round * 5 + kind + 1;
+            assert_eq!(frame.take(4).unwrap()[..], expected.to_be_bytes(), "{round} {kind}");
+        }
+    }
+}

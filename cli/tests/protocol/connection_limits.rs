@@ -1,0 +1,235 @@
+//! The resources that connections may use, against a real broker process over raw sockets.
+
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use milena_harness::milena;
+use milena_harness::process::broker::{Broker, batch, create, fetch_request, produce};
+use milena_harness::process::{Connection, Process};
+use milena_harness::rest_client::Rest;
+use milena_protocol::api::api_versions::ApiVersionsRequest;
+use milena_protocol::api::metadata::MetadataRequest;
+use milena_protocol::ids::Timestamp;
+use milena_protocol::record::{BatchBuilder, BatchOptions, Compression};
+
+/// The idle timeout that the tests set, in milliseconds.
+const IDLE_MS: u64 = 300;
+
+fn resident_kib(process: &Process) -> u64 {
+    status_kib(process, "VmRSS:")
+}
+
+/// The largest resident memory so far.
+fn peak_kib(process: &Process) -> u64 {
+    status_kib(process, "VmHWM:")
+}
+
+fn status_kib(process: &Process, name: &str) -> u64 {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", process.id())).unwrap();
+    let line = status.lines().find_map(|line| line.strip_prefix(name)).unwrap();
+    line.trim().split(' ').next().unwrap().parse().unwrap()
+}
+
+fn assert_serves(process: &Process) {
+    let answer = process.connect().ask(&ApiVersionsRequest::default(), 0);
+    assert!(answer.error_code.is_none());
+}
+
+/// Connections that announce large frames without sending them would use up the memory.
+#[test]
+fn announced_bytes_cost_nothing() {
+    // The backlog has room for all connections at once.
+    let broker = Broker::start(&["socket.listen.backlog.size=1000"]);
+    let before = resident_kib(&broker.process);
+    let connections: Vec<Connection> = (0..500)
+        .map(|_| {
+            let mut connection = broker.process.connect();
+            connection.send_raw(&90_000_000i32.to_be_bytes());
+            connection.send_raw(&[0; 100]);
+            connection
+        })
+        .collect();
+    assert_serves(&broker.process);
+    let grown = resident_kib(&broker.process).saturating_sub(before);
+    assert!(grown < 40 * 1024, "{grown} KiB for {} connections", connections.len());
+}
+
+/// A compressed batch of a few kilobytes would need a hundred megabytes of memory, whether it holds
+/// one record or many, and whether it is recompressed or not.
+#[test]
+fn a_batch_that_expands_is_looked_at_piece_by_piece() {
+    let mut broker = Broker::start(&[]);
+    broker.create("kept", &[]);
+    broker.create("changed", &[("compression.type", "gzip")]);
+    broker.produce("kept", batch(&[1]));
+    let before = peak_kib(&broker.process);
+    for (records, value_bytes) in [(1, 100 << 20), (1000, 100 << 10)] {
+        let options = BatchOptions { compression: Compression::Zstd, ..Default::default() };
+        let mut builder = BatchBuilder::new(options);
+        let value = vec![0; value_bytes];
+        for _ in 0..records {
+            builder.append(Timestamp(1), None, Some(&value), &[]);
+        }
+        let batch = builder.build().unwrap();
+        assert!(batch.len() < 100_000, "{}", batch.len());
+        for topic in ["kept", "changed"] {
+            let answer = broker.produce(topic, batch.clone());
+            assert!(answer.error_code.is_none(), "{answer:?}");
+        }
+        // A lookup by time decompresses the batch again.
+        assert_eq!(broker.list("kept", 1).offset.0, 0);
+    }
+    let grown = peak_kib(&broker.process) - before;
+    assert!(grown < 40 * 1024, "{grown} KiB");
+}
+
+/// Readers over HTTP would each need the memory for a whole decompressed batch.
+#[test]
+fn pages_of_a_batch_that_expands_do_not_pile_up() {
+    let rest = Rest::start();
+    let mut connection = rest.process.connect();
+    let record_batch = |records: usize, value_bytes: usize| {
+        let options = BatchOptions { compression: Compression::Zstd, ..Default::default() };
+        let mut builder = BatchBuilder::new(options);
+        let value = vec![0; value_bytes];
+        for _ in 0..records {
+            builder.append(Timestamp(1), None, Some(&value), &[]);
+        }
+        builder.build().unwrap()
+    };
+    for (topic, records, value_bytes) in
+        [("many", 1000, 58_000), ("large", 1, 4 << 20), ("endless", 1, 58_000_000)]
+    {
+        create(&mut connection, topic, 1, &[]);
+        let answer = produce(&mut connection, topic, record_batch(records, value_bytes), -1);
+        assert!(answer.error_code.is_none(), "{answer:?}");
+    }
+    let path = |topic: &str| rest.at(&format!("/topics/{topic}/partitions/0/records"));
+    assert_eq!(rest.get(&path("large")).0, 200);
+    let (status, said) = rest.get(&path("endless"));
+    assert_eq!(status, 500);
+    assert!(said["message"].as_str().unwrap().contains("continue at 1"), "{said}");
+    let before = peak_kib(&rest.process);
+    std::thread::scope(|scope| {
+        for reader in 0..40 {
+            let (rest, path) = (&rest, path(if reader % 8 == 0 { "large" } else { "many" }));
+            scope.spawn(move || {
+                let status = rest.call("GET", &path, "").status;
+                // A large record waits for memory, up to a time limit.
+                assert!(status == 200 || (status == 503 && path.contains("large")), "{status}");
+            });
+        }
+    });
+    let grown = peak_kib(&rest.process) - before;
+    assert!(grown < 200 * 1024, "{grown} KiB");
+}
+
+/// A client that sends requests and never reads would fill the memory with its answers.
+#[test]
+fn unread_answers_do_not_pile_up() {
+    let mut broker = Broker::start(&[]);
+    create(&mut broker.connection, "wide", 100, &[]);
+    broker.create("t", &[]);
+    broker.produce("t", batch(&[1; 20_000]));
+    let before = resident_kib(&broker.process);
+    let stalled: Vec<Connection> = (0..4)
+        .map(|_| {
+            let mut connection = broker.process.connect();
+            // Some megabytes of requests for a gigabyte of answers.
+            while connection.send_unless_full(&MetadataRequest::default(), 12)
+                && connection.send_unless_full(&fetch_request("t", 0, 0), 12)
+            {}
+            connection
+        })
+        .collect();
+    assert_serves(&broker.process);
+    let grown = resident_kib(&broker.process).saturating_sub(before);
+    assert!(grown < 40 * 1024, "{grown} KiB for {} connections", stalled.len());
+}
+
+/// Useless connections would stay open for ever: idle ones, ones stuck within a frame, and ones
+/// whose client reads nothing.
+#[test]
+fn connections_without_progress_are_closed() {
+    let mut broker = Broker::start(&[&format!("connections.max.idle.ms={IDLE_MS}")]);
+    let mut silent = broker.process.connect();
+    let mut half = broker.process.connect();
+    half.send_raw(&[0, 0, 1, 0, 0, 18]);
+    let mut served = broker.process.connect();
+    assert!(served.ask(&ApiVersionsRequest::default(), 0).error_code.is_none());
+    let began = Instant::now();
+    for connection in [&mut silent, &mut half, &mut served, &mut broker.connection] {
+        assert_eq!(connection.frame(), None);
+    }
+    assert!(began.elapsed() < Duration::from_secs(10));
+    assert_serves(&broker.process);
+}
+
+/// A connection in use would be closed as idle.
+#[test]
+fn connections_in_use_stay() {
+    let broker = Broker::start(&[&format!("connections.max.idle.ms={IDLE_MS}")]);
+    broker.process.connect().work_for(Duration::from_millis(3 * IDLE_MS));
+}
+
+/// New clients would get no answer while idle connections use up the limit.
+#[test]
+fn silent_connections_make_room_for_new_clients() {
+    let mut broker = Broker::start(&["max.connections=3"]);
+    let mut old = broker.process.connect();
+    assert!(old.ask(&ApiVersionsRequest::default(), 0).error_code.is_none());
+    let mut newer = broker.process.connect();
+    newer.work_for(Duration::from_millis(100));
+    let mut clients = Vec::new();
+    for closed in [&mut broker.connection, &mut old] {
+        let mut client = broker.process.connect();
+        assert!(client.ask(&ApiVersionsRequest::default(), 0).error_code.is_none());
+        assert_eq!(closed.frame(), None);
+        clients.push(client);
+    }
+    assert!(newer.ask(&ApiVersionsRequest::default(), 0).error_code.is_none());
+}
+
+/// With a low limit on open files, clients would be refused, or use up the files that logs need.
+#[test]
+fn few_descriptors_serve_many_clients_and_logs() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut limited = Command::new("sh");
+    limited.args(["-c", "ulimit -n 256 && exec \"$0\" \"$@\"", milena()]);
+    let process = Process::launch(limited, directory.path(), &[]);
+    let mut clients = Vec::new();
+    for number in 0..300 {
+        let mut client = process.connect();
+        if number % 100 == 0 {
+            let topic = number.to_string();
+            assert!(create(&mut client, &topic, 100, &[]).is_none());
+            assert!(produce(&mut client, &topic, batch(&[1]), -1).error_code.is_none());
+        }
+        assert!(client.ask(&ApiVersionsRequest::default(), 0).error_code.is_none(), "{number}");
+        clients.push(client);
+    }
+}
+
+/// New clients of HTTP would wait in silence while idle connections have all places.
+#[test]
+fn idle_http_connections_make_room_for_new_clients() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut limited = Command::new("sh");
+    // Leaves HTTP 16 connections.
+    limited.args(["-c", "ulimit -n 256 && exec \"$0\" \"$@\"", milena()]);
+    let process =
+        Process::launch(limited, directory.path(), &["http.listeners=http://127.0.0.1:0"]);
+    let address = process.http.clone().expect("the screen names the HTTP address");
+    let mut clients = Vec::new();
+    for number in 0..40 {
+        let mut client = TcpStream::connect(&address).expect("the broker listens");
+        client.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
+        client.write_all(b"GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
+        let mut status = [0; 15];
+        client.read_exact(&mut status).unwrap_or_else(|error| panic!("client {number}: {error}"));
+        assert_eq!(&status, b"HTTP/1.1 200 OK", "client {number}");
+        clients.push(client);
+    }
+}

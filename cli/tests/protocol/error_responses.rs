@@ -1,0 +1,537 @@
+//! Every refusal can be encoded: sends a request that must be refused for every advertised API in
+//! every version, and expects an answer instead of a closed connection.
+
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+
+use bytes::Bytes;
+use milena_harness::process;
+use milena_harness::process::Connection;
+use milena_harness::process::broker::Broker;
+use milena_protocol::api::*;
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::{NodeId, PartitionIndex};
+use milena_protocol::message::{Message, Versions};
+
+/// An id, a name and a topic that do not exist.
+const UNKNOWN: &str = "unknown";
+/// Any type, operation or permission in a filter for access control entries.
+const ANY: i8 = 1;
+
+/// Sends requests for every API.
+struct ApiProber {
+    connection: Connection,
+    advertised: BTreeMap<i16, Versions>,
+    asked: Vec<i16>,
+}
+
+impl ApiProber {
+    fn new(broker: &Broker) -> Self {
+        let mut connection = broker.process.connect();
+        let request = api_versions::ApiVersionsRequest::default();
+        let told = connection.ask(&request, 0).api_keys.into_iter();
+        let versions = |min, max| Versions { min, max };
+        let advertised = told.map(|it| (it.api_key, versions(it.min_version, it.max_version)));
+        Self { connection, advertised: advertised.collect(), asked: Vec::new() }
+    }
+
+    /// Sends a request in every version, and returns the answers in debug format.
+    fn ask<R>(&mut self, fill: impl Fn(&mut R, i16)) -> Vec<String>
+    where
+        R: Request<Response: Debug> + Default,
+    {
+        let advertised = self.advertised[&R::KEY.number()];
+        // Produce is advertised in versions that are not served.
+        let versions = advertised.min.max(R::VERSIONS.min)..=advertised.max;
+        self.asked.push(R::KEY.number());
+        let ask = |version| {
+            let mut request = R::default();
+            fill(&mut request, version);
+            println!("{:?} {version}", R::KEY);
+            format!("{:?}", self.connection.ask(&request, version))
+        };
+        versions.map(ask).collect()
+    }
+
+    /// Sends a request that must be refused in every version.
+    fn refused<R>(&mut self, fill: impl Fn(&mut R, i16))
+    where
+        R: Request<Response: Debug> + Default,
+    {
+        for answer in self.ask(fill) {
+            let mut codes = answer.split("error_code: ").skip(1);
+            let is_refused = codes.any(|code| !code.starts_with("NONE"));
+            assert!(is_refused, "{:?} must be refused: {answer}", R::KEY);
+        }
+    }
+
+    fn ask_everything(&mut self) {
+        self.ask_about_groups();
+        self.ask_about_share_and_streams_groups();
+        self.ask_about_share_states();
+        self.ask_about_transactions();
+        self.ask_about_logs();
+        self.ask_administration();
+        self.ask_about_users();
+        let advertised: Vec<i16> = self.advertised.keys().copied().collect();
+        self.asked.sort_unstable();
+        assert_eq!(self.asked, advertised, "an advertised API is not tested");
+    }
+
+    fn ask_about_groups(&mut self) {
+        self.refused::<join_group::JoinGroupRequest>(|it, _| {
+            it.group_id = UNKNOWN.into();
+            it.session_timeout_ms = 1;
+        });
+        self.refused::<sync_group::SyncGroupRequest>(|it, _| it.group_id = UNKNOWN.into());
+        self.refused::<heartbeat::HeartbeatRequest>(|it, _| it.group_id = UNKNOWN.into());
+        self.refused::<leave_group::LeaveGroupRequest>(|it, _| {
+            it.group_id = UNKNOWN.into();
+            it.members = vec![Default::default()];
+        });
+        self.refused::<offset_commit::OffsetCommitRequest>(|it, _| {
+            it.topics = vec![Default::default()];
+            it.topics[0].partitions = vec![Default::default()];
+        });
+        self.refused::<consumer_group_heartbeat::ConsumerGroupHeartbeatRequest>(|it, _| {
+            it.group_id = UNKNOWN.into();
+            it.member_epoch = 1;
+        });
+        self.refused::<consumer_group_describe::ConsumerGroupDescribeRequest>(|it, _| {
+            it.group_ids = vec![UNKNOWN.into()];
+        });
+        self.refused::<offset_delete::OffsetDeleteRequest>(|it, _| it.group_id = UNKNOWN.into());
+        self.refused::<delete_groups::DeleteGroupsRequest>(|it, _| {
+            it.groups_names = vec![UNKNOWN.into()];
+        });
+        // For most unknown groups, these return an empty description instead of an error.
+        self.ask::<describe_groups::DescribeGroupsRequest>(|it, _| {
+            it.groups = vec![UNKNOWN.into()];
+        });
+        self.ask::<list_groups::ListGroupsRequest>(|_, _| {});
+        self.ask::<offset_fetch::OffsetFetchRequest>(|it, version| {
+            it.group_id = UNKNOWN.into();
+            it.topics = Some(vec![Default::default()]);
+            it.topics.as_mut().unwrap()[0].partition_indexes = vec![PartitionIndex(0)];
+            if version >= 8 {
+                it.groups = vec![Default::default(); 2];
+                it.groups[0].topics = Some(vec![Default::default()]);
+            }
+        });
+    }
+
+    fn ask_about_share_and_streams_groups(&mut self) {
+        self.refused::<share_group_heartbeat::ShareGroupHeartbeatRequest>(|it, _| {
+            it.group_id = UNKNOWN.into();
+            it.member_epoch = 1;
+        });
+        self.refused::<share_group_describe::ShareGroupDescribeRequest>(|it, _| {
+            it.group_ids = vec![UNKNOWN.into()];
+        });
+        self.refused::<share_fetch::ShareFetchRequest>(|_, _| {});
+        self.refused::<share_acknowledge::ShareAcknowledgeRequest>(|_, _| {});
+        self.ask::<describe_share_group_offsets::DescribeShareGroupOffsetsRequest>(|it, _| {
+            it.groups = vec![Default::default()];
+            it.groups[0].group_id = UNKNOWN.into();
+        });
+        self.refused::<alter_share_group_offsets::AlterShareGroupOffsetsRequest>(|_, _| {});
+        self.refused::<delete_share_group_offsets::DeleteShareGroupOffsetsRequest>(|it, _| {
+            it.group_id = UNKNOWN.into();
+        });
+        self.refused::<streams_group_heartbeat::StreamsGroupHeartbeatRequest>(|it, _| {
+            it.group_id = UNKNOWN.into();
+            it.member_epoch = 1;
+        });
+        self.refused::<streams_group_describe::StreamsGroupDescribeRequest>(|it, _| {
+            it.group_ids = vec![UNKNOWN.into()];
+        });
+        self.refused::<
+            streams_group_topology_description_update::StreamsGroupTopologyDescriptionUpdateRequest,
+        >(|it, _| it.group_id = UNKNOWN.into());
+    }
+
+    fn ask_about_share_states(&mut self) {
+        self.refused::<initialize_share_group_state::InitializeShareGroupStateRequest>(|it, _| {
+            it.group_id = UNKNOWN.into();
+            it.topics = vec![Default::default()];
+            it.topics[0].partitions = vec![Default::default()];
+        });
+        self.refused::<read_share_group_state::ReadShareGroupStateRequest>(|it, _| {
+            it.group_id = UNKNOWN.into();
+            it.topics = vec![Default::default()];
+            it.topics[0].partitions = vec![Default::default()];
+        });
+        self.refused::<write_share_group_state::WriteShareGroupStateRequest>(|it, _| {
+            it.group_id = UNKNOWN.into();
+            it.topics = vec![Default::default()];
+            it.topics[0].partitions = vec![Default::default()];
+        });
+        // There is nothing to delete, but perhaps a coordinator.
+        self.ask::<delete_share_group_state::DeleteShareGroupStateRequest>(|it, _| {
+            it.group_id = UNKNOWN.into();
+            it.topics = vec![Default::default()];
+            it.topics[0].partitions = vec![Default::default()];
+        });
+        self.refused::<read_share_group_state_summary::ReadShareGroupStateSummaryRequest>(
+            |it, _| {
+                it.group_id = UNKNOWN.into();
+                it.topics = vec![Default::default()];
+                it.topics[0].partitions = vec![Default::default()];
+            },
+        );
+    }
+
+    fn ask_about_transactions(&mut self) {
+        self.refused::<init_producer_id::InitProducerIdRequest>(|it, _| {
+            it.transactional_id = Some("".into());
+        });
+        self.refused::<add_partitions_to_txn::AddPartitionsToTxnRequest>(|it, version| {
+            let topic = add_partitions_to_txn::AddPartitionsToTxnTopic {
+                name: UNKNOWN.into(),
+                partitions: vec![PartitionIndex(0)],
+            };
+            it.v3_and_below_topics = vec![topic.clone()];
+            if version >= 4 {
+                it.transactions = vec![Default::default()];
+                it.transactions[0].topics = vec![topic];
+            }
+        });
+        self.refused::<add_offsets_to_txn::AddOffsetsToTxnRequest>(|it, _| {
+            it.transactional_id = UNKNOWN.into();
+        });
+        self.refused::<end_txn::EndTxnRequest>(|it, _| it.transactional_id = UNKNOWN.into());
+        self.refused::<write_txn_markers::WriteTxnMarkersRequest>(|it, _| {
+            it.markers = vec![Default::default()];
+            it.markers[0].topics = vec![Default::default()];
+            it.markers[0].topics[0].partition_indexes = vec![PartitionIndex(0)];
+        });
+        self.refused::<describe_transactions::DescribeTransactionsRequest>(|it, _| {
+            it.transactional_ids = vec![UNKNOWN.into()];
+        });
+        self.refused::<txn_offset_commit::TxnOffsetCommitRequest>(|it, _| {
+            it.transactional_id = UNKNOWN.into();
+            it.group_id = UNKNOWN.into();
+            it.topics = vec![Default::default()];
+            it.topics[0].partitions = vec![Default::default()];
+        });
+        self.refused::<describe_producers::DescribeProducersRequest>(|it, _| {
+            it.topics = vec![Default::default()];
+            it.topics[0].partition_indexes = vec![PartitionIndex(0)];
+        });
+        self.ask::<list_transactions::ListTransactionsRequest>(|it, _| {
+            it.transactional_id_pattern = Some("(".into());
+        });
+    }
+
+    fn ask_about_logs(&mut self) {
+        self.refused::<produce::ProduceRequest>(|it, _| {
+            it.acks = -1;
+            it.topic_data = vec![Default::default()];
+            it.topic_data[0].partition_data = vec![Default::default()];
+        });
+        self.refused::<fetch::FetchRequest>(|it, _| {
+            it.topics = vec![Default::default()];
+            it.topics[0].partitions = vec![Default::default()];
+        });
+        self.refused::<list_offsets::ListOffsetsRequest>(|it, _| {
+            it.topics = vec![Default::default()];
+            it.topics[0].partitions = vec![Default::default()];
+        });
+        self.refused::<offset_for_leader_epoch::OffsetForLeaderEpochRequest>(|it, _| {
+            it.topics = vec![Default::default()];
+            it.topics[0].partitions = vec![Default::default()];
+        });
+        self.refused::<delete_records::DeleteRecordsRequest>(|it, _| {
+            it.topics = vec![Default::default()];
+            it.topics[0].partitions = vec![Default::default()];
+        });
+        self.ask::<describe_log_dirs::DescribeLogDirsRequest>(|_, _| {});
+        self.refused::<alter_replica_log_dirs::AlterReplicaLogDirsRequest>(|it, _| {
+            it.dirs = vec![Default::default()];
+            it.dirs[0].path = "/no/directory/of/this/broker".into();
+            it.dirs[0].topics = vec![Default::default()];
+            it.dirs[0].topics[0].name = UNKNOWN.into();
+            it.dirs[0].topics[0].partitions = vec![PartitionIndex(0)];
+        });
+    }
+
+    fn ask_administration(&mut self) {
+        self.ask::<get_telemetry_subscriptions::GetTelemetrySubscriptionsRequest>(|_, _| {});
+        self.refused::<push_telemetry::PushTelemetryRequest>(|_, _| {});
+        self.refused::<metadata::MetadataRequest>(|it, _| {
+            it.topics = Some(vec![Default::default()]);
+            it.topics.as_mut().unwrap()[0].name = Some("no name".into());
+        });
+        self.refused::<create_topics::CreateTopicsRequest>(|it, _| {
+            it.topics = vec![Default::default()];
+        });
+        self.refused::<delete_topics::DeleteTopicsRequest>(|it, _| {
+            it.topic_names = vec![UNKNOWN.into()];
+            it.topics = vec![Default::default()];
+        });
+        self.refused::<create_partitions::CreatePartitionsRequest>(|it, _| {
+            it.topics = vec![Default::default()];
+        });
+        self.refused::<describe_configs::DescribeConfigsRequest>(|it, _| {
+            it.resources = vec![Default::default()];
+        });
+        self.refused::<alter_configs::AlterConfigsRequest>(|it, _| {
+            it.resources = vec![Default::default()];
+        });
+        self.refused::<incremental_alter_configs::IncrementalAlterConfigsRequest>(|it, _| {
+            it.resources = vec![Default::default()];
+        });
+        self.refused::<alter_partition_reassignments::AlterPartitionReassignmentsRequest>(
+            |it, _| {
+                it.topics = vec![Default::default()];
+                it.topics[0].partitions = vec![Default::default()];
+            },
+        );
+        self.refused::<unregister_broker::UnregisterBrokerRequest>(|it, _| {
+            it.broker_id = NodeId(9)
+        });
+        self.refused::<unregister_controller::UnregisterControllerRequest>(|it, _| {
+            it.controller_id = NodeId(9)
+        });
+        let another = || Some("another cluster".into());
+        self.refused::<add_raft_voter::AddRaftVoterRequest>(|it, _| it.cluster_id = another());
+        self.refused::<remove_raft_voter::RemoveRaftVoterRequest>(|it, _| {
+            it.cluster_id = another();
+        });
+        self.refused::<elect_leaders::ElectLeadersRequest>(|it, _| {
+            it.topic_partitions = Some(vec![Default::default()]);
+            it.topic_partitions.as_mut().unwrap()[0].partitions = vec![PartitionIndex(0)];
+        });
+        self.refused::<update_features::UpdateFeaturesRequest>(|it, _| {
+            it.feature_updates = vec![Default::default()];
+        });
+        self.refused::<describe_quorum::DescribeQuorumRequest>(|it, _| {
+            it.topics = vec![Default::default()];
+            it.topics[0].partitions = vec![Default::default()];
+        });
+        self.refused::<describe_topic_partitions::DescribeTopicPartitionsRequest>(|it, _| {
+            it.topics = vec![Default::default()];
+        });
+        // Version 0 has only groups, and every group has a coordinator.
+        self.ask::<find_coordinator::FindCoordinatorRequest>(|it, _| {
+            it.key_type = 9;
+            it.coordinator_keys = vec![UNKNOWN.into()];
+        });
+        self.ask::<describe_cluster::DescribeClusterRequest>(|it, _| it.endpoint_type = 9);
+        self.ask::<list_config_resources::ListConfigResourcesRequest>(|it, _| {
+            it.resource_types = vec![99];
+        });
+        self.ask::<list_partition_reassignments::ListPartitionReassignmentsRequest>(|_, _| {});
+        self.ask::<api_versions::ApiVersionsRequest>(|_, _| {});
+    }
+
+    /// Without an authorizer and without log-in.
+    fn ask_about_users(&mut self) {
+        self.refused::<sasl_handshake::SaslHandshakeRequest>(|_, _| {});
+        self.refused::<sasl_authenticate::SaslAuthenticateRequest>(|_, _| {});
+        self.refused::<describe_acls::DescribeAclsRequest>(|it, _| {
+            (it.resource_type_filter, it.operation, it.permission_type) = (ANY, ANY, ANY);
+        });
+        self.refused::<create_acls::CreateAclsRequest>(|it, _| {
+            it.creations = vec![Default::default()];
+            let entry = &mut it.creations[0];
+            (entry.resource_type, entry.operation, entry.permission_type) = (2, 3, 3);
+            (entry.resource_name, entry.principal) = (UNKNOWN.into(), "User:unknown".into());
+            entry.host = "*".into();
+        });
+        self.refused::<delete_acls::DeleteAclsRequest>(|it, _| {
+            it.filters = vec![Default::default()];
+            let filter = &mut it.filters[0];
+            (filter.resource_type_filter, filter.operation) = (ANY, ANY);
+            filter.permission_type = ANY;
+        });
+        self.refused::<create_delegation_token::CreateDelegationTokenRequest>(|_, _| {});
+        self.refused::<renew_delegation_token::RenewDelegationTokenRequest>(|_, _| {});
+        self.refused::<expire_delegation_token::ExpireDelegationTokenRequest>(|_, _| {});
+        self.refused::<describe_delegation_token::DescribeDelegationTokenRequest>(|_, _| {});
+        self.ask::<describe_client_quotas::DescribeClientQuotasRequest>(|it, _| {
+            it.components = vec![Default::default()];
+        });
+        self.refused::<alter_client_quotas::AlterClientQuotasRequest>(|it, _| {
+            it.entries = vec![Default::default()];
+        });
+        self.refused::<describe_user_scram_credentials::DescribeUserScramCredentialsRequest>(
+            |it, _| {
+                it.users = Some(vec![Default::default()]);
+                it.users.as_mut().unwrap()[0].name = UNKNOWN.into();
+            },
+        );
+        self.refused::<alter_user_scram_credentials::AlterUserScramCredentialsRequest>(|it, _| {
+            it.deletions = vec![Default::default()];
+            (it.deletions[0].name, it.deletions[0].mechanism) = (UNKNOWN.into(), 1);
+        });
+    }
+}
+
+/// A client would see a closed connection instead of the reason, because an answer leaves a field
+/// empty that may not be null in its version.
+#[test]
+fn what_is_refused_can_be_said_in_every_version() {
+    // Requests of quorum members are served by another listener.
+    let broker = Broker::start(&[
+        "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
+        "controller.listener.names=CONTROLLER",
+    ]);
+    // First without the internal topics of the coordinators, then with them.
+    ApiProber::new(&broker).ask_everything();
+    let mut asker = ApiProber::new(&broker);
+    for key_type in [0, 1] {
+        let keys = vec![UNKNOWN.into()];
+        let request = find_coordinator::FindCoordinatorRequest {
+            key_type,
+            coordinator_keys: keys,
+            ..Default::default()
+        };
+        let found = asker.connection.ask(&request, 4).coordinators;
+        assert_eq!(found[0].error_code, ErrorCode::NONE);
+    }
+    asker.ask_everything();
+}
+
+/// Classic members of librdkafka could not join a group of the consumer protocol.
+#[test]
+fn a_consumer_group_tells_a_classic_newcomer_its_id() {
+    let broker = Broker::start(&[]);
+    let mut asker = ApiProber::new(&broker);
+    let request = find_coordinator::FindCoordinatorRequest {
+        coordinator_keys: vec![UNKNOWN.into()],
+        ..Default::default()
+    };
+    asker.connection.ask(&request, 4);
+    let request = consumer_group_heartbeat::ConsumerGroupHeartbeatRequest {
+        group_id: UNKNOWN.into(),
+        member_id: "member".into(),
+        rebalance_timeout_ms: 30_000,
+        subscribed_topic_names: Some(Vec::new()),
+        topic_partitions: Some(Vec::new()),
+        ..Default::default()
+    };
+    assert_eq!(asker.connection.ask(&request, 1).error_code, ErrorCode::NONE);
+    for version in 4..=join_group::JoinGroupRequest::VERSIONS.max {
+        let protocol = join_group::JoinGroupRequestProtocol {
+            name: "range".into(),
+            // Version 0, no topics, no user data.
+            metadata: Bytes::from_static(&[0, 0, 0, 0, 0, 0, 0xff, 0xff, 0xff, 0xff]),
+        };
+        let request = join_group::JoinGroupRequest {
+            group_id: UNKNOWN.into(),
+            session_timeout_ms: 30_000,
+            rebalance_timeout_ms: 30_000,
+            protocol_type: "consumer".into(),
+            protocols: vec![protocol],
+            ..Default::default()
+        };
+        let told = asker.connection.ask(&request, version);
+        assert_eq!(told.error_code, ErrorCode::MEMBER_ID_REQUIRED, "{version}");
+    }
+}
+
+/// A topic to create: name, partitions and replication factor.
+fn new_topic(name: &str, partitions: i32, replicas: i16) -> create_topics::CreateTopicsTopic {
+    create_topics::CreateTopicsTopic {
+        name: name.into(),
+        num_partitions: partitions,
+        replication_factor: replicas,
+        ..Default::default()
+    }
+}
+
+/// A topic to create with explicit replicas for each partition.
+fn placed_topic(assignments: &[(i32, &[i32])]) -> create_topics::CreateTopicsTopic {
+    let assignment = |(partition, replicas): &(i32, &[i32])| {
+        let broker_ids = replicas.iter().copied().map(NodeId).collect();
+        create_topics::CreateTopicsReplicaAssignment {
+            partition_index: PartitionIndex(*partition),
+            broker_ids,
+        }
+    };
+    create_topics::CreateTopicsTopic {
+        assignments: assignments.iter().map(assignment).collect(),
+        ..new_topic("placed", -1, -1)
+    }
+}
+
+/// Scripts that match Kafka's error messages would break, and users could not search for them.
+#[test]
+fn errors_contain_the_words_of_kafka() {
+    let mut broker = Broker::start(&[]);
+    for name in ["t", "dot.ted"] {
+        assert!(broker.create(name, &[]).is_none());
+    }
+    let long = "x".repeat(250);
+    let mut told = Vec::new();
+    for (topic, words) in [
+        (new_topic("t", 1, 1), "Topic 't' already exists."),
+        (new_topic("", 1, 1), "Topic name is invalid: the empty string is not allowed"),
+        (new_topic("..", 1, 1), "Topic name is invalid: '..' is not allowed"),
+        (new_topic("a b", 1, 1), "'a b' contains one or more characters other than ASCII"),
+        (new_topic(&long, 1, 1), "is longer than the max allowed length 249"),
+        (new_topic("dot_ted", 1, 1), "Topic 'dot_ted' collides with existing topic: dot.ted"),
+        (new_topic("__cluster_metadata", 1, 1), "Creation of internal topic"),
+        (new_topic("n", 0, 1), "Number of partitions was set to an invalid non-positive value."),
+        (new_topic("n", 1, 0), "Replication factor must be larger than 0, or -1 to use the"),
+        (new_topic("n", 1, 3), "Unable to replicate the partition 3 time(s): The target"),
+        (new_topic("n", 10_001, 1), "Excessively large number of partitions per request."),
+        (placed_topic(&[(0, &[])]), "assignment includes an empty replica list."),
+        (placed_topic(&[(0, &[9])]), "includes broker 9, but no such broker is registered."),
+        (placed_topic(&[(0, &[1, 1])]), "includes the broker 1 more than once."),
+        (placed_topic(&[(1, &[1])]), "should be a consecutive 0-based integer sequence"),
+        (placed_topic(&[(0, &[1]), (0, &[1])]), "Found multiple manual partition assignments for"),
+    ] {
+        let request = create_topics::CreateTopicsRequest {
+            topics: vec![topic],
+            timeout_ms: 10_000,
+            ..Default::default()
+        };
+        told.push((format!("{:?}", broker.connection.ask(&request, 7)), words));
+    }
+    for (topic, count, words) in [
+        ("t", 1, "Topic already has 1 partition(s)."),
+        ("t", 0, "The topic t currently has 1 partition(s); 0 would not be an increase."),
+        ("absent", 2, "This server does not host this topic-partition."),
+    ] {
+        let request = create_partitions::CreatePartitionsRequest {
+            topics: vec![create_partitions::CreatePartitionsTopic {
+                name: topic.into(),
+                count,
+                ..Default::default()
+            }],
+            timeout_ms: 10_000,
+            ..Default::default()
+        };
+        told.push((format!("{:?}", broker.connection.ask(&request, 3)), words));
+    }
+    for (feature, level, upgrade_type, words) in [
+        ("no.such", 1, 1, "Invalid update version 1 for feature no.such."),
+        ("group.version", 9, 1, "only supports versions 0-1"),
+        ("group.version", 0, 1, "Can't downgrade the version of this feature without setting the"),
+        ("metadata.version", 7, 2, "Unsupported metadata.version downgrade from 33 to 7."),
+    ] {
+        let request = update_features::UpdateFeaturesRequest {
+            feature_updates: vec![update_features::UpdateFeaturesUpdate {
+                feature: feature.into(),
+                max_version_level: level,
+                upgrade_type,
+                ..Default::default()
+            }],
+            ..Default::default()
+        };
+        for version in [1, 2] {
+            let answer = broker.connection.ask(&request, version);
+            // Nothing is changed, and the error of the whole request has the reason.
+            assert_eq!(answer.error_code, ErrorCode::INVALID_UPDATE_VERSION);
+            assert_eq!(answer.results, []);
+            told.push((format!("{answer:?}"), words));
+        }
+    }
+    let large = broker.produce("t", process::broker::large(2_000_000));
+    told.push((format!("{large:?}"), "larger than the max message size the server will accept"));
+    for (answer, words) in told {
+        assert!(answer.contains(words), "{words:?} is not in {answer}");
+    }
+}

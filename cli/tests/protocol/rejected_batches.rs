@@ -1,0 +1,220 @@
+//! Idempotent producers that have several batches under way when one of them is refused for now.
+
+use std::io::{self, Read, Write};
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{self, Receiver, Sender};
+use std::time::Duration;
+
+use milena_harness::process::Connection;
+use milena_harness::process::broker::{
+    Broker, alter, batch, create_replicated, idempotent, list, now_ms, produce, until,
+};
+use milena_harness::process::cluster::{Cluster, FindBy, topic};
+use milena_protocol::api::ApiKey;
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::{NodeId, Offset};
+use rdkafka::ClientConfig;
+use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
+
+/// The topic whose batches are refused for a while.
+const STRICT: &str = "strict";
+/// A topic that takes all batches.
+const OTHER: &str = "other";
+/// The broker that leads both.
+const LEADER: i32 = 2;
+const TOPIC_RESOURCE: i8 = 2;
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// A cluster in which both topics have two replicas, one of them on a broker that is down.
+fn cluster_with_one_copy() -> (Cluster, Connection) {
+    let mut cluster = Cluster::split(1, 2, FindBy::Voters, &[]);
+    cluster.until_live(&[2, 3]);
+    let mut connection = cluster.node(LEADER).connect();
+    for name in [STRICT, OTHER] {
+        let settings = [("min.insync.replicas", "1")];
+        assert!(create_replicated(&mut connection, name, 1, 2, &settings).is_none());
+    }
+    cluster.node(3).kill();
+    for name in [STRICT, OTHER] {
+        until("one broker has the only copy", || {
+            let partitions = topic(&mut connection, name).partitions;
+            partitions.first().is_some_and(|partition| partition.isr_nodes == [NodeId(LEADER)])
+        });
+    }
+    (cluster, connection)
+}
+
+/// Sets `min.insync.replicas` of the strict topic, and waits until its batches get this answer.
+fn require_copies(connection: &mut Connection, copies: &str, answer: ErrorCode) {
+    let settings = [("min.insync.replicas", copies)];
+    assert!(alter(connection, TOPIC_RESOURCE, STRICT, &settings).is_none());
+    until("the setting holds", || {
+        produce(connection, STRICT, batch(&[now_ms()]), -1).error_code == answer
+    });
+}
+
+/// A producer would take the gap for a fault and begin a new epoch, or one that has given the
+/// refused batch up would never learn of the gap.
+#[test]
+fn batches_behind_a_refused_one_get_its_error_once() {
+    let (_cluster, mut connection) = cluster_with_one_copy();
+    let send = |connection: &mut Connection, sequence| {
+        produce(connection, STRICT, idempotent(7, 0, sequence), -1).error_code
+    };
+    assert_eq!(send(&mut connection, 0), ErrorCode::NONE);
+    require_copies(&mut connection, "2", ErrorCode::NOT_ENOUGH_REPLICAS);
+    assert_eq!(send(&mut connection, 1), ErrorCode::NOT_ENOUGH_REPLICAS);
+    require_copies(&mut connection, "1", ErrorCode::NONE);
+    for sequence in [2, 3] {
+        assert_eq!(send(&mut connection, sequence), ErrorCode::NOT_ENOUGH_REPLICAS);
+    }
+    assert_eq!(send(&mut connection, 2), ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER);
+    for sequence in 1..=4 {
+        assert_eq!(send(&mut connection, sequence), ErrorCode::NONE, "sequence {sequence}");
+    }
+}
+
+/// The second batch of a new producer would be stored before its first, which would then be refused
+/// for good.
+#[test]
+fn a_second_batch_does_not_pass_a_refused_first_one() {
+    let mut broker = Broker::start(&[]);
+    let unknown = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
+    assert_eq!(broker.produce("t", idempotent(7, 0, 0)).error_code, unknown);
+    assert!(broker.create("t", &[]).is_none());
+    assert_eq!(broker.produce("t", idempotent(7, 0, 1)).error_code, unknown);
+    for sequence in [0, 1] {
+        let answer = broker.produce("t", idempotent(7, 0, sequence));
+        assert_eq!(answer.base_offset, Offset(sequence.into()));
+    }
+}
+
+/// librdkafka would begin a new epoch, and write a record of another partition twice whose answer
+/// it has not got.
+#[test]
+fn librdkafka_writes_no_record_twice_after_a_refusal() {
+    let (mut cluster, mut admin) = cluster_with_one_copy();
+    let relay = Relay::to(&cluster.node(LEADER).address());
+    let producer: BaseProducer = ClientConfig::new()
+        .set("bootstrap.servers", &relay.address)
+        .set("enable.idempotence", "true")
+        .set("linger.ms", "0")
+        .create()
+        .unwrap();
+    let send = |topic| {
+        let record = BaseRecord::<(), str>::to(topic).partition(0).payload("value");
+        producer.send(record).map_err(|(error, _)| error).unwrap();
+    };
+    send(STRICT);
+    send(OTHER);
+    producer.flush(PATIENCE).unwrap();
+
+    relay.takes_next_produce.store(true, Ordering::SeqCst);
+    send(STRICT);
+    let (mut link, refused) = relay.taken.recv_timeout(PATIENCE).unwrap();
+    send(STRICT);
+    let following = link.requests_until_produce();
+    send(OTHER);
+    let unanswered = link.requests_until_produce();
+
+    require_copies(&mut admin, "2", ErrorCode::NOT_ENOUGH_REPLICAS);
+    link.pass_on(&refused).unwrap();
+    require_copies(&mut admin, "1", ErrorCode::NONE);
+    following.iter().for_each(|request| link.pass_on(request).unwrap());
+    unanswered.iter().for_each(|request| drop(link.ask_broker(request).unwrap()));
+    link.client.shutdown(Shutdown::Write).unwrap();
+
+    producer.flush(PATIENCE).unwrap();
+    assert_eq!(list(&mut admin, OTHER, -1, 7).offset, Offset(2));
+}
+
+/// Passes requests on to a broker one by one. The test can take a connection over.
+struct Relay {
+    address: String,
+    takes_next_produce: Arc<AtomicBool>,
+    /// The connection, and the produce that was not passed on.
+    taken: Receiver<(RelayedConnection, Vec<u8>)>,
+}
+
+struct RelayedConnection {
+    client: TcpStream,
+    broker: TcpStream,
+}
+
+impl Relay {
+    fn to(broker: &str) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let takes_next_produce = Arc::new(AtomicBool::new(false));
+        let (hand_over, taken) = mpsc::channel();
+        let (broker, is_wanted) = (broker.to_owned(), Arc::clone(&takes_next_produce));
+        std::thread::spawn(move || {
+            for client in listener.incoming().flatten() {
+                let Ok(broker) = TcpStream::connect(&broker) else { return };
+                let (is_wanted, hand_over) = (Arc::clone(&is_wanted), hand_over.clone());
+                let link = RelayedConnection { client, broker };
+                std::thread::spawn(move || link.run(&is_wanted, &hand_over));
+            }
+        });
+        Self { address, takes_next_produce, taken }
+    }
+}
+
+impl RelayedConnection {
+    fn run(
+        mut self,
+        is_wanted: &AtomicBool,
+        hand_over: &Sender<(Self, Vec<u8>)>,
+    ) -> io::Result<()> {
+        loop {
+            let request = read_frame(&mut self.client)?;
+            if is_produce(&request) && is_wanted.swap(false, Ordering::SeqCst) {
+                return hand_over.send((self, request)).map_err(io::Error::other);
+            }
+            self.pass_on(&request)?;
+        }
+    }
+
+    /// The client's next requests, up to and with a produce.
+    fn requests_until_produce(&mut self) -> Vec<Vec<u8>> {
+        self.client.set_read_timeout(Some(PATIENCE)).unwrap();
+        let mut requests: Vec<Vec<u8>> = Vec::new();
+        while !requests.last().is_some_and(|request| is_produce(request)) {
+            requests.push(read_frame(&mut self.client).unwrap());
+        }
+        requests
+    }
+
+    fn ask_broker(&mut self, request: &[u8]) -> io::Result<Vec<u8>> {
+        self.broker.write_all(request)?;
+        read_frame(&mut self.broker)
+    }
+
+    /// Gives the client the broker's answer, with the relay's port in place of the broker's.
+    fn pass_on(&mut self, request: &[u8]) -> io::Result<()> {
+        let endpoint = |port: u16| [&b"127.0.0.1"[..], &i32::from(port).to_be_bytes()].concat();
+        let broker = endpoint(self.broker.peer_addr()?.port());
+        let relay = endpoint(self.client.local_addr()?.port());
+        let mut answer = self.ask_broker(request)?;
+        if let Some(at) = answer.windows(broker.len()).position(|bytes| bytes == broker) {
+            answer[at..at + relay.len()].copy_from_slice(&relay);
+        }
+        self.client.write_all(&answer)
+    }
+}
+
+/// A frame with its length in front.
+fn read_frame(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
+    let mut length = [0; 4];
+    stream.read_exact(&mut length)?;
+    let mut frame = length.to_vec();
+    frame.resize(4 + u32::from_be_bytes(length) as usize, 0);
+    stream.read_exact(&mut frame[4..])?;
+    Ok(frame)
+}
+
+fn is_produce(request: &[u8]) -> bool {
+    request[4..6] == (ApiKey::Produce as i16).to_be_bytes()
+}

@@ -1,0 +1,135 @@
+//! A node under a memory cap, and what requests cost it.
+
+use std::process::Command;
+
+use milena_harness::milena;
+use milena_protocol::api::Request;
+use milena_protocol::api::find_coordinator::FindCoordinatorRequest;
+use milena_protocol::api::header::ResponseHeader;
+use milena_protocol::api::list_groups::ListGroupsRequest;
+use milena_protocol::api::list_transactions::ListTransactionsRequest;
+use milena_protocol::api::response_header_version;
+use milena_protocol::codec::{Reader, Text};
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::PartitionIndex;
+use milena_protocol::message::Message;
+
+use milena_harness::process::Connection;
+use milena_harness::process::broker::{batch, create, produce, until};
+use milena_harness::rest_client::Rest;
+
+/// The limit on the node's heap and stacks (`RLIMIT_DATA`).
+const CAP_KIB: u64 = 1 << 20;
+/// How far one request may raise the node's peak of resident memory.
+const MAX_GROWTH_KIB: u64 = 100 << 10;
+/// The CPU time that one request may take in a debug build, in ticks of 10 ms.
+const MAX_CPU_TICKS: u64 = 500;
+
+/// A node with the topic `t` of one partition.
+pub struct CappedNode {
+    pub rest: Rest,
+    pub connection: Connection,
+}
+
+impl CappedNode {
+    pub fn start(settings: &[&str]) -> Self {
+        let mut command = Command::new("sh");
+        let script = format!("ulimit -c 0 && ulimit -d {CAP_KIB} && exec \"$0\" \"$@\"");
+        command.args(["-c", &script, milena()]);
+        let few = ["offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1"];
+        let mut rest = Rest::launch(command, &[&few[..], settings].concat());
+        rest.find_cluster();
+        let connection = rest.process.connect();
+        let mut node = Self { rest, connection };
+        node.create("t", 1);
+        node
+    }
+
+    /// Starts a node whose group and transaction coordinators are loaded.
+    pub fn with_coordinators() -> Self {
+        let mut node = Self::start(&["group.initial.rebalance.delay.ms=0"]);
+        until("the coordinators are loaded", || {
+            let mut is_found = |key_type| {
+                let find =
+                    FindCoordinatorRequest { key: "g".into(), key_type, ..Default::default() };
+                node.ask(&find, 3).error_code.is_none()
+            };
+            is_found(0)
+                && is_found(1)
+                && node.ask(&ListGroupsRequest::default(), 5).error_code.is_none()
+                && node.ask(&ListTransactionsRequest::default(), 2).error_code.is_none()
+        });
+        node
+    }
+
+    pub fn create(&mut self, topic: &str, partitions: i32) {
+        assert_eq!(create(&mut self.connection, topic, partitions, &[]), ErrorCode::NONE);
+    }
+
+    pub fn ask<R: Request>(&mut self, request: &R, version: i16) -> R::Response {
+        self.connection.send(request, version);
+        let mut reader = Reader::of_answer(self.connection.frame().expect("the node responds"));
+        ResponseHeader::read(&mut reader, response_header_version::<R>(version)).unwrap();
+        R::Response::read(&mut reader, version).unwrap()
+    }
+
+    /// Sends a request, and asserts what [`Self::cheaply`] does.
+    pub fn ask_cheaply<R: Request>(&mut self, request: &R, version: i16) -> R::Response {
+        self.cheaply(|node| node.ask(request, version))
+    }
+
+    /// Asserts that the node closes the connection for a request, and what [`Self::cheaply`] does.
+    pub fn assert_disconnects<R: Request>(&mut self, request: &R, version: i16) {
+        self.cheaply(|node| {
+            let mut connection = node.rest.process.connect();
+            connection.send(request, version);
+            assert!(connection.frame().is_none(), "the node responded");
+        });
+    }
+
+    /// Asserts that an action takes the node little memory and CPU time, and that the node accepts
+    /// records afterwards.
+    pub fn cheaply<T>(&mut self, action: impl FnOnce(&mut Self) -> T) -> T {
+        let (peak_kib, ticks) = (self.peak_kib(), self.cpu_ticks());
+        let result = action(self);
+        assert_eq!(produce(&mut self.connection, "t", batch(&[1]), -1).error_code, ErrorCode::NONE);
+        let (grown_kib, ticks) =
+            (self.peak_kib().saturating_sub(peak_kib), self.cpu_ticks() - ticks);
+        println!("peak memory grew by {grown_kib} KiB; {} ms of CPU time", ticks * 10);
+        assert!(grown_kib <= MAX_GROWTH_KIB && ticks <= MAX_CPU_TICKS);
+        result
+    }
+
+    fn proc_file(&self, name: &str) -> String {
+        std::fs::read_to_string(format!("/proc/{}/{name}", self.rest.process.id())).unwrap()
+    }
+
+    /// The largest resident memory so far.
+    pub fn peak_kib(&self) -> u64 {
+        let status = self.proc_file("status");
+        let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("it runs");
+        line.split_whitespace().next().unwrap().parse().unwrap()
+    }
+
+    /// The sum of `utime` and `stime`.
+    fn cpu_ticks(&self) -> u64 {
+        let stat = self.proc_file("stat");
+        let fields = stat.rsplit_once(')').unwrap().1.split_whitespace();
+        fields.skip(11).take(2).map(|ticks| ticks.parse::<u64>().unwrap()).sum()
+    }
+}
+
+/// A name nearly as long as the protocol allows.
+pub fn long_name() -> Text {
+    "n".repeat(32_000).into()
+}
+
+/// Different names that differ in a number.
+pub fn names(count: usize) -> impl Iterator<Item = Text> {
+    (0..count).map(|index| format!("name-{index:07}").into())
+}
+
+/// The first partitions of a topic.
+pub fn partitions(count: i32) -> impl Iterator<Item = PartitionIndex> {
+    (0..count).map(PartitionIndex)
+}

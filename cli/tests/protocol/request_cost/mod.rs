@@ -1,0 +1,9 @@
+//! No request costs more than its size allows: real nodes under a memory cap (`docs/limits.md`).
+
+mod capped;
+mod controller;
+mod expressions;
+mod groups;
+mod http;
+mod records;
+mod repeats;

@@ -1,0 +1,137 @@
+//! An application of Kafka Streams with the new protocol, as people see it: on the command line,
+//! over HTTP and in the console.
+
+use std::process::Command;
+
+use milena_harness::group_client::{NO_DELAY, commit, find};
+use milena_harness::milena;
+use milena_harness::process::Connection;
+use milena_harness::rest_client::Rest;
+use milena_protocol::api::streams_group_heartbeat::{
+    StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, StreamsGroupHeartbeatSubtopology,
+    StreamsGroupHeartbeatTopology,
+};
+use milena_protocol::api::streams_group_topology_description_update::{
+    StreamsGroupTopologyDescriptionUpdateDescribedSubtopology,
+    StreamsGroupTopologyDescriptionUpdateNode, StreamsGroupTopologyDescriptionUpdateRequest,
+    StreamsGroupTopologyDescriptionUpdateTopologyDescription,
+};
+use milena_protocol::error_code::ErrorCode;
+use serde_json::{Value, json};
+
+const APPLICATION: &str = "counter";
+
+fn heartbeat(connection: &mut Connection, epoch: i32) -> StreamsGroupHeartbeatResponse {
+    let joins = epoch == 0;
+    let subtopology = StreamsGroupHeartbeatSubtopology {
+        subtopology_id: "0".into(),
+        source_topics: vec!["orders".into(), "rare".into()],
+        ..Default::default()
+    };
+    let topology = StreamsGroupHeartbeatTopology { epoch: 0, subtopologies: vec![subtopology] };
+    let request = StreamsGroupHeartbeatRequest {
+        group_id: APPLICATION.into(),
+        member_id: "member".into(),
+        member_epoch: epoch,
+        rebalance_timeout_ms: if joins { 30_000 } else { -1 },
+        topology: joins.then_some(topology),
+        active_tasks: joins.then(Vec::new),
+        standby_tasks: joins.then(Vec::new),
+        warmup_tasks: joins.then(Vec::new),
+        process_id: joins.then(|| "process".into()),
+        ..Default::default()
+    };
+    let answer = connection.ask(&request, 1);
+    assert_eq!(answer.error_code, ErrorCode::NONE, "{:?}", answer.error_message);
+    answer
+}
+
+/// Describes the topology as a source that feeds a sink.
+fn describe(connection: &mut Connection, epoch: i32) -> ErrorCode {
+    let node = |name: &str| StreamsGroupTopologyDescriptionUpdateNode {
+        name: name.into(),
+        ..Default::default()
+    };
+    let source = StreamsGroupTopologyDescriptionUpdateNode {
+        source_topics: vec!["orders".into()],
+        successors: vec!["sink".into()],
+        ..node("source")
+    };
+    let sink = StreamsGroupTopologyDescriptionUpdateNode {
+        sink_topic: Some("counts".into()),
+        ..node("sink")
+    };
+    let part = StreamsGroupTopologyDescriptionUpdateDescribedSubtopology {
+        subtopology_id: "0".into(),
+        nodes: vec![source, sink],
+    };
+    let request = StreamsGroupTopologyDescriptionUpdateRequest {
+        group_id: APPLICATION.into(),
+        member_id: "member".into(),
+        topology_epoch: epoch,
+        topology_description: StreamsGroupTopologyDescriptionUpdateTopologyDescription {
+            subtopologies: vec![part],
+            global_stores: Vec::new(),
+        },
+    };
+    connection.ask(&request, 0).error_code
+}
+
+fn milena(rest: &Rest, line: &str) -> String {
+    let words = line.split_whitespace();
+    let mut command = Command::new(milena());
+    let ran = command.args(words).env("MILENA_BOOTSTRAP", &rest.process.address).output().unwrap();
+    assert!(ran.status.success(), "{line}: {}", String::from_utf8_lossy(&ran.stderr));
+    String::from_utf8(ran.stdout).unwrap()
+}
+
+/// People would not find their application among the groups, or not see how far it is behind.
+#[test]
+fn an_application_is_shown_with_its_tasks_and_its_lag() {
+    let rest = Rest::start_with(&[NO_DELAY]);
+    rest.create("orders", 2);
+    // A task for its second partition reads only the other topic.
+    rest.create("rare", 1);
+    let mut connection = rest.process.connect();
+    find(&mut connection, APPLICATION, 0);
+    let mut answer = heartbeat(&mut connection, 0);
+    let mut wishes = 0;
+    // The group waits a moment for more members before it gives out the tasks.
+    while answer.active_tasks.as_ref().is_none_or(Vec::is_empty) {
+        answer = heartbeat(&mut connection, answer.member_epoch);
+        wishes += i32::from(answer.topology_description_required);
+    }
+    let epoch = answer.member_epoch;
+    assert_eq!(wishes, 1, "a member is asked once");
+    assert_eq!(describe(&mut connection, 7), ErrorCode::INVALID_REQUEST);
+    assert_eq!(describe(&mut connection, 0), ErrorCode::NONE);
+    commit(&mut connection, APPLICATION, ("orders", 1, 0), ("member", epoch));
+
+    let listed: Value = serde_json::from_str(&milena(&rest, "group list --json")).unwrap();
+    assert_eq!(listed[0]["kind"], "streams", "{listed}");
+    let shown = milena(&rest, "group describe counter --json");
+    let shown: Value = serde_json::from_str(&shown).unwrap();
+    assert_eq!(shown["kind"], "streams");
+    assert_eq!(shown["subtopologies"][0]["sources"], json!(["orders", "rare"]));
+    assert_eq!(shown["tasks"][0]["active"], json!([["0", 0], ["0", 1]]));
+    let partitions = shown["partitions"].as_array().unwrap().iter();
+    let partitions: Vec<Value> =
+        partitions.map(|one| json!([one["topic"], one["partition"], one["lag"]])).collect();
+    assert_eq!(
+        partitions,
+        [json!(["orders", 0, null]), json!(["orders", 1, 0]), json!(["rare", 0, null])]
+    );
+    let node = &shown["subtopologies"][0]["nodes"][0];
+    assert_eq!((&node["name"], &node["successors"]), (&json!("source"), &json!(["sink"])));
+    let table = milena(&rest, "group describe counter");
+    assert!(table.contains("SUBTOPOLOGY") && table.contains("orders, rare"), "{table}");
+
+    let (status, group) = rest.get(&rest.at("/consumer-groups/counter"));
+    assert_eq!((status, &group["type"]), (200, &json!("STREAMS")), "{group}");
+    let reader = "/consumer-groups/counter/consumers/member/assignments/rare/partitions/0";
+    assert_eq!(rest.get(&rest.at(reader)).0, 200);
+    let page = rest.call("GET", "/console/groups", "").body;
+    assert!(page.contains("counter") && page.contains("<td>streams</td>"), "{page}");
+    let page = rest.call("GET", "/console/groups/counter", "").body;
+    assert!(page.contains("streams group"), "{page}");
+}

@@ -1,0 +1,404 @@
+//! A cluster over HTTP: voters, missing nodes and reassignments, requested from any node.
+
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpStream;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use milena_harness::milena;
+use milena_harness::process::broker::{create_replicated, until};
+use milena_harness::process::cluster::{Cluster, Node, topic, voters};
+use milena_harness::rest_client::{Answer, call, cluster_path};
+use milena_protocol::error_code::ErrorCode;
+use serde_json::{Value, json};
+
+const HTTP: &str = "http.listeners=http://127.0.0.1:0";
+/// The finding that names the brokers behind under-replicated partitions.
+const OUT_OF_SYNC: &str = "brokers out of sync";
+
+fn ask(node: &Node, method: &str, path: &str, body: &Value) -> Answer {
+    let body = if body.is_null() { String::new() } else { body.to_string() };
+    call(node, method, &format!("{}{path}", cluster_path(node)), &body)
+}
+
+fn get(node: &Node, path: &str) -> Value {
+    let answer = ask(node, "GET", path, &Value::Null);
+    assert_eq!(answer.status, 200, "{path}: {}", answer.body);
+    answer.json()
+}
+
+/// A field of every item in a list.
+fn each(list: &Value, field: &str) -> Vec<Value> {
+    list.as_array().expect("a list").iter().map(|item| item[field].clone()).collect()
+}
+
+fn in_state(node: &Node, state: &str) -> usize {
+    let list = get(node, &format!("/topics/-/partitions?state={state}"));
+    list["data"].as_array().expect("a list").len()
+}
+
+fn kinds(health: &Value) -> Vec<Value> {
+    each(&health["findings"], "kind")
+}
+
+/// Creates a topic, and waits until every node knows it.
+fn make(
+    cluster: &Cluster,
+    name: &str,
+    (partitions, replicas): (i32, i16),
+    configs: &[(&str, &str)],
+) {
+    let mut connection = cluster.connect();
+    until("a topic", || {
+        let code = create_replicated(&mut connection, name, partitions, replicas, configs);
+        code == ErrorCode::NONE || code == ErrorCode::TOPIC_ALREADY_EXISTS
+    });
+    for node in cluster.up() {
+        let mut connection = node.connect();
+        until("the topic is known", || topic(&mut connection, name).error_code.is_none());
+    }
+}
+
+fn metric(node: &Node, name: &str) -> i64 {
+    let page = call(node, "GET", "/metrics", "").body;
+    let line = page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+    line.and_then(|value| value.parse().ok()).unwrap_or_else(|| panic!("{name}: {page}"))
+}
+
+/// The output of `milena cluster health --json`, and whether the command succeeds.
+fn health_by_command(node: &Node, more: &[&str]) -> (Value, bool) {
+    let address = &node.process().address;
+    let command = ["cluster", "health", "--json", "-b", address];
+    let output = Command::new(milena()).args(command).args(more).output().expect("it runs");
+    (serde_json::from_slice(&output.stdout).expect("JSON"), output.status.success())
+}
+
+/// A dead voter would be visible at the leader only, no node would name the leader, or a node whose
+/// peers have just died would call the cluster healthy.
+#[test]
+fn every_node_tells_of_the_quorum() {
+    let mut cluster = Cluster::start(3, &[HTTP]);
+    cluster.until_live(&[1, 2, 3]);
+    let leader = cluster.controller();
+    for node in &cluster.nodes {
+        let quorum = get(node, "/quorum");
+        assert_eq!(quorum["leader_id"], leader, "node {}", node.id);
+        assert_eq!(each(&quorum["voters"], "node_id"), [1, 2, 3]);
+        assert_eq!(quorum["observers"], json!([]));
+        for voter in quorum["voters"].as_array().expect("a list") {
+            assert_eq!(voter["addresses"].as_array().map(Vec::len), Some(1), "{voter}");
+            assert!(voter["lag"].as_i64().is_some_and(|lag| lag >= 0), "{voter}");
+            assert!(voter["last_caught_up_timestamp"].as_i64().is_some_and(|at| at > 0), "{voter}");
+        }
+        let brokers = get(node, "/brokers");
+        let controllers = each(&brokers["data"], "is_controller");
+        assert_eq!(controllers, [1, 2, 3].map(|id| json!(id == leader)), "node {}", node.id);
+    }
+    until("the leader's figures tell of all voters", || {
+        let node = cluster.nodes.iter().find(|node| node.id == leader).expect("a node");
+        let page = call(node, "GET", "/metrics", "").body;
+        let lags = page.lines().filter(|line| line.starts_with("milena_quorum_replica_lag{"));
+        lags.filter(|line| line.contains("role=\"voter\"")).count() == 3
+    });
+
+    // No controller is left that could fence them.
+    cluster.node(1).kill();
+    cluster.node(2).kill();
+    let node = cluster.node(3);
+    for _ in 0..2 {
+        let asked_at = Instant::now();
+        let told = get(node, "/health");
+        let silent = kinds(&told).contains(&json!("brokers that do not answer"));
+        assert!(told["healthy"] == false && silent, "{told}");
+        let (told, is_content) = health_by_command(node, &[]);
+        assert!(!is_content && !kinds(&told).is_empty(), "{told}");
+        assert!(asked_at.elapsed() < Duration::from_secs(15), "{:?}", asked_at.elapsed());
+        until("the missing quorum is a finding", || {
+            kinds(&get(node, "/health")).contains(&json!("the metadata quorum"))
+        });
+    }
+}
+
+/// An operator would look for a problem in three places and find it in none.
+#[test]
+fn a_dead_broker_is_seen_everywhere() {
+    let mut cluster = Cluster::start(3, &[HTTP]);
+    cluster.until_live(&[1, 2, 3]);
+    make(&cluster, "all", (1, 3), &[("min.insync.replicas", "2")]);
+    make(&cluster, "pair", (1, 2), &[("min.insync.replicas", "2")]);
+    until("no finding is left", || {
+        let mut told = cluster.nodes.iter().map(|node| get(node, "/health"));
+        told.all(|it| it["healthy"] == true && each(&it["hints"], "which") == [json!(["pair"])])
+    });
+    let formed = ["--brokers", "3", "--voters", "3"];
+    let (told, is_content) = health_by_command(&cluster.nodes[0], &formed);
+    assert!(is_content && told["brokers"] == 3 && told["voters"] == 3, "{told}");
+    let (told, is_content) = health_by_command(&cluster.nodes[0], &["--voters", "5"]);
+    assert!(!is_content && kinds(&told) == ["missing voters"], "{told}");
+    let pair = get(&cluster.nodes[0], "/topics/pair/partitions/0");
+    let dead = pair["assigned_replicas"][1].as_i64().expect("a broker");
+    cluster.node(dead as i32).kill();
+    let wanted = [
+        "fenced brokers",
+        "partitions under min.insync.replicas",
+        "under-replicated partitions",
+        "voters behind",
+    ];
+    for node in cluster.up() {
+        until("the findings are complete", || {
+            let mut kinds = kinds(&get(node, "/health"));
+            kinds.retain(|kind| kind != OUT_OF_SYNC);
+            kinds == wanted
+        });
+        let told = get(node, "/health");
+        let (by_command, is_content) = health_by_command(node, &[]);
+        let findings = by_command["findings"].as_array().expect("a list");
+        let mut of_node = told["findings"].as_array().expect("a list").iter();
+        assert!(!is_content && of_node.all(|it| findings.contains(it)), "{told}: {by_command}");
+        let missed = findings.iter().find(|it| it["kind"] == OUT_OF_SYNC);
+        let which = missed.expect("a finding about the broker")["which"].clone();
+        assert_eq!(which, json!([format!("{dead} in 2 partitions")]));
+        assert_eq!(told["findings"][1]["which"], json!(["pair-0"]));
+        let states = ["offline", "under-replicated", "under-min-isr", "at-min-isr"];
+        assert_eq!(states.map(|state| in_state(node, state)), [0, 2, 1, 1], "node {}", node.id);
+        let pair = get(node, "/topics/pair/partitions/0");
+        assert_eq!(pair["offline_replicas"], json!([dead]));
+        assert_eq!(pair["eligible_leader_replicas"], json!([dead]), "{pair}");
+        let replica = get(node, &format!("/topics/pair/partitions/0/replicas/{dead}"));
+        let flags = ["is_in_sync", "is_eligible_leader", "is_offline"];
+        assert_eq!(flags.map(|flag| replica[flag].clone()), [false, true, true].map(Value::from));
+        assert_eq!(get(node, "/brokers")["data"].as_array().map(Vec::len), Some(2));
+        let all = get(node, "/brokers?include_fenced_brokers=true");
+        let fenced = [1, 2, 3].map(|id| json!(id == dead));
+        assert_eq!(each(&all["data"], "is_fenced"), fenced);
+        assert_eq!(
+            get(node, &format!("/brokers/{dead}/partition-replicas"))["data"][0]["broker_id"],
+            dead
+        );
+    }
+    let low: i64 = cluster
+        .up()
+        .map(|node| metric(node, "kafka_server_replicamanager_underminisrpartitioncount"))
+        .sum();
+    assert_eq!(low, 1, "only its leader counts it");
+    let live = cluster.up().next().expect("a node").id;
+    let refused = ask(cluster.node(live), "DELETE", &format!("/brokers/{live}"), &Value::Null);
+    assert_eq!(refused.status, 400, "{}", refused.body);
+
+    // Without a majority, no metadata change is possible, and every node reports it.
+    let last = cluster.up().last().expect("a node").id;
+    cluster.node(last).kill();
+    let node = cluster.up().next().expect("a node");
+    until("the missing quorum is a finding", || {
+        kinds(&get(node, "/health")).contains(&json!("the metadata quorum"))
+    });
+    // A leader that has lost its followers answers until it steps down.
+    until("the quorum has no leader", || {
+        let answer = ask(node, "GET", "/quorum", &Value::Null);
+        (answer.status, &answer.json()["error_code"]) == (503, &json!(50302))
+    });
+    let asked_at = Instant::now();
+    let (told, _) = health_by_command(node, &[]);
+    assert!(kinds(&told).contains(&json!("the metadata quorum")), "{told}");
+    assert!(asked_at.elapsed() < Duration::from_secs(20), "{:?}", asked_at.elapsed());
+}
+
+/// A user who gives the port of HTTP would read of an answer of a billion bytes.
+#[test]
+fn the_port_of_http_is_recognised() {
+    let cluster = Cluster::alone(&[HTTP]);
+    let address = cluster.nodes[0].process().http.as_deref().expect("it serves HTTP");
+    let command = ["cluster", "info", "-b", address];
+    let output = Command::new(milena()).args(command).output().expect("it runs");
+    let told = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && told.contains("HTTP port"), "{told}");
+}
+
+/// Moving replicas would need the command line, or a hanging reassignment could not be cancelled.
+#[test]
+fn replicas_are_moved_over_http() {
+    let mut cluster = Cluster::start(3, &[HTTP]);
+    cluster.until_live(&[1, 2, 3]);
+    make(&cluster, "moved", (1, 2), &[]);
+    let path = "/topics/moved/partitions/0";
+    let reassignment = format!("{path}/reassignment");
+    let assigned = |node: &Node| get(node, path)["assigned_replicas"].clone();
+    let node = &cluster.nodes[0];
+    let before = assigned(node);
+    let ids = |list: &Value| each_number(list);
+    let others = [1, 2, 3].into_iter().filter(|id| !ids(&before).contains(id));
+    let third = others.collect::<Vec<_>>()[0];
+    let target = json!([ids(&before)[0], third]);
+    let answer = ask(node, "PUT", &reassignment, &json!({ "replicas": target }));
+    assert_eq!(answer.status, 204, "{}", answer.body);
+    until("the reassignment is complete", || {
+        cluster.nodes.iter().all(|node| assigned(node) == target)
+    });
+    until("no reassignment is left", || {
+        cluster.nodes.iter().all(|node| in_state(node, "reassigning") == 0)
+    });
+    assert_eq!(ask(node, "DELETE", &reassignment, &Value::Null).status, 404);
+
+    // A reassignment to a dead broker does not end until it is cancelled.
+    let gone = ids(&before)[1];
+    cluster.node(gone).kill();
+    let up: Vec<i32> = cluster.up().map(|node| node.id).collect();
+    cluster.until_live(&up);
+    let node = cluster.up().next().expect("a node");
+    let back = json!({ "replicas": [ids(&before)[0], gone] });
+    until("it begins", || ask(node, "PUT", &reassignment, &back).status == 204);
+    for node in cluster.up() {
+        until("the state is reported", || in_state(node, "reassigning") == 1);
+        assert_eq!(
+            in_state(node, "under-replicated"),
+            0,
+            "a new replica does not count as missing"
+        );
+        assert_eq!(get(node, "/health")["reassignments"], 1);
+        let replica = get(node, &format!("{path}/replicas/{gone}"));
+        assert_eq!((&replica["is_adding"], &replica["is_offline"]), (&json!(true), &json!(true)));
+    }
+    assert_eq!(ask(node, "DELETE", &reassignment, &Value::Null).status, 204);
+    until("the replicas are back", || cluster.up().all(|node| assigned(node) == target));
+}
+
+fn each_number(list: &Value) -> Vec<i32> {
+    let numbers = list.as_array().expect("a list").iter();
+    numbers.map(|one| one.as_i64().expect("a number") as i32).collect()
+}
+
+/// Removing a node or making it a voter would need the command line.
+#[test]
+fn voters_and_brokers_go_over_http() {
+    let mut cluster = Cluster::alone(&[HTTP]);
+    cluster.grow(1, &[HTTP]);
+    cluster.grow(1, &[HTTP]);
+    cluster.until_voters(&[1, 2, 3]);
+    let node = &cluster.nodes[1];
+    let third = json!({ "node_id": 3 });
+    let answer = ask(node, "POST", "/quorum/voters:remove", &third);
+    assert_eq!(answer.status, 200, "{}", answer.body);
+    assert_eq!(each(&answer.json()["voters"], "node_id"), [1, 2]);
+    let mut connection = cluster.connect();
+    until("it observes", || each(&get(node, "/quorum")["observers"], "node_id") == [3]);
+    // As a client that repeats a request because the first answer was lost.
+    assert_eq!(ask(node, "POST", "/quorum/voters:remove", &third).status, 200);
+    until("it votes again", || {
+        let answer = ask(node, "POST", "/quorum/voters:add", &third);
+        answer.status == 200 && voters(&mut connection) == [1, 2, 3]
+    });
+    let elsewhere = json!({ "node_id": 3, "address": "127.0.0.1:1" });
+    assert_eq!(ask(node, "POST", "/quorum/voters:add", &elsewhere).status, 400);
+    let unknown = json!({ "node_id": 9 });
+    assert_eq!(ask(node, "POST", "/quorum/voters:remove", &unknown).status, 404);
+    assert_eq!(ask(node, "POST", "/quorum/voters:remove", &third).status, 200);
+    cluster.node(3).kill();
+    cluster.until_live(&[1, 2]);
+    let node = &cluster.nodes[1];
+    until("the broker is removed", || {
+        let answer = ask(node, "DELETE", "/brokers/3", &Value::Null);
+        [204, 404].contains(&answer.status)
+    });
+    for node in cluster.up() {
+        until("no finding is left", || kinds(&get(node, "/health")).is_empty());
+    }
+}
+
+/// The result of each record, by the code in its report.
+fn produce(node: &Node, topic: &str, records: &[Value]) -> Vec<Value> {
+    let body: String = records.iter().map(Value::to_string).collect();
+    let path = format!("{}/topics/{topic}/records", cluster_path(node));
+    let answer = call(node, "POST", &path, &body);
+    assert_eq!(answer.status, 200, "{}", answer.body);
+    answer.lines()
+}
+
+/// The first event of a stream of records.
+fn first_event(node: &Node, path: &str) -> Vec<String> {
+    let address = node.process().http.clone().expect("a node that serves HTTP");
+    let mut stream = TcpStream::connect(&address).expect("the node listens");
+    stream.set_read_timeout(Some(Duration::from_secs(20))).expect("a timeout");
+    let path = format!("{}{path}", cluster_path(node));
+    let head = format!("GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
+    stream.write_all(head.as_bytes()).expect("it is read");
+    let lines = BufReader::new(stream).lines().map_while(Result::ok);
+    lines.skip_while(|line| !line.starts_with("event: ")).take(3).collect()
+}
+
+/// A client of one node out of three could write and read only a third of the partitions.
+#[test]
+fn every_node_writes_and_reads_every_partition() {
+    let mut cluster = Cluster::start(3, &[HTTP]);
+    cluster.until_live(&[1, 2, 3]);
+    make(&cluster, "spread", (3, 1), &[]);
+    let record = |partition: i32, data: &str| {
+        let value = json!({ "type": "STRING", "data": data });
+        json!({ "partition_id": partition, "value": value })
+    };
+    let mut expected = Vec::new();
+    for node in &cluster.nodes {
+        let data: Vec<String> = (0..4).map(|count| format!("{}-{count}", node.id)).collect();
+        let in_all = data.iter().flat_map(|data| (0..3).map(|index| record(index, data)));
+        let reports = produce(node, "spread", &in_all.collect::<Vec<_>>());
+        assert!(reports.len() == 12 && reports.iter().all(|it| it["error_code"] == 200));
+        expected.extend(data);
+        let entry = |index: i32| {
+            let mut entry = record(index, "batch");
+            entry["id"] = json!(index.to_string());
+            entry
+        };
+        let batch = json!({ "entries": (0..3).map(entry).collect::<Vec<_>>() });
+        let report = ask(node, "POST", "/topics/spread/records:batch", &batch).json();
+        assert_eq!(each(&report["successes"], "partition_id"), [0, 1, 2], "{report}");
+        expected.push("batch".to_owned());
+    }
+    for (node, index) in cluster.nodes.iter().flat_map(|node| (0..3).map(move |it| (node, it))) {
+        let path = format!("/topics/spread/partitions/{index}/records");
+        let page = get(node, &path);
+        let data = page["data"].as_array().expect("a list").iter();
+        let data: Vec<&str> = data.filter_map(|it| it["value"]["data"].as_str()).collect();
+        assert_eq!(data, expected, "{path} at node {}", node.id);
+        let event = first_event(node, &format!("{path}:stream?offset=14"));
+        assert!(event.iter().any(|line| line.contains("\"offset\":14")), "{event:?}");
+    }
+
+    // If a partition is lost with its broker, the error names the broker.
+    let lost =
+        get(&cluster.nodes[0], "/topics/spread/partitions/0")["assigned_replicas"][0].clone();
+    cluster.node(lost.as_i64().expect("a broker") as i32).kill();
+    for node in cluster.up() {
+        let report = produce(node, "spread", &[record(0, "late"), record(1, "late")]);
+        assert_eq!(each(&json!(report), "error_code"), [50302, 200], "{report:?}");
+        let said = report[0]["message"].as_str().expect("why");
+        assert!(said.contains(&format!("broker {lost}")), "{said}");
+        let path = "/topics/spread/partitions/0/records";
+        let answer = ask(node, "GET", path, &Value::Null);
+        assert_eq!(answer.status, 503, "{}", answer.body);
+        assert!(answer.body.contains(&format!("broker {lost}")), "{}", answer.body);
+    }
+}
+
+/// An operator would have to find the address of each broker to see or change its settings.
+#[test]
+fn every_node_shows_and_changes_the_settings_of_every_broker() {
+    const KEY: &str = "log.retention.ms";
+    let cluster = Cluster::start(3, &[HTTP]);
+    cluster.until_live(&[1, 2, 3]);
+    for node in &cluster.nodes {
+        for id in 1..=3 {
+            let own = get(node, &format!("/brokers/{id}/configs/node.id"));
+            assert_eq!(own["value"], id.to_string(), "at node {}", node.id);
+        }
+        let all = get(node, "/brokers/-/configs");
+        let mut ids = each(&all["data"], "broker_id");
+        ids.dedup();
+        assert_eq!(ids, [1, 2, 3]);
+        let (other, value) = (node.id % 3 + 1, (node.id * 1_000_000).to_string());
+        let path = format!("/brokers/{other}/configs/{KEY}");
+        let answer = ask(node, "PUT", &path, &json!({ "value": value }));
+        assert_eq!(answer.status, 204, "{}", answer.body);
+        for node in &cluster.nodes {
+            until("the setting holds", || get(node, &path)["value"] == value);
+        }
+    }
+}

@@ -1,0 +1,201 @@
+//! The console in a browser: what its pages show, and what their forms change.
+
+use milena_client::client::{Client, ClientOptions};
+use milena_harness::group_client::{
+    NO_DELAY, commit_without_membership, write_in_open_transaction,
+};
+use milena_harness::process::broker::{batch, now_ms, produce, until};
+use milena_harness::rest_client::{Answer, Rest};
+use serde_json::json;
+
+/// Text of users that would be a part of the page if it were not escaped.
+const MARKUP: &str = "<b onclick=\"x\">&'";
+
+fn page(rest: &Rest, path: &str) -> String {
+    let answer = rest.call("GET", path, "");
+    assert_eq!(answer.status, 200, "{path}: {}", answer.body);
+    assert_eq!(answer.header("content-type"), Some("text/html; charset=utf-8"), "{path}");
+    let policy = answer.header("content-security-policy").unwrap_or_default();
+    assert!(policy.contains("default-src 'none'"), "{path}: {policy}");
+    answer.body
+}
+
+/// Sends a form as a browser does that has it from a page of this site.
+fn send(rest: &Rest, site: &str, path: &str, fields: &str) -> Answer {
+    let request = format!(
+        "POST {path} HTTP/1.1\r\nHost: {}\r\nConnection: close\r\nSec-Fetch-Site: {site}\r\n\
+         Content-Type: application/x-www-form-urlencoded\r\nContent-Length: {}\r\n\r\n{fields}",
+        rest.address,
+        fields.len()
+    );
+    rest.raw(request.as_bytes())
+}
+
+fn submit(rest: &Rest, path: &str, fields: &str) {
+    let answer = send(rest, "same-origin", path, fields);
+    assert_eq!(answer.status, 303, "{path}: {}", answer.body);
+}
+
+/// A page would fail, or a name or a record would run as a part of it.
+#[test]
+fn every_page_shows_names_and_records_as_text() {
+    let rest = Rest::start_with(&[NO_DELAY]);
+    rest.create("orders", 3);
+    let record = json!({
+        "partition_id": 0,
+        "key": { "type": "STRING", "data": MARKUP },
+        "value": { "type": "JSON", "data": { "id": 7, "text": MARKUP } },
+    });
+    let (status, report) =
+        rest.json("POST", &rest.at("/topics/orders/records"), &record.to_string());
+    assert_eq!(status, 200, "{report}");
+    commit_without_membership(&mut rest.process.connect(), MARKUP, ("orders", 0, 0));
+    for (path, expected) in [
+        ("/console", "The cluster is healthy."),
+        ("/console/topics", "orders"),
+        ("/console/topics?search=ord&sort=size&page=0", "orders"),
+        ("/console/topics/orders", "retention.ms"),
+        ("/console/topics/orders/records", "&lt;b onclick="),
+        ("/console/topics/orders/records?partition=0&from=oldest&json=id%3D7", "&lt;b onclick="),
+        ("/console/groups", "&lt;b onclick="),
+        ("/console/groups/%3Cb%20onclick%3D%22x%22%3E%26%27", "&lt;b onclick="),
+        ("/console/transactions", "transactional producers"),
+        ("/console/nodes", "Metadata quorum"),
+        ("/console/clients", "connections to this node"),
+        ("/console/access", "every client may do everything"),
+    ] {
+        let page = page(&rest, path);
+        assert!(page.contains(expected), "{path}: {page}");
+        assert!(!page.contains("<b onclick"), "{path}: {page}");
+    }
+    let none = page(&rest, "/console/topics/orders/records?partition=0&json=id%3D8");
+    assert!(none.contains("0 records of 1 that the broker read"), "{none}");
+    assert_eq!(rest.call("GET", "/", "").status, 303);
+    assert_eq!(rest.call("GET", "/console/topics/other", "").status, 404);
+}
+
+/// A record in a later partition would never be found, or the newest one not be the first.
+#[test]
+fn every_record_can_be_reached() {
+    let rest = Rest::start();
+    rest.create("orders", 3);
+    let write = |partition: i32, second: usize, value: &str| {
+        let record = json!({
+            "partition_id": partition,
+            "timestamp": format!("2026-01-01T00:00:{second:02}Z"),
+            "value": { "type": "STRING", "data": value },
+        });
+        let (status, report) =
+            rest.json("POST", &rest.at("/topics/orders/records"), &record.to_string());
+        assert_eq!(status, 200, "{report}");
+    };
+    (0..59).for_each(|number| write(0, number, &format!("plain {number}")));
+    write(2, 59, "needle in the last partition");
+    let newest = page(&rest, "/console/topics/orders/records");
+    let place = |text: &str| newest.find(text).unwrap_or_else(|| panic!("{text}: {newest}"));
+    assert!(place("needle") < place("plain 58") && place("plain 58") < place("plain 57"));
+
+    let first = page(&rest, "/console/topics/orders/records?from=oldest");
+    assert!(!first.contains("needle"), "{first}");
+    let (before, _) = first.split_once("\">Go on").expect("the page has a link to the next");
+    let (_, link) = before.rsplit_once("href=\"").unwrap();
+    let path = format!("/console/topics/orders/records{}", link.replace("&amp;", "&"));
+    let second = page(&rest, &path);
+    assert!(second.contains("needle") && second.contains("plain 58"), "{path}: {second}");
+    assert!(!second.contains("Go on"), "{second}");
+    let found = page(&rest, "/console/topics/orders/records?from=oldest&value=needle");
+    assert!(found.contains("needle in the last"), "{found}");
+}
+
+/// An operator could not tell which programs have to be updated.
+#[tokio::test]
+async fn programs_are_named() {
+    let rest = Rest::start();
+    let address = rest.process.address.as_str();
+    let client = Client::connect(ClientOptions::new(address)).await.unwrap();
+    let clients = page(&rest, "/console/clients");
+    assert!(clients.contains("<td>milena"), "{clients}");
+    drop(client);
+}
+
+/// Records that a program put aside would need a program of their own to come back.
+#[test]
+fn dead_letters_are_sent_back() {
+    let rest = Rest::start();
+    rest.create("orders", 1);
+    rest.create("dlq", 1);
+    let origin = json!({"name": "__dlq.errors.topic", "value": "b3JkZXJz"});
+    let record = json!({"headers": [origin], "value": {"type": "STRING", "data": "tea"}});
+    rest.json("POST", &rest.at("/topics/dlq/records"), &record.to_string());
+    let path = "/console/topics/dlq/dead-letters";
+    assert!(page(&rest, "/console/topics/dlq/records").contains(path));
+    assert!(page(&rest, path).contains("tea"));
+    let sent = send(&rest, "same-origin", path, "origin=&search=");
+    assert!(sent.body.contains("1 records were sent back"), "{}", sent.body);
+    let (_, records) = rest.get(&rest.at("/topics/orders/partitions/0/records"));
+    assert_eq!(records["data"][0]["value"]["data"], "tea");
+    assert!(page(&rest, path).contains("No record waits"));
+}
+
+/// A form would change nothing, or another site could send one.
+#[test]
+fn forms_change_topics_and_only_own_pages_send_them() {
+    let rest = Rest::start();
+    let foreign = send(&rest, "cross-site", "/console/topics", "name=x&partitions=&replicas=");
+    assert_eq!(foreign.status, 403, "{}", foreign.body);
+    assert_eq!(rest.get(&rest.at("/topics/x")).0, 404);
+
+    submit(&rest, "/console/topics", "name=orders&partitions=2&replicas=");
+    submit(&rest, "/console/topics/orders/partitions", "count=3");
+    submit(&rest, "/console/topics/orders/settings", "name=retention.ms&value=1000");
+    submit(&rest, "/console/topics/orders/records", "partition=2&key=k&value=v");
+    let (_, topic) = rest.get(&rest.at("/topics/orders"));
+    assert_eq!(topic["partitions_count"], 3);
+    let (_, setting) = rest.get(&rest.at("/topics/orders/configs/retention.ms"));
+    assert_eq!(setting["value"], "1000");
+    let (_, records) = rest.get(&rest.at("/topics/orders/partitions/2/records"));
+    assert_eq!(records["data"][0]["value"]["data"], "v");
+    submit(&rest, "/console/topics/orders/settings", "name=retention.ms&reset=yes");
+    let (_, setting) = rest.get(&rest.at("/topics/orders/configs/retention.ms"));
+    assert_eq!(setting["is_default"], true);
+
+    let wrong = send(&rest, "same-origin", "/console/topics/orders/delete", "name=order");
+    assert_eq!(wrong.status, 400, "{}", wrong.body);
+    assert_eq!(rest.get(&rest.at("/topics/orders")).0, 200);
+    submit(&rest, "/console/topics/orders/delete", "name=orders");
+    assert_eq!(rest.get(&rest.at("/topics/orders")).0, 404);
+}
+
+/// A transaction that hangs would hold up its readers until someone finds the command.
+#[test]
+fn an_open_transaction_is_aborted() {
+    let rest = Rest::start();
+    rest.create("orders", 1);
+    let mut connection = rest.process.connect();
+    write_in_open_transaction(&mut connection, "billing", "orders", 0);
+    let path = "/console/transactions";
+    assert!(page(&rest, path).contains("Ongoing"));
+    submit(&rest, path, "id=billing");
+    until("it is aborted", || !page(&rest, path).contains("Ongoing"));
+}
+
+/// A look at what a reset would do would do it already.
+#[test]
+fn offsets_are_reset_after_a_preview() {
+    let rest = Rest::start_with(&[NO_DELAY]);
+    rest.create("orders", 1);
+    let mut connection = rest.process.connect();
+    produce(&mut connection, "orders", batch(&[now_ms(); 10]), -1);
+    commit_without_membership(&mut connection, "readers", ("orders", 0, 8));
+    let path = "/console/groups/readers/offsets";
+    let preview = send(&rest, "same-origin", path, "topic=orders&to=OFFSET&at=3");
+    assert_eq!(preview.status, 200, "{}", preview.body);
+    assert!(preview.body.contains("reads 5 again"), "{}", preview.body);
+    let committed = || {
+        let path = rest.at("/consumer-groups/readers/lags/orders/partitions/0");
+        rest.get(&path).1["current_offset"].clone()
+    };
+    assert_eq!(committed(), 8);
+    submit(&rest, path, "topic=orders&to=OFFSET&at=3&confirmed=yes");
+    assert_eq!(committed(), 3);
+}

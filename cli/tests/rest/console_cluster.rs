@@ -1,0 +1,159 @@
+//! The console of a cluster: moving replicas, emptying a node, and a node that hangs.
+
+use std::process::Command;
+use std::time::{Duration, SystemTime};
+
+use milena_auth::authority::Authority;
+use milena_harness::milena;
+use milena_harness::process::broker::{create_replicated, large, produce_request, until};
+use milena_harness::process::cluster::{Cluster, Node, topic};
+use milena_harness::rest_client::{Answer, Rest, call, call_as};
+use milena_protocol::error_code::ErrorCode;
+
+const HTTP: &str = "http.listeners=http://127.0.0.1:0";
+/// What a browser sends with a form of this console.
+const FORM: &str =
+    "Sec-Fetch-Site: same-origin\r\nContent-Type: application/x-www-form-urlencoded\r\n";
+
+fn page(node: &Node, path: &str) -> String {
+    let answer = call(node, "GET", path, "");
+    assert_eq!(answer.status, 200, "{path}: {}", answer.body);
+    answer.body
+}
+
+fn send(node: &Node, path: &str, fields: &str) -> Answer {
+    call_as(FORM, node, "POST", path, fields)
+}
+
+fn submit(node: &Node, path: &str, fields: &str) {
+    let answer = send(node, path, fields);
+    assert_eq!(answer.status, 303, "{path}: {}", answer.body);
+}
+
+/// Three nodes, and a topic with two replicas on the last two.
+fn filled() -> Cluster {
+    let mut cluster = Cluster::alone(&[HTTP]);
+    cluster.grow(2, &[HTTP]);
+    cluster.until_voters(&[1, 2, 3]);
+    let mut connection = cluster.connect();
+    assert_eq!(create_replicated(&mut connection, "orders", 2, 2, &[]), ErrorCode::NONE);
+    submit(cluster.node(1), "/console/moves", "topic=orders&partition=&nodes=2%2C+3&rate=");
+    until("they are on 2 and 3", || replicas(&cluster) == [[2, 3]; 2]);
+    for node in &cluster.nodes {
+        until("the topic is known", || topic(&mut node.connect(), "orders").error_code.is_none());
+    }
+    for partition in topic(&mut cluster.connect(), "orders").partitions {
+        let leader = cluster.nodes.iter().find(|node| node.id == partition.leader_id.0);
+        let mut connection = leader.expect("a leader").connect();
+        // More than a first fetch brings, whatever the limit.
+        for _ in 0..3 {
+            let mut request = produce_request("orders", large(900_000), -1);
+            request.topic_data[0].partition_data[0].index = partition.partition_index;
+            let answer = connection.ask(&request, 12).responses.remove(0);
+            assert_eq!(answer.partition_responses[0].error_code, ErrorCode::NONE);
+        }
+    }
+    cluster
+}
+
+/// The replicas of each partition in the order of their ids.
+fn replicas(cluster: &Cluster) -> Vec<Vec<i32>> {
+    let partitions = topic(&mut cluster.connect(), "orders").partitions;
+    let ids = partitions.iter().map(|partition| {
+        let mut ids: Vec<i32> = partition.replica_nodes.iter().map(|id| id.0).collect();
+        ids.sort_unstable();
+        ids
+    });
+    ids.collect()
+}
+
+/// The number that a form on a page has for its migration, the newest first.
+fn migration(page: &str) -> &str {
+    let (_, rest) = page.split_once("name=\"number\" value=\"").expect("a migration");
+    rest.split('"').next().expect("its number")
+}
+
+/// A node could not be emptied without the command line, its moves not be stopped or taken back, or
+/// their limit would stay for ever.
+#[test]
+fn a_node_is_emptied_and_gets_its_replicas_back() {
+    let mut cluster = filled();
+    let preview = page(cluster.node(1), "/console/nodes/3/drain");
+    assert!(preview.contains("2 partitions move") && preview.contains("2 to node 1"), "{preview}");
+    assert_eq!(replicas(&cluster), [[2, 3]; 2], "a look changes nothing");
+
+    submit(cluster.node(1), "/console/nodes/3/drain", "rate=1");
+    until("they move", || {
+        let moves = page(&cluster.nodes[0], "/console/moves");
+        moves.contains("2 partitions move") && moves.contains("up to 1 B/s")
+    });
+    submit(cluster.node(1), "/console/moves/limit", "rate=2000");
+    until("another limit", || {
+        page(&cluster.nodes[0], "/console/moves").contains("up to 2.00 kB/s")
+    });
+    submit(cluster.node(1), "/console/moves/cancel", "all=yes");
+    until("it has stopped, and its limit is gone", || {
+        let moves = page(&cluster.nodes[0], "/console/moves");
+        moves.contains("it was stopped") && moves.contains("may use the whole network")
+    });
+    assert_eq!(replicas(&cluster), [[2, 3]; 2]);
+
+    submit(cluster.node(1), "/console/nodes/3/drain", "rate=");
+    until("it is empty", || replicas(&cluster) == [[1, 2]; 2]);
+    until("the page says so", || {
+        page(&cluster.nodes[0], "/console/nodes/3").contains("2 partitions moved")
+    });
+    let moves = page(cluster.node(1), "/console/moves");
+    submit(cluster.node(1), "/console/migrations/undo", &format!("number={}", migration(&moves)));
+    until("they are back", || replicas(&cluster) == [[2, 3]; 2]);
+
+    let refused = send(cluster.node(1), "/console/moves", "topic=orders&partition=&nodes=9&rate=");
+    assert!(refused.status == 400 && refused.body.contains("those that do are 1, 2, 3"));
+    until("the other node's traffic is shown", || {
+        page(&cluster.nodes[0], "/console/topics/orders").contains("Records written per second")
+    });
+}
+
+/// Clients would refuse a node tomorrow, and neither the command nor the console had said so.
+#[test]
+fn a_certificate_that_ends_is_a_warning() {
+    const DAY: Duration = Duration::from_secs(24 * 3600);
+    let then = SystemTime::now() - 10 * DAY;
+    let authority = Authority::create(then).expect("an authority");
+    let pem = authority.certify_node(&["127.0.0.1".to_owned()], then, 10 * DAY + DAY / 4);
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(file.path(), pem.expect("a certificate")).expect("it is written");
+    let path = file.path().display().to_string();
+    let rest = Rest::start_with(&[
+        "listeners=PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0",
+        "inter.broker.listener.name=PLAINTEXT",
+        &format!("ssl.keystore.location={path}"),
+        &format!("ssl.truststore.location={path}"),
+    ]);
+    let health = || {
+        let command = ["cluster", "health", "-b", &rest.process.address];
+        Command::new(milena()).args(command).output().expect("it runs")
+    };
+    until("the command warns", || {
+        String::from_utf8_lossy(&health().stdout).contains("warning: 1 certificate that others")
+    });
+    assert!(health().status.success(), "a script that waits for the cluster would wait for ever");
+    let overview = rest.call("GET", "/console", "").body;
+    assert!(overview.contains("1 certificate that others") && overview.contains(&path));
+}
+
+/// A node that takes connections and does not answer would look well, or hide what is known.
+#[test]
+fn a_node_that_hangs_is_named() {
+    let mut cluster = filled();
+    page(cluster.node(1), "/console/nodes");
+    let leader = topic(&mut cluster.connect(), "orders").partitions[0].leader_id.0;
+    let hung = cluster.node(leader).pause();
+    let records = page(cluster.node(1), "/console/topics/orders/records");
+    assert!(records.contains("does not answer"), "{records}");
+    for path in ["/console", "/console/nodes", &format!("/console/nodes/{leader}")] {
+        // For a moment it may only be slow.
+        until(path, || page(cluster.node(1), path).contains("not answer"));
+    }
+    drop(hung);
+}

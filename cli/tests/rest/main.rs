@@ -1,0 +1,17 @@
+//! The REST API, the console, metrics and traces of real nodes.
+
+mod basics;
+mod cluster;
+mod cluster_groups;
+mod console;
+mod console_cluster;
+mod console_commands;
+mod errors;
+mod groups;
+mod lags;
+mod metrics;
+mod offsets;
+mod openapi;
+mod records;
+mod resources;
+mod telemetry;

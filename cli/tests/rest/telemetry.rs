@@ -1,0 +1,109 @@
+//! What a collector of OpenTelemetry gets from a broker.
+
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpListener;
+
+use milena_harness::process::broker::{Broker, produce_request};
+use milena_harness::process::cluster::topic;
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::Timestamp;
+use milena_protocol::record::{BatchBuilder, BatchOptions};
+use serde_json::Value;
+
+/// A collector that takes everything.
+struct Collector(TcpListener);
+
+impl Collector {
+    /// Takes messages until one has come to this path. Returns its body.
+    fn message_to(&self, path: &str) -> Value {
+        loop {
+            let (stream, _) = self.0.accept().unwrap();
+            let mut reader = BufReader::new(&stream);
+            let (mut head, mut length) = (String::new(), 0);
+            while !head.ends_with("\r\n\r\n") {
+                let start = head.len();
+                reader.read_line(&mut head).unwrap();
+                if let Some(found) = head[start..].strip_prefix("Content-Length: ") {
+                    length = found.trim().parse().unwrap();
+                }
+            }
+            let mut body = vec![0; length];
+            reader.read_exact(&mut body).unwrap();
+            let answer = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: close\r\n\r\n{}";
+            (&stream).write_all(answer).unwrap();
+            if head.starts_with(&format!("POST {path} ")) {
+                return serde_json::from_slice(&body).unwrap();
+            }
+        }
+    }
+}
+
+impl Collector {
+    /// Takes spans until there is one with this name. Returns all of them.
+    fn spans_until(&self, name: &str) -> Vec<Value> {
+        let mut spans: Vec<Value> = Vec::new();
+        while !spans.iter().any(|span| span["name"] == name) {
+            let message = self.message_to("/v1/traces");
+            let new = &message["resourceSpans"][0]["scopeSpans"][0]["spans"];
+            spans.extend(new.as_array().unwrap().iter().cloned());
+        }
+        spans
+    }
+}
+
+/// The names of the stages of a span.
+fn stages<'a>(spans: &'a [Value], name: &str) -> Vec<&'a str> {
+    let whole = spans.iter().find(|span| span["name"] == name).unwrap();
+    let parts = spans.iter().filter(|span| span["parentSpanId"] == whole["spanId"]);
+    parts.map(|span| span["name"].as_str().unwrap()).collect()
+}
+
+/// Nobody would see where the time of a slow request has gone.
+#[test]
+fn the_spans_of_requests_have_their_stages() {
+    let collector = Collector(TcpListener::bind("127.0.0.1:0").unwrap());
+    let endpoint = format!("milena.otlp.endpoint=http://{}", collector.0.local_addr().unwrap());
+    let mut broker = Broker::start(&[&endpoint, "milena.traces.sample.ratio=1"]);
+    assert_eq!(broker.create("orders", &[]), ErrorCode::NONE);
+    broker.fetch("orders", 0);
+    let spans = collector.spans_until("Fetch");
+    let decided = ["decide", "commit and take effect", "send the answer"];
+    assert_eq!(stages(&spans, "CreateTopics"), decided);
+    let fetched = stages(&spans, "Fetch");
+    assert_eq!(
+        (fetched[0], fetched[fetched.len() - 1]),
+        ("find the partitions", "send the answer")
+    );
+}
+
+/// The broker would be missing from the traces of its clients, and from dashboards fed by OTLP.
+#[test]
+fn a_collector_gets_metrics_and_the_spans_of_a_producers_trace() {
+    let collector = Collector(TcpListener::bind("127.0.0.1:0").unwrap());
+    let endpoint = format!("milena.otlp.endpoint=http://{}", collector.0.local_addr().unwrap());
+    let mut broker = Broker::start(&[&endpoint]);
+    let metrics = collector.message_to("/v1/metrics").to_string();
+    assert!(metrics.contains("kafka_server_replicamanager_leadercount"), "{metrics}");
+    assert!(!metrics.contains("null"), "a collector refuses the whole message: {metrics}");
+
+    assert_eq!(broker.create("orders", &[]), ErrorCode::NONE);
+    let (trace, span) = ("4bf92f3577b34da6a3ce929d0e0e4736", "00f067aa0ba902b7");
+    let header = format!("00-{trace}-{span}-01");
+    let mut builder = BatchBuilder::new(BatchOptions::default());
+    let headers = [("traceparent", Some(header.as_bytes()))];
+    builder.append(Timestamp(1), None, Some(b"value"), &headers);
+    // The newest version names the topic by its id.
+    let mut request = produce_request("", builder.build().unwrap(), -1);
+    request.topic_data[0].topic_id = topic(&mut broker.connection, "orders").topic_id;
+    let answer = broker.connection.ask(&request, 13).responses.remove(0);
+    assert_eq!(answer.partition_responses[0].error_code, ErrorCode::NONE);
+    let records = broker.fetch("orders", 0).records;
+    assert!(records.is_some_and(|records| !records.0.is_empty()));
+    let spans = collector.spans_until("deliver orders");
+    for name in ["publish orders", "deliver orders"] {
+        let found = spans.iter().find(|found| found["name"] == name).unwrap();
+        assert_eq!((&found["traceId"], &found["parentSpanId"]), (&trace.into(), &span.into()));
+    }
+    assert_eq!(stages(&spans, "publish orders"), ["append", "send the answer"]);
+    assert!(spans.iter().all(|one| one["traceId"] == trace), "only this trace is recorded");
+}

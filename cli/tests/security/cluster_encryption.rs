@@ -1,0 +1,217 @@
+//! A cluster changes to TLS and logins, and to another authority, node by node, while records flow.
+
+use std::fs::{self, File};
+use std::io::Write as _;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::sync::mpsc::{Sender, channel};
+use std::thread::JoinHandle;
+use std::time::{Duration, SystemTime};
+
+use milena_auth::authority::Authority;
+use milena_harness::milena;
+use milena_harness::process::Process;
+use milena_harness::process::broker::until;
+use milena_harness::process::cluster::free_ports;
+
+const NODES: usize = 3;
+const USERS: &str = "listener.name.sasl_ssl.plain.sasl.jaas.config=\
+                     org.apache.kafka.common.security.plain.PlainLoginModule required \
+                     username=\"node\" password=\"pw\" user_node=\"pw\" user_app=\"pw\";";
+
+/// The configuration of a node. The cluster takes the stages in this order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Stage {
+    Plain,
+    /// Clients can use either listener.
+    BothListeners,
+    /// Nodes use the encrypted listener too.
+    EncryptedNodes,
+    Encrypted,
+}
+
+struct ChangingCluster {
+    /// The files for TLS, and the properties of clients.
+    files: tempfile::TempDir,
+    plain: Vec<u16>,
+    encrypted: Vec<u16>,
+    quorum: Vec<u16>,
+    nodes: Vec<(tempfile::TempDir, Option<Process>)>,
+}
+
+impl ChangingCluster {
+    fn start(authority: &Authority, stage: Stage) -> Self {
+        let files = tempfile::tempdir().unwrap();
+        let trusted = files.path().join("trusted.pem");
+        fs::write(files.path().join("plain"), "security.protocol=PLAINTEXT\n").unwrap();
+        let login = format!(
+            "security.protocol=SASL_SSL\nssl.truststore.location={}\nsasl.mechanism=PLAIN\n\
+             sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required \
+             username=\"app\" password=\"pw\";\n",
+            trusted.display()
+        );
+        fs::write(files.path().join("encrypted"), login).unwrap();
+        let mut ports = free_ports(3 * NODES);
+        let (quorum, encrypted) = (ports.split_off(2 * NODES), ports.split_off(NODES));
+        let nodes = (0..NODES).map(|_| (tempfile::tempdir().unwrap(), None)).collect();
+        let mut cluster = Self { files, plain: ports, encrypted, quorum, nodes };
+        cluster.certify(authority);
+        cluster.trust(&[authority]);
+        let settings: Vec<_> = (0..NODES).map(|at| cluster.settings(at, stage)).collect();
+        std::thread::scope(|scope| {
+            for ((directory, process), settings) in cluster.nodes.iter_mut().zip(settings) {
+                scope.spawn(move || *process = Some(launch(directory.path(), &settings)));
+            }
+        });
+        cluster
+    }
+
+    /// Writes the key store of all nodes.
+    fn certify(&self, authority: &Authority) {
+        let (hosts, lifetime) = (["127.0.0.1".to_owned()], Duration::from_secs(3600));
+        let node = authority.certify_node(&hosts, SystemTime::now(), lifetime).unwrap();
+        fs::write(self.files.path().join("node.pem"), node).unwrap();
+    }
+
+    /// Writes the trust store of all nodes and clients.
+    fn trust(&self, authorities: &[&Authority]) {
+        let text: String = authorities.iter().map(|one| one.certificate_pem()).collect();
+        fs::write(self.files.path().join("trusted.pem"), text).unwrap();
+    }
+
+    fn settings(&self, at: usize, stage: Stage) -> Vec<String> {
+        let file = |name: &str| self.files.path().join(name).display().to_string();
+        let mut listeners = vec![format!("CONTROLLER://127.0.0.1:{}", self.quorum[at])];
+        if stage != Stage::Encrypted {
+            listeners.push(format!("PLAINTEXT://127.0.0.1:{}", self.plain[at]));
+        }
+        if stage != Stage::Plain {
+            listeners.push(format!("SASL_SSL://127.0.0.1:{}", self.encrypted[at]));
+        }
+        let voters = self.quorum.iter().zip(1..).map(|(port, id)| format!("{id}@127.0.0.1:{port}"));
+        let mut settings = vec![
+            format!("node.id={}", at + 1),
+            format!("listeners={}", listeners.join(",")),
+            "listener.security.protocol.map=\
+             CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SASL_SSL:SASL_SSL"
+                .to_owned(),
+            "controller.listener.names=CONTROLLER".to_owned(),
+            format!("controller.quorum.voters={}", voters.collect::<Vec<_>>().join(",")),
+            "min.insync.replicas=2".to_owned(),
+        ];
+        if stage != Stage::Plain {
+            settings.push(format!("ssl.keystore.location={}", file("node.pem")));
+            settings.push(format!("ssl.truststore.location={}", file("trusted.pem")));
+            settings.push("sasl.enabled.mechanisms=PLAIN".to_owned());
+            settings.push(USERS.to_owned());
+        }
+        if stage >= Stage::EncryptedNodes {
+            settings.push("inter.broker.listener.name=SASL_SSL".to_owned());
+            settings.push("sasl.mechanism.inter.broker.protocol=PLAIN".to_owned());
+        }
+        settings
+    }
+
+    /// Restarts every node in this configuration, each once the one before it is in sync.
+    fn advance(&mut self, stage: Stage, listener: &str) {
+        for at in 0..NODES {
+            let settings = self.settings(at, stage);
+            let (directory, process) = &mut self.nodes[at];
+            assert!(process.take().unwrap().stop().success());
+            *process = Some(launch(directory.path(), &settings));
+            let health = "cluster health --brokers 3 --voters 3";
+            until("all nodes are well", || {
+                self.milena(health, listener).output().unwrap().status.success()
+            });
+        }
+    }
+
+    /// A command that connects to the listener `plain` or `encrypted`.
+    fn milena(&self, line: &str, listener: &str) -> Command {
+        let ports = if listener == "plain" { &self.plain } else { &self.encrypted };
+        let addresses: Vec<_> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
+        let mut command = Command::new(milena());
+        command.args(line.split(' ')).args(["--bootstrap", &addresses.join(",")]);
+        command.arg("--command-config").arg(self.files.path().join(listener));
+        command
+    }
+}
+
+fn launch(directory: &Path, settings: &[String]) -> Process {
+    let settings: Vec<&str> = settings.iter().map(String::as_str).collect();
+    Process::start(directory, &settings)
+}
+
+/// A producer and a consumer of the topic that has the name of their listener.
+struct Traffic {
+    producer: Child,
+    consumer: Child,
+    read: std::path::PathBuf,
+    end: Sender<()>,
+    writer: JoinHandle<usize>,
+}
+
+impl Traffic {
+    fn start(cluster: &ChangingCluster, listener: &str) -> Self {
+        let create = format!("topic create {listener} --partitions 1 --replicas 3");
+        assert!(cluster.milena(&create, listener).status().unwrap().success());
+        let read = cluster.files.path().join(format!("{listener}.read"));
+        let mut consumer = cluster.milena(&format!("topic consume {listener}"), listener);
+        let consumer = consumer.stdout(File::create(&read).unwrap()).spawn().unwrap();
+        let mut producer = cluster.milena(&format!("topic produce {listener}"), listener);
+        let mut producer = producer.stdin(Stdio::piped()).spawn().unwrap();
+        let mut input = producer.stdin.take().unwrap();
+        let (end, ended) = channel();
+        let writer = std::thread::spawn(move || {
+            let mut count = 0;
+            while ended.recv_timeout(Duration::from_millis(10)).is_err() {
+                writeln!(input, "{count}").unwrap();
+                count += 1;
+            }
+            count
+        });
+        Self { producer, consumer, read, end, writer }
+    }
+
+    /// Ends both. Neither may have failed, and every record was read once, in order.
+    fn finish(mut self) {
+        self.end.send(()).unwrap();
+        let count = self.writer.join().unwrap();
+        assert!(self.producer.wait().unwrap().success());
+        let read = || fs::read_to_string(&self.read).unwrap();
+        until("all records are read", || read().matches('\n').count() >= count);
+        assert_eq!(self.consumer.try_wait().unwrap(), None, "the consumer goes on");
+        self.consumer.kill().unwrap();
+        self.consumer.wait().unwrap();
+        assert!(read().lines().eq((0..count).map(|number| number.to_string())));
+    }
+}
+
+/// A cluster could only be encrypted by stopping all its clients.
+#[test]
+fn a_cluster_is_encrypted_node_by_node() {
+    let authority = Authority::create(SystemTime::now()).unwrap();
+    let mut cluster = ChangingCluster::start(&authority, Stage::Plain);
+    let plain = Traffic::start(&cluster, "plain");
+    cluster.advance(Stage::BothListeners, "plain");
+    let encrypted = Traffic::start(&cluster, "encrypted");
+    cluster.advance(Stage::EncryptedNodes, "plain");
+    plain.finish();
+    cluster.advance(Stage::Encrypted, "encrypted");
+    encrypted.finish();
+}
+
+/// The certificates of a lost authority could only be replaced by stopping the cluster.
+#[test]
+fn the_authority_changes_node_by_node() {
+    let [old, new] = [(); 2].map(|()| Authority::create(SystemTime::now()).unwrap());
+    let mut cluster = ChangingCluster::start(&old, Stage::Encrypted);
+    cluster.trust(&[&old, &new]);
+    let traffic = Traffic::start(&cluster, "encrypted");
+    cluster.advance(Stage::Encrypted, "encrypted");
+    cluster.certify(&new);
+    cluster.advance(Stage::Encrypted, "encrypted");
+    cluster.trust(&[&new]);
+    cluster.advance(Stage::Encrypted, "encrypted");
+    traffic.finish();
+}

@@ -1,0 +1,418 @@
+//! TLS, log-in and rights over HTTP, against a real broker process.
+
+use std::fs::{self, File};
+use std::process::Command;
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use milena_auth::authority::Authority;
+use milena_auth::rustls::ClientConfig;
+use milena_auth::sasl::scram::ScramMechanism;
+use milena_auth::tls::{CertificateStore, ClientTls, Identity, client_config};
+use milena_harness::milena;
+use milena_harness::process::broker::until;
+use milena_harness::process::cluster::Cluster;
+use milena_harness::rest_client::{Answer, Rest, call_as};
+use milena_protocol::api::alter_client_quotas::{
+    AlterClientQuotasEntity, AlterClientQuotasEntry, AlterClientQuotasOp, AlterClientQuotasRequest,
+};
+use milena_protocol::api::alter_user_scram_credentials::{
+    AlterUserScramCredentialsRequest, AlterUserScramCredentialsUpsertion,
+};
+use serde_json::json;
+
+const AUTHORIZER: &str =
+    "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+const SUPER_USERS: &str = "super.users=User:ANONYMOUS;User:admin";
+const REQUIRED: &str = "http.authentication=required";
+const USERS: &str = "listener.name.http.plain.sasl.jaas.config=\
+                     org.apache.kafka.common.security.plain.PlainLoginModule required \
+                     user_admin=\"canary1\" user_alice=\"canary2\";";
+
+/// The certificates of a broker that serves HTTPS.
+struct Certificates {
+    authority: Authority,
+    directory: tempfile::TempDir,
+}
+
+impl Certificates {
+    fn new() -> Self {
+        let authority = Authority::create(SystemTime::now()).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        fs::write(directory.path().join("trusted.pem"), authority.certificate_pem()).unwrap();
+        let new = Self { authority, directory };
+        new.renew();
+        new
+    }
+
+    fn key_store(&self) -> String {
+        let now = SystemTime::now();
+        self.authority
+            .certify_node(&["localhost".to_owned()], now, Duration::from_secs(600))
+            .unwrap()
+    }
+
+    /// Gives the broker a new certificate.
+    fn renew(&self) {
+        fs::write(self.directory.path().join("node.pem"), self.key_store()).unwrap();
+    }
+
+    fn settings(&self) -> [String; 3] {
+        let file = |name: &str| self.directory.path().join(name).display().to_string();
+        [
+            "http.listeners=https://127.0.0.1:0".to_owned(),
+            format!("ssl.keystore.location={}", file("node.pem")),
+            format!("ssl.truststore.location={}", file("trusted.pem")),
+        ]
+    }
+
+    /// How a client connects, with a certificate of its own or without one.
+    fn client(&self, has_certificate: bool) -> Arc<ClientConfig> {
+        let own = self.key_store();
+        let identity = Identity::read(own.as_bytes(), own.as_bytes()).unwrap();
+        let authorities = CertificateStore::read(self.authority.certificate_pem().as_bytes());
+        client_config(&ClientTls {
+            authorities: Some(authorities.unwrap()),
+            identity: has_certificate.then_some(identity),
+            ..ClientTls::default()
+        })
+        .unwrap()
+    }
+}
+
+fn launch(settings: &[&str]) -> Rest {
+    Rest::launch(Command::new(milena()), settings)
+}
+
+/// The header that logs a user in.
+fn login(user: &str, password: &str) -> String {
+    let credentials = BASE64.encode(format!("{user}:{password}"));
+    format!("Authorization: Basic {credentials}\r\n")
+}
+
+fn log_in(rest: &mut Rest, user: &str, password: &str) {
+    rest.login = login(user, password);
+}
+
+fn get(rest: &Rest, path: &str) -> Answer {
+    rest.call("GET", path, "")
+}
+
+/// Passwords could be read on the way, or the cluster be administered without one.
+#[test]
+fn https_serves_those_who_log_in() {
+    let certificates = Certificates::new();
+    let [listener, key_store, _] = certificates.settings();
+    let delay = "connection.failed.authentication.delay.ms=300";
+    let mut rest = launch(&[&listener, &key_store, USERS, REQUIRED, delay]);
+    let plain = get(&rest, "/v3/clusters");
+    assert!(plain.status == 400 && plain.body.contains("https://"), "{plain:?}");
+
+    rest.tls = Some(certificates.client(false));
+    let stranger = get(&rest, "/v3/clusters");
+    assert_eq!(stranger.status, 401, "{stranger:?}");
+    assert!(stranger.header("www-authenticate").unwrap().starts_with("Basic realm="));
+    for (user, password) in [("alice", "canary1"), ("ghost", "canary1")] {
+        log_in(&mut rest, user, password);
+        let began_at = Instant::now();
+        let refused = get(&rest, "/v3/clusters");
+        assert!(began_at.elapsed() >= Duration::from_millis(300));
+        assert_eq!(refused.json()["message"], "the log-in failed: invalid credentials");
+        assert_eq!(refused.status, 401);
+    }
+    log_in(&mut rest, "alice", "canary2");
+    rest.find_cluster();
+    let (_, clusters) = rest.get("/v3/clusters");
+    assert!(clusters["metadata"]["self"].as_str().unwrap().starts_with("https://"), "{clusters}");
+}
+
+/// Programs with a certificate would need a password too, or get the rights of another user.
+#[test]
+fn a_certificate_logs_its_owner_in() {
+    let certificates = Certificates::new();
+    let settings = certificates.settings();
+    let mut all: Vec<&str> = settings.iter().map(String::as_str).collect();
+    all.extend([AUTHORIZER, SUPER_USERS, USERS, "ssl.client.auth=required"]);
+    all.push("listener.name.http.ssl.principal.mapping.rules=RULE:^CN=(.*)-node$/$1/");
+    let mut rest = launch(&all);
+    rest.tls = Some(certificates.client(true));
+    let refused = get(&rest, "/metrics");
+    assert_eq!(refused.status, 403);
+    let message = "User:milena lacks the right DESCRIBE on the cluster";
+    assert_eq!(refused.json()["message"], message);
+    rest.tls = Some(certificates.client(false));
+    assert_eq!(get(&rest, "/metrics").status, 401);
+    log_in(&mut rest, "admin", "canary1");
+    assert_eq!(get(&rest, "/metrics").status, 200);
+}
+
+/// The console would show or change what its user may not.
+#[test]
+fn the_console_asks_for_rights() {
+    let mut rest = launch(&[AUTHORIZER, SUPER_USERS, REQUIRED, USERS]);
+    assert_eq!(get(&rest, "/console").status, 401);
+    log_in(&mut rest, "admin", "canary1");
+    rest.find_cluster();
+    rest.create("orders", 1);
+    let rights = get(&rest, "/console/access?user=alice&kind=TOPIC&name=orders");
+    assert!(rights.body.contains("no entry allows it"), "{}", rights.body);
+    log_in(&mut rest, "alice", "canary2");
+    for path in ["/console", "/console/topics/orders", "/console/nodes", "/console/clients"] {
+        let refused = get(&rest, path);
+        assert!([403, 404].contains(&refused.status), "{path}: {refused:?}");
+    }
+    assert!(!get(&rest, "/console/topics").body.contains("topics/orders"));
+    let form = "name=orders";
+    let request = format!(
+        "POST /console/topics/orders/delete HTTP/1.1\r\nHost: {}\r\nConnection: close\r\n{}\
+         Sec-Fetch-Site: same-origin\r\nContent-Type: application/x-www-form-urlencoded\r\n\
+         Content-Length: {}\r\n\r\n{form}",
+        rest.address,
+        rest.login,
+        form.len()
+    );
+    assert!([403, 404].contains(&rest.raw(request.as_bytes()).status));
+    log_in(&mut rest, "admin", "canary1");
+    assert_eq!(rest.get(&rest.at("/topics/orders")).0, 200);
+}
+
+/// HTTP would stop when the certificate ends, until the broker is restarted.
+#[test]
+fn a_new_certificate_is_used_without_a_restart() {
+    let old = Certificates::new();
+    let [listener, key_store, _] = old.settings();
+    let mut rest = launch(&[&listener, &key_store]);
+    rest.tls = Some(old.client(false));
+    assert_eq!(get(&rest, "/healthz").status, 200);
+    let new = Certificates::new();
+    fs::write(old.directory.path().join("node.pem"), new.key_store()).unwrap();
+    let tls = new.client(false);
+    until("the new certificate is served", || {
+        let host = "localhost".try_into().unwrap();
+        let session = milena_auth::rustls::ClientConnection::new(tls.clone(), host).unwrap();
+        let mut stream = milena_auth::rustls::StreamOwned::new(session, rest.connect());
+        while stream.conn.is_handshaking() {
+            if stream.conn.complete_io(&mut stream.sock).is_err() {
+                return false;
+            }
+        }
+        true
+    });
+}
+
+/// A user could do over HTTP what it may not do over Kafka's protocol.
+#[test]
+fn every_route_asks_for_the_rights_of_the_user() {
+    let mut rest = launch(&[AUTHORIZER, SUPER_USERS, USERS]);
+    log_in(&mut rest, "admin", "canary1");
+    rest.find_cluster();
+    rest.create("orders", 1);
+    rest.create("secrets", 1);
+    let entry = json!({
+        "resource_type": "TOPIC", "resource_name": "orders", "pattern_type": "LITERAL",
+        "principal": "User:alice", "host": "*", "operation": "READ", "permission": "ALLOW",
+    });
+    assert_eq!(rest.call("POST", &rest.at("/acls"), &entry.to_string()).status, 201);
+
+    log_in(&mut rest, "alice", "canary2");
+    for list in ["/topics", "/topics/-/partitions", "/topics/-/configs"] {
+        let answer = get(&rest, &rest.at(list));
+        assert!(!answer.body.contains("secrets"), "{list}: {answer:?}");
+    }
+    assert!(get(&rest, &rest.at("/topics")).body.contains("orders"));
+    assert_eq!(get(&rest, &rest.at("/topics/orders/partitions/0/records?offset=0")).status, 200);
+    let record = r#"{"value":{"type":"STRING","data":"x"}}"#;
+    for (method, path, body, right) in [
+        ("GET", "/topics/secrets", "", "DESCRIBE on topic secrets"),
+        ("DELETE", "/topics/orders", "", "DELETE on topic orders"),
+        ("PATCH", "/topics/orders", r#"{"partitions_count":2}"#, "ALTER on topic orders"),
+        ("POST", "/topics", r#"{"topic_name":"new"}"#, "CREATE on topic new"),
+        ("POST", "/topics/orders/records", record, "WRITE on topic orders"),
+        ("GET", "/topics/orders/configs", "", "DESCRIBE_CONFIGS on topic orders"),
+        ("GET", "/broker-configs", "", "DESCRIBE_CONFIGS on the cluster"),
+        ("GET", "/health", "", "DESCRIBE on the cluster"),
+        ("GET", "/quorum", "", "DESCRIBE on the cluster"),
+        ("GET", "/acls", "", "DESCRIBE on the cluster"),
+        ("POST", "/acls", &entry.to_string(), "ALTER on the cluster"),
+        ("GET", "/consumer-groups/billing", "", "DESCRIBE on group billing"),
+    ] {
+        let refused = rest.call(method, &rest.at(path), body).json();
+        let message = format!("User:alice lacks the right {right}");
+        assert_eq!((&refused["error_code"], &refused["message"]), (&json!(40301), &json!(message)));
+    }
+}
+
+/// A user could do through one node what another refuses, because nodes may do everything.
+#[test]
+fn rights_hold_for_what_other_nodes_do() {
+    let http = "http.listeners=http://127.0.0.1:0";
+    let cluster = Cluster::start(3, &[http, AUTHORIZER, SUPER_USERS, USERS]);
+    let (admin, alice) = (login("admin", "canary1"), login("alice", "canary2"));
+    let first = cluster.up().next().unwrap();
+    let clusters = call_as(&admin, first, "GET", "/v3/clusters", "").json();
+    let id = clusters["data"][0]["cluster_id"].as_str().unwrap();
+    let at = |path: &str| format!("/v3/clusters/{id}{path}");
+    let topic = r#"{"topic_name":"orders","partitions_count":3}"#;
+    assert_eq!(call_as(&admin, first, "POST", &at("/topics"), topic).status, 201);
+    let entry = json!({
+        "resource_type": "TOPIC", "resource_name": "orders", "pattern_type": "LITERAL",
+        "principal": "User:alice", "host": "*", "operation": "WRITE", "permission": "ALLOW",
+    });
+    assert_eq!(call_as(&admin, first, "POST", &at("/acls"), &entry.to_string()).status, 201);
+    for node in cluster.up() {
+        until("the node knows the entry", || {
+            call_as(&alice, node, "GET", &at("/topics/orders"), "").status == 200
+        });
+        for partition in 0..3 {
+            let record = json!({ "partition_id": partition }).to_string();
+            let written = call_as(&alice, node, "POST", &at("/topics/orders/records"), &record);
+            assert_eq!(written.json()["error_code"], 200, "{written:?}");
+            let records = at(&format!("/topics/orders/partitions/{partition}/records?offset=0"));
+            assert_eq!(call_as(&admin, node, "GET", &records, "").status, 200);
+            let refused = call_as(&alice, node, "GET", &records, "").json();
+            assert_eq!(refused["message"], "User:alice lacks the right READ on topic orders");
+        }
+        let refused = call_as(&alice, node, "DELETE", &at("/topics/orders"), "").json();
+        assert_eq!(refused["message"], "User:alice lacks the right DELETE on topic orders");
+        for broker in 1..=3 {
+            let configs = at(&format!("/brokers/{broker}/configs"));
+            assert_eq!(call_as(&alice, node, "GET", &configs, "").status, 403);
+        }
+    }
+}
+
+/// A supervisor without a password would restart healthy nodes, or strangers learn about the node.
+#[test]
+fn strangers_learn_whether_the_node_is_ready_and_nothing_else() {
+    let mut rest = launch(&[AUTHORIZER, SUPER_USERS, USERS]);
+    assert_eq!(rest.get("/healthz"), (200, json!({ "status": "alive" })));
+    until("it is ready", || rest.get("/readyz").0 == 200);
+    assert_eq!(rest.get("/readyz").1, json!({ "status": "ready", "findings": [] }));
+    for path in ["/metrics", "/openapi.json", "/v3/clusters", "/kafka/v3/clusters", "/none"] {
+        assert_eq!(rest.get(path).0, 401, "{path}");
+    }
+    log_in(&mut rest, "admin", "wrong");
+    assert_eq!(rest.get("/healthz").0, 200);
+    assert_eq!(rest.get("/readyz").0, 401);
+}
+
+/// Users of SCRAM could not log in over HTTP, or go on with a password that was changed.
+#[test]
+fn users_of_scram_log_in_with_their_current_password() {
+    let mut rest = launch(&[REQUIRED]);
+    let mut admin = rest.process.connect();
+    let mut set_password = |password: &str| {
+        let mechanism = ScramMechanism::Sha512;
+        let credential = AlterUserScramCredentialsUpsertion {
+            name: "carol".into(),
+            mechanism: mechanism.id(),
+            iterations: 4096,
+            salt: b"salt".to_vec().into(),
+            salted_password: mechanism.salted_password(password, b"salt", 4096).into(),
+        };
+        let request = AlterUserScramCredentialsRequest {
+            upsertions: vec![credential],
+            ..AlterUserScramCredentialsRequest::default()
+        };
+        assert!(admin.ask(&request, 0).results[0].error_code.is_none());
+    };
+    set_password("first");
+    log_in(&mut rest, "carol", "first");
+    until("the user is known", || rest.get("/v3/clusters").0 == 200);
+    assert_eq!(rest.get("/v3/clusters").0, 200);
+    set_password("second");
+    until("the old password is refused", || rest.get("/v3/clusters").0 == 401);
+    log_in(&mut rest, "carol", "second");
+    assert_eq!(rest.get("/v3/clusters").0, 200);
+}
+
+/// Programs with a token of the identity provider would need a password for HTTP.
+#[test]
+fn a_token_logs_its_owner_in() {
+    const JOSE4J: &str = include_str!("../../../auth/tests/fixtures/jose4j-tokens.txt");
+    let (keys, tokens) = JOSE4J.split_once('\n').unwrap();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(file.path(), keys).unwrap();
+    let keys = format!("sasl.oauthbearer.jwks.endpoint.url=file://{}", file.path().display());
+    let mut rest = launch(&[
+        "listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0",
+        "sasl.enabled.mechanisms=OAUTHBEARER",
+        &keys,
+        "sasl.oauthbearer.expected.issuer=https://id.example",
+        "sasl.oauthbearer.expected.audience=kafka",
+        // The tokens ended in 1970.
+        "sasl.oauthbearer.clock.skew.seconds=2147483647",
+        AUTHORIZER,
+        SUPER_USERS,
+    ]);
+    let stranger = get(&rest, "/metrics");
+    assert!(stranger.header("www-authenticate").unwrap().contains("Bearer"), "{stranger:?}");
+    let token = tokens.split_whitespace().nth(2).unwrap();
+    rest.login = format!("Authorization: Bearer {token}\r\n");
+    let refused = get(&rest, "/metrics").json();
+    let message = "User:alice lacks the right DESCRIBE on the cluster";
+    assert_eq!(refused["message"], message);
+    rest.login = format!("Authorization: Bearer {token}x\r\n");
+    assert_eq!(get(&rest, "/metrics").status, 401);
+}
+
+/// A user would escape its quota by writing over HTTP.
+#[test]
+fn records_count_towards_the_quota_of_the_user() {
+    let mut rest = launch(&[REQUIRED, USERS]);
+    log_in(&mut rest, "alice", "canary2");
+    rest.find_cluster();
+    rest.create("t", 1);
+    let alice =
+        AlterClientQuotasEntity { entity_type: "user".into(), entity_name: Some("alice".into()) };
+    let limit =
+        AlterClientQuotasOp { key: "producer_byte_rate".into(), value: 1000.0, remove: false };
+    let request = AlterClientQuotasRequest {
+        entries: vec![AlterClientQuotasEntry { entity: vec![alice], ops: vec![limit] }],
+        validate_only: false,
+    };
+    assert!(rest.process.connect().ask(&request, 1).entries[0].error_code.is_none());
+    // Ten seconds of the quota are free, so the next record waits two more seconds.
+    let record = json!({ "value": { "type": "STRING", "data": "x".repeat(12_000) } }).to_string();
+    let write = |rest: &Rest| {
+        let began_at = Instant::now();
+        let answer = rest.call("POST", &rest.at("/topics/t/records"), &record);
+        assert_eq!(answer.json()["error_code"], 200, "{answer:?}");
+        began_at.elapsed()
+    };
+    write(&rest);
+    assert!(write(&rest) >= Duration::from_millis(1500));
+    log_in(&mut rest, "admin", "canary1");
+    assert!(write(&rest) < Duration::from_millis(1500));
+}
+
+/// Readers of the log could log in as its users.
+#[test]
+fn passwords_are_in_no_log_and_no_answer() {
+    let directory = tempfile::tempdir().unwrap();
+    let log = directory.path().join("log");
+    let mut command = Command::new(milena());
+    command.stderr(File::create(&log).unwrap());
+    let mut rest = Rest::launch(command, &[REQUIRED, USERS]);
+    let server = &rest.process.address;
+    let loud = ["cluster", "loggers", "set", "root=trace", "--bootstrap", server];
+    assert!(Command::new(milena()).args(loud).status().unwrap().success());
+    let mut answers = String::new();
+    let tokens = ["Basic canary3", "Bearer canary4", "canary5", "Basic a2V5OmNhbmFyeTY="];
+    for header in tokens {
+        rest.login = format!("Authorization: {header}\r\n");
+        let answer = get(&rest, "/v3/clusters");
+        assert_eq!(answer.status, 401);
+        answers += &(answer.head + &answer.body);
+    }
+    log_in(&mut rest, "alice", "canary2");
+    rest.find_cluster();
+    answers += &get(&rest, &rest.at("/brokers/1/configs")).body;
+    let said = fs::read_to_string(&log).unwrap();
+    assert!(said.contains("a client was not admitted"), "{said}");
+    for secret in ["canary", "a2V5OmNhbmFyeTY", &BASE64.encode("alice:canary2")] {
+        assert!(!said.contains(secret) && !answers.contains(secret), "{secret}\n{said}\n{answers}");
+    }
+}

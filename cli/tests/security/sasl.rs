@@ -1,0 +1,183 @@
+//! Logging in by SASL, against a real broker process over a raw socket.
+
+use std::time::{Duration, Instant};
+
+use milena_harness::process::broker::Broker;
+use milena_harness::process::{Connection, moment};
+use milena_protocol::api::api_versions::ApiVersionsRequest;
+use milena_protocol::api::metadata::MetadataRequest;
+use milena_protocol::api::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
+use milena_protocol::api::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
+use milena_protocol::error_code::ErrorCode;
+
+const USERS: &str = "listener.name.sasl_plaintext.plain.sasl.jaas.config=\
+                     org.apache.kafka.common.security.plain.PlainLoginModule required \
+                     user_alice=\"pw\" user_bob=\"pw\";";
+
+/// A broker with users alice and bob, whose password is `pw`.
+fn broker(settings: &[&str]) -> Broker {
+    let listeners = "listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0";
+    let mut all = vec![listeners, "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256", USERS];
+    all.extend(settings);
+    Broker::start(&all)
+}
+
+fn choose(connection: &mut Connection, mechanism: &str) -> SaslHandshakeResponse {
+    connection.ask(&SaslHandshakeRequest { mechanism: mechanism.into() }, 1)
+}
+
+fn message(text: &'static str) -> SaslAuthenticateRequest {
+    SaslAuthenticateRequest { auth_bytes: Vec::from(text).into() }
+}
+
+fn log_in(connection: &mut Connection, login: &'static str) -> SaslAuthenticateResponse {
+    assert_eq!(choose(connection, "PLAIN").error_code, ErrorCode::NONE);
+    connection.ask(&message(login), 2)
+}
+
+fn is_served(connection: &mut Connection) -> bool {
+    connection.send(&MetadataRequest::default(), 12);
+    connection.frame().is_some()
+}
+
+/// Kafka's clients could not log in, or would be refused afterwards.
+#[test]
+fn a_login_by_plain_has_kafkas_bytes() {
+    let broker = broker(&[]);
+    let mut connection = broker.process.connect_by("SASL_PLAINTEXT");
+    connection.send_raw(b"\0\0\0\x12\0\x11\0\x01\0\0\0\x01\0\x01c\0\x05PLAIN");
+    let mechanisms = b"\0\0\0\x01\0\0\0\0\0\x02\0\x05PLAIN\0\x0dSCRAM-SHA-256";
+    assert_eq!(connection.frame().unwrap(), &mechanisms[..]);
+    connection.send_raw(b"\0\0\0\x17\0\x24\0\x02\0\0\0\x02\0\x01c\0\x0a\0alice\0pw\0");
+    let accepted = [&[0, 0, 0, 2, 0, 0, 0, 1, 1][..], &[0; 8], &[0]].concat();
+    assert_eq!(connection.frame().unwrap(), accepted);
+    assert!(is_served(&mut connection));
+    // Old clients send the messages without headers.
+    let mut connection = broker.process.connect_by("SASL_PLAINTEXT");
+    let handshake = SaslHandshakeRequest { mechanism: "PLAIN".into() };
+    assert_eq!(connection.ask(&handshake, 0).error_code, ErrorCode::NONE);
+    connection.send_raw(b"\0\0\0\x09\0alice\0pw");
+    assert_eq!(connection.frame().unwrap().len(), 0);
+    assert!(is_served(&mut connection));
+}
+
+/// A client without a login could use the broker, or take its memory.
+#[test]
+fn only_a_login_is_served_before_the_login() {
+    let broker = broker(&[]);
+    let mut connection = broker.process.connect_by("SASL_PLAINTEXT");
+    assert!(!is_served(&mut connection));
+    let mut connection = broker.process.connect_by("SASL_PLAINTEXT");
+    let versions = ApiVersionsRequest::default();
+    assert_eq!(connection.ask(&versions, 0).error_code, ErrorCode::NONE);
+    connection.send(&versions, 0);
+    assert_eq!(connection.frame(), None, "a second ApiVersions");
+    let mut connection = broker.process.connect_by("SASL_PLAINTEXT");
+    assert_eq!(choose(&mut connection, "PLAIN").error_code, ErrorCode::NONE);
+    assert!(!is_served(&mut connection), "a request instead of the password");
+    let mut connection = broker.process.connect_by("SASL_PLAINTEXT");
+    connection.send_raw(&600_000i32.to_be_bytes());
+    assert_eq!(connection.frame(), None, "a frame above sasl.server.max.receive.size");
+}
+
+/// Passwords could be guessed quickly, or a client would not learn why it is refused.
+#[test]
+fn a_failed_login_is_answered_late_and_ends_the_connection() {
+    let broker = broker(&["connection.failed.authentication.delay.ms=300"]);
+    for (login, says) in [
+        ("\0alice\0no", "Invalid username or password"),
+        ("\0nobody\0pw", "Invalid username or password"),
+        ("bob\0alice\0pw", "authorization id"),
+    ] {
+        let mut connection = broker.process.connect_by("SASL_PLAINTEXT");
+        let began_at = Instant::now();
+        let refused = log_in(&mut connection, login);
+        assert!(began_at.elapsed() >= Duration::from_millis(300));
+        assert_eq!(refused.error_code, ErrorCode::SASL_AUTHENTICATION_FAILED);
+        assert!(refused.error_message.is_some_and(|text| text.contains(says)), "{login:?}");
+        assert_eq!(connection.frame(), None);
+        // Some clients lose an answer that arrives together with the end of the connection.
+        assert!(began_at.elapsed() >= Duration::from_millis(800));
+    }
+    let mut connection = broker.process.connect_by("SASL_PLAINTEXT");
+    let refused = choose(&mut connection, "GSSAPI");
+    assert_eq!(refused.error_code, ErrorCode::UNSUPPORTED_SASL_MECHANISM);
+    assert_eq!(refused.mechanisms, ["PLAIN", "SCRAM-SHA-256"]);
+    assert_eq!(connection.frame(), None);
+}
+
+/// A client could stay logged in for ever, or become another user.
+#[test]
+fn a_login_that_ends_is_renewed_for_the_same_user() {
+    let broker = broker(&["connections.max.reauth.ms=2500"]);
+    let mut left = broker.process.connect_by("SASL_PLAINTEXT");
+    let mut renewed = broker.process.connect_by("SASL_PLAINTEXT");
+    let mut changed = broker.process.connect_by("SASL_PLAINTEXT");
+    for connection in [&mut left, &mut renewed, &mut changed] {
+        assert_eq!(log_in(connection, "\0alice\0pw").session_lifetime_ms, 2500);
+        assert!(is_served(connection));
+    }
+    assert_eq!(choose(&mut renewed, "PLAIN").error_code, ErrorCode::ILLEGAL_SASL_STATE);
+    // Within a second after the login, its message is refused in the form of its own answer.
+    let early = renewed.ask(&message("\0alice\0pw"), 2);
+    assert_eq!(early.error_code, ErrorCode::ILLEGAL_SASL_STATE);
+    moment(Duration::from_millis(1200));
+    assert_eq!(log_in(&mut renewed, "\0alice\0pw").error_code, ErrorCode::NONE);
+    let refused = log_in(&mut changed, "\0bob\0pw");
+    assert_eq!(refused.error_code, ErrorCode::SASL_AUTHENTICATION_FAILED);
+    let refused_at = Instant::now();
+    assert_eq!(changed.frame(), None);
+    assert!(refused_at.elapsed() >= Duration::from_millis(400), "there is time to read the answer");
+    moment(Duration::from_millis(1000));
+    assert!(is_served(&mut renewed));
+    assert!(!is_served(&mut left));
+}
+
+/// A client that is configured for a login would be cut off where none is needed.
+#[test]
+fn a_login_where_none_is_needed_is_refused() {
+    let broker = broker(&[]);
+    let mut connection = broker.process.connect();
+    assert_eq!(choose(&mut connection, "PLAIN").error_code, ErrorCode::ILLEGAL_SASL_STATE);
+    assert!(is_served(&mut connection));
+}
+
+/// A key set, and tokens that were signed with its keys and ended in 1970.
+const TOKENS: &str = include_str!("../../../auth/tests/fixtures/jose4j-tokens.txt");
+
+/// Users of an identity provider could not log in, or their clients would wait for ever after a
+/// refusal.
+#[test]
+fn tokens_of_an_identity_provider_log_in() {
+    let (keys, tokens) = TOKENS.split_once('\n').unwrap();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(file.path(), keys).unwrap();
+    let broker = broker(&[
+        "sasl.enabled.mechanisms=PLAIN,OAUTHBEARER",
+        &format!("sasl.oauthbearer.jwks.endpoint.url=file://{}", file.path().display()),
+        "sasl.oauthbearer.expected.issuer=https://id.example",
+        "sasl.oauthbearer.expected.audience=kafka",
+        "sasl.oauthbearer.clock.skew.seconds=2000000000",
+    ]);
+    let log_in = |token: &str| {
+        let mut connection = broker.process.connect_by("SASL_PLAINTEXT");
+        assert_eq!(choose(&mut connection, "OAUTHBEARER").error_code, ErrorCode::NONE);
+        let login = format!("n,,\u{1}auth=Bearer {token}\u{1}\u{1}");
+        let answer =
+            connection.ask(&SaslAuthenticateRequest { auth_bytes: Vec::from(login).into() }, 2);
+        assert_eq!(answer.error_code, ErrorCode::NONE);
+        (connection, answer)
+    };
+    let token = tokens.split_whitespace().nth(2).unwrap();
+    let (mut connection, answer) = log_in(token);
+    assert!(answer.auth_bytes.is_empty() && answer.session_lifetime_ms > 0, "{answer:?}");
+    assert!(is_served(&mut connection));
+
+    let refusal = r#"{"status":"invalid_token"}"#;
+    let (mut connection, answer) = log_in(&token.replacen("ImFsaWNlIiwi", "ImFkbWluIiwi", 1));
+    assert_eq!(answer.auth_bytes, refusal);
+    let answer = connection.ask(&message("\u{1}"), 2);
+    assert_eq!(answer.error_code, ErrorCode::SASL_AUTHENTICATION_FAILED);
+    assert_eq!(answer.error_message.as_deref(), Some(refusal));
+    assert_eq!(connection.frame(), None);
+}

@@ -1,0 +1,305 @@
+//! A secure cluster: `milena serve --secure`, the tokens with which other machines join, and what
+//! clients need. Everything is done with the commands that a user types.
+
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::TcpStream;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Output, Stdio};
+use std::time::{Duration, Instant};
+
+use milena_harness::milena;
+use milena_harness::process::broker::until;
+use milena_harness::process::cluster::free_ports;
+
+/// A node with ports of its own, which keep their numbers when it restarts.
+struct SecureNode {
+    directory: tempfile::TempDir,
+    clients: u16,
+    nodes: u16,
+    process: Option<Child>,
+    /// Where it serves HTTP.
+    http: String,
+}
+
+impl SecureNode {
+    fn new() -> Self {
+        let ports = free_ports(2);
+        let directory = tempfile::tempdir().unwrap();
+        Self { directory, clients: ports[0], nodes: ports[1], process: None, http: String::new() }
+    }
+
+    fn file(&self, name: &str) -> PathBuf {
+        self.directory.path().join(name)
+    }
+
+    fn serve(&self, arguments: &[&str]) -> Command {
+        let Self { directory, clients, nodes, .. } = self;
+        let mut command = Command::new(milena());
+        command
+            .args(["serve", "--log-level", "error", "--set"])
+            .arg(format!("log.dirs={}", directory.path().display()))
+            .arg("--set")
+            .arg(format!("listeners=SASL_SSL://127.0.0.1:{clients},NODES://127.0.0.1:{nodes}"))
+            .args(["--set", "http.listeners=https://127.0.0.1:0"])
+            .args(arguments);
+        command
+    }
+
+    /// Starts it, and waits until it serves clients.
+    fn start(&mut self, arguments: &[&str]) {
+        let mut child = self.serve(arguments).stdout(Stdio::piped()).spawn().unwrap();
+        let screen = BufReader::new(child.stdout.take().unwrap());
+        let lines: Vec<String> = screen
+            .lines()
+            .map_while(Result::ok)
+            .take_while(|line| !line.contains("  started  "))
+            .collect();
+        assert!(lines.iter().any(|line| line.contains("SASL_SSL://")), "{lines:?}");
+        let http = lines.iter().find_map(|line| line.strip_prefix("  http     "));
+        self.http = http.unwrap().to_owned();
+        self.process = Some(child);
+    }
+
+    fn kill(&mut self) {
+        let mut child = self.process.take().unwrap();
+        child.kill().unwrap();
+        child.wait().unwrap();
+    }
+
+    /// Prints a token for another node.
+    fn token(&self, more: &[&str]) -> String {
+        token_of(self.directory.path(), more)
+    }
+
+    /// Runs a command with one of the files of this node.
+    fn ask(&self, file: &str, arguments: &[&str]) -> Output {
+        let file = self.file(file);
+        milena(&[arguments, &["--command-config", file.to_str().unwrap()]].concat())
+    }
+}
+
+impl Drop for SecureNode {
+    fn drop(&mut self) {
+        if let Some(child) = &mut self.process {
+            let _ = child.kill();
+            let _ = child.wait();
+        }
+    }
+}
+
+fn token_of(directory: &Path, more: &[&str]) -> String {
+    let directory = directory.to_str().unwrap();
+    let arguments = [&["cluster", "token", "--log-dir", directory], more].concat();
+    said(&milena(&arguments)).trim().to_owned()
+}
+
+fn milena(arguments: &[&str]) -> Output {
+    let mut command = Command::new(milena());
+    command.args(arguments).stdin(Stdio::null()).output().unwrap()
+}
+
+/// What a command printed, if it succeeded.
+fn said(output: &Output) -> String {
+    assert!(output.status.success(), "{}", complaint(output));
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+fn complaint(output: &Output) -> String {
+    String::from_utf8_lossy(&output.stderr).into_owned()
+}
+
+fn produce(properties: &Path, topic: &str, text: &str) {
+    let mut child = Command::new(milena())
+        .args(["topic", "produce", topic, "--command-config"])
+        .arg(properties)
+        .stdin(Stdio::piped())
+        .spawn()
+        .unwrap();
+    child.stdin.take().unwrap().write_all(text.as_bytes()).unwrap();
+    assert!(child.wait().unwrap().success());
+}
+
+/// A first node would leave something open, lock its administrator out, or be another cluster after
+/// a restart.
+#[test]
+fn a_secure_node_serves_only_those_who_log_in() {
+    let mut node = SecureNode::new();
+    node.start(&["--secure"]);
+    let admin = node.file("admin.properties");
+    for name in ["admin.properties", "local.properties", "authority.key", "node.pem"] {
+        let mode = std::fs::metadata(node.file(name)).unwrap().permissions().mode();
+        assert_eq!(mode & 0o777, 0o600, "{name}");
+    }
+    produce(&admin, "greetings", "hello\n");
+    let read = ["topic", "consume", "greetings", "-e"];
+    assert_eq!(said(&node.ask("admin.properties", &read)), "hello\n");
+
+    let server = format!("127.0.0.1:{}", node.clients);
+    let refused = milena(&["topic", "list", "--timeout", "2", "-b", &server]);
+    assert!(!refused.status.success());
+    let text = std::fs::read_to_string(&admin).unwrap();
+    let wrong = node.file("wrong.properties");
+    std::fs::write(&wrong, text.replace("password=\"", "password=\"x")).unwrap();
+    let refused = node.ask("wrong.properties", &["topic", "list"]);
+    assert!(complaint(&refused).contains("credentials"), "{}", complaint(&refused));
+    for port in [node.clients, node.nodes] {
+        let mut plain = TcpStream::connect(("127.0.0.1", port)).unwrap();
+        plain.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
+        plain.write_all(b"\0\0\0\x0A\0\x12\0\0\0\0\0\x01\xFF\xFF").unwrap();
+        let mut answer = Vec::new();
+        let _ = std::io::Read::read_to_end(&mut plain, &mut answer);
+        assert!(answer.len() < 10, "no more than an alert of TLS: {answer:?}");
+    }
+
+    let clusters_for = |login: &str| {
+        let mut command = Command::new("curl");
+        command.args(["-s", "--cacert", node.file("authority.pem").to_str().unwrap()]);
+        command.args(["-u", login, &format!("{}/v3/clusters", node.http)]);
+        String::from_utf8(command.output().unwrap().stdout).unwrap()
+    };
+    let password = text.split("password=\"").nth(1).and_then(|rest| rest.split('"').next());
+    let clusters = clusters_for(&format!("admin:{}", password.unwrap()));
+    assert!(clusters.contains("KafkaClusterList"), "{clusters}");
+    assert!(clusters_for("admin:x").contains("401"));
+
+    let file = node.file("app.properties");
+    let option = format!("--client-config={}", file.display());
+    said(&node.ask("local.properties", &["user", "add", "app", &option]));
+    let create = ["topic", "create", "orders"];
+    assert!(complaint(&node.ask("app.properties", &create)).contains("authorization"));
+    let allow = ["acl", "add", "app", "--producer", "--topic", "orders"];
+    said(&node.ask("admin.properties", &allow));
+    produce(&file, "orders", "one\n");
+
+    node.kill();
+    // The files are enough, so nothing opens if the flag is forgotten.
+    node.start(&[]);
+    for file in ["admin.properties", "local.properties"] {
+        assert_eq!(said(&node.ask(file, &read)), "hello\n");
+    }
+}
+
+/// Other machines would need certificates made by hand, or a token would let in more than one.
+#[test]
+fn machines_join_with_tokens() {
+    let mut nodes = [SecureNode::new(), SecureNode::new(), SecureNode::new()];
+    nodes[0].start(&["--secure"]);
+    let tokens = [nodes[0].token(&[]), nodes[0].token(&[])];
+    for (node, token) in nodes.iter_mut().skip(1).zip(&tokens) {
+        node.start(&["--join", token]);
+    }
+    let health = ["cluster", "health", "--brokers", "3", "--voters", "3"];
+    until("three nodes", || nodes[2].ask("local.properties", &health).status.success());
+    let create = ["topic", "create", "kept", "--replicas", "3"];
+    said(&nodes[1].ask("local.properties", &create));
+    produce(&nodes[0].file("admin.properties"), "kept", "one\n");
+
+    // The file of a client works when the node is down that wrote it.
+    let app = nodes[0].file("app.properties");
+    let option = format!("--client-config={}", app.display());
+    said(&nodes[0].ask("local.properties", &["user", "add", "app", &option]));
+    let app = std::fs::read_to_string(app).unwrap();
+    let brokers = nodes.each_ref().map(|node| format!("127.0.0.1:{}", node.clients));
+    let named = app.lines().find_map(|line| line.strip_prefix("bootstrap.servers=")).unwrap();
+    assert!(brokers.iter().all(|broker| named.contains(broker)), "{named}");
+
+    let refusal = |token: &str| {
+        let late = SecureNode::new();
+        let output = late.serve(&["--join", token]).output().unwrap();
+        assert!(!output.status.success() && !late.file("authority.key").exists());
+        complaint(&output)
+    };
+    let told = refusal(&tokens[0]);
+    assert!(told.contains("used up") && told.contains("milena cluster token"), "{told}");
+    let told = refusal(&nodes[0].token(&["--valid-for", "0s"]));
+    assert!(told.contains("ended") && told.contains("milena cluster token"), "{told}");
+    let told = refusal(&tokens[0][..60]);
+    assert!(told.contains("cut off"), "{told}");
+    let mut foreign = SecureNode::new();
+    foreign.start(&["--secure"]);
+    let there = format!("127.0.0.1:{}", nodes[0].nodes);
+    let told = refusal(&foreign.token(&["--address", &there]));
+    assert!(told.contains("does not have the authority"), "{told}");
+
+    nodes.iter_mut().for_each(SecureNode::kill);
+    std::thread::scope(|scope| {
+        for node in &mut nodes {
+            scope.spawn(|| node.start(&[]));
+        }
+    });
+    until("three nodes again", || nodes[1].ask("local.properties", &health).status.success());
+    let read = ["topic", "consume", "kept", "-e"];
+    assert_eq!(said(&nodes[0].ask("admin.properties", &read)), "one\n");
+    let stolen = nodes[2].file("stolen.pem");
+    std::fs::copy(nodes[2].file("node.pem"), &stolen).unwrap();
+
+    // Another authority for the same cluster.
+    for node in &mut nodes {
+        node.kill();
+        std::fs::remove_file(node.file("authority.key")).unwrap();
+    }
+    let open = nodes[0].serve(&[]).output().unwrap();
+    assert!(complaint(&open).contains("authority.key is missing"), "{}", complaint(&open));
+    let [first, others @ ..] = &mut nodes;
+    let (key, port) = (first.file("authority.key"), first.nodes);
+    let directory = first.directory.path().to_owned();
+    std::thread::scope(|scope| {
+        scope.spawn(|| first.start(&["--secure"]));
+        until("the new authority", || {
+            key.exists() && TcpStream::connect(("127.0.0.1", port)).is_ok()
+        });
+        for node in others {
+            let token = token_of(&directory, &[]);
+            scope.spawn(move || node.start(&["--join", &token]));
+        }
+    });
+    until("three nodes once more", || nodes[2].ask("local.properties", &health).status.success());
+    assert_eq!(said(&nodes[0].ask("admin.properties", &read)), "one\n");
+    let local = std::fs::read_to_string(nodes[2].file("local.properties")).unwrap();
+    std::fs::write(nodes[2].file("thief.properties"), local.replace("node.pem", "stolen.pem"))
+        .unwrap();
+    assert!(
+        !nodes[2].ask("thief.properties", &["topic", "list", "--timeout", "2"]).status.success()
+    );
+}
+
+/// A node would be cut off from its clients and from the other nodes after a while.
+#[test]
+fn certificates_are_renewed_while_a_node_runs() {
+    const LIFETIME: Duration = Duration::from_secs(4);
+    let mut node = SecureNode::new();
+    let lifetime = format!("milena.certificate.lifetime.ms={}", LIFETIME.as_millis());
+    node.start(&["--secure", "--set", &lifetime]);
+    let first = std::fs::read(node.file("node.pem")).unwrap();
+    let began = Instant::now();
+    until("the first certificate ends", || began.elapsed() > LIFETIME);
+    assert_ne!(std::fs::read(node.file("node.pem")).unwrap(), first);
+    said(&node.ask("admin.properties", &["topic", "list"]));
+}
+
+/// A node would begin a cluster of its own, and never find the one that it is to join.
+#[test]
+fn a_secure_cluster_is_joined_with_a_token() {
+    let node = SecureNode::new();
+    let output = node.serve(&["--secure", "--join", "127.0.0.1:1"]).output().unwrap();
+    let told = complaint(&output);
+    assert!(!output.status.success() && told.contains("milena cluster token"), "{told}");
+    assert!(!node.file("authority.key").exists());
+}
+
+/// A setting that opens a listener would be ignored, or win over `--secure`.
+#[test]
+fn settings_that_contradict_are_refused() {
+    let node = SecureNode::new();
+    for (setting, says) in [
+        ("ssl.keystore.location=/x.pem", "ssl.keystore.location"),
+        ("listeners=PLAINTEXT://127.0.0.1:0", "no listener PLAINTEXT"),
+        ("http.allow.unauthenticated=true", "http.allow.unauthenticated"),
+    ] {
+        let output = node.serve(&["--secure", "--set", setting]).output().unwrap();
+        let told = complaint(&output);
+        assert!(!output.status.success() && told.contains(says), "{told}");
+        assert!(told.contains("--secure") && !node.file("authority.key").exists(), "{told}");
+    }
+}

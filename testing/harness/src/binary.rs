@@ -1,0 +1,16 @@
+//! Finds the binary under test.
+
+use std::sync::LazyLock;
+
+/// The path of the `milena` binary: `MILENA_BIN` if that is set, otherwise the one that Cargo
+/// built for the running test.
+pub fn milena() -> &'static str {
+    static PATH: LazyLock<String> = LazyLock::new(|| {
+        std::env::var("MILENA_BIN").unwrap_or_else(|_| {
+            // A test runs from `target/PROFILE/deps`.
+            let test = std::env::current_exe().unwrap();
+            test.ancestors().nth(2).unwrap().join("milena").to_str().unwrap().to_owned()
+        })
+    });
+    &PATH
+}

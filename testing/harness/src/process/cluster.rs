@@ -1,0 +1,413 @@
+//! A cluster of several nodes, each a process with a directory of its own.
+
+use std::net::{Ipv4Addr, TcpListener};
+use std::path::Path;
+use std::process::{Command, ExitStatus};
+use std::time::{Duration, Instant};
+
+use milena_protocol::api::describe_cluster::{DescribeClusterRequest, DescribeClusterResponse};
+use milena_protocol::api::describe_quorum::{
+    DescribeQuorumPartition, DescribeQuorumPartitionResponse, DescribeQuorumRequest,
+    DescribeQuorumTopic,
+};
+use milena_protocol::api::metadata::{MetadataRequest, MetadataRequestTopic, MetadataTopic};
+use milena_protocol::ids::{NodeId, PartitionIndex};
+
+use super::broker::until;
+use super::{Connection, Process, moment};
+use crate::binary::milena;
+
+/// Longer than the leader holds a request for a vote back while another change is in progress.
+const QUIET: Duration = Duration::from_secs(2);
+
+/// A node of a cluster, running or stopped.
+pub struct Node {
+    pub id: i32,
+    directory: tempfile::TempDir,
+    settings: Vec<String>,
+    /// The address of the node to join.
+    join: Option<String>,
+    process: Option<Process>,
+}
+
+/// A cluster of nodes that are both broker and controller, unless stated otherwise.
+pub struct Cluster {
+    pub nodes: Vec<Node>,
+}
+
+/// The setting by which broker-only nodes find the quorum.
+#[derive(Clone, Copy, Debug)]
+pub enum FindBy {
+    /// `controller.quorum.voters`
+    Voters,
+    /// `controller.quorum.bootstrap.servers`
+    BootstrapServers,
+}
+
+/// Free ports.
+pub fn free_ports(count: usize) -> Vec<u16> {
+    let held: Vec<TcpListener> = (0..count)
+        .map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port"))
+        .collect();
+    held.iter().map(|socket| socket.local_addr().expect("an address").port()).collect()
+}
+
+impl Node {
+    fn untold(id: i32, join: Option<String>, more: &[&str]) -> Self {
+        let mut settings: Vec<String> = more.iter().map(|setting| (*setting).to_owned()).collect();
+        if !more.iter().any(|setting| setting.starts_with("listeners=")) {
+            settings.push(format!("listeners=PLAINTEXT://127.0.0.1:{}", free_ports(1)[0]));
+        }
+        let directory = tempfile::tempdir().expect("a directory");
+        Self { id, directory, settings, join, process: None }
+    }
+
+    /// Whether it is running.
+    pub fn is_up(&self) -> bool {
+        self.process.is_some()
+    }
+
+    /// Its process. Panics if it is not running.
+    pub fn process(&self) -> &Process {
+        self.process.as_ref().expect("a running node")
+    }
+
+    /// Connects to it.
+    pub fn connect(&self) -> Connection {
+        self.process().connect()
+    }
+
+    /// Starts it on its existing directory.
+    pub fn start(&mut self) {
+        let settings: Vec<&str> = self.settings.iter().map(String::as_str).collect();
+        let mut command = Command::new(milena());
+        if let Some(server) = &self.join {
+            command.env("MILENA_JOIN", server);
+        }
+        self.process = Some(Process::launch(command, self.directory.path(), &settings));
+    }
+
+    /// Starts it without waiting for it to serve. Its output goes to a file.
+    pub fn attempt(&self, said: std::fs::File) -> std::process::Child {
+        let settings: Vec<&str> = self.settings.iter().map(String::as_str).collect();
+        Process::attempted(self.directory(), &settings, said)
+    }
+
+    /// From now on it starts without an address to join.
+    pub fn forget_join_address(&mut self) {
+        self.join = None;
+    }
+
+    /// Its data directory.
+    pub fn directory(&self) -> &Path {
+        self.directory.path()
+    }
+
+    /// Its address, also while it is stopped.
+    pub fn address(&self) -> String {
+        let named =
+            |setting: &String| Some(setting.strip_prefix("listeners=PLAINTEXT://")?.to_owned());
+        self.settings.iter().find_map(named).expect("a node with a port of its own")
+    }
+
+    /// Whether it is configured to become a voter, now or at its next start.
+    pub fn wants_vote(&self) -> bool {
+        let found = std::fs::read_to_string(self.directory().join("bootstrap-servers"));
+        found.is_ok_and(|found| found.contains("wants.vote=true"))
+    }
+
+    /// Pauses it with SIGSTOP. Dropping the returned process kills it.
+    pub fn pause(&mut self) -> Process {
+        let process = self.process.take().expect("a running node");
+        process.pause();
+        process
+    }
+
+    /// Kills it with SIGKILL.
+    pub fn kill(&mut self) {
+        self.process.take().expect("a running node").kill();
+    }
+
+    /// Stops it with SIGTERM, so that it hands over before it ends.
+    pub fn stop(&mut self) -> ExitStatus {
+        self.process.take().expect("a running node").stop()
+    }
+}
+
+impl Cluster {
+    /// Starts this many nodes, all brokers and voters, with additional settings.
+    pub fn start(count: usize, more: &[&str]) -> Self {
+        let ports = free_ports(2 * count);
+        let (client, quorum) = ports.split_at(count);
+        let ids = 1..=count as i32;
+        let voters: Vec<String> =
+            ids.clone().zip(quorum).map(|(id, port)| format!("{id}@127.0.0.1:{port}")).collect();
+        let node = |(id, (client, quorum)): (i32, (&u16, &u16))| {
+            let mut settings = vec![
+                format!("node.id={id}"),
+                format!("listeners=PLAINTEXT://127.0.0.1:{client},CONTROLLER://127.0.0.1:{quorum}"),
+                "controller.listener.names=CONTROLLER".to_owned(),
+                format!("controller.quorum.voters={}", voters.join(",")),
+            ];
+            settings.extend(more.iter().map(|setting| (*setting).to_owned()));
+            let directory = tempfile::tempdir().expect("a directory");
+            Node { id, directory, settings, join: None, process: None }
+        };
+        let nodes = ids.zip(client.iter().zip(quorum)).map(node).collect();
+        let mut cluster = Self { nodes };
+        cluster.start_all();
+        cluster
+    }
+
+    /// Starts controller-only and broker-only nodes; the brokers get the higher ids. Brokers find
+    /// the quorum by `key`.
+    pub fn split(controllers: usize, brokers: usize, key: FindBy, more: &[&str]) -> Self {
+        let ports = free_ports(controllers + brokers);
+        let (quorum, client) = ports.split_at(controllers);
+        let voters: Vec<String> =
+            (1..).zip(quorum).map(|(id, port)| format!("{id}@127.0.0.1:{port}")).collect();
+        let servers: Vec<String> = quorum.iter().map(|port| format!("127.0.0.1:{port}")).collect();
+        let voters = format!("controller.quorum.voters={}", voters.join(","));
+        let found = match key {
+            FindBy::Voters => voters.clone(),
+            FindBy::BootstrapServers => {
+                format!("controller.quorum.bootstrap.servers={}", servers.join(","))
+            }
+        };
+        let node = |(id, port): (i32, &u16)| {
+            let is_controller = id <= controllers as i32;
+            let (role, name, quorum) = if is_controller {
+                ("controller", "CONTROLLER", &voters)
+            } else {
+                ("broker", "PLAINTEXT", &found)
+            };
+            let mut settings = vec![
+                format!("process.roles={role}"),
+                format!("node.id={id}"),
+                format!("listeners={name}://127.0.0.1:{port}"),
+                "controller.listener.names=CONTROLLER".to_owned(),
+                quorum.clone(),
+            ];
+            settings.extend(more.iter().map(|setting| (*setting).to_owned()));
+            let directory = tempfile::tempdir().expect("a directory");
+            Node { id, directory, settings, join: None, process: None }
+        };
+        let nodes = (1..).zip(quorum.iter().chain(client)).map(node).collect();
+        let mut cluster = Self { nodes };
+        cluster.start_all();
+        cluster
+    }
+
+    /// New, stopped nodes that are all configured with the same controllers: themselves.
+    pub fn listed(count: usize, more: &[&str]) -> Self {
+        let ports = free_ports(2 * count);
+        let (client, quorum) = ports.split_at(count);
+        let servers: Vec<String> = quorum.iter().map(|port| format!("localhost:{port}")).collect();
+        let node = |(id, (client, quorum)): (i32, (&u16, &u16))| {
+            let mut settings = vec![
+                format!("node.id={id}"),
+                format!("listeners=PLAINTEXT://127.0.0.1:{client},CONTROLLER://127.0.0.1:{quorum}"),
+                "controller.listener.names=CONTROLLER".to_owned(),
+                format!("controller.quorum.bootstrap.servers={}", servers.join(",")),
+            ];
+            settings.extend(more.iter().map(|setting| (*setting).to_owned()));
+            let directory = tempfile::tempdir().expect("a directory");
+            Node { id, directory, settings, join: None, process: None }
+        };
+        Self { nodes: (1..).zip(client.iter().zip(quorum)).map(node).collect() }
+    }
+
+    /// Starts one node without any configuration, not even an id.
+    pub fn alone(more: &[&str]) -> Self {
+        let mut cluster = Self { nodes: vec![Node::untold(1, None, more)] };
+        cluster.start_all();
+        cluster
+    }
+
+    /// Adds nodes that know only an address to join. Starts them at the same time and waits until
+    /// all have joined. They get the next ids in any order.
+    pub fn grow(&mut self, count: usize, more: &[&str]) {
+        let server = self.up().next().expect("a running node").address();
+        let known = self.nodes.len() as i32;
+        let ids = (1..=count as i32).map(|place| known + place);
+        self.nodes.extend(ids.map(|id| Node::untold(id, Some(server.clone()), more)));
+        self.start_all();
+        for node in self.nodes.iter_mut().skip(known as usize) {
+            let meta = std::fs::read_to_string(node.directory().join("meta.properties"));
+            let meta = meta.expect("a directory in use");
+            let id = meta.lines().find_map(|line| line.strip_prefix("node.id="));
+            node.id = id.and_then(|id| id.parse().ok()).expect("an id");
+        }
+        let mut ids: Vec<i32> = self.nodes.iter().map(|node| node.id).collect();
+        ids.sort_unstable();
+        self.until_live(&ids);
+    }
+
+    /// Adds controller-only nodes with an id and an address to join.
+    pub fn grow_controllers(&mut self, count: usize) {
+        let server = self.brokers().next().expect("a running broker").address();
+        let known = self.nodes.len() as i32;
+        self.nodes.extend((known + 1..=known + count as i32).map(|id| {
+            let id_setting = format!("node.id={id}");
+            let settings = ["process.roles=controller", &id_setting];
+            Node::untold(id, Some(server.clone()), &settings)
+        }));
+        self.start_all();
+    }
+
+    /// Waits until every running node sees exactly these voters, and they know that their vote is
+    /// permanent.
+    pub fn until_voters(&self, ids: &[i32]) {
+        for node in self.up() {
+            let mut connection = node.connect();
+            until("the voters", || voters(&mut connection) == ids);
+        }
+        until("they stay", || self.are_settled(ids));
+    }
+
+    /// Whether none of the running voters among these is still trying to become a voter.
+    fn are_settled(&self, ids: &[i32]) -> bool {
+        !self.up().any(|node| ids.contains(&node.id) && node.wants_vote())
+    }
+
+    /// The voters, once there are at least this many and they have stopped changing.
+    pub fn settled_voters(&self, least: usize) -> Vec<i32> {
+        let mut connection = self.connect();
+        let (mut known, mut since): (Vec<i32>, _) = (Vec::new(), Instant::now());
+        until("the same voters for a while", || {
+            let now = voters(&mut connection);
+            if now.len() < least || now != known || !self.are_settled(&now) {
+                (known, since) = (now, Instant::now());
+            }
+            since.elapsed() >= QUIET
+        });
+        known
+    }
+
+    /// Starts all stopped nodes at the same time, because none of them can start alone.
+    pub fn start_all(&mut self) {
+        std::thread::scope(|scope| {
+            for node in self.nodes.iter_mut().filter(|node| !node.is_up()) {
+                scope.spawn(|| node.start());
+            }
+        });
+    }
+
+    /// Starts these nodes in turn, with a pause in between. Returns once all serve.
+    pub fn start_in_turn(&mut self, ids: &[i32], pause: Duration) {
+        let mut turns: Vec<(usize, &mut Node)> = self
+            .nodes
+            .iter_mut()
+            .filter_map(|node| Some((ids.iter().position(|id| *id == node.id)?, node)))
+            .collect();
+        turns.sort_by_key(|(turn, _)| *turn);
+        std::thread::scope(|scope| {
+            for (_, node) in turns {
+                scope.spawn(|| node.start());
+                moment(pause);
+            }
+        });
+    }
+
+    /// Starts all nodes at the same time, and kills each after its own delay.
+    pub fn interrupt_all(&mut self, moments: &[Duration]) {
+        std::thread::scope(|scope| {
+            for (node, after) in self.nodes.iter().zip(moments) {
+                let settings: Vec<&str> = node.settings.iter().map(String::as_str).collect();
+                scope.spawn(move || Process::interrupted(node.directory(), &settings, *after));
+            }
+        });
+    }
+
+    /// A node by its id.
+    pub fn node(&mut self, id: i32) -> &mut Node {
+        self.nodes.iter_mut().find(|node| node.id == id).expect("a node of the cluster")
+    }
+
+    /// The running nodes that are brokers.
+    pub fn brokers(&self) -> impl Iterator<Item = &Node> {
+        let is_no_broker = |setting: &String| setting == "process.roles=controller";
+        self.up().filter(move |node| !node.settings.iter().any(is_no_broker))
+    }
+
+    /// The running nodes.
+    pub fn up(&self) -> impl Iterator<Item = &Node> {
+        self.nodes.iter().filter(|node| node.is_up())
+    }
+
+    /// Connects to a running broker.
+    pub fn connect(&self) -> Connection {
+        self.brokers().next().expect("a running broker").connect()
+    }
+
+    /// The node with the active controller, once there is a live one.
+    pub fn controller(&self) -> i32 {
+        let mut found = NodeId::NONE;
+        until("an active controller", || {
+            found = quorum(&mut self.connect()).leader_id;
+            self.up().any(|node| node.id == found.0)
+        });
+        found.0
+    }
+
+    /// Waits until every running broker sees exactly these live brokers.
+    pub fn until_live(&self, ids: &[i32]) {
+        for node in self.brokers() {
+            let mut connection = node.connect();
+            until("the live brokers", || {
+                let mut live: Vec<i32> = describe(&mut connection)
+                    .brokers
+                    .iter()
+                    .map(|broker| broker.broker_id.0)
+                    .collect();
+                live.sort_unstable();
+                live == ids
+            });
+        }
+    }
+}
+
+/// The voters of the metadata quorum, by id.
+pub fn voters(connection: &mut Connection) -> Vec<i32> {
+    let described = quorum(connection);
+    let mut ids: Vec<i32> = described.current_voters.iter().map(|it| it.replica_id.0).collect();
+    ids.sort_unstable();
+    ids
+}
+
+/// Describes the cluster as a node sees it.
+pub fn describe(connection: &mut Connection) -> DescribeClusterResponse {
+    connection.ask(&DescribeClusterRequest::default(), 1)
+}
+
+/// Describes the metadata quorum as its leader sees it.
+pub fn quorum(connection: &mut Connection) -> DescribeQuorumPartitionResponse {
+    let partition = DescribeQuorumPartition { partition_index: PartitionIndex(0) };
+    let topic = DescribeQuorumTopic {
+        topic_name: "__cluster_metadata".into(),
+        partitions: vec![partition],
+    };
+    let request = DescribeQuorumRequest { topics: vec![topic] };
+    let response = connection.ask(&request, 2);
+    response.topics.into_iter().flat_map(|topic| topic.partitions).next().unwrap_or_default()
+}
+
+/// A topic as a node sees it. Creates the topic if it is missing.
+pub fn made(connection: &mut Connection, name: &str) -> MetadataTopic {
+    ask_for(connection, name, true)
+}
+
+/// A topic as a node sees it.
+pub fn topic(connection: &mut Connection, name: &str) -> MetadataTopic {
+    ask_for(connection, name, false)
+}
+
+fn ask_for(connection: &mut Connection, name: &str, may_make: bool) -> MetadataTopic {
+    let topic = MetadataRequestTopic { name: Some(name.into()), ..Default::default() };
+    let request = MetadataRequest {
+        topics: Some(vec![topic]),
+        allow_auto_topic_creation: may_make,
+        ..Default::default()
+    };
+    connection.ask(&request, 12).topics.remove(0)
+}

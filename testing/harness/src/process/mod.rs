@@ -1,0 +1,274 @@
+//! A real broker process and a raw connection to it, for tests at the level of bytes.
+
+pub mod broker;
+pub mod cluster;
+pub mod small_disk;
+
+use std::collections::BTreeMap;
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpStream;
+use std::path::Path;
+use std::process::{Child, Command, ExitStatus, Stdio};
+use std::time::Duration;
+
+use bytes::Bytes;
+use milena_protocol::api::api_versions::ApiVersionsRequest;
+use milena_protocol::api::header::{RequestHeader, ResponseHeader};
+use milena_protocol::api::{Request, request_header_version, response_header_version};
+use milena_protocol::codec::{Reader, Writer};
+use milena_protocol::message::Message;
+
+use crate::binary::milena;
+use broker::until;
+
+/// Time limit for an answer.
+const PATIENCE: Duration = Duration::from_secs(20);
+
+/// If the broker reads nothing for this long, it will read nothing more.
+const FULL_AFTER: Duration = Duration::from_millis(300);
+
+/// A broker process, killed on drop.
+pub struct Process {
+    child: Child,
+    pub address: String,
+    /// The address of HTTP, if it is served.
+    pub http: Option<String>,
+    /// The address of each listener, by its name.
+    pub listeners: BTreeMap<String, String>,
+}
+
+impl Process {
+    /// Starts a broker on a directory and a free port, with additional settings.
+    pub fn start(directory: &Path, settings: &[&str]) -> Self {
+        Self::launch(Command::new(milena()), directory, settings)
+    }
+
+    /// Starts a broker with a command that ends with the name of its program.
+    pub fn launch(mut command: Command, directory: &Path, settings: &[&str]) -> Self {
+        Self::arguments(&mut command, directory, settings);
+        let mut child = command.stdout(Stdio::piped()).spawn().expect("the broker starts");
+        let screen = BufReader::new(child.stdout.take().expect("a pipe"));
+        let mut listeners = BTreeMap::new();
+        let mut http = None;
+        for line in screen.lines().map_while(Result::ok) {
+            let is_http = line.trim_start().starts_with("http ");
+            if let Some((_, rest)) = line.split_once("://").filter(|_| is_http) {
+                http = Some(rest.trim().to_owned());
+            } else if line.contains("started") {
+                break;
+            } else if let Some((name, address)) = line.split_once("://") {
+                let name = name.split_whitespace().last().unwrap_or_default();
+                listeners.insert(name.to_owned(), address.trim().to_owned());
+            }
+        }
+        // A node that is only a controller has no listener for clients.
+        let address = listeners.get("PLAINTEXT").or_else(|| listeners.get("CONTROLLER"));
+        let address = address.expect("the screen names the listener").clone();
+        Self { child, address, http, listeners }
+    }
+
+    /// Starts a broker that is expected to fail.
+    pub fn attempt(mut command: Command, directory: &Path, settings: &[&str]) -> Self {
+        Self::arguments(&mut command, directory, settings);
+        let child = command.stdout(Stdio::null()).spawn().expect("the broker starts");
+        Self { child, address: String::new(), http: None, listeners: BTreeMap::new() }
+    }
+
+    /// Starts a broker and kills it after a delay.
+    pub fn interrupted(directory: &Path, settings: &[&str], after: Duration) {
+        let mut command = Command::new(milena());
+        Self::arguments(&mut command, directory, settings);
+        let mut child = command.stdout(Stdio::null()).spawn().expect("the broker starts");
+        moment(after);
+        child.kill().expect("the process is ours");
+        child.wait().expect("it ends");
+    }
+
+    /// Starts a broker that may fail to start. Its output goes to a file.
+    pub fn attempted(directory: &Path, settings: &[&str], said: std::fs::File) -> Child {
+        let mut command = Command::new(milena());
+        Self::arguments(&mut command, directory, settings);
+        command.stdout(Stdio::null()).stderr(said).spawn().expect("the broker starts")
+    }
+
+    fn arguments(command: &mut Command, directory: &Path, settings: &[&str]) {
+        command
+            .arg("serve")
+            .args(["--set", &format!("log.dirs={}", directory.display())])
+            .args(["--set", "listeners=PLAINTEXT://127.0.0.1:0", "--set", "http.listeners="])
+            .args(["--log-level", "error"]);
+        for setting in settings {
+            command.args(["--set", setting]);
+        }
+    }
+
+    /// The process id.
+    pub fn id(&self) -> u32 {
+        self.child.id()
+    }
+
+    /// Kills it with SIGKILL.
+    pub fn kill(mut self) {
+        self.child.kill().expect("the process is ours");
+        self.child.wait().expect("it ends");
+    }
+
+    /// Stops it with SIGTERM, and waits for its exit status.
+    pub fn stop(mut self) -> ExitStatus {
+        self.signal("-TERM");
+        let mut ended = None;
+        until("it ends", || {
+            ended = self.ended();
+            ended.is_some()
+        });
+        ended.expect("it has ended")
+    }
+
+    /// Pauses it with SIGSTOP until it is resumed or killed.
+    pub fn pause(&self) {
+        self.signal("-STOP");
+    }
+
+    /// Resumes it with SIGCONT.
+    pub fn resume(&self) {
+        self.signal("-CONT");
+    }
+
+    fn signal(&self, name: &str) {
+        let sent = Command::new("kill").args([name, &self.id().to_string()]).status();
+        assert!(sent.is_ok_and(|status| status.success()), "the process is ours");
+    }
+
+    /// Its exit status, if it has ended.
+    pub fn ended(&mut self) -> Option<ExitStatus> {
+        self.child.try_wait().expect("the process is ours")
+    }
+
+    /// Opens a connection.
+    pub fn connect(&self) -> Connection {
+        self.connect_to(&self.address)
+    }
+
+    /// Opens a connection to the listener of this name.
+    pub fn connect_by(&self, listener: &str) -> Connection {
+        self.connect_to(self.listeners.get(listener).expect("it has this listener"))
+    }
+
+    fn connect_to(&self, address: &str) -> Connection {
+        let stream = TcpStream::connect(address).expect("the broker listens");
+        stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+        stream.set_nodelay(true).expect("no delay");
+        Connection { stream, correlation_id: 0 }
+    }
+}
+
+/// Pauses for a moment, for kills at random moments. Not for waiting until something happens.
+pub fn moment(moment: Duration) {
+    let until = std::time::Instant::now() + moment;
+    while std::time::Instant::now() < until {
+        std::thread::yield_now();
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        // It may have been killed already.
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+/// A raw connection.
+pub struct Connection {
+    stream: TcpStream,
+    correlation_id: i32,
+}
+
+impl Connection {
+    /// Connects to a node that may not have finished its start; `None` if it does not listen yet.
+    pub fn open(address: &str) -> Option<Self> {
+        let stream = TcpStream::connect(address).ok()?;
+        stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+        Some(Self { stream, correlation_id: 0 })
+    }
+
+    /// Sends bytes as they are.
+    pub fn send_raw(&mut self, bytes: &[u8]) {
+        self.stream.write_all(bytes).expect("the connection is open");
+    }
+
+    /// Sends a request without waiting for its answer.
+    pub fn send<R: Request>(&mut self, request: &R, version: i16) {
+        let frame = self.request(request, version);
+        self.send_raw(&frame);
+    }
+
+    /// Sends a request. Returns false if the broker does not read any more.
+    pub fn send_unless_full<R: Request>(&mut self, request: &R, version: i16) -> bool {
+        let frame = self.request(request, version);
+        self.stream.set_write_timeout(Some(FULL_AFTER)).expect("a timeout");
+        self.stream.write_all(&frame).is_ok()
+    }
+
+    fn request<R: Request>(&mut self, request: &R, version: i16) -> Bytes {
+        self.correlation_id += 1;
+        let mut writer = Writer::new();
+        writer.plain().extend_from_slice(&[0; 4]);
+        let header = RequestHeader {
+            api_key: R::KEY.number(),
+            api_version: version,
+            correlation_id: self.correlation_id,
+            client_id: Some("test".into()),
+        };
+        header.write(&mut writer, request_header_version::<R>(version));
+        request.write(&mut writer, version);
+        writer.patch_frame_length();
+        writer.into_bytes().expect("a request that can be written")
+    }
+
+    /// The correlation id of the last request.
+    pub fn sent(&self) -> i32 {
+        self.correlation_id
+    }
+
+    /// The next frame; `None` if the broker has closed the connection.
+    pub fn frame(&mut self) -> Option<Bytes> {
+        let mut length = [0; 4];
+        self.stream.read_exact(&mut length).ok()?;
+        let mut frame = vec![0; i32::from_be_bytes(length) as usize];
+        self.stream.read_exact(&mut frame).ok()?;
+        Some(Bytes::from(frame))
+    }
+
+    /// Whether nothing arrives for a moment and the connection stays open.
+    pub fn is_silent(&mut self) -> bool {
+        let stream = &self.stream;
+        stream.set_read_timeout(Some(Duration::from_millis(200))).expect("a timeout");
+        let peeked = stream.peek(&mut [0]);
+        stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+        peeked.is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock)
+    }
+
+    /// Receives the answer to a request.
+    pub fn receive<R: Request>(&mut self, version: i16) -> R::Response {
+        let mut reader = Reader::new(self.frame().expect("an answer"));
+        ResponseHeader::read(&mut reader, response_header_version::<R>(version)).expect("header");
+        let response = R::Response::read(&mut reader, version).expect("a body");
+        reader.finish().expect("no bytes are left");
+        response
+    }
+
+    /// Sends one request after the other for a while.
+    pub fn work_for(&mut self, span: Duration) {
+        let began = std::time::Instant::now();
+        while began.elapsed() < span {
+            assert!(self.ask(&ApiVersionsRequest::default(), 0).error_code.is_none());
+        }
+    }
+
+    /// Sends a request and waits for its answer.
+    pub fn ask<R: Request>(&mut self, request: &R, version: i16) -> R::Response {
+        self.send(request, version);
+        self.receive::<R>(version)
+    }
+}
