@@ -16,5 +16,6 @@ pub mod jaas;
 pub mod join_token;
 pub mod properties;
 pub mod sasl;
+pub mod text;
 pub mod tls;
 pub mod token;

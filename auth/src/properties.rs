@@ -7,12 +7,13 @@
 //! end of a value is kept. Escapes are `\t \n \r \f \uXXXX` (two for a character outside the basic
 //! plane); any other backslash is dropped.
 //!
-//! Text is UTF-8, or UTF-16 if it begins with a byte-order mark. Bytes that are neither are read as
-//! ISO 8859-1, as Java does.
+//! The encodings are those of [`text::decode_or_latin1`].
 
 use std::fmt;
 use std::iter::Peekable;
 use std::str::Chars;
+
+use crate::text::{self, EncodingError};
 
 /// One key and its value.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,9 +47,7 @@ impl fmt::Display for PropertyError {
             Self::Escape { line } => {
                 write!(f, "line {line}: \\u must be followed by four hexadecimal digits")
             }
-            Self::Encoding { line } => {
-                write!(f, "line {line}: the text has an unknown encoding; save the file as UTF-8")
-            }
+            Self::Encoding { line } => fmt::Display::fmt(&EncodingError { line: *line }, f),
         }
     }
 }
@@ -60,56 +59,19 @@ impl std::error::Error for PropertyError {}
 /// # Errors
 /// [`PropertyError`].
 pub fn parse(bytes: &[u8]) -> Result<Vec<PropertyEntry>, PropertyError> {
-    logical_lines(&decoded(bytes)?)
+    let text = text::decode_or_latin1(bytes)
+        .map_err(|EncodingError { line }| PropertyError::Encoding { line })?;
+    logical_lines(&text)
         .into_iter()
         .map(|(line, text)| property(&text, line).ok_or(PropertyError::Escape { line }))
         .collect()
 }
 
-/// The text of a file, without its byte-order mark.
-fn decoded(bytes: &[u8]) -> Result<String, PropertyError> {
-    let text = match bytes {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes)?,
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes)?,
-        _ => match std::str::from_utf8(bytes) {
-            Ok(text) => text.strip_prefix('\u{feff}').unwrap_or(text).to_owned(),
-            Err(_) => bytes.iter().copied().map(char::from).collect(),
-        },
-    };
-    // A zero character means UTF-16 without a mark, UTF-32, or binary data.
-    match text.split_once('\0') {
-        Some((before, _)) => Err(PropertyError::Encoding { line: line_of(before) }),
-        None => Ok(text),
-    }
-}
-
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, PropertyError> {
-    let (pairs, rest) = bytes.as_chunks::<2>();
-    let text: Result<String, _> = char::decode_utf16(pairs.iter().copied().map(unit)).collect();
-    let whole = text.ok().filter(|_| rest.is_empty());
-    whole.ok_or_else(|| {
-        let units = pairs.iter().copied().map(unit);
-        let sound = char::decode_utf16(units).map_while(Result::ok).collect::<String>();
-        PropertyError::Encoding { line: line_of(&sound) }
-    })
-}
-
-/// The number of the last line of a text, from 1.
-fn line_of(text: &str) -> usize {
-    unified(text).split('\n').count()
-}
-
-/// Converts all line ends to `\n`.
-fn unified(text: &str) -> String {
-    text.replace("\r\n", "\n").replace('\r', "\n")
-}
-
 /// Joins continued lines, and drops comments and blank lines.
 fn logical_lines(text: &str) -> Vec<(usize, String)> {
-    let unified = unified(text);
     let mut lines = Vec::new();
     let mut open: Option<(usize, String)> = None;
-    for (index, natural) in unified.split('\n').enumerate() {
+    for (index, natural) in text.split('\n').enumerate() {
         let natural = natural.trim_start_matches(is_space);
         // As in Java, a logical line begins with its first character that is not a continuation.
         let has_begun = open.as_ref().is_some_and(|(_, logical)| !logical.is_empty());
