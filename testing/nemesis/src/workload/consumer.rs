@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use rdkafka::consumer::{BaseConsumer, Consumer, ConsumerContext};
 use rdkafka::error::{KafkaError, KafkaResult};
 use rdkafka::message::Message;
-use rdkafka::topic_partition_list::{Offset as Start, TopicPartitionList};
+use rdkafka::topic_partition_list::{Offset as FetchOffset, TopicPartitionList};
 
 use super::payload;
 use super::settings::{ClientSettings, TOPIC};
@@ -24,6 +24,18 @@ const BEHIND: i64 = 1_000;
 const POLL: Duration = Duration::from_millis(100);
 /// The most records that one poll collects.
 const MAX_RECORDS: usize = 1_000;
+
+/// How long a new consumer waits for the end offset of a partition.
+const END_OFFSET_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Where a new consumer starts in each partition.
+#[derive(Clone, Copy, Debug)]
+pub enum Start {
+    /// At offset 0.
+    Beginning,
+    /// This many offsets before the end, or at offset 0 if the leader does not respond.
+    BeforeEnd(i64),
+}
 
 /// Reads until `is_over` is set.
 ///
@@ -43,7 +55,7 @@ pub fn run(
                 break;
             }
         }
-        start = Start::OffsetTail(BEHIND);
+        start = Start::BeforeEnd(BEHIND);
     }
     Ok(())
 }
@@ -100,7 +112,15 @@ pub fn assigned(settings: &ClientSettings, group: &str, start: Start) -> KafkaRe
     let mut list = TopicPartitionList::new();
     for partition in 0..settings.partitions {
         let partition = i32::try_from(partition).unwrap_or(0);
-        list.add_partition_offset(TOPIC, partition, start)?;
+        // Not a logical offset: librdkafka may request it twice around a change of leader, and
+        // seeks again when the second response arrives, which looks like a log that went back.
+        let offset = match start {
+            Start::Beginning => 0,
+            Start::BeforeEnd(count) => consumer
+                .fetch_watermarks(TOPIC, partition, END_OFFSET_TIMEOUT)
+                .map_or(0, |(first, end)| first.max(end - count)),
+        };
+        list.add_partition_offset(TOPIC, partition, FetchOffset::Offset(offset))?;
     }
     consumer.assign(&list)?;
     Ok(consumer)

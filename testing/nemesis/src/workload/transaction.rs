@@ -12,9 +12,8 @@ use rdkafka::message::Message;
 use rdkafka::producer::{
     BaseRecord, DeliveryResult, NoCustomPartitioner, Producer, ProducerContext, ThreadedProducer,
 };
-use rdkafka::topic_partition_list::Offset as Start;
 
-use super::consumer::{assigned, record};
+use super::consumer::{Start, assigned, record};
 use super::payload;
 use super::producer::known_offset;
 use super::settings::{ClientSettings, TOPIC};
@@ -110,7 +109,7 @@ impl TransactionalClient {
             return Ok(None);
         }
         let mut recorder = history.client_recorder();
-        let consumer = assigned(settings, "nemesis-mover", Start::OffsetTail(100))?;
+        let consumer = assigned(settings, "nemesis-mover", Start::BeforeEnd(100))?;
         let invoked = recorder.invoke();
         let keys = (0..settings.partitions).map(PartitionKey).collect();
         recorder.complete(invoked, OperationOutcome::Ok, ClientAction::Assign(keys));
