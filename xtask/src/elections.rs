@@ -48,7 +48,7 @@ pub fn command(root: &Path, arguments: &[String]) -> Result<(), String> {
         }
     }
     let mut child = Command::new(env!("CARGO"))
-        .args(["test", "--workspace", "--test", "quorum_sim", "elections::"])
+        .args(["test", "--workspace", "--test", "machines", "quorum_sim::elections::"])
         .args(["--", "--nocapture"])
         .env("QUORUM_ELECTIONS", elections.to_string())
         .current_dir(root)

@@ -6,7 +6,7 @@ use std::process::Command;
 
 /// A simulation in which bugs are planted.
 struct MutationSuite {
-    /// Its test file.
+    /// Its module in the test binary `machines`, or its own test binary.
     target: &'static str,
     package: &'static str,
     /// The prefixes of its environment variables.
@@ -98,8 +98,9 @@ fn run(root: &Path, suite: &MutationSuite, seeds: u64) -> Result<Vec<PlantedBugR
     let &MutationSuite { target, package, prefixes, .. } = suite;
     let mut command = Command::new("cargo");
     command
-        .args(["test", "--release", "-p", package, "--test", target])
-        .args(["planted_bugs", "--", "--nocapture", "--test-threads=1"])
+        .args(["test", "--release", "-p", package, "--tests"])
+        .args(["--", "--nocapture", "--test-threads=1"])
+        .args(test_filters(target))
         .current_dir(root);
     for prefix in prefixes {
         command.env(format!("{prefix}_BUG_SEEDS"), seeds.to_string());
@@ -113,6 +114,17 @@ fn run(root: &Path, suite: &MutationSuite, seeds: u64) -> Result<Vec<PlantedBugR
         return Err(format!("{target} printed no planted bugs:\n{why}"));
     }
     Ok(found)
+}
+
+/// The prefixes of the names of the tests that plant bugs in this suite.
+fn test_filters(target: &str) -> Vec<String> {
+    match target {
+        "brokers" => vec!["planted_bugs".to_owned()],
+        "group" => ["sim", "migration_sim", "streams_sim"]
+            .map(|module| format!("group::{module}::planted_bugs"))
+            .to_vec(),
+        module => vec![format!("{module}::planted_bugs")],
+    }
 }
 
 /// Parses the line of a simulation for a bug: `NAME: N found, first with seed S: VIOLATION`, or

@@ -20,7 +20,7 @@ pub mod history;
 pub mod host;
 pub mod plan;
 pub mod planted;
-#[path = "../../../cluster/tests/simulation/rng.rs"]
+#[path = "../../../cluster/tests/machines/simulation/rng.rs"]
 pub mod rng;
 pub mod run;
 pub mod show;

@@ -1,0 +1,6 @@
+//! Nodes that run inside the test process.
+
+mod directory_moves;
+mod embedded;
+mod share_records;
+mod share_states;

@@ -1,0 +1,16 @@
+//! Tests of the group coordinator as a state machine: requests and time as input, records and
+//! answers as output.
+
+mod bugs;
+mod classic;
+mod compacted;
+mod migration;
+mod migration_sim;
+mod offsets;
+mod overview;
+mod progress;
+mod share;
+mod share_sim;
+mod sim;
+mod streams_sim;
+mod world;

@@ -1,0 +1,240 @@
+//! A thread of an application of Kafka Streams: a member of the group, with the tasks that it runs.
+
+use std::collections::BTreeMap;
+
+use milena_cluster::group::streams::{TargetTasks, TaskId, TaskRole};
+use milena_protocol::api::streams_group_heartbeat::{
+    StreamsGroupHeartbeatEndpoint, StreamsGroupHeartbeatEndpointToPartitions,
+    StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse,
+    StreamsGroupHeartbeatResponseTaskIds, StreamsGroupHeartbeatTaskIds,
+    StreamsGroupHeartbeatTaskOffset,
+};
+use milena_protocol::codec::Text;
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::Offset;
+
+use super::application::ReleasedApplication;
+use crate::group::world::GROUP;
+
+/// How long a client waits for an answer.
+pub const PATIENCE_MS: u64 = 3_000;
+/// How long a member may take to give up tasks.
+pub const REBALANCE_MS: i32 = 6_000;
+/// The time after which a client that was refused tries again.
+const BACKOFF_MS: u64 = 1_000;
+
+/// What a thread does after an answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ThreadReaction {
+    GoesOn,
+    /// It has lost its place, gives up everything, and joins again.
+    Rejoins,
+    /// Another topology runs, so it waits.
+    Waits,
+    /// Another thread has its instance id.
+    Ends,
+}
+
+pub struct StreamsThread {
+    pub id: Text,
+    pub instance_id: Option<Text>,
+    /// Identifies the directory of its process.
+    pub process: Text,
+    pub application: ReleasedApplication,
+    pub epoch: i32,
+    /// The tasks that it runs.
+    pub running: TargetTasks,
+    /// The tasks that it was told to run, and when it will have closed and opened tasks for that.
+    pub told: TargetTasks,
+    pub moves_at: Option<u64>,
+    /// Whether it has missed the last answer, and the tasks that it has opened since. The group may
+    /// have given them to another member; the broker refuses the commits of this one then.
+    has_missed: bool,
+    pub doubtful: TargetTasks,
+    /// Whether the next heartbeat reports its tasks.
+    reports: bool,
+    /// What it last heard of the group's state. It keeps this until it hears of another.
+    pub statuses: Vec<i8>,
+    /// Where the group's members run which partitions, as far as it has heard.
+    pub endpoints: Vec<StreamsGroupHeartbeatEndpointToPartitions>,
+    endpoint_epoch: i32,
+    pub next_at: u64,
+    /// An answer that is on its way.
+    pub incoming: Option<(u64, StreamsGroupHeartbeatResponse)>,
+    /// Its last request, and the last one of an earlier epoch.
+    pub sent: Option<StreamsGroupHeartbeatRequest>,
+    pub old: Option<StreamsGroupHeartbeatRequest>,
+}
+
+impl StreamsThread {
+    pub fn new(
+        id: Text,
+        instance_id: Option<Text>,
+        process: Text,
+        application: ReleasedApplication,
+        now: u64,
+    ) -> Self {
+        Self {
+            id,
+            instance_id,
+            process,
+            application,
+            epoch: 0,
+            running: TargetTasks::new(),
+            told: TargetTasks::new(),
+            moves_at: None,
+            has_missed: false,
+            doubtful: TargetTasks::new(),
+            reports: true,
+            statuses: Vec::new(),
+            endpoints: Vec::new(),
+            endpoint_epoch: -1,
+            next_at: now,
+            incoming: None,
+            sent: None,
+            old: None,
+        }
+    }
+
+    /// When it does something next.
+    pub fn acts_at(&self) -> u64 {
+        let beats_at = self.incoming.as_ref().map_or(self.next_at, |(at, _)| *at);
+        self.moves_at.map_or(beats_at, |at| at.min(beats_at))
+    }
+
+    /// Its next heartbeat. A thread that joins tells what its process has on disk.
+    pub fn request(&mut self, on_disk: &[TaskId]) -> StreamsGroupHeartbeatRequest {
+        let joins = self.epoch == 0;
+        let reports = std::mem::take(&mut self.reports) || joins;
+        let offsets = || {
+            let each = on_disk.iter().map(|task| StreamsGroupHeartbeatTaskOffset {
+                subtopology_id: task.subtopology.clone(),
+                partition: task.partition,
+                offset: Offset(7),
+            });
+            each.collect()
+        };
+        let endpoint = || StreamsGroupHeartbeatEndpoint { host: self.process.clone(), port: 80 };
+        StreamsGroupHeartbeatRequest {
+            group_id: GROUP.into(),
+            member_id: self.id.clone(),
+            member_epoch: self.epoch,
+            endpoint_information_epoch: self.endpoint_epoch,
+            instance_id: self.instance_id.clone(),
+            rebalance_timeout_ms: if joins { REBALANCE_MS } else { -1 },
+            topology: joins.then(|| self.application.topology()),
+            process_id: joins.then(|| self.process.clone()),
+            user_endpoint: joins.then(endpoint),
+            active_tasks: reports.then(|| ids(&self.running, TaskRole::Active)),
+            standby_tasks: reports.then(|| ids(&self.running, TaskRole::Standby)),
+            warmup_tasks: reports.then(Vec::new),
+            task_offsets: joins.then(offsets),
+            task_end_offsets: joins.then(offsets),
+            ..Default::default()
+        }
+    }
+
+    /// There is no answer: the next request repeats everything.
+    pub fn misses(&mut self, at: u64) {
+        self.reports = true;
+        self.has_missed = true;
+        self.incoming = None;
+        self.next_at = at;
+    }
+
+    /// Reads an answer. Closing and opening tasks takes some time.
+    pub fn hear(
+        &mut self,
+        now: u64,
+        answer: &StreamsGroupHeartbeatResponse,
+        moving_takes: u64,
+    ) -> Result<ThreadReaction, String> {
+        self.incoming = None;
+        self.has_missed = false;
+        match answer.error_code {
+            ErrorCode::NONE => {}
+            ErrorCode::UNKNOWN_MEMBER_ID | ErrorCode::FENCED_MEMBER_EPOCH if self.epoch > 0 => {
+                self.abandon(now);
+                return Ok(ThreadReaction::Rejoins);
+            }
+            ErrorCode::UNRELEASED_INSTANCE_ID | ErrorCode::FENCED_INSTANCE_ID => {
+                return Ok(ThreadReaction::Ends);
+            }
+            ErrorCode::INVALID_REQUEST if self.epoch == 0 => {
+                self.next_at = now + BACKOFF_MS;
+                return Ok(ThreadReaction::Waits);
+            }
+            code => return Err(format!("{} is refused with {code}: {answer:?}", self.id)),
+        }
+        if answer.member_epoch < self.epoch || answer.member_epoch <= 0 {
+            return Err(format!("{} falls from epoch {} in {answer:?}", self.id, self.epoch));
+        }
+        if answer.member_epoch > self.epoch && self.epoch > 0 {
+            self.old = self.sent.take();
+        }
+        self.epoch = answer.member_epoch;
+        self.next_at = now + u64::try_from(answer.heartbeat_interval_ms).unwrap_or(0).max(1);
+        if let Some(statuses) = &answer.status {
+            self.statuses = statuses.iter().map(|status| status.status_code).collect();
+        }
+        self.endpoint_epoch = answer.endpoint_information_epoch;
+        if let Some(endpoints) = &answer.partitions_by_user_endpoint {
+            self.endpoints.clone_from(endpoints);
+        }
+        if let (Some(active), Some(standby)) = (&answer.active_tasks, &answer.standby_tasks) {
+            self.told = tasks(TaskRole::Active, active);
+            self.told.extend(tasks(TaskRole::Standby, standby));
+            if let Some((_, task)) =
+                self.told.iter().find(|(_, task)| !self.application.has(&task.subtopology))
+            {
+                return Err(format!("{} does not know {task:?}", self.id));
+            }
+            if self.told != self.running && self.moves_at.is_none() {
+                self.moves_at = Some(now + moving_takes);
+            }
+        }
+        if self.told == self.running {
+            self.doubtful.clear();
+        }
+        Ok(ThreadReaction::GoesOn)
+    }
+
+    /// It has closed what it had to give up, has opened the rest, and says so at once.
+    pub fn finish_moving(&mut self, now: u64) {
+        self.moves_at = None;
+        self.doubtful.retain(|task| self.has_missed && self.told.contains(task));
+        if self.has_missed {
+            self.doubtful.extend(self.told.difference(&self.running).cloned());
+        }
+        self.running.clone_from(&self.told);
+        self.reports = true;
+        self.next_at = now;
+    }
+
+    fn abandon(&mut self, now: u64) {
+        self.epoch = 0;
+        self.running.clear();
+        self.doubtful.clear();
+        self.told.clear();
+        self.moves_at = None;
+        self.next_at = now + 100;
+    }
+}
+
+fn ids(tasks: &TargetTasks, role: TaskRole) -> Vec<StreamsGroupHeartbeatTaskIds> {
+    let mut grouped: BTreeMap<&Text, StreamsGroupHeartbeatTaskIds> = BTreeMap::new();
+    for (_, task) in tasks.iter().filter(|(of, _)| *of == role) {
+        let ids = grouped.entry(&task.subtopology).or_default();
+        ids.subtopology_id = task.subtopology.clone();
+        ids.partitions.push(task.partition);
+    }
+    grouped.into_values().collect()
+}
+
+fn tasks(role: TaskRole, ids: &[StreamsGroupHeartbeatResponseTaskIds]) -> TargetTasks {
+    let each = ids.iter().flat_map(|id| {
+        let task = |partition| TaskId { subtopology: id.subtopology_id.clone(), partition };
+        id.partitions.iter().map(move |partition| (role, task(*partition)))
+    });
+    each.collect()
+}

@@ -1,0 +1,189 @@
+//! A broker: the content of its disk, and the state of its process.
+
+use std::sync::Arc;
+
+use milena_cluster::metadata::image::MetadataImage;
+use milena_cluster::replica::follower::{LeaderAndEpoch, LogPosition};
+use milena_cluster::replica::incomplete::IncompleteReplica;
+use milena_cluster::replica::{PartitionFollower, PartitionLeader, ReplicaRules};
+use milena_cluster::time::MonotonicTime;
+use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset, Uuid};
+
+use crate::replica_sim::log::{SimulatedLog, count};
+use crate::simulation::rng::Rng;
+
+/// State that outlives the process. Everything except unsynced records outlives the operating
+/// system too.
+#[derive(Clone, Debug, Default)]
+pub struct BrokerDisk {
+    pub log: SimulatedLog,
+    /// The high watermark at the last checkpoint.
+    pub high_watermark: usize,
+    /// Identifies the run of the operating system that holds its page cache.
+    pub boot: u64,
+    /// The loss witness: the broker epoch, and the run of the operating system in which it was
+    /// registered.
+    pub witness: Option<(BrokerEpoch, u64)>,
+    /// The incarnation id of a registration without an answer, and the run of the operating system
+    /// in which it was sent. The next process registers with the same id: a process that never
+    /// learned its epoch has done nothing in it, and another registration would cost its place in
+    /// the ISR.
+    pub unanswered: Option<(Uuid, u64)>,
+    /// Whether the log is marked as incomplete.
+    pub is_marked: bool,
+}
+
+/// A broker.
+pub struct SimulatedBroker<R> {
+    pub id: NodeId,
+    /// The number of starts of its process.
+    pub run: u64,
+    pub disk: BrokerDisk,
+    pub process: Option<ProcessRun<R>>,
+    /// It is paused until then; messages to it wait.
+    pub paused_until: u64,
+    /// Whether it lost power and has not registered since.
+    pub is_unaware: bool,
+}
+
+/// A run of the process.
+pub struct ProcessRun<R> {
+    pub incarnation: Uuid,
+    /// Its broker epoch, once it knows it.
+    pub epoch: Option<BrokerEpoch>,
+    pub image: Option<Arc<MetadataImage>>,
+    /// The leader epoch that it knows.
+    pub leader_epoch: LeaderEpoch,
+    pub high_watermark: Offset,
+    pub role: PartitionRole<R>,
+    pub wants_shut_down: bool,
+    pub incomplete: Option<IncompleteReplica<R>>,
+    /// The high watermark in the last response of the leader that it follows.
+    pub leader_high_watermark: Option<Offset>,
+}
+
+/// Its role for the partition.
+pub enum PartitionRole<R> {
+    /// No role yet, or the partition has no leader.
+    Idle,
+    Leader {
+        machine: Box<PartitionLeader<R>>,
+        /// Records that wait for acks=all, by their end offset.
+        waiting: Vec<(Offset, u64)>,
+    },
+    Follower {
+        machine: PartitionFollower,
+        /// The fetch that it is about to send, with its number.
+        wanted: Option<WantedFetch>,
+    },
+}
+
+/// A fetch that is due or in flight.
+#[derive(Clone, Copy, Debug)]
+pub struct WantedFetch {
+    pub serial: u64,
+    pub from: LeaderAndEpoch,
+    pub fetch_offset: Offset,
+    pub last_epoch: LeaderEpoch,
+}
+
+/// The incarnation id of a run of a broker's process.
+pub fn incarnation(id: NodeId, run: u64) -> Uuid {
+    Uuid::from_u128((id.0 as u128) << 32 | u128::from(run) << 8 | 1)
+}
+
+impl<R: ReplicaRules> SimulatedBroker<R> {
+    pub fn new(id: NodeId) -> Self {
+        Self {
+            id,
+            run: 0,
+            disk: BrokerDisk::default(),
+            process: None,
+            paused_until: 0,
+            is_unaware: false,
+        }
+    }
+
+    /// The incarnation id for the next registration, which is persisted first.
+    fn next_incarnation(&mut self) -> Uuid {
+        let known = self.disk.unanswered.filter(|(_, boot)| *boot == self.disk.boot);
+        let id = known.map_or_else(|| incarnation(self.id, self.run), |(id, _)| id);
+        self.disk.unanswered = Some((id, self.disk.boot));
+        id
+    }
+
+    /// Records a registration in the loss witness, so that no later process repeats the request.
+    pub fn note_registration(&mut self, epoch: BrokerEpoch) {
+        self.disk.witness = Some((epoch, self.disk.boot));
+        self.disk.unanswered = None;
+    }
+
+    /// The epoch of the previous registration if no records were lost since.
+    pub fn previous_epoch(&self) -> Option<BrokerEpoch> {
+        let (epoch, boot) = self.disk.witness?;
+        (boot == self.disk.boot).then_some(epoch)
+    }
+
+    /// The offsets of the log, with this high watermark.
+    pub fn position(&self, high_watermark: Offset) -> LogPosition {
+        let log = &self.disk.log;
+        LogPosition {
+            start_offset: Offset::ZERO,
+            end_offset: log.end(),
+            last_epoch: log.last_epoch(),
+            high_watermark: high_watermark.min(log.end()),
+        }
+    }
+
+    /// The process ends; its high watermark is that of an earlier checkpoint.
+    pub fn kill(&mut self, rng: &mut Rng) {
+        if let Some(process) = self.process.take() {
+            let known = count(process.high_watermark) as u64;
+            let noted = rng.within(self.disk.high_watermark.min(known as usize) as u64, known);
+            self.disk.high_watermark = noted as usize;
+        }
+    }
+
+    /// The operating system ends too, and some unsynced records are lost.
+    pub fn cut_power(&mut self, rng: &mut Rng) {
+        self.kill(rng);
+        let (synced, end) = (self.disk.log.synced as u64, self.disk.log.records.len() as u64);
+        let kept = rng.within(synced, end) as usize;
+        self.disk.log.truncate(kept);
+        self.disk.log.sync();
+        self.disk.high_watermark = self.disk.high_watermark.min(kept);
+        self.disk.boot += 1;
+        self.is_unaware = true;
+    }
+
+    /// Starts the process.
+    pub fn start(&mut self) {
+        self.run += 1;
+        self.paused_until = 0;
+        let incarnation = self.next_incarnation();
+        self.process = Some(ProcessRun {
+            incarnation,
+            epoch: None,
+            image: None,
+            leader_epoch: LeaderEpoch::NONE,
+            high_watermark: Offset(self.disk.high_watermark as i64),
+            role: PartitionRole::Idle,
+            wants_shut_down: false,
+            incomplete: self.disk.is_marked.then(|| IncompleteReplica::new(self.id)),
+            leader_high_watermark: None,
+        });
+    }
+
+    /// Whether it knows, or will know at its start, that its log may lack records.
+    pub fn is_incomplete(&self) -> bool {
+        self.disk.is_marked || self.process.as_ref().is_some_and(|it| it.incomplete.is_some())
+    }
+
+    /// When the leader needs its next tick.
+    pub fn deadline(&self) -> Option<MonotonicTime> {
+        match &self.process.as_ref()?.role {
+            PartitionRole::Leader { machine, .. } => machine.deadline(),
+            _ => None,
+        }
+    }
+}

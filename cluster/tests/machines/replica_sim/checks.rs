@@ -1,0 +1,131 @@
+//! Invariants of replication, with one checker for each.
+
+use std::collections::BTreeMap;
+
+use milena_protocol::ids::{LeaderEpoch, NodeId};
+
+use crate::replica_sim::log::{SimulatedLog, SimulatedRecord};
+
+/// The description of a violation.
+pub type Violation = String;
+
+/// Returns a violation unless a condition holds.
+pub fn ensure(holds: bool, violation: impl FnOnce() -> Violation) -> Result<(), Violation> {
+    if holds { Ok(()) } else { Err(violation()) }
+}
+
+/// The checkers of a run.
+#[derive(Debug)]
+pub struct ReplicaInvariants {
+    leaders: BTreeMap<LeaderEpoch, (NodeId, u64)>,
+    /// All records that were ever below a leader's high watermark, and so were visible to
+    /// consumers. They include all that acks=all has acknowledged.
+    pub shown: Vec<SimulatedRecord>,
+    /// The last leader epoch that added to them.
+    shown_in: LeaderEpoch,
+    /// The epoch of the last unclean leader. Checks for earlier leaders no longer apply.
+    unclean: LeaderEpoch,
+    promises: bool,
+    /// The number of records lost in unclean elections, which are all marked.
+    pub told_losses: usize,
+}
+
+impl ReplicaInvariants {
+    pub fn new(promises: bool) -> Self {
+        Self {
+            leaders: BTreeMap::new(),
+            shown: Vec::new(),
+            shown_in: LeaderEpoch::NONE,
+            unclean: LeaderEpoch::NONE,
+            promises,
+            told_losses: 0,
+        }
+    }
+
+    /// A new leader is the only one of its epoch and has all visible records. A leader from an
+    /// unclean election may lack some if the configuration allows that.
+    pub fn leads(
+        &mut self,
+        (id, run): (NodeId, u64),
+        epoch: LeaderEpoch,
+        is_recovering: bool,
+        log: &SimulatedLog,
+    ) -> Result<(), Violation> {
+        let leader = *self.leaders.entry(epoch).or_insert((id, run));
+        ensure(leader == (id, run), || format!("{leader:?} and {:?} lead {epoch}", (id, run)))?;
+        if is_recovering {
+            ensure(!self.promises, || format!("{id} is elected unclean, in epoch {epoch}"))?;
+            self.unclean = self.unclean.max(epoch);
+            let common = log.common(&self.shown);
+            self.told_losses += self.shown.len() - common;
+            self.shown.truncate(common);
+            self.shown_in = self.shown_in.min(epoch);
+            return Ok(());
+        }
+        self.has_all(id, epoch, log)
+    }
+
+    /// A leader of the latest epochs has all visible records.
+    pub fn has_all(
+        &self,
+        id: NodeId,
+        epoch: LeaderEpoch,
+        log: &SimulatedLog,
+    ) -> Result<(), Violation> {
+        let is_old = epoch < self.shown_in || epoch < self.unclean;
+        ensure(is_old || log.starts_with(&self.shown), || {
+            let lacks = log.common(&self.shown);
+            format!("{id} leads epoch {epoch} without the acknowledged record at {lacks}")
+        })
+    }
+
+    /// After a leader's high watermark has increased, no other leader has shown different records
+    /// below it.
+    pub fn acknowledges(
+        &mut self,
+        id: NodeId,
+        epoch: LeaderEpoch,
+        log: &SimulatedLog,
+        high_watermark: usize,
+    ) -> Result<(), Violation> {
+        if epoch < self.unclean {
+            return Ok(());
+        }
+        let below = &log.records[..high_watermark];
+        let common = log.common(&self.shown).min(high_watermark);
+        ensure(common == high_watermark.min(self.shown.len()), || {
+            format!("{id} acknowledges another record at {common}, in epoch {epoch}")
+        })?;
+        if below.len() > self.shown.len() {
+            self.shown = below.to_vec();
+            self.shown_in = self.shown_in.max(epoch);
+        }
+        Ok(())
+    }
+
+    /// A follower shows only records that a leader has shown (KIP-392).
+    pub fn follower_shows(&self, id: NodeId, shown: &[SimulatedRecord]) -> Result<(), Violation> {
+        ensure(self.had_unclean() || self.shown.starts_with(shown), || {
+            format!("{id} follows and shows what no leader has acknowledged")
+        })
+    }
+
+    /// A follower truncates its log.
+    pub fn cuts(&self, id: NodeId, end: usize, high_watermark: usize) -> Result<(), Violation> {
+        ensure(self.had_unclean() || end >= high_watermark, || {
+            format!("{id} truncates its log to {end}, below its high watermark {high_watermark}")
+        })
+    }
+
+    /// Every replica that the controller may elect has all visible records.
+    pub fn may_lead(&self, id: NodeId, log: &SimulatedLog) -> Result<(), Violation> {
+        ensure(log.starts_with(&self.shown), || {
+            let lacks = log.common(&self.shown);
+            format!("{id} may be elected without what was acknowledged at {lacks}")
+        })
+    }
+
+    fn had_unclean(&self) -> bool {
+        self.unclean > LeaderEpoch::NONE
+    }
+}

@@ -1,0 +1,176 @@
+//! Simulates the replicas of a partition with the real leader, follower and controller code, on
+//! simulated logs, network and time.
+//!
+//! A seed determines the whole run: `REPLICA_SEEDS=N` runs that many, `REPLICA_SEED=S` shows one.
+
+mod broker;
+mod bugs;
+mod checks;
+mod demotion;
+mod figures;
+mod log;
+mod plan;
+mod register;
+mod world;
+
+use milena_cluster::replica::{KafkaReplicaRules, ReplicaRules};
+
+use crate::simulation;
+use crate::simulation::script;
+use crate::simulation::{Outcome, quietly};
+use bugs::Bug;
+use world::ReplicaSimulation;
+
+/// The number of seeds in every `cargo test`.
+const SEEDS: u64 = 200;
+
+/// Runs seeds with a bug of the leader's surroundings.
+fn run<R: ReplicaRules>(bug: Bug) -> impl Fn(u64, bool) -> Outcome {
+    move |seed, is_traced| {
+        let mut world = ReplicaSimulation::<R>::new(seed, bug, is_traced);
+        let violation = quietly(|| world.run()).err();
+        (world.report(), violation)
+    }
+}
+
+/// Runs seeds in which logs lose records while their brokers are down.
+fn run_damaged<R: ReplicaRules>(bug: Bug) -> impl Fn(u64, bool) -> Outcome {
+    move |seed, is_traced| {
+        let mut world = ReplicaSimulation::<R>::with_damage(seed, bug, is_traced);
+        let violation = quietly(|| world.run()).err();
+        (world.report(), violation)
+    }
+}
+
+#[test]
+fn nothing_acknowledged_is_lost_while_one_replica_has_a_good_copy() {
+    let expected = [
+        "acknowledged",
+        "best log leads",
+        "cut",
+        "damaged",
+        "demoted",
+        "elected",
+        "elected of the eligible",
+        "expanded",
+        "fetch refused",
+        "handed over",
+        "late",
+        "log reported as lost",
+        "lossless restart",
+        "proposal refused",
+        "refused",
+        "shrunk",
+        "withdrawn",
+    ];
+    simulation::holds("REPLICA", SEEDS, run_damaged::<KafkaReplicaRules>(Bug::None), &expected);
+}
+
+/// Acknowledged records would be lost, or a partition stay blocked after all faults have ended.
+#[test]
+fn nothing_acknowledged_is_lost_whatever_happens() {
+    let expected = [
+        "acknowledged",
+        "cut",
+        "demoted",
+        "elected",
+        "elected of the eligible",
+        "expanded",
+        "fetch refused",
+        "late",
+        "loss told",
+        "lossless restart",
+        "lossy restart",
+        "proposal refused",
+        "refused",
+        "shrunk",
+        "unclean",
+        "withdrawn",
+    ];
+    simulation::holds("REPLICA", SEEDS, run::<KafkaReplicaRules>(Bug::None), &expected);
+}
+
+/// A violation could not be reproduced.
+#[test]
+fn a_seed_gives_the_same_run_again() {
+    simulation::repeats(run::<KafkaReplicaRules>(Bug::None));
+}
+
+fn found<R: ReplicaRules>(name: &str, bug: Bug) -> bool {
+    simulation::finds("REPLICA", name, run::<R>(bug))
+}
+
+fn found_damaged<R: ReplicaRules>(name: &str, bug: Bug) -> bool {
+    simulation::finds("REPLICA", name, run_damaged::<R>(bug))
+}
+
+fn scripted(name: &str, figure: impl Fn(u64) -> Result<(), String>) -> bool {
+    script::finds("REPLICA", name, figure)
+}
+
+/// The checkers would not detect violations.
+#[test]
+fn planted_bugs_are_found() {
+    let found = [
+        found::<KafkaReplicaRules>("truncate to the high watermark", Bug::TruncateToHighWatermark),
+        found::<KafkaReplicaRules>("a fetch is not validated", Bug::UnvalidatedFetch),
+        found::<bugs::NoEpochStart>("join before the epoch began", Bug::None),
+        found::<KafkaReplicaRules>("join without the broker epoch", Bug::JoinWithoutBrokerEpoch),
+        found::<bugs::SmallerIsrCounts>("high watermark over the smaller ISR", Bug::None),
+        found::<bugs::ProposedDoNotCount>("proposed replicas do not count", Bug::None),
+        found::<bugs::AcknowledgedBelowMinimum>("acknowledge below min.insync", Bug::None),
+        found::<bugs::OldEpochCounts>("a fetch of an older epoch counts", Bug::None),
+        found::<bugs::FailedProposalForgotten>("a failed proposal is forgotten", Bug::None),
+        found::<KafkaReplicaRules>("a lossy restart keeps its place", Bug::LossyRestartKept),
+        found::<KafkaReplicaRules>("a lossy restart is eligible", Bug::LossyEligible),
+        found::<KafkaReplicaRules>("elected outside of the ISR", Bug::ElectedOutsideIsr),
+        found::<KafkaReplicaRules>("a restart keeps its epoch", Bug::RestartKeepsEpoch),
+        found::<KafkaReplicaRules>(
+            "a role from before the registration",
+            Bug::RoleBeforeRegistration,
+        ),
+        found::<KafkaReplicaRules>("unsynced records count", Bug::UnsyncedCounts),
+        found::<KafkaReplicaRules>("roles without the witness", Bug::RoleWithoutWitness),
+        found::<KafkaReplicaRules>("a registration is not noted", Bug::UnnotedRegistration),
+        scripted("writes wait for a demoted follower", |seed| {
+            demotion::frozen_followers::<bugs::DemotedFollowerAwaited>(seed)
+        }),
+        found_damaged::<KafkaReplicaRules>("a loss of records is ignored", Bug::LossIgnored),
+        found_damaged::<KafkaReplicaRules>("a restart forgets a loss", Bug::MarkForgotten),
+        found_damaged::<bugs::NoComparison>("the last one in sync compares no logs", Bug::None),
+        found_damaged::<bugs::FirstLogSuffices>("one other log is enough", Bug::None),
+        scripted("an earlier incarnation counts", |_| {
+            figures::earlier_incarnation::<bugs::OldIncarnationCounts>()
+        }),
+        scripted("the last one in sync stays so", |seed| {
+            figures::last_replica_standing(seed, false, Bug::None)
+        }),
+        scripted("the last one in sync comes back as it was", |seed| {
+            figures::last_replica_standing(seed, true, Bug::LossyRestartKept)
+        }),
+    ];
+    assert!(found.iter().all(|found| *found), "a planted bug was not found");
+}
+
+#[test]
+fn a_frozen_follower_is_demoted_only_if_writes_continue_without_it() {
+    for seed in 0..20 {
+        let scenario = || demotion::frozen_followers::<KafkaReplicaRules>(seed);
+        assert_eq!(quietly(scenario), Ok(()), "seed {seed}");
+    }
+}
+
+/// Scenarios that random runs reach too rarely would not be tested.
+#[test]
+fn a_late_fetch_of_an_earlier_incarnation_acknowledges_nothing() {
+    assert_eq!(figures::earlier_incarnation::<KafkaReplicaRules>(), Ok(()));
+}
+
+/// A replica that was in sync alone would lead without records that others acknowledged with it.
+#[test]
+fn the_last_replica_standing_waits_for_a_complete_one() {
+    for seed in 0..20 {
+        let figure = || figures::last_replica_standing(seed, true, Bug::None);
+        assert_eq!(quietly(figure), Ok(()), "seed {seed}");
+    }
+}

@@ -1,0 +1,108 @@
+//! Logs that lose records while their brokers are down, and the driver of an incomplete replica.
+
+use milena_cluster::controller::directories::DirectoryAssignment;
+use milena_cluster::replica::incomplete::{FollowerLog, IncompleteAction, LogExtent, OwnLog};
+use milena_cluster::replica::{FollowerFetch, ReplicaRules};
+use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, Uuid};
+
+use super::{CONTROLLER, ReplicaMessage, ReplicaSimulation};
+use crate::replica_sim::bugs::Bug;
+use crate::replica_sim::log::SimulatedLog;
+use crate::replica_sim::plan::ReplicaFaultPlan;
+use crate::replica_sim::register::{INDEX, TOPIC, directory_of};
+use crate::simulation::rng::Rng;
+
+fn extent(log: &SimulatedLog) -> LogExtent {
+    LogExtent { last_epoch: log.last_epoch(), end_offset: log.end() }
+}
+
+impl<R: ReplicaRules> ReplicaSimulation<R> {
+    /// The simulation of a seed in which kills come with damage to the log, and power never fails.
+    pub fn with_damage(seed: u64, bug: Bug, is_traced: bool) -> Self {
+        let mut rng = Rng::new(seed);
+        let plan = ReplicaFaultPlan::draw(&mut rng).with_damage();
+        Self::of(rng, plan, bug, is_traced)
+    }
+
+    /// Cuts the log of a broker that is down, unless that would leave no good copy to be found.
+    pub(super) fn damage(&mut self, id: NodeId) {
+        let mut log = self.brokers[&id].disk.log.clone();
+        let kept = if self.rng.chance(400) { 0 } else { self.rng.below(log.end().0 as u64 + 1) };
+        log.truncate(kept as usize);
+        let others = self.brokers.values().filter(|it| it.id != id).map(|it| &it.disk.log);
+        // Uncommitted records of a later epoch can outrank the only good copy: see
+        // docs/replication.md.
+        let best = others.chain([&log]).max_by_key(|log| extent(log));
+        if !best.is_some_and(|best| best.starts_with(&self.checks.shown)) {
+            return;
+        }
+        self.met("damaged");
+        self.note(|_| format!("{id} keeps {kept} records"));
+        let is_noticed = self.bug != Bug::LossIgnored;
+        let disk = &mut self.broker(id).disk;
+        disk.high_watermark = disk.high_watermark.min(kept as usize);
+        (disk.log, disk.is_marked) = (log, is_noticed);
+    }
+
+    /// Lets an incomplete replica decide, and reports the replica's directory if the metadata has
+    /// another one. Returns whether the replica may lead.
+    pub(super) fn review(&mut self, id: NodeId) -> bool {
+        let broker = self.brokers.get_mut(&id).expect("the broker exists");
+        let (run, Some(process)) = (broker.run, &mut broker.process) else { return false };
+        let (Some(image), Some(epoch)) = (process.image.clone(), process.epoch) else {
+            return process.incomplete.is_none();
+        };
+        let Some(partition) = image.partition(TOPIC, INDEX) else { return false };
+        let log = &broker.disk.log;
+        let has_caught_up = process.leader_high_watermark.is_some_and(|end| end <= log.end());
+        let own = OwnLog { extent: extent(log), has_caught_up, has_gap: false };
+        let action = process.incomplete.as_mut().map(|it| it.decide(&image, partition, own, false));
+        let is_complete =
+            matches!(action, None | Some(IncompleteAction::Lead | IncompleteAction::Complete));
+        if is_complete && process.incomplete.take().is_some() {
+            broker.disk.is_marked = false;
+            self.is_changed = true;
+        }
+        let mut directory = directory_of(id);
+        match action {
+            Some(IncompleteAction::Withdraw) => {
+                self.met("log reported as lost");
+                directory = Uuid::LOST_DIRECTORY;
+            }
+            Some(IncompleteAction::HandOver { proposal, .. }) => {
+                self.met("handed over");
+                self.send(id, CONTROLLER, run, ReplicaMessage::Alter { epoch, proposal });
+            }
+            Some(IncompleteAction::Lead) => self.met("best log leads"),
+            _ => {}
+        }
+        if self.plan.damage > 0 && partition.directory_of(id) != Some(directory) {
+            self.send(id, CONTROLLER, run, ReplicaMessage::Place { epoch, directory });
+        }
+        is_complete
+    }
+
+    /// An incomplete replica notes the log of a follower whose fetch it rejects.
+    pub(super) fn note_rejected(&mut self, id: NodeId, fetch: &FollowerFetch, last: LeaderEpoch) {
+        let Some(process) = &mut self.broker(id).process else { return };
+        let partition = process.image.as_ref().and_then(|image| image.partition(TOPIC, INDEX));
+        let (Some(incomplete), Some(partition)) = (&mut process.incomplete, partition) else {
+            return;
+        };
+        let log = FollowerLog {
+            broker_epoch: fetch.broker_epoch,
+            leader_epoch: fetch.leader_epoch,
+            extent: LogExtent { last_epoch: last, end_offset: fetch.fetch_offset },
+        };
+        incomplete.note_fetch(partition, fetch.follower, log);
+    }
+
+    /// The controller records the directory of a replica.
+    pub(super) fn place(&mut self, id: NodeId, epoch: BrokerEpoch, directory: Uuid) {
+        let placed = [DirectoryAssignment { directory, topic_id: TOPIC, partition: INDEX }];
+        let (_, is_changed) = self
+            .register
+            .decide(|machine| machine.assign_replicas_to_directories(id, epoch, &placed));
+        self.decided(is_changed);
+    }
+}
