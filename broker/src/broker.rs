@@ -3,7 +3,9 @@
 pub mod advertised_endpoints;
 pub mod readiness;
 
-use std::sync::Arc;
+use std::borrow::Borrow;
+use std::ops::Deref;
+use std::sync::{Arc, Weak};
 
 use milena_auth::sasl::token::TokenKey;
 use milena_cluster::configs::ConfigResolver;
@@ -39,8 +41,22 @@ use crate::traffic::tracer::Tracer;
 use advertised_endpoints::AdvertisedEndpoints;
 use readiness::Readiness;
 
-/// One broker.
-pub struct Broker {
+/// One broker. It dereferences to its [`Subsystems`].
+///
+/// The trait object hides them from the compiler, which would otherwise walk all their types to
+/// prove `Broker: Sync` in every async function that holds a broker.
+pub struct Broker(Box<dyn Borrow<Subsystems> + Send + Sync>);
+
+impl Deref for Broker {
+    type Target = Subsystems;
+
+    fn deref(&self) -> &Subsystems {
+        (*self.0).borrow()
+    }
+}
+
+/// The subsystems of a broker.
+pub struct Subsystems {
     /// The configuration at start.
     pub config: Config,
     /// The broker's id.
@@ -106,6 +122,11 @@ pub struct Broker {
 }
 
 impl Broker {
+    /// Creates a broker whose subsystems may refer back to it.
+    pub fn new_cyclic(subsystems: impl FnOnce(&Weak<Self>) -> Subsystems) -> Arc<Self> {
+        Arc::new_cyclic(|broker| Self(Box::new(subsystems(broker))))
+    }
+
     /// Resolves dynamic configurations in an image.
     #[must_use]
     pub fn resolver<'a>(&'a self, image: &'a MetadataImage) -> ConfigResolver<'a> {

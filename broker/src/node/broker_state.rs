@@ -9,7 +9,7 @@ use milena_cluster::wire::WireContext;
 
 use super::resources::NodeResources;
 use crate::background::{share_states, txn_markers};
-use crate::broker::Broker;
+use crate::broker::{Broker, Subsystems};
 use crate::broker::advertised_endpoints::AdvertisedEndpoints;
 use crate::broker::readiness::Readiness;
 use crate::config::Config;
@@ -109,7 +109,7 @@ pub(super) fn new_broker(
         wall_clock: WallClock,
     }));
     let share_slots = config.get(broker_keys::GROUP_SHARE_MAX_SHARE_SESSIONS).unsigned_abs();
-    Arc::new_cyclic(|broker| Broker {
+    Broker::new_cyclic(|broker| Subsystems {
         node_id: resources.node_id,
         cluster_id: resources.cluster_id.as_str().into(),
         replicas,

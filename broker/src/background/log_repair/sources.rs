@@ -175,7 +175,7 @@ impl<'a> RepairSources<'a> {
     }
 
     async fn dial(&self, replica: NodeId) -> Result<Connection, String> {
-        let Broker { config, metadata, .. } = self.broker;
+        let (config, metadata) = (&self.broker.config, &self.broker.metadata);
         if !metadata.image().is_live(replica) {
             return Err("it is down".to_owned());
         }

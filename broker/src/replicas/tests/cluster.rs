@@ -35,7 +35,7 @@ use super::super::isr_changes::ControllerChannel;
 use super::super::partition::{AppendReceipt, Partition};
 use super::super::{ReplicaManager, fetcher, isr_changes};
 use crate::background::{share_states, txn_markers};
-use crate::broker::Broker;
+use crate::broker::{Broker, Subsystems};
 use crate::broker::advertised_endpoints::AdvertisedEndpoints;
 use crate::broker::readiness::Readiness;
 use crate::config::Config;
@@ -279,7 +279,7 @@ fn broker(node: NodeId, path: &Path) -> Arc<Broker> {
         clock: SteadyClock::default(),
         wall_clock: WallClock,
     }));
-    Arc::new_cyclic(|this| Broker {
+    Broker::new_cyclic(|this| Subsystems {
         node_id: node,
         cluster_id: "cluster".into(),
         transactions: transaction_coordinators(
