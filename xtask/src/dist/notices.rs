@@ -74,6 +74,14 @@ pub fn of(root: &Path, target: &str) -> TaskResult<String> {
             texts.entry(package.text()).or_default().push(package.title());
         }
     }
+    // A build dependency, but the library that it compiles is linked.
+    if let Some(package) = metadata.packages.iter().find(|it| it.name == "openssl-src") {
+        let path = Path::new(&package.manifest_path).with_file_name("openssl/LICENSE.txt");
+        let text = fs::read_to_string(&path)
+            .map_err(TaskError::context(format!("cannot read {}", path.display())))?;
+        let version = package.version.rsplit('+').next().unwrap_or_default();
+        texts.entry(text).or_default().push(format!("OpenSSL {version} (Apache-2.0)"));
+    }
     let mut notices = "Milena contains these crates, under their licences:\n".to_owned();
     for (text, titles) in &texts {
         let _ = write!(notices, "\n{}\n{}\n\n{text}\n", "=".repeat(80), titles.join("\n"));

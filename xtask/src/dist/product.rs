@@ -109,11 +109,9 @@ fn build(root: &Path) -> TaskResult<PathBuf> {
         root.display()
     );
     let messages = ExternalProgram::new(env!("CARGO"), BUILD_LIMIT)
-        .args(["build", "--package", "milena", "--bin", "milena", "--release"])
+        .args(["build", "--package", "milena", "--bin", "milena", "--profile", "packaged"])
         .args(["--target", &target, "--message-format", "json-render-diagnostics"])
         .env(&variable, flags)
-        // A quarter of the program's size; messages of errors name their place without them.
-        .env("CARGO_PROFILE_RELEASE_STRIP", "symbols")
         .current_dir(root)
         .run_for_stdout()?;
     executable(&messages)
