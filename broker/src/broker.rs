@@ -27,8 +27,7 @@ use crate::limits::ClientLimits;
 use crate::limits::memory_budget::MemoryBudget;
 use crate::metadata::MetadataCache;
 use crate::replicas::ReplicaManager;
-use crate::security::user_sessions::UserSessions;
-use crate::security::{AuditLog, Authorizer};
+use crate::security::{AuditLog, Authorizer, Sessions};
 use crate::share::partitions::SharePartitions;
 use crate::share::persister::SharePersister;
 use crate::share::sessions::ShareSessions;
@@ -99,8 +98,8 @@ pub struct Subsystems {
     pub authorizer: Authorizer,
     /// Tells who was refused what, and who changed what.
     pub audit: AuditLog,
-    /// The sessions of users that have logged in by SCRAM.
-    pub users: Arc<UserSessions>,
+    /// The authenticated sessions, which end when their credentials do.
+    pub users: Arc<Sessions>,
     /// Limits of connections.
     pub limits: Arc<ClientLimits>,
     /// Memory for requests on all connections.

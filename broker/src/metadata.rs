@@ -24,6 +24,8 @@ pub struct MetadataCache {
     replaced: Notify,
     /// The number of unclean elections since the start.
     unclean_elections: AtomicU64,
+    /// The number of images that changed ACLs, credentials, tokens or quotas.
+    security_version: AtomicU64,
     /// When each registered broker was last seen to become fenced.
     fenced_at: Mutex<BTreeMap<NodeId, Instant>>,
 }
@@ -47,6 +49,7 @@ impl MetadataCache {
             image: ArcSwap::new(image),
             replaced: Notify::new(),
             unclean_elections: AtomicU64::new(0),
+            security_version: AtomicU64::new(0),
             fenced_at: Mutex::default(),
         }
     }
@@ -82,6 +85,9 @@ impl MetadataCache {
         self.unclean_elections.fetch_add(unclean.len() as u64, Ordering::Relaxed);
         self.record_fencings(&before, &image);
         self.image.store(image);
+        if changes.security {
+            self.security_version.fetch_add(1, Ordering::Release);
+        }
         self.replaced.notify_waiters();
         unclean
     }
@@ -97,6 +103,13 @@ impl MetadataCache {
     #[must_use]
     pub fn fenced_at(&self, broker: NodeId) -> Option<Instant> {
         self.fenced_at.lock().get(&broker).copied()
+    }
+
+    /// A number that changes after ACLs, credentials, tokens or quotas have. A request that waits
+    /// reads it before it is authorized, and is authorized again if it differs after the wait.
+    #[must_use]
+    pub fn security_version(&self) -> u64 {
+        self.security_version.load(Ordering::Acquire)
     }
 
     /// Waits for the next image.

@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use self::refused_batches::RefusedBatches;
-use crate::security::{RequestOrigin, Requester};
+use crate::security::{RequestOrigin, Requester, Session};
 use crate::telemetry::otlp::span::OpenSpan;
 
 /// The client of a connection.
@@ -34,6 +34,9 @@ pub struct ConnectionPeer {
     pub remote: SocketAddr,
     /// For whom the client makes requests.
     pub requester: Requester,
+    /// The client's session, if it has authenticated with a credential that can be revoked. For a
+    /// forwarded request it is the session of the forwarding node.
+    pub session: Option<Arc<Session>>,
     /// The APIs that the listener serves.
     pub scope: ListenerScope,
     /// Whether another node forwards the client's requests.
@@ -98,6 +101,7 @@ impl ConnectionPeer {
             local,
             remote,
             requester,
+            session: None,
             scope,
             is_forwarded: false,
             heartbeats_for: OnceLock::new(),
@@ -199,6 +203,18 @@ impl IncomingRequest {
     #[must_use]
     pub fn may_overlap(&self) -> bool {
         matches!(self.key, ApiKey::Produce | ApiKey::WriteShareGroupState)
+    }
+
+    /// Whether it can revoke its own sender's credential. The sender still gets the response.
+    #[must_use]
+    pub fn may_revoke_sender(&self) -> bool {
+        matches!(
+            self.key,
+            ApiKey::AlterUserScramCredentials
+                | ApiKey::UnregisterBroker
+                | ApiKey::UnregisterController
+                | ApiKey::RemoveRaftVoter
+        )
     }
 }
 

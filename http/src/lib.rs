@@ -40,6 +40,7 @@ mod reassignments;
 mod records;
 mod request_context;
 mod resource;
+mod revocation;
 mod rights;
 mod routes;
 mod server;

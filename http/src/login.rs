@@ -8,13 +8,11 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::{Body, HttpBody as _};
 use axum::extract::{Request, State};
 use axum::http::header::{AUTHORIZATION, WWW_AUTHENTICATE};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use futures_util::StreamExt as _;
 use milena_auth::basic::BasicLogin;
 use milena_auth::sasl::SaslError;
 use milena_cluster::configs::broker_keys;
@@ -23,11 +21,11 @@ use tokio::time::Instant;
 use crate::connection::{Caller, ClientConnection, LISTENER};
 use crate::error::Failure;
 use crate::passwords::PasswordCheck;
+use crate::revocation;
 use milena_broker::broker::Broker;
 use milena_broker::network::refused_clients::RefusedClients;
-use milena_broker::security::Principal;
 use milena_broker::security::token_verifier::TokenVerifier;
-use milena_broker::security::user_sessions::UserRemoval;
+use milena_broker::security::{Credential, Principal, Sessions};
 
 /// Answered without a log-in, and without a look at the credentials: a supervisor would restart a
 /// healthy node whose password has changed.
@@ -68,13 +66,13 @@ impl fmt::Display for LoginRefusal {
 #[derive(Debug)]
 struct RequestUser {
     principal: Principal,
-    /// Tells of the removal of the user, if it has a password in the metadata.
-    removal: Option<Arc<UserRemoval>>,
+    /// The credential whose revocation ends the request. A certificate's ends the connection.
+    credential: Option<Credential>,
 }
 
 impl From<Principal> for RequestUser {
     fn from(principal: Principal) -> Self {
-        Self { principal, removal: None }
+        Self { principal, credential: None }
     }
 }
 
@@ -83,6 +81,7 @@ impl From<Principal> for RequestUser {
 pub struct Logins {
     passwords: PasswordCheck,
     tokens: Vec<Arc<TokenVerifier>>,
+    sessions: Arc<Sessions>,
     pause_after_failure: Duration,
     /// Clients whose log-in failed, by address: one line a minute for each.
     refused: RefusedClients,
@@ -96,6 +95,7 @@ impl Logins {
         Self {
             passwords: PasswordCheck::new(broker),
             tokens: broker.config.http_tokens(),
+            sessions: broker.users.clone(),
             pause_after_failure: broker.config.get(pause),
             refused: RefusedClients::default(),
         }
@@ -108,7 +108,7 @@ impl Logins {
         let user = if scheme.eq_ignore_ascii_case("basic") {
             self.owner_of_password(credentials).await
         } else if scheme.eq_ignore_ascii_case("bearer") && !self.tokens.is_empty() {
-            self.owner_of_token(credentials.trim()).await.map(RequestUser::from)
+            self.owner_of_token(credentials.trim()).await
         } else {
             return Err(LoginRefusal::Scheme);
         };
@@ -118,15 +118,18 @@ impl Logins {
     async fn owner_of_password(&self, credentials: &str) -> Result<RequestUser, SaslError> {
         let login = BasicLogin::read(credentials)?;
         let principal = Principal::user(login.user());
-        Ok(RequestUser { principal, removal: self.passwords.check(login).await? })
+        Ok(RequestUser { principal, credential: self.passwords.check(login).await? })
     }
 
     /// Each listener for clients may accept tokens of another identity provider.
-    async fn owner_of_token(&self, token: &str) -> Result<Principal, SaslError> {
+    async fn owner_of_token(&self, token: &str) -> Result<RequestUser, SaslError> {
         let mut refusal = SaslError::InvalidCredentials;
         for verifier in &self.tokens {
             match verifier.check(token).await {
-                Ok(owner) => return Ok(Principal::user(&owner.name)),
+                Ok(owner) => {
+                    let credential = Some(verifier.credential(token, &owner));
+                    return Ok(RequestUser { principal: Principal::user(&owner.name), credential });
+                }
                 Err(error) => refusal = SaslError::InvalidToken(error),
             }
         }
@@ -191,20 +194,9 @@ pub async fn check(
         let message = "log in with a user and a password, as curl does with -u USER";
         return logins.ask_for_login(message.to_owned());
     }
-    let RequestUser { principal, removal } = user.unwrap_or_else(|| Principal::anonymous().into());
+    let RequestUser { principal, credential } =
+        user.unwrap_or_else(|| Principal::anonymous().into());
     request.extensions_mut().insert(Caller { principal, is_admitted });
-    let answer = next.run(request).await;
-    match removal {
-        // An answer without an end is a stream of records.
-        Some(removal) if answer.body().size_hint().exact().is_none() => {
-            answer.map(|body| until_removal(body, removal))
-        }
-        _ => answer,
-    }
-}
-
-/// Ends a stream when its user is removed.
-fn until_removal(body: Body, removal: Arc<UserRemoval>) -> Body {
-    let removed = async move { removal.done().await };
-    Body::from_stream(body.into_data_stream().take_until(Box::pin(removed)))
+    let response = revocation::while_valid(logins.sessions.open(credential), next.run(request));
+    response.await.unwrap_or_else(|end| logins.ask_for_login(end.to_string()))
 }

@@ -7,8 +7,8 @@ use milena_auth::basic::{BasicLogin, RememberedPasswords};
 use milena_auth::sasl::SaslError;
 use milena_auth::sasl::scram::{ScramCredential, ScramMechanism};
 use milena_broker::broker::Broker;
+use milena_broker::security::Credential;
 use milena_broker::security::sasl::{SaslSettings, scram_credential};
-use milena_broker::security::user_sessions::UserRemoval;
 use milena_broker::system::blocking;
 use milena_protocol::ids::Offset;
 use parking_lot::Mutex;
@@ -45,28 +45,29 @@ impl PasswordCheck {
         }
     }
 
-    /// Checks a password. For a user in the metadata, returns what tells of its removal.
+    /// Checks a password. For a user in the metadata, returns the credential of its session.
     ///
     /// # Errors
     /// [`SaslError::InvalidCredentials`].
-    pub async fn check(&self, login: BasicLogin) -> Result<Option<Arc<UserRemoval>>, SaslError> {
+    pub async fn check(&self, login: BasicLogin) -> Result<Option<Credential>, SaslError> {
         if self.is_of_plain(&login) {
             return Ok(None);
         }
         let user = login.user().to_owned();
-        self.check_scram(login).await?;
-        Ok(Some(self.broker.users.begin(&self.broker.metadata, &user)))
+        let matched = self.check_scram(login).await?;
+        Ok(Some(Credential::password(&user, &matched.stored_key)))
     }
 
-    async fn check_scram(&self, login: BasicLogin) -> Result<(), SaslError> {
+    /// Returns the stored credential that the password matches.
+    async fn check_scram(&self, login: BasicLogin) -> Result<ScramCredential, SaslError> {
         let credentials = self.credentials(login.user());
-        if self.is_remembered(&login, &credentials) {
-            return Ok(());
+        if let Some(matched) = self.find_remembered(&login, &credentials) {
+            return Ok(matched);
         }
         let turn = HASHING_PERMITS.acquire().await;
         // Requests of one client come together: the first one has hashed its password for all.
-        if self.is_remembered(&login, &credentials) {
-            return Ok(());
+        if let Some(matched) = self.find_remembered(&login, &credentials) {
+            return Ok(matched);
         }
         let hashed = blocking::spawn(move || {
             // Continues if the client disconnects, so the permit moves in here.
@@ -76,7 +77,7 @@ impl PasswordCheck {
         let hashed = hashed.await.ok().flatten();
         let (credential, login) = hashed.ok_or(SaslError::InvalidCredentials)?;
         self.remembered.lock().add(&login, &credential, Instant::now());
-        Ok(())
+        Ok(credential)
     }
 
     /// Whether the node has the metadata, and with it the users of SCRAM.
@@ -100,9 +101,14 @@ impl PasswordCheck {
         ScramMechanism::ALL.into_iter().filter_map(credential).collect()
     }
 
-    fn is_remembered(&self, login: &BasicLogin, credentials: &[UserCredential]) -> bool {
+    fn find_remembered(
+        &self,
+        login: &BasicLogin,
+        credentials: &[UserCredential],
+    ) -> Option<ScramCredential> {
         let (remembered, now) = (self.remembered.lock(), Instant::now());
-        credentials.iter().any(|(_, credential)| remembered.has(login, credential, now))
+        let mut stored = credentials.iter().map(|(_, credential)| credential);
+        stored.find(|credential| remembered.has(login, credential, now)).cloned()
     }
 }
 

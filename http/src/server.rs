@@ -35,6 +35,7 @@ use milena_broker::limits::connection_quotas::{
 use milena_broker::limits::log_suppressor::LogSuppressor;
 use milena_broker::network::refused_clients::RefusedClients;
 use milena_broker::node::Node;
+use milena_broker::security::Sessions;
 use milena_broker::system::descriptors::{self, DescriptorAllocation};
 
 /// Time limit for the TLS handshake.
@@ -52,6 +53,7 @@ const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 struct ListenerContext {
     listener: HttpListener,
     security: ListenerSecurity,
+    sessions: Arc<Sessions>,
     /// Clients that were not served, by address: one line a minute for each.
     refused: RefusedClients,
 }
@@ -69,6 +71,7 @@ pub fn serve(node: &mut Node) {
         let context = ListenerContext {
             listener: bound.listener,
             security: broker.config.http_security.clone(),
+            sessions: broker.users.clone(),
             refused: RefusedClients::default(),
         };
         tokio::spawn(async move {
@@ -138,14 +141,21 @@ impl ListenerContext {
         };
         let Some(opened) = self.open(stream, &place).await else { return };
         let (failure, stream) = match opened {
-            Ok(OpenStream { stream, certificate_owner }) => {
+            Ok(OpenStream { stream, certificate_owner, credential }) => {
                 let connection = ClientConnection {
                     ends,
                     is_encrypted: self.listener.is_encrypted,
                     requires_login: self.listener.requires_login,
                     certificate_owner,
                 };
-                return self.answer(router, stream, connection, place).await;
+                let session = self.sessions.open(credential);
+                let mut watch = session.as_ref().map(|it| it.watch()).unwrap_or_default();
+                tokio::select! {
+                    biased;
+                    end = watch.ended() => tracing::debug!(%ends, "HTTP connection closed: {end}"),
+                    () = self.answer(router, stream, connection, place) => {}
+                }
+                return;
             }
             Err(OpenError::Closed) => return,
             Err(error) => {
@@ -171,10 +181,14 @@ impl ListenerContext {
         place: &ConnectionPermit,
     ) -> Option<Result<OpenStream, OpenError>> {
         let Some(config) = self.security.tls.as_ref().filter(|_| self.listener.is_encrypted) else {
-            return Some(Ok(OpenStream { stream: Box::new(stream), certificate_owner: None }));
+            return Some(Ok(OpenStream {
+                stream: Box::new(stream),
+                certificate_owner: None,
+                credential: None,
+            }));
         };
         let idle = place.mark_idle(ConnectionPriority::Stranger);
-        let opened = tls::open(stream, config, &self.security.principal_rules);
+        let opened = tls::open(stream, config, &self.security);
         tokio::select! {
             opened = timeout(HANDSHAKE_TIMEOUT, opened) => opened.ok(),
             () = idle.told() => None,

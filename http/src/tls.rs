@@ -8,12 +8,13 @@ use std::io;
 use std::sync::Arc;
 
 use milena_auth::rustls::ServerConfig;
-use milena_auth::tls::{PrincipalRules, subject};
+use milena_auth::tls::subject;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 
-use milena_broker::security::Principal;
+use milena_broker::config::ListenerSecurity;
+use milena_broker::security::{Credential, Principal};
 
 /// The first byte of a connection with TLS: the type of a handshake record.
 const HANDSHAKE: u8 = 0x16;
@@ -29,6 +30,8 @@ pub struct OpenStream {
     pub stream: Box<dyn HttpStream>,
     /// The user whom the client's certificate stands for, if it has sent one.
     pub certificate_owner: Option<Principal>,
+    /// The client's certificate, whose revocation closes the connection.
+    pub credential: Option<Credential>,
 }
 
 /// Why a connection is not served.
@@ -70,7 +73,7 @@ impl fmt::Display for OpenError {
 pub async fn open(
     stream: TcpStream,
     config: &Arc<ServerConfig>,
-    rules: &PrincipalRules,
+    security: &ListenerSecurity,
 ) -> Result<OpenStream, OpenError> {
     let mut first = [0];
     match stream.peek(&mut first).await {
@@ -81,14 +84,16 @@ pub async fn open(
     }
     let accepted = TlsAcceptor::from(Arc::clone(config)).accept(stream);
     let stream = accepted.await.map_err(OpenError::Failed)?;
-    let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
+    let chain = stream.get_ref().1.peer_certificates();
+    let credential = chain.map(|chain| security.certificate_credential(chain));
+    let certificate = chain.and_then(|chain| chain.first());
     let Some(subject) = certificate.and_then(|certificate| subject(certificate)) else {
-        return Ok(OpenStream { stream: Box::new(stream), certificate_owner: None });
+        return Ok(OpenStream { stream: Box::new(stream), certificate_owner: None, credential });
     };
-    match rules.name(&subject) {
+    match security.principal_rules.name(&subject) {
         Some(name) => {
             let certificate_owner = Some(Principal::user(&name));
-            Ok(OpenStream { stream: Box::new(stream), certificate_owner })
+            Ok(OpenStream { stream: Box::new(stream), certificate_owner, credential })
         }
         None => Err(OpenError::NoPrincipal(Box::new(stream), subject)),
     }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use milena_auth::jaas::{JaasConfig, LoginModule};
 use milena_auth::rustls::ServerConfig;
+use milena_auth::rustls::pki_types::CertificateDer;
 use milena_auth::tls::{
     CertificateStore, ClientAuth, Identity, KeyStoreFile, LiveIdentity, PrincipalRules, ServerTls,
     StorePasswords, TlsVersions, server_config,
@@ -17,6 +18,7 @@ use milena_cluster::configs::{ConfigKey, ConfigValue, Secret, broker_keys};
 
 use super::listeners::{SecurityProtocol, listener_prefix};
 use super::reading::ConfigReader;
+use crate::security::Credential;
 use crate::security::sasl::{SaslMechanism, SaslSettings, ServedMechanism};
 use crate::security::token_verifier::{KeySetSource, TokenVerifier};
 use crate::security::tokens::token_key;
@@ -57,6 +59,13 @@ impl ListenerSecurity {
     #[must_use]
     pub fn is_open(&self) -> bool {
         self.tls.is_none() && self.sasl.is_none()
+    }
+
+    /// The credential of a client whose certificate chain this listener has accepted.
+    #[must_use]
+    pub fn certificate_credential(&self, chain: &[CertificateDer<'static>]) -> Credential {
+        // The truststore does not change while the node runs.
+        Credential::certificate(chain, Arc::new(|_| true))
     }
 
     /// Reads the settings that a listener needs for its protocol. Errors are added to the problems.

@@ -15,7 +15,7 @@ use tokio::sync::mpsc::UnboundedSender;
 use crate::limits::ClientLimits;
 use crate::metadata::{MetadataCache, UncleanElection};
 use crate::replicas::ReplicaManager;
-use crate::security::user_sessions::UserSessions;
+use crate::security::Sessions;
 use crate::system::descriptors::DescriptorAllocation;
 use crate::telemetry::metrics::Metrics;
 
@@ -28,8 +28,8 @@ pub struct PublishTargets {
     pub metadata: Arc<MetadataCache>,
     /// The limits of connections.
     pub limits: Arc<ClientLimits>,
-    /// The sessions of users.
-    pub users: Arc<UserSessions>,
+    /// The authenticated sessions.
+    pub users: Arc<Sessions>,
     /// Counters.
     pub metrics: Metrics,
 }
@@ -131,9 +131,9 @@ impl MetadataPublisher {
         if changes.quotas {
             limits.quotas().follow(image);
         }
+        users.follow(image, changes);
         let unclean = metadata.publish(image.clone(), changes);
         UncleanElection::log(&unclean, self.node);
-        changes.removed_users.iter().for_each(|user| users.end(user));
         if !changes.removed_topics.is_empty() {
             // The receiver is gone only when the process ends.
             let _ = self.deleted_topics.send(changes.removed_topics.values().cloned().collect());

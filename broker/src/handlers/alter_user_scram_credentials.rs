@@ -27,7 +27,33 @@ pub async fn handle(
     context: RequestContext,
     request: AlterUserScramCredentialsRequest,
 ) -> AlterUserScramCredentialsResponse {
+    keep_own_session(&broker, &context, &request);
     forward::forward_to_controller(broker, context, request, decide).await
+}
+
+/// Keeps the connection of an administrator that changes its own credentials open, for as long as
+/// the user has any: it cannot reconnect to change the next mechanism.
+fn keep_own_session(
+    broker: &Broker,
+    context: &RequestContext,
+    request: &AlterUserScramCredentialsRequest,
+) {
+    let (peer, requester) = (&context.peer, &context.peer.requester);
+    let Some(session) = peer.session.as_ref().filter(|_| !peer.is_forwarded) else { return };
+    if !broker.authorizer.sees(requester, AclOperation::Alter, AclResource::Cluster) {
+        return;
+    }
+    let user = &*requester.principal.name;
+    let upsertion = request.upsertions.iter().find(|upsertion| upsertion.name == user);
+    let keys = match upsertion.map(new_credential) {
+        Some(CredentialChange::Set(record)) => vec![record.stored_key],
+        _ if request.deletions.iter().any(|deletion| deletion.name == user) => {
+            let image = broker.metadata.image();
+            image.credentials_of(user).map(|record| record.stored_key.clone()).collect()
+        }
+        _ => return,
+    };
+    session.accept_stored_keys(user, keys);
 }
 
 async fn decide(

@@ -18,6 +18,7 @@ use milena_protocol::ids::Timestamp;
 use super::{client_change, forward};
 use crate::broker::Broker;
 use crate::request::RequestContext;
+use crate::security::{AclOperation, AclResource};
 
 /// Stands for the expiry of a token that was not changed.
 const NO_TIME: Timestamp = Timestamp(-1);
@@ -60,9 +61,15 @@ async fn decide_expiry(
     request: ExpireDelegationTokenRequest,
 ) -> ExpireDelegationTokenResponse {
     let period = period(request.expiry_time_period_ms);
-    let expire = move |controller: &Controller, now, id: &str, requester: &str| {
-        controller.expire_token(now, id, requester, period)
-    };
+    // Whoever may remove a user may expire its tokens. Without an authorizer Kafka's rule applies.
+    let (requester, authorizer) = (&context.peer.requester, &broker.authorizer);
+    let is_administrator = authorizer.is_enforced()
+        && authorizer.sees(requester, AclOperation::Alter, AclResource::Cluster);
+    let expire =
+        move |controller: &Controller, now, id: &str, requester: &str| match is_administrator {
+            true => controller.expire_any_token(now, id, requester, period),
+            false => controller.expire_token(now, id, requester, period),
+        };
     let (error_code, expiry_timestamp_ms) = change(&broker, &context, &request.hmac, expire).await;
     ExpireDelegationTokenResponse { error_code, expiry_timestamp_ms, ..Default::default() }
 }

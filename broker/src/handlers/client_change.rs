@@ -41,6 +41,10 @@ pub async fn decide_with<A: Send + 'static>(
     context: &RequestContext,
     decide: impl FnOnce(DecisionContext<'_>) -> ControllerDecision<A> + Send + 'static,
 ) -> Result<A, ErrorCode> {
+    // The request may have waited for an active controller while its credential was revoked.
+    if context.peer.session.as_ref().is_some_and(|session| session.end().is_some()) {
+        return Err(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
+    }
     let (controller, audit) = (broker.controller.clone(), broker.audit.clone());
     let metadata = broker.metadata.clone();
     let context = context.clone();

@@ -24,6 +24,8 @@ use crate::system::entropy::new_uuid;
 const USER: &str = "User";
 /// Stands for the times of a token that was not created.
 const NO_TIME: Timestamp = Timestamp(-1);
+/// How long the response waits for a new token to appear in this node's metadata.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Creates a token.
 pub async fn handle(
@@ -31,7 +33,21 @@ pub async fn handle(
     context: RequestContext,
     request: CreateDelegationTokenRequest,
 ) -> CreateDelegationTokenResponse {
-    forward::forward_to_controller(broker, context, request, decide).await
+    let is_of_session = context.peer.session.is_some() && !context.peer.is_forwarded;
+    let response = forward::forward_to_controller(broker.clone(), context, request, decide).await;
+    if !is_of_session || !response.error_code.is_none() {
+        return response;
+    }
+    // The controller may have removed the user before this node knew. The secret is withheld until
+    // this node has caught up with the token, by when such a session has ended.
+    let is_known = broker.metadata.until(|image| image.token(&response.token_id).is_some());
+    match tokio::time::timeout(CATCH_UP_TIMEOUT, is_known).await {
+        Ok(()) => response,
+        Err(_) => CreateDelegationTokenResponse {
+            error_code: ErrorCode::REQUEST_TIMED_OUT,
+            ..Default::default()
+        },
+    }
 }
 
 async fn decide(

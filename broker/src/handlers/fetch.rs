@@ -124,9 +124,13 @@ pub async fn handle(
         FetchContext::Incremental(session, wanted) => (Some(session), wanted, true),
     };
     let operation = FetchOperation { broker, context, by_id, limits, fetcher, rack };
+    let security_version = operation.broker.metadata.security_version();
     let targets = operation.targets(wanted);
     let mut times = operation.broker.tracer.as_ref().map(|_| FetchTimes::resolved());
-    let results = operation.read_or_wait(&targets, deadline, &mut times).await;
+    let mut results = operation.read_or_wait(&targets, deadline, &mut times).await;
+    if operation.broker.metadata.security_version() != security_version {
+        operation.withhold_denied(&targets, &mut results);
+    }
     let span = times.and_then(|times| operation.span(times, &targets, &results));
     if let Some(quota) = quota {
         // One answer may exceed the quota, or large batches would never be read. The client waits
@@ -349,6 +353,20 @@ impl FetchOperation {
             FetchTarget { key, wanted, partition }
         };
         wanted.into_iter().map(target).collect()
+    }
+
+    /// Drops the records of topics whose ACLs were revoked while the fetch waited.
+    #[cold]
+    fn withhold_denied(&self, targets: &[FetchTarget], results: &mut [PartitionReadResult]) {
+        const DENIED: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
+        let is_impostor = self.is_impostor();
+        for (target, result) in targets.iter().zip(results) {
+            if target.partition.is_ok()
+                && (is_impostor || self.topic(&target.key).is_err_and(|code| code == DENIED))
+            {
+                *result = PartitionReadResult::fault(DENIED);
+            }
+        }
     }
 
     /// Whether a client says that it is a follower, and is no node. It would get records that are

@@ -60,7 +60,8 @@ where
         if error == ErrorCode::CLUSTER_AUTHORIZATION_FAILED {
             broker.active_controller.log_refusal();
         }
-        if is_final(error) || !broker.active_controller.rest(deadline).await {
+        let gives_up = is_final(error) || !broker.active_controller.rest(deadline).await;
+        if gives_up || context.peer.session.as_ref().is_some_and(|it| it.end().is_some()) {
             // `decide` answers each part of the request with the error that no controller is active
             // here.
             return decide(broker, context, request).await;

@@ -102,6 +102,29 @@ pub async fn ask<T: TryFrom<Answer, Error = Answer>>(
     ask_coordinator(broker, group, request).await
 }
 
+/// As [`ask`] with the operation Read, for a request that waits for other members. It fails as
+/// soon as the ACLs no longer allow it.
+///
+/// # Errors
+/// As [`ask`].
+pub async fn ask_while_allowed<T: TryFrom<Answer, Error = Answer>>(
+    broker: &Broker,
+    context: &RequestContext,
+    group: &str,
+    request: GroupRequest,
+) -> Result<T, ErrorCode> {
+    let operation = AclOperation::Read;
+    check(broker, context, operation, group)?;
+    let (requester, resource) = (&context.peer.requester, AclResource::Group(group));
+    tokio::select! {
+        biased;
+        () = broker.authorizer.until_denied(requester, operation, resource) => {
+            Err(ErrorCode::GROUP_AUTHORIZATION_FAILED)
+        }
+        response = ask_coordinator(broker, group, request) => response,
+    }
+}
+
 /// Asks the coordinator of a group, after the client's right was checked, for the answer that
 /// belongs to the request.
 ///

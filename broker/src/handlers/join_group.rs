@@ -10,7 +10,6 @@ use milena_protocol::api::join_group::{JoinGroupRequest, JoinGroupResponse};
 use super::groups;
 use crate::broker::Broker;
 use crate::request::RequestContext;
-use crate::security::AclOperation;
 
 /// The first version in which the protocol's name may be null. In older ones it is then empty.
 const FIRST_WITH_NULL_PROTOCOL: i16 = 7;
@@ -24,7 +23,7 @@ pub async fn handle(
     let group = request.group_id.clone();
     let member_id = request.member_id.clone();
     let request = GroupRequest::Join(groups::caller(&context), request);
-    let asked = groups::ask(&broker, &context, AclOperation::Read, &group, request);
+    let asked = groups::ask_while_allowed(&broker, &context, &group, request);
     let answer: Result<JoinGroupResponse, _> = asked.await;
     let mut answer = answer.unwrap_or_else(|error_code| JoinGroupResponse {
         error_code,

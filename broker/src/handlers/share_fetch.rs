@@ -28,11 +28,12 @@ use tokio::time::{Instant, sleep_until};
 
 use super::leader_hint::LeaderHints;
 use super::share_member::{self, AcknowledgeResults, PendingAcknowledgements};
-use super::throttle;
+use super::{groups, throttle};
 use crate::broker::Broker;
 use crate::broker::advertised_endpoints::AdvertisedEndpoint;
 use crate::limits::quota_meters::ClientQuota;
 use crate::request::RequestContext;
+use crate::security::AclOperation;
 use crate::share::partition::{AcquiredRecords, LiveSharePartition, ShareFetchLimits};
 use crate::share::sessions::{
     FINAL_EPOCH, FIRST_EPOCH, SessionPartitions, ShareMember, ShareSessionRequest, TopicPartition,
@@ -63,6 +64,7 @@ async fn fetch(
     let max_wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
     let deadline = Instant::now() + max_wait;
     let named = (request.group_id.as_ref(), request.member_id.as_ref());
+    let security_version = broker.metadata.security_version();
     let member = share_member::check(broker, context, named)?;
     let sizes = [request.max_wait_ms, request.min_bytes, request.max_bytes, request.max_records];
     if request.is_renew_ack && sizes != [0; 4] {
@@ -99,6 +101,7 @@ async fn fetch(
         broker,
         context,
         member: &member,
+        security_version,
         max_bytes: max_bytes.min(quota_bytes),
         min_bytes: u64::try_from(request.min_bytes).unwrap_or(0),
         max_records: i64::from(request.max_records),
@@ -113,7 +116,7 @@ async fn fetch(
         true => FoundRecords::new(),
         false => {
             let until = if has_acknowledged { Instant::now() } else { deadline };
-            operation.acquire_or_wait(&session.all, until).await
+            operation.acquire_or_wait(&session.all, until).await?
         }
     };
     if let Some(quota) = quota {
@@ -171,6 +174,8 @@ struct ShareFetchOperation<'a> {
     broker: &'a Broker,
     context: &'a RequestContext,
     member: &'a ShareMember,
+    /// The version of the ACLs that allowed the member to read the group.
+    security_version: u64,
     max_bytes: usize,
     min_bytes: u64,
     max_records: i64,
@@ -193,9 +198,13 @@ impl ShareFetchOperation<'_> {
         &self,
         partitions: &[TopicPartition],
         deadline: Instant,
-    ) -> FoundRecords {
+    ) -> Result<FoundRecords, ErrorCode> {
         let mut waiting = ShareWaiterRegistration::default();
         loop {
+            // `open` authorizes the topics in every round.
+            if self.broker.metadata.security_version() != self.security_version {
+                groups::check(self.broker, self.context, AclOperation::Read, &self.member.group)?;
+            }
             // Made before the look, so that nothing between the look and the wait is missed.
             let mut settled = pin!(self.broker.share_partitions.settled());
             settled.as_mut().enable();
@@ -206,7 +215,7 @@ impl ShareFetchOperation<'_> {
                 self.acquire(&live, &mut found).await;
             }
             if !found.is_empty() || is_late {
-                return found;
+                return Ok(found);
             }
             if waiting.join(&live) {
                 continue;

@@ -10,7 +10,6 @@ use milena_protocol::api::sync_group::{SyncGroupRequest, SyncGroupResponse};
 use super::groups;
 use crate::broker::Broker;
 use crate::request::RequestContext;
-use crate::security::AclOperation;
 
 /// Answers when the group's leader has sent the assignments.
 pub async fn handle(
@@ -20,6 +19,6 @@ pub async fn handle(
 ) -> SyncGroupResponse {
     let group = request.group_id.clone();
     let request = GroupRequest::Sync(groups::caller(&context), request);
-    let asked = groups::ask(&broker, &context, AclOperation::Read, &group, request);
+    let asked = groups::ask_while_allowed(&broker, &context, &group, request);
     asked.await.unwrap_or_else(|error_code| SyncGroupResponse { error_code, ..Default::default() })
 }

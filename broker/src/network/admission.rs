@@ -28,7 +28,7 @@ use crate::limits::memory_budget::{MemoryBudget, MemoryReservation};
 use crate::request::{
     ConnectionPeer, IncomingRequest, RequestRejection, ResponseAction, StartedRequest,
 };
-use crate::security::{Principal, sasl::AuthenticatedUser};
+use crate::security::{Credential, Principal, sasl::AuthenticatedUser};
 
 /// How long a client may take for its TLS handshake and its login together.
 const TIME_LIMIT: Duration = Duration::from_secs(10);
@@ -52,6 +52,8 @@ pub struct AdmittedConnection {
     pub buffer: FrameBuffer,
     /// The login; `None` on a listener without SASL.
     pub session: Option<SaslSession>,
+    /// What the client authenticated with. The connection closes when one of them is revoked.
+    pub credentials: Vec<Credential>,
 }
 
 /// Why a client was not admitted.
@@ -208,6 +210,7 @@ impl<H: LoginHost> Admission<'_, H> {
         stream: TcpStream,
         mut peer: ConnectionPeer,
     ) -> Result<AdmittedConnection, AdmissionError> {
+        let mut credentials = Vec::new();
         let stream = match &self.security.tls {
             Some(config) => {
                 let for_new_nodes = |hello: &ClientHello<'_>| self.enrolment?.tls_for(hello);
@@ -227,6 +230,8 @@ impl<H: LoginHost> Admission<'_, H> {
                     let name = name.ok_or(AdmissionError::NoPrincipal(subject))?;
                     peer.requester.principal = Principal::user(&name);
                 }
+                let chain = stream.client_chain();
+                credentials.extend(chain.map(|chain| self.security.certificate_credential(chain)));
                 ClientStream::Tls(Box::new(stream))
             }
             None => ClientStream::Plain(stream),
@@ -237,6 +242,7 @@ impl<H: LoginHost> Admission<'_, H> {
                 peer,
                 buffer: FrameBuffer::default(),
                 session: None,
+                credentials,
             });
         };
         let peer = Arc::new(peer);
@@ -244,8 +250,15 @@ impl<H: LoginHost> Admission<'_, H> {
         let user = self.log_in(&mut client, &peer, SaslLogin::new(sasl.clone())).await?;
         let mut peer = Arc::unwrap_or_clone(peer);
         peer.requester.principal = user.principal.clone();
+        credentials.extend(user.credential.clone());
         let session = Some(SaslSession::new(sasl.clone(), user));
-        Ok(AdmittedConnection { stream: client.stream, peer, buffer: client.buffer, session })
+        Ok(AdmittedConnection {
+            stream: client.stream,
+            peer,
+            buffer: client.buffer,
+            session,
+            credentials,
+        })
     }
 
     /// Gives the authority to a new node that has a token, which is all that its connection is for.

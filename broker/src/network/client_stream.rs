@@ -8,6 +8,7 @@ use std::io::{self, BufRead as _, IoSlice, Read, Write};
 use std::sync::Arc;
 
 use bytes::{BufMut as _, BytesMut};
+use milena_auth::rustls::pki_types::CertificateDer;
 use milena_auth::rustls::server::{Accepted, AcceptedAlert, Acceptor, ClientHello};
 use milena_auth::rustls::{Error as TlsError, ServerConfig, ServerConnection};
 use milena_auth::tls::subject;
@@ -145,6 +146,11 @@ impl TlsServerStream {
     /// The subject of the client's certificate, if it has sent one.
     pub fn client_subject(&self) -> Option<String> {
         subject(self.tls.peer_certificates()?.first()?)
+    }
+
+    /// The client's certificate chain, leaf first, if it has sent one.
+    pub fn client_chain(&self) -> Option<&[CertificateDer<'static>]> {
+        self.tls.peer_certificates()
     }
 
     /// Reads from the socket and decrypts; 0 is the end.

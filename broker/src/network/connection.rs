@@ -6,7 +6,7 @@
 //! Kafka expect.
 
 use std::collections::VecDeque;
-use std::future::{Future, pending};
+use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -31,6 +31,7 @@ use crate::request::{
     ConnectionPeer, IncomingRequest, ListenerScope, RequestRejection, ResponseAction,
     StartedRequest,
 };
+use crate::security::{SessionEnd, SessionWatch};
 use crate::telemetry::otlp::span::OpenSpan;
 use crate::traffic::recorder::{ConnectionActivity, RequestMark, Stage};
 
@@ -69,8 +70,10 @@ pub enum DisconnectReason {
     BadFrame(BadFrame),
     /// A request cannot be answered.
     BadRequest(RequestRejection),
-    /// The client's login has expired, and it did not renew it, or the user was removed.
+    /// The client did not re-authenticate in time.
     SessionExpired,
+    /// The client's credential was revoked or has expired.
+    SessionEnded(SessionEnd),
     /// The client could not renew its login.
     BadLogin(LoginError),
     /// The memory for requests is used up.
@@ -86,15 +89,15 @@ pub async fn serve(
     permit: ConnectionPermit,
     refused: &RefusedClients,
 ) {
-    let AdmittedConnection { stream, peer, buffer, session } = admitted;
+    let AdmittedConnection { stream, mut peer, buffer, session, credentials } = admitted;
+    peer.session = broker.users.open(credentials);
     let peer = Arc::new(peer);
     let address = peer.remote;
     let listener = peer.listener.clone();
     broker.metrics.connection_opened();
     let mut connection = ClientConnection::new(&broker, stream, peer.clone(), &permit);
     connection.buffer = buffer;
-    connection.session =
-        session.map(|session| session.until_removal(&broker.users, &broker.metadata));
+    connection.session = session;
     let closed = connection.run().await;
     drop(permit);
     broker.metrics.connection_closed();
@@ -147,6 +150,9 @@ fn log_closed(
         DisconnectReason::SessionExpired => {
             tracing::debug!(%address, listener, "connection closed: the login has ended");
         }
+        DisconnectReason::SessionEnded(end) => {
+            tracing::debug!(%address, listener, "connection closed: {end}");
+        }
         DisconnectReason::NoRoom => {
             tracing::debug!(%address, listener, "connection closed: no memory for requests");
         }
@@ -171,6 +177,8 @@ struct ClientConnection<'a> {
     permit: &'a ConnectionPermit,
     /// The login of the client, where the listener requires one.
     session: Option<SaslSession>,
+    /// Reports the revocation of the client's credentials.
+    revocation: SessionWatch,
     /// Whether a valid request has come.
     has_asked: bool,
     buffer: FrameBuffer,
@@ -200,6 +208,7 @@ impl<'a> ClientConnection<'a> {
         Self {
             broker,
             stream,
+            revocation: peer.session.as_ref().map(|it| it.watch()).unwrap_or_default(),
             peer,
             permit,
             session: None,
@@ -266,7 +275,7 @@ impl<'a> ClientConnection<'a> {
             tokio::time::sleep_until(until).await;
             ResponseAction::Nothing
         };
-        self.unless_closed(Box::pin(over)).await.map(drop)
+        self.unless_closed(Box::pin(over), true).await.map(drop)
     }
 
     async fn begin(&mut self, frame: Bytes) -> Result<(), DisconnectReason> {
@@ -282,15 +291,20 @@ impl<'a> ClientConnection<'a> {
                 self.settle_one().await?;
             }
         }
+        let end = self.revocation.end();
         if let Some(session) = &self.session {
             let is_login = matches!(request.key, ApiKey::SaslHandshake | ApiKey::SaslAuthenticate);
-            if is_login && session.is_renewable() {
+            if is_login && session.is_renewable() && !end.is_some_and(SessionEnd::is_final) {
                 return Box::pin(self.renew_login(request)).await;
             }
             if session.is_over() {
                 return Err(DisconnectReason::SessionExpired);
             }
         }
+        if let Some(end) = end {
+            return Err(DisconnectReason::SessionEnded(end));
+        }
+        let ends_with_session = !request.may_revoke_sender();
         let mark = self.broker.requests.begin(&self.activity, &request.context);
         self.latest = Some(mark);
         let begun = dispatch::start(self.broker, request);
@@ -312,7 +326,7 @@ impl<'a> ClientConnection<'a> {
                     self.settle_one().await?;
                 }
                 self.send().await?;
-                let answer = self.unless_closed(later).await?;
+                let answer = self.unless_closed(later, ends_with_session).await?;
                 self.take(answer)
             }
         }
@@ -336,20 +350,21 @@ impl<'a> ClientConnection<'a> {
     }
 
     /// Runs a request until its client closes the connection: a long poll must not outlive its
-    /// client.
+    /// client, nor its client's session.
     async fn unless_closed(
         &mut self,
         mut later: PendingResponse,
+        ends_with_session: bool,
     ) -> Result<ResponseAction, DisconnectReason> {
         let mut watch = true;
         loop {
-            if !watch {
-                return Ok(self.activity.follow(self.latest, &mut later).await);
-            }
             tokio::select! {
                 biased;
+                end = self.revocation.ended(), if ends_with_session => {
+                    return Err(DisconnectReason::SessionEnded(end));
+                }
                 answer = self.activity.follow(self.latest, &mut later) => return Ok(answer),
-                closed = self.stream.closed_or_readable() => match closed {
+                closed = self.stream.closed_or_readable(), if watch => match closed {
                     Ok(true) | Err(_) => return Err(DisconnectReason::ByPeer),
                     // The next request has come, and waits for its turn.
                     Ok(false) => watch = false,
@@ -450,7 +465,14 @@ impl<'a> ClientConnection<'a> {
             left_of(FRAME_TIMEOUT, began_at, self.buffer.len()).min(idle)
         };
         let soon = patience.min(IDLE_AFTER);
-        if let Ok(ready) = timeout(soon, self.stream.readable()).await {
+        let ready = tokio::select! {
+            biased;
+            ready = timeout(soon, self.stream.readable()) => ready,
+            end = self.revocation.ended_finally() => {
+                return Err(DisconnectReason::SessionEnded(end));
+            }
+        };
+        if let Ok(ready) = ready {
             return ready.map_err(DisconnectReason::Failed);
         }
         if is_between_frames && self.buffer.capacity() > IDLE_BYTES {
@@ -461,7 +483,9 @@ impl<'a> ClientConnection<'a> {
         let ready = tokio::select! {
             biased;
             () = silence.told() => return Err(DisconnectReason::Displaced),
-            () = revoked(self.session.as_ref()) => return Err(DisconnectReason::SessionExpired),
+            end = self.revocation.ended_finally() => {
+                return Err(DisconnectReason::SessionEnded(end));
+            }
             ready = timeout(patience - soon, self.stream.readable()) => ready,
         };
         match ready {
@@ -486,7 +510,11 @@ impl<'a> ClientConnection<'a> {
     async fn wait_writable(&mut self, patience: Duration) -> Result<(), DisconnectReason> {
         let patience = patience.min(self.broker.limits.idle_timeout());
         self.activity.set(self.latest.map(|latest| latest.at(Stage::Sending)));
-        let ready = timeout(patience, self.stream.writable()).await;
+        let ready = tokio::select! {
+            biased;
+            end = self.revocation.ended() => return Err(DisconnectReason::SessionEnded(end)),
+            ready = timeout(patience, self.stream.writable()) => ready,
+        };
         self.note_oldest();
         match ready {
             Ok(ready) => ready.map_err(DisconnectReason::Failed),
@@ -529,14 +557,6 @@ impl<'a> ClientConnection<'a> {
         self.ready = Vec::from(chunks);
         self.traced.clear();
         Ok(())
-    }
-}
-
-/// Waits until the user of a session is removed.
-async fn revoked(session: Option<&SaslSession>) {
-    match session {
-        Some(session) => session.revoked().await,
-        None => pending().await,
     }
 }
 

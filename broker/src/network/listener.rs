@@ -137,6 +137,7 @@ pub async fn accept(broker: Arc<Broker>, mut bound: BoundListener) -> io::Result
     };
     let context = Arc::new(context);
     if let Some(tokens) = context.security.sasl.as_ref().and_then(|sasl| sasl.tokens.clone()) {
+        tokio::spawn(tokens.revoke_with_keys(broker.users.clone()));
         tokio::spawn(async move { tokens.keep_keys_current().await });
     }
     let mut failures = LogSuppressor::default();
@@ -219,7 +220,8 @@ async fn start(
     let broker = broker.clone();
     if context.security.is_open() {
         let (stream, buffer) = (ClientStream::Plain(stream), FrameBuffer::default());
-        let admitted = AdmittedConnection { stream, peer, buffer, session: None };
+        let admitted =
+            AdmittedConnection { stream, peer, buffer, session: None, credentials: Vec::new() };
         let context = Arc::clone(context);
         tokio::spawn(async move {
             connection::serve(broker, admitted, place, &context.refused).await;

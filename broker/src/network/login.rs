@@ -3,7 +3,6 @@
 //! Before its login a client may send one ApiVersions, SaslHandshake, and the messages of the
 //! exchange. The connection closes after any other request.
 
-use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,10 +16,8 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use tokio::time::Instant;
 
-use crate::metadata::MetadataCache;
 use crate::request::{IncomingRequest, RequestRejection, ResponseAction};
 use crate::security::sasl::{AuthenticatedUser, SaslExchange, SaslReply, SaslSettings};
-use crate::security::user_sessions::{UserRemoval, UserSessions};
 
 /// The shortest time between two logins of a connection.
 const MIN_RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
@@ -168,8 +165,6 @@ pub struct SaslSession {
     settings: Arc<SaslSettings>,
     user: AuthenticatedUser,
     logged_in_at: Instant,
-    /// Tells when the user is removed, if the user is in the metadata.
-    removal: Option<Arc<UserRemoval>>,
     renewal: Option<SaslLogin>,
 }
 
@@ -177,33 +172,13 @@ impl SaslSession {
     /// A session that begins now.
     #[must_use]
     pub fn new(settings: Arc<SaslSettings>, user: AuthenticatedUser) -> Self {
-        Self { settings, user, logged_in_at: Instant::now(), removal: None, renewal: None }
-    }
-
-    /// This session, which ends when its user is removed.
-    #[must_use]
-    pub fn until_removal(self, users: &UserSessions, metadata: &MetadataCache) -> Self {
-        let removal = self.user.stored_user().map(|user| users.begin(metadata, user));
-        Self { removal, ..self }
+        Self { settings, user, logged_in_at: Instant::now(), renewal: None }
     }
 
     /// Whether the client has to log in again before it may send other requests.
     #[must_use]
     pub fn is_over(&self) -> bool {
-        self.is_revoked()
-            || self.user.lifetime.is_some_and(|lifetime| self.logged_in_at.elapsed() >= lifetime)
-    }
-
-    fn is_revoked(&self) -> bool {
-        self.removal.as_ref().is_some_and(|removal| removal.is_done())
-    }
-
-    /// Waits until the user is removed.
-    pub async fn revoked(&self) {
-        match &self.removal {
-            Some(removal) => removal.done().await,
-            None => pending().await,
-        }
+        self.user.lifetime.is_some_and(|lifetime| self.logged_in_at.elapsed() >= lifetime)
     }
 
     /// Whether the client may renew its login now: the login ends some time, and the last one is
@@ -211,7 +186,6 @@ impl SaslSession {
     #[must_use]
     pub fn is_renewable(&self) -> bool {
         self.user.lifetime.is_some()
-            && !self.is_revoked()
             && (self.renewal.is_some() || self.logged_in_at.elapsed() >= MIN_RENEWAL_INTERVAL)
     }
 
@@ -237,6 +211,9 @@ impl SaslSession {
             );
             let answer = context.answer::<SaslAuthenticateRequest>(&response);
             return Ok(LoginStep::Failed(answer, LoginError::OtherUser));
+        }
+        if let (Some(session), Some(credential)) = (&context.peer.session, &user.credential) {
+            session.reauthenticate(credential.clone());
         }
         self.user = user.clone();
         self.logged_in_at = Instant::now();

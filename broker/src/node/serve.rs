@@ -20,8 +20,8 @@ use super::start::Node;
 use super::startup_banner::{StartupBanner, StartupMode};
 use crate::background::{
     audit_topic, broker_liveness, certificates, client_metrics, coordinators, directory_moves,
-    failure_detection, left_letters, log_cleaner, log_directories, log_repair, reachability,
-    retention, scrubber, stall_watch,
+    failure_detection, left_letters, log_cleaner, log_directories, log_repair, orphaned_tokens,
+    reachability, retention, scrubber, stall_watch,
 };
 use crate::broker::Broker;
 use crate::debug;
@@ -64,6 +64,7 @@ impl Node {
         {
             tracing::error!(%error, "commands on this machine cannot log in");
         }
+        broker.tasks.spawn("session expiry", broker.users.clone().end_expired());
         // Members of the quorum have to reach each other before there is a controller to join.
         let is_for_quorum = |bound: &BoundListener| bound.scope != ListenerScope::Brokers;
         let (for_quorum, for_clients): (Vec<_>, Vec<_>) =
@@ -210,6 +211,7 @@ fn start_replication(broker: &Arc<Broker>) {
 
 fn start_background_tasks(broker: &Arc<Broker>, deleted_topics: UnboundedReceiver<Vec<Text>>) {
     broker.tasks.spawn("reachability", reachability::check_other_brokers(broker.clone()));
+    tokio::spawn(orphaned_tokens::expire_orphaned_tokens(broker.clone()));
     broker.tasks.spawn("retention", retention::enforce_retention(broker.clone()));
     broker.tasks.spawn("log repair", log_repair::repair_logs(broker.clone()));
     broker.tasks.spawn("compaction", log_cleaner::compact(broker.clone()));

@@ -142,6 +142,18 @@ impl Authorizer {
         self.enforced.as_ref().is_none_or(|enforced| enforced.allows(&question()))
     }
 
+    /// Waits until the requester may not do the operation to the resource, which is never without
+    /// an authorizer. The audit log is not written.
+    pub async fn until_denied(
+        &self,
+        requester: &Requester,
+        operation: AclOperation,
+        resource: AclResource<'_>,
+    ) {
+        let Some(enforced) = &self.enforced else { return std::future::pending().await };
+        enforced.metadata.until(|_| !self.sees(requester, operation, resource)).await;
+    }
+
     /// Whether the requester may write to some topic, which lets it use an idempotent producer.
     #[must_use]
     pub fn allows_write_to_some_topic(&self, requester: &Requester) -> bool {

@@ -2,15 +2,20 @@
 
 pub mod audit;
 mod authorizer;
+mod credential;
 pub mod initial_users;
 mod origin;
 mod principal;
 pub mod sasl;
+mod session_state;
+pub mod sessions;
 pub mod token_verifier;
 pub mod tokens;
-pub mod user_sessions;
 
 pub use audit::AuditLog;
 pub use authorizer::{AclOperation, AclResource, AclResourceType, Authorizer, NO_AUTHORIZER};
+pub use credential::{Credential, CredentialCheck, CredentialKind};
 pub use origin::{RequestOrigin, RequestedApi};
 pub use principal::{Principal, Requester};
+pub use session_state::{SessionEnd, SessionWatch};
+pub use sessions::{Session, Sessions};

@@ -15,9 +15,9 @@ use milena_cluster::configs::Secret;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::ids::Timestamp;
 
-use super::Principal;
 use super::token_verifier::TokenVerifier;
 use super::tokens::token_login;
+use super::{Credential, Principal};
 use crate::system::clock::WallClock;
 
 /// Who may log in on a listener, and how.
@@ -74,7 +74,7 @@ impl SaslMechanism {
 }
 
 /// A user that has logged in.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct AuthenticatedUser {
     /// The user.
     pub principal: Principal,
@@ -82,16 +82,8 @@ pub struct AuthenticatedUser {
     pub mechanism: SaslMechanism,
     /// How long the login is valid; `None` if it does not end.
     pub lifetime: Option<Duration>,
-}
-
-impl AuthenticatedUser {
-    /// The name of a user whose password is in the metadata. The login ends when the user is
-    /// removed.
-    #[must_use]
-    pub fn stored_user(&self) -> Option<&str> {
-        let is_stored = matches!(self.mechanism, SaslMechanism::Scram(_));
-        (is_stored && !self.principal.is_by_token).then_some(&*self.principal.name)
-    }
+    /// The credential whose revocation ends the session.
+    pub credential: Option<Credential>,
 }
 
 /// The answer to a message of a client.
@@ -178,7 +170,9 @@ impl SaslExchange {
         match verifier.check(login.token).await {
             Ok(owner) => {
                 login.check(&owner.name)?;
+                let credential = Some(verifier.credential(login.token, &owner));
                 let user = self.user(Principal::user(&owner.name));
+                let user = AuthenticatedUser { credential, ..user };
                 succeed(self.until(user, Timestamp(owner.valid_until_ms)), Vec::new())
             }
             Err(error) => {
@@ -198,7 +192,10 @@ impl SaslExchange {
     ) -> Result<(Option<ScramCredential>, AuthenticatedUser), SaslError> {
         let user = self.user(Principal::user(&first.user));
         if !first.is_token {
-            return Ok((scram_credential(image, mechanism, &first.user), user));
+            let stored = scram_credential(image, mechanism, &first.user);
+            let password = |it: &ScramCredential| Credential::password(&first.user, &it.stored_key);
+            let credential = stored.as_ref().map(password);
+            return Ok((stored, AuthenticatedUser { credential, ..user }));
         }
         let Some(key) = &self.settings.token_key else { return Ok((None, user)) };
         let token = token_login(image, key, mechanism, &first.user, WallClock.now())?;
@@ -206,7 +203,8 @@ impl SaslExchange {
             return Ok((None, user));
         };
         let user = self.until(self.user(token.principal), token.expires_at);
-        Ok((Some(token.credential), user))
+        let credential = Some(Credential::DelegationToken { id: first.user.as_str().into() });
+        Ok((Some(token.credential), AuthenticatedUser { credential, ..user }))
     }
 
     /// Ends the login of a user when the token ends with which the user logs in.
@@ -220,7 +218,7 @@ impl SaslExchange {
 
     fn user(&self, principal: Principal) -> AuthenticatedUser {
         let ServedMechanism { mechanism, max_session: lifetime } = self.served;
-        AuthenticatedUser { principal, mechanism, lifetime }
+        AuthenticatedUser { principal, mechanism, lifetime, credential: None }
     }
 }
 

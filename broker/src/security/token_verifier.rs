@@ -10,9 +10,11 @@ use milena_auth::jaas::JaasConfig;
 use milena_auth::rustls::ClientConfig;
 use milena_auth::token::{KeySet, KeySetSchedule, TokenError, TokenOwner, TokenRules};
 use milena_client::https;
+use milena_protocol::ids::Timestamp;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
+use super::{Credential, CredentialKind, Sessions};
 use crate::system::blocking;
 use crate::system::clock::WallClock;
 
@@ -126,6 +128,28 @@ impl TokenVerifier {
         }
         let _ = tokio::time::timeout(MAX_KEY_WAIT, newer_keys.changed()).await;
         self.check_with_current_keys(token)
+    }
+
+    /// The credential of a session that has authenticated with this token.
+    #[must_use]
+    pub fn credential(self: &Arc<Self>, token: &str, owner: &TokenOwner) -> Credential {
+        let (verifier, token) = (Arc::clone(self), token.to_owned());
+        Credential::BearerToken {
+            expires_at: Timestamp(owner.valid_until_ms),
+            check: Arc::new(move |_| verifier.check_with_current_keys(&token).is_ok()),
+        }
+    }
+
+    /// Ends the sessions of tokens whose key leaves the key set, until the verifier is dropped.
+    pub fn revoke_with_keys(&self, sessions: Arc<Sessions>) -> impl Future<Output = ()> + use<> {
+        let mut keys = self.keys.subscribe();
+        async move {
+            while keys.changed().await.is_ok() {
+                let sessions = sessions.clone();
+                let recheck = move || sessions.recheck(CredentialKind::BearerToken);
+                let _ = blocking::spawn(recheck).await;
+            }
+        }
     }
 
     fn check_with_current_keys(&self, token: &str) -> Result<TokenOwner, TokenError> {

@@ -34,9 +34,8 @@ async fn a_node_starts_stops_and_keeps_its_records() {
     assert_eq!(values, [Some(&b"one"[..])]);
 }
 
-/// A removed user could go on, or a new password would cut off the programs that have the old one.
 #[tokio::test(flavor = "multi_thread")]
-async fn sessions_end_when_their_user_is_removed() {
+async fn sessions_end_with_their_own_password_only() {
     let directory = tempfile::tempdir().unwrap();
     let users = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(users.path(), "admin:secret\nalice:old\n").unwrap();
@@ -76,7 +75,7 @@ async fn sessions_end_when_their_user_is_removed() {
 
     let alice = client("alice", "old").await.any().await.unwrap();
     let request = MetadataRequest::default();
-    alter(UserChange::set_password("alice", ScramMechanism::Sha256, "new")).await;
+    alter(UserChange::set_password("alice", ScramMechanism::Sha512, "new")).await;
     alter(remove(ScramMechanism::Sha512)).await;
     alice.ask(&request).await.unwrap();
     alter(remove(ScramMechanism::Sha256)).await;

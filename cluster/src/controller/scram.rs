@@ -1,7 +1,7 @@
 //! Users' SCRAM credentials (KIP-554). The keys are derived from the passwords before a change
 //! comes here.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use milena_protocol::codec::Text;
@@ -52,6 +52,7 @@ pub type CredentialResults = Vec<(Text, Result<(), ControllerError>)>;
 impl Controller {
     /// Changes credentials, at most one for each user. An error for one user leaves the others
     /// alone. Users that are reserved get no credential: they log in in another way.
+    /// Replacing or removing a credential also removes the user's delegation tokens.
     #[must_use]
     pub fn alter_credentials(
         &self,
@@ -64,11 +65,17 @@ impl Controller {
         }
         let mut records = Vec::new();
         let mut answer = Vec::new();
+        let mut revoked = BTreeSet::new();
         for (user, mut changes) in by_user {
             let result = match (changes.pop(), changes.is_empty()) {
-                (Some(change), true) => self
-                    .check_credential(&change, is_reserved(&user))
-                    .map(|()| records.push(change.into_record())),
+                (Some(change), true) => {
+                    self.check_credential(&change, is_reserved(&user)).map(|()| {
+                        if self.revokes_password(&change) {
+                            revoked.insert(user.clone());
+                        }
+                        records.push(change.into_record());
+                    })
+                }
                 _ => Err(ControllerError::new(
                     ErrorCode::DUPLICATE_RESOURCE,
                     "A user credential cannot be altered twice in the same request",
@@ -76,7 +83,14 @@ impl Controller {
             };
             answer.push((user, result));
         }
+        records.extend(self.remove_tokens_of(&revoked));
         ControllerDecision { records, answer }
+    }
+
+    fn revokes_password(&self, change: &CredentialChange) -> bool {
+        let CredentialChange::Set(new) = change else { return true };
+        let old = self.image.credential(new.mechanism, &new.name);
+        old.is_some_and(|old| old.stored_key != new.stored_key)
     }
 
     fn check_credential(

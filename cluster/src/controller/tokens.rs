@@ -2,7 +2,11 @@
 //!
 //! A token's secret follows from its id and a key that all nodes share. It is computed outside and
 //! is in no record.
+//!
+//! Whoever had a user's password may have created or read the tokens that the user owns or has
+//! requested. These tokens are therefore removed when the password is changed or removed.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use milena_protocol::codec::Text;
@@ -14,6 +18,7 @@ use milena_protocol::metadata_record::{
 
 use super::machine::{Controller, ControllerDecision, ControllerError};
 use crate::configs::broker_keys;
+use crate::metadata::image::MetadataImage;
 
 /// 3.6-IV2 added the records of tokens.
 const MINIMUM_METADATA_VERSION: i16 = 14;
@@ -44,6 +49,36 @@ pub type TokenDecision = ControllerDecision<Result<DelegationTokenRecord, Contro
 #[must_use]
 pub fn is_expired(token: &DelegationTokenRecord, now: Timestamp) -> bool {
     token.expiration_timestamp.min(token.max_timestamp) < now
+}
+
+/// The names of the users whose passwords give access to a token.
+fn users_of(token: &DelegationTokenRecord) -> impl Iterator<Item = &str> {
+    [&token.owner, &token.requester].into_iter().filter_map(|it| it.strip_prefix("User:"))
+}
+
+/// The ids of the tokens that are in both images although a password behind them was changed or
+/// removed in between.
+#[must_use]
+pub fn orphaned_tokens(before: &MetadataImage, after: &MetadataImage) -> Vec<Text> {
+    let has_changed = |user: &str| {
+        before.credentials_of(user).any(|old| {
+            after.credential(old.mechanism, user).is_none_or(|new| new.stored_key != old.stored_key)
+        })
+    };
+    let kept = before.tokens().filter(|token| after.token(&token.token_id).is_some());
+    kept.filter(|token| users_of(token).any(has_changed)).map(|it| it.token_id.clone()).collect()
+}
+
+/// The ids of the tokens whose requester is neither a SCRAM user nor a node. Where clients can
+/// authenticate only by SCRAM, that user was removed.
+#[must_use]
+pub fn tokens_of_unknown_users(image: &MetadataImage, is_node: impl Fn(&str) -> bool) -> Vec<Text> {
+    let is_unknown = |token: &&DelegationTokenRecord| {
+        let user = token.requester.strip_prefix("User:");
+        !is_node(&token.requester)
+            && user.is_some_and(|user| image.credentials_of(user).next().is_none())
+    };
+    image.tokens().filter(is_unknown).map(|token| token.token_id.clone()).collect()
 }
 
 impl Controller {
@@ -114,6 +149,31 @@ impl Controller {
         }
     }
 
+    /// As [`Controller::expire_token`], for an administrator. It can end or shorten any token, and
+    /// extend only those that it may renew.
+    #[must_use]
+    pub fn expire_any_token(
+        &self,
+        now: Timestamp,
+        id: &str,
+        requester: &str,
+        period: Option<Duration>,
+    ) -> TokenDecision {
+        let token = self.image.token(id).filter(|_| self.token_for(id, requester, now).is_err());
+        let Some(token) = token else { return self.expire_token(now, id, requester, period) };
+        let left = u64::try_from(token.expiration_timestamp.0.saturating_sub(now.0));
+        let left = Duration::from_millis(left.unwrap_or_default());
+        self.expire_token(now, id, &token.owner, period.map(|period| period.min(left)))
+    }
+
+    /// The records that remove the tokens behind the passwords of these users. Brokers expire the
+    /// ones that exceed the limit of one change: see [`orphaned_tokens`].
+    pub(super) fn remove_tokens_of(&self, users: &BTreeSet<Text>) -> Vec<MetadataRecord> {
+        let is_revoked =
+            |token: &&DelegationTokenRecord| users_of(token).any(|it| users.contains(it));
+        self.image.tokens().filter(is_revoked).take(MAX_REMOVALS).map(removal).collect()
+    }
+
     /// Removes tokens that have expired. The answer is their number.
     #[must_use]
     pub fn remove_expired_tokens(&self, now: Timestamp) -> ControllerDecision<usize> {
@@ -172,11 +232,14 @@ fn removal(token: &DelegationTokenRecord) -> MetadataRecord {
 #[cfg(test)]
 mod tests {
     use milena_protocol::ids::{LeaderEpoch, NodeId};
+    use milena_protocol::metadata_record::{
+        RemoveUserScramCredentialRecord, UserScramCredentialRecord,
+    };
 
     use super::*;
     use crate::configs::StaticValues;
     use crate::controller::features;
-    use crate::metadata::image::MetadataImage;
+    use crate::controller::scram::CredentialChange;
 
     const HOUR: i64 = 3_600_000;
     const ALICE: &str = "User:alice";
@@ -250,6 +313,71 @@ mod tests {
         assert_eq!(cluster.expire(0, stranger, None), mismatch);
         assert_eq!(cluster.expire(5, "User:bob", None), Ok(5));
         assert_eq!(cluster.renew(5, ALICE, None), Err(ErrorCode::DELEGATION_TOKEN_NOT_FOUND));
+    }
+
+    fn password(user: &str, mechanism: i8, key: &str) -> UserScramCredentialRecord {
+        UserScramCredentialRecord {
+            name: user.into(),
+            mechanism,
+            salt: b"salt".to_vec().into(),
+            stored_key: key.as_bytes().to_vec().into(),
+            server_key: b"server".to_vec().into(),
+            iterations: 4096,
+        }
+    }
+
+    #[test]
+    fn a_token_is_removed_with_the_password_of_its_owner_or_requester() {
+        let set = |user, mechanism, key| CredentialChange::Set(password(user, mechanism, key));
+        let remove = |user: &str| {
+            let name = user.into();
+            CredentialChange::Remove(RemoveUserScramCredentialRecord { name, mechanism: 1 })
+        };
+        for (change, is_revoked) in [
+            (remove("alice"), true),
+            (set("alice", 1, "new"), true),
+            (remove("scheduler"), true),
+            (set("alice", 1, "old"), false),
+            (set("alice", 2, "new"), false),
+            (remove("bob"), false),
+        ] {
+            let mut cluster = Cluster::with_token(None);
+            let token = cluster.0.image().token("id").unwrap().clone();
+            let token = DelegationTokenRecord { requester: "User:scheduler".into(), ..token };
+            cluster.replay(&[token.into()]);
+            cluster.replay(&["alice", "bob", "scheduler"].map(|it| password(it, 1, "old").into()));
+            let before = MetadataImage::clone(cluster.0.image());
+            let records = cluster.0.alter_credentials(vec![change.clone()], |_| false).records;
+            // A controller of an earlier release writes only the first record.
+            let (credential, removals) = records.split_at(1);
+            cluster.replay(credential);
+            let orphans = orphaned_tokens(&before, cluster.0.image());
+            assert_eq!(orphans.len(), usize::from(is_revoked), "{change:?}");
+            assert_eq!(removals.len(), usize::from(is_revoked), "{change:?}");
+        }
+    }
+
+    #[test]
+    fn a_requester_without_a_password_is_unknown_unless_it_is_a_node() {
+        let mut cluster = Cluster::with_token(None);
+        assert_eq!(tokens_of_unknown_users(cluster.0.image(), |_| false), [Text::from("id")]);
+        assert!(tokens_of_unknown_users(cluster.0.image(), |name| name == ALICE).is_empty());
+        cluster.replay(&[password("alice", 2, "key").into()]);
+        assert!(tokens_of_unknown_users(cluster.0.image(), |_| false).is_empty());
+    }
+
+    #[test]
+    fn an_administrator_shortens_any_token_but_cannot_extend_it() {
+        let mut cluster = Cluster::with_token(None);
+        let mut expire = |hours: Option<u64>| {
+            let period = hours.map(|hours| Duration::from_secs(3600 * hours));
+            let decided = cluster.0.expire_any_token(Timestamp(0), "id", "User:admin", period);
+            cluster.apply(decided)
+        };
+        assert_eq!(expire(Some(100)), Ok(24 * HOUR));
+        assert_eq!(expire(Some(1)), Ok(HOUR));
+        assert_eq!(expire(None), Ok(0));
+        assert_eq!(expire(None), Err(ErrorCode::DELEGATION_TOKEN_NOT_FOUND));
     }
 
     /// An expired token would come back to life, or stay for ever.

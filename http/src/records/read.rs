@@ -204,7 +204,11 @@ impl HttpRequestContext {
     /// # Errors
     /// If the partition cannot be read at that offset, or its leader does not answer.
     pub async fn read(&self, wanted: &ReadRequest) -> Result<RecordPage, Failure> {
+        let security_version = self.broker.metadata.security_version();
         let partition = self.fetch(wanted).await?;
+        if self.broker.metadata.security_version() != security_version {
+            self.check(ApiKey::Fetch, (AclOperation::Read, AclResource::Topic(&wanted.topic)))?;
+        }
         if !partition.error_code.is_none() {
             return Err(self.refused(wanted, partition.error_code).await);
         }

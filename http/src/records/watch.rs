@@ -5,12 +5,15 @@
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
+use std::sync::Arc;
 
 use axum::extract::Query;
 use axum::extract::rejection::QueryRejection;
 use axum::http::HeaderMap;
 use axum::response::sse::{Event, KeepAlive, Sse};
 use futures_util::Stream;
+use milena_broker::security::{AclOperation, AclResource};
+use milena_protocol::api::ApiKey;
 use serde::{Deserialize, Serialize};
 use tokio::sync::SemaphorePermit;
 use utoipa::IntoParams;
@@ -58,6 +61,7 @@ pub struct StreamQuery {
 /// The state of a stream between two events.
 struct RecordSubscription {
     call: HttpRequestContext,
+    topic: Arc<str>,
     wanted: ReadRequest,
     filter: RecordFilter,
     characters: Option<usize>,
@@ -106,6 +110,7 @@ pub async fn watch(
     wanted.leaders = wanted.leaders.apart();
     let watch = RecordSubscription {
         call: at.clone(),
+        topic: topic.as_str().into(),
         wanted,
         filter,
         characters,
@@ -115,7 +120,7 @@ pub async fn watch(
         has_failed: false,
     };
     let events = futures_util::stream::unfold(watch, async |mut watch| {
-        let event = watch.next().await?;
+        let event = watch.next_while_allowed().await?;
         Some((Ok(event), watch))
     });
     Ok(Sse::new(events).keep_alive(KeepAlive::default()))
@@ -139,11 +144,26 @@ impl RecordSubscription {
         found
     }
 
+    /// The next event; an error as soon as the ACLs no longer allow reading the topic.
+    async fn next_while_allowed(&mut self) -> Option<Event> {
+        let (call, topic) = (self.call.clone(), self.topic.clone());
+        let (operation, resource) = (AclOperation::Read, AclResource::Topic(&topic));
+        if self.has_failed {
+            return None;
+        }
+        let denied = call.broker.authorizer.until_denied(call.requester(), operation, resource);
+        tokio::select! {
+            biased;
+            () = denied => {}
+            event = self.next() => return event,
+        }
+        self.has_failed = true;
+        let failure = call.check(ApiKey::Fetch, (operation, resource)).err()?;
+        Some(event("error", &failure.into_body()))
+    }
+
     async fn next(&mut self) -> Option<Event> {
         loop {
-            if self.has_failed {
-                return None;
-            }
             if let Some(record) = self.next_selected().await {
                 let id = record.offset.to_string();
                 let record = match self.characters {
