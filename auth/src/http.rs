@@ -1,7 +1,6 @@
-//! The few messages of HTTP/1.1 with which identity providers are asked for keys and tokens.
+//! The types in the public signature of `milena_client::https::ask`.
 //!
-//! The requests ask the server to close the connection after its answer. Redirects are not
-//! followed.
+//! Milena's own requests use `milena_client::http_client`, and none of these types.
 
 use std::fmt;
 
@@ -83,41 +82,13 @@ impl HttpsUrl {
     /// A request that reads the address.
     #[must_use]
     pub fn get(&self) -> Vec<u8> {
-        self.request("GET", "", "")
-    }
-
-    /// A request that sends a form.
-    pub(crate) fn post_form(&self, authorization: &str, body: &str) -> Vec<u8> {
-        let fields = format!(
-            "Authorization: {authorization}\r\nContent-Type: application/x-www-form-urlencoded\r\n\
-             Content-Length: {}\r\n",
-            body.len()
-        );
-        self.request("POST", &fields, body)
-    }
-
-    fn request(&self, method: &str, fields: &str, body: &str) -> Vec<u8> {
         let Self { authority, target, .. } = self;
         format!(
-            "{method} {target} HTTP/1.1\r\nHost: {authority}\r\nUser-Agent: milena\r\n\
-             Accept: application/json\r\nConnection: close\r\n{fields}\r\n{body}"
+            "GET {target} HTTP/1.1\r\nHost: {authority}\r\nUser-Agent: milena\r\n\
+             Accept: application/json\r\nConnection: close\r\n\r\n"
         )
         .into_bytes()
     }
-}
-
-/// A text as a value in a form.
-pub(crate) fn form_encoded(text: &str) -> String {
-    text.bytes().fold(String::new(), |mut out, byte| {
-        match byte {
-            b' ' => out.push('+'),
-            byte if byte.is_ascii_alphanumeric() || b"-._*".contains(&byte) => {
-                out.push(char::from(byte));
-            }
-            byte => out.push_str(&format!("%{byte:02X}")),
-        }
-        out
-    })
 }
 
 /// An answer.

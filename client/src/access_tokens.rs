@@ -1,57 +1,80 @@
-//! The tokens with which a client logs in by OAUTHBEARER. They come from a file or an identity
-//! provider.
+//! The tokens with which a client authenticates by OAUTHBEARER. They come from a file or an
+//! identity provider.
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
-use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use milena_auth::http::HttpsUrl;
 use milena_auth::jaas::JaasConfig;
+use milena_auth::text;
 use milena_auth::token::{AccessToken, ClientCredentials};
 use tokio::sync::Mutex;
-use tokio_rustls::rustls::ClientConfig;
 
+use crate::http_client::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderValue};
+use crate::http_client::{HttpClient, HttpRequest, HttpUrl, Method, RetryPolicy};
 use crate::https;
 
 const ENDPOINT: &str = "sasl.oauthbearer.token.endpoint.url";
 const CLIENT_ID: &str = "sasl.oauthbearer.client.credentials.client.id";
 const CLIENT_SECRET: &str = "sasl.oauthbearer.client.credentials.client.secret";
 const SCOPE: &str = "sasl.oauthbearer.scope";
+const URL_ENCODE: &str = "sasl.oauthbearer.header.urlencode";
+
+/// A connection to a broker waits for the token, so the retries are few and quick.
+const RETRIES: RetryPolicy = RetryPolicy {
+    max_attempts: 3,
+    first_delay: Duration::from_millis(100),
+    max_delay: Duration::from_secs(2),
+};
+/// How long a failed renewal is not repeated while the current token is still valid.
+const RENEWAL_PAUSE_MS: i64 = 5_000;
 
 /// Where the tokens of a client come from, and the current one.
 pub struct AccessTokens {
     source: TokenSource,
     extensions: BTreeMap<String, String>,
-    current: Mutex<Option<AccessToken>>,
+    current: Mutex<Option<CachedToken>>,
+}
+
+struct CachedToken {
+    token: AccessToken,
+    renew_at_ms: i64,
 }
 
 enum TokenSource {
     /// Another program renews the file.
     File(PathBuf),
-    Provider {
-        endpoint: HttpsUrl,
-        credentials: ClientCredentials,
-        tls: Arc<ClientConfig>,
-    },
+    Provider(Box<TokenEndpoint>),
+}
+
+struct TokenEndpoint {
+    url: HttpUrl,
+    credentials: ClientCredentials,
+    client: HttpClient,
+}
+
+impl fmt::Display for TokenSource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::File(path) => fmt::Display::fmt(&path.display(), f),
+            Self::Provider(endpoint) => fmt::Display::fmt(&endpoint.url, f),
+        }
+    }
 }
 
 impl fmt::Debug for AccessTokens {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let source = match &self.source {
-            TokenSource::File(path) => path.display().to_string(),
-            TokenSource::Provider { endpoint, .. } => endpoint.host.clone(),
-        };
+        let source = self.source.to_string();
         f.debug_struct("AccessTokens").field("source", &source).finish_non_exhaustive()
     }
 }
 
 impl AccessTokens {
-    /// Reads `sasl.oauthbearer.token.endpoint.url`, which is a `file:` or `https:` URL, and the
-    /// client's credentials: `sasl.oauthbearer.client.credentials.client.id`, `….secret` and
-    /// `sasl.oauthbearer.scope`, or the older options `clientId`, `clientSecret` and `scope` of
-    /// `sasl.jaas.config`.
+    /// Reads `sasl.oauthbearer.token.endpoint.url`, which is a `file:` or `https:` URL or an
+    /// `http:` URL on loopback, and the client's credentials:
+    /// `sasl.oauthbearer.client.credentials.client.id`, `….secret` and `sasl.oauthbearer.scope`,
+    /// or the older options `clientId`, `clientSecret` and `scope` of `sasl.jaas.config`.
     ///
     /// # Errors
     /// When a property is missing or not valid. The text names the property.
@@ -64,58 +87,86 @@ impl AccessTokens {
             value.filter(|value| !value.is_empty()).or_else(|| jaas.option(option))
         };
         let url = get(ENDPOINT, ENDPOINT).ok_or_else(|| {
-            format!("{ENDPOINT} is missing; legal: file:///PATH, https://HOST/PATH")
+            format!("{ENDPOINT} is missing; expected file:///PATH or https://HOST/PATH")
         })?;
-        let source = match url.strip_prefix("file:") {
-            Some(path) => TokenSource::File(PathBuf::from(path.strip_prefix("//").unwrap_or(path))),
-            None => TokenSource::Provider {
-                endpoint: HttpsUrl::read(url).map_err(|error| format!("{ENDPOINT}: {error}"))?,
-                credentials: ClientCredentials {
-                    client_id: get(CLIENT_ID, "clientId")
-                        .ok_or_else(|| format!("{CLIENT_ID} is missing"))?
-                        .to_owned(),
-                    client_secret: get(CLIENT_SECRET, "clientSecret")
-                        .ok_or_else(|| format!("{CLIENT_SECRET} is missing"))?
-                        .to_owned(),
-                    scope: get(SCOPE, "scope").map(str::to_owned),
-                },
-                tls: https::provider_tls(Some(jaas))
-                    .map_err(|error| format!("sasl.jaas.config: {error}"))?,
-            },
+        let required = |key: &str, option: &str| {
+            get(key, option).map(str::to_owned).ok_or_else(|| format!("{key} is missing"))
+        };
+        let source = if let Some(path) = https::file_path(url) {
+            TokenSource::File(path)
+        } else {
+            let url = HttpUrl::parse_secure(url)
+                .map_err(|error| format!("{ENDPOINT}: expected file:///PATH or {error}"))?;
+            let is_url_encoded = get(URL_ENCODE, URL_ENCODE).unwrap_or("false").to_lowercase();
+            let credentials = ClientCredentials {
+                client_id: required(CLIENT_ID, "clientId")?,
+                client_secret: required(CLIENT_SECRET, "clientSecret")?,
+                scope: get(SCOPE, "scope").map(str::to_owned),
+                is_url_encoded: is_url_encoded
+                    .parse()
+                    .map_err(|_| format!("{URL_ENCODE}: expected true or false"))?,
+            };
+            let client = https::provider_client(&url, Some(jaas))
+                .map_err(|error| format!("sasl.jaas.config: {error}"))?;
+            TokenSource::Provider(Box::new(TokenEndpoint { url, credentials, client }))
         };
         let extensions = jaas.extensions().map(|(key, value)| (key.to_owned(), value.to_owned()));
         Ok(Self { source, extensions: extensions.collect(), current: Mutex::new(None) })
     }
 
-    /// What some brokers want to have beside the token: the options `extension_NAME` of
+    /// The SASL extensions that are sent with the token: the options `extension_NAME` of
     /// `sasl.jaas.config`.
     pub fn extensions(&self) -> impl Iterator<Item = (&str, &str)> {
         self.extensions.iter().map(|(key, value)| (key.as_str(), value.as_str()))
     }
 
-    /// A token for a login. It is the last one until most of its lifetime is over.
+    /// A token for an authentication. A token is reused until most of its lifetime is over, and if
+    /// no new one is available, until it expires.
     ///
     /// # Errors
     /// When there is no token, with the reason. The text has no secrets.
     pub async fn token(&self) -> Result<String, String> {
         let mut current = self.current.lock().await;
-        if let Some(token) = current.as_ref().filter(|token| now_ms() < token.renew_at_ms()) {
-            return Ok(token.text().to_owned());
+        if let Some(cached) = current.as_ref().filter(|cached| now_ms() < cached.renew_at_ms) {
+            return Ok(cached.token.text().to_owned());
         }
-        let token = match &self.source {
-            TokenSource::File(path) => {
-                let text = std::fs::read_to_string(path);
-                let text = text.map_err(|error| format!("{}: {error}", path.display()))?;
-                AccessToken::new(&text, now_ms())
-            }
-            TokenSource::Provider { endpoint, credentials, tls } => {
-                let failed = |error: &dyn fmt::Display| format!("{}: {error}", endpoint.host);
-                let answer = https::ask(endpoint, &credentials.request(endpoint), tls).await;
-                let answer = answer.map_err(|error| failed(&error))?;
-                ClientCredentials::read_answer(answer, now_ms()).map_err(|error| failed(&error))?
-            }
+        let fetched = match &self.source {
+            TokenSource::File(path) => text::read(path)
+                .map(|text| AccessToken::new(&text, now_ms()))
+                .map_err(|error| error.to_string()),
+            TokenSource::Provider(endpoint) => endpoint.request_token().await,
         };
-        Ok(current.insert(token).text().to_owned())
+        let (token, renew_at_ms) = match (fetched, current.take()) {
+            (Ok(token), _) => {
+                let renew_at_ms = token.renew_at_ms();
+                (token, renew_at_ms)
+            }
+            (Err(_), Some(CachedToken { token, .. })) if now_ms() < token.expires_at_ms() => {
+                let renew_at_ms = token.expires_at_ms().min(now_ms() + RENEWAL_PAUSE_MS);
+                (token, renew_at_ms)
+            }
+            (Err(error), _) => return Err(format!("{}: {error}", self.source)),
+        };
+        Ok(current.insert(CachedToken { token, renew_at_ms }).token.text().to_owned())
+    }
+}
+
+impl TokenEndpoint {
+    async fn request_token(&self) -> Result<AccessToken, String> {
+        let mut authorization = HeaderValue::try_from(self.credentials.authorization())
+            .map_err(|error| error.to_string())?;
+        authorization.set_sensitive(true);
+        let mut request = HttpRequest::new(Method::POST, self.url.clone());
+        request.headers.extend([
+            (AUTHORIZATION, authorization),
+            (ACCEPT, HeaderValue::from_static("application/json")),
+            (CONTENT_TYPE, HeaderValue::from_static("application/x-www-form-urlencoded")),
+        ]);
+        request.body = self.credentials.form().into();
+        let response = self.client.send_with_retries(&request, RETRIES).await;
+        let response = response.map_err(|error| error.to_string())?;
+        AccessToken::from_response(response.status, &response.body, now_ms())
+            .map_err(|error| error.to_string())
     }
 }
 
@@ -152,7 +203,8 @@ mod tests {
             ),
         ] {
             let tokens = read(properties, options).unwrap();
-            let TokenSource::Provider { credentials, .. } = &tokens.source else { panic!() };
+            let TokenSource::Provider(endpoint) = &tokens.source else { panic!() };
+            let credentials = &endpoint.credentials;
             assert_eq!((&*credentials.client_id, &*credentials.client_secret), ("app", "hidden"));
             assert!(!format!("{tokens:?}").contains("hidden"));
             assert!(tokens.extensions().eq([("logicalCluster", "lkc-1")]));

@@ -1,35 +1,37 @@
-//! Single requests over HTTPS, with which identity providers are asked for keys and tokens.
-//! Redirects are not followed.
+//! How identity providers are reached: their truststore, and the limits of requests to them.
 
 use std::fmt;
 use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use milena_auth::http::{HttpAnswer, HttpError, HttpsUrl};
 use milena_auth::jaas::JaasConfig;
 use milena_auth::tls::{CertificateStore, ClientTls, client_config};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::ClientConfig;
-use tokio_rustls::rustls::pki_types::ServerName;
 
-/// The longest time that a request takes, with connecting and the whole answer.
+use crate::http_client::header::{HeaderName, HeaderValue};
+use crate::http_client::{HttpClient, HttpRequest, HttpUrl, Method, RequestError};
+
+/// The longest time that a request takes, from connecting to the end of the response.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// The largest answer. Key sets have a few kilobytes.
-const MAX_ANSWER_BYTES: usize = 1 << 20;
+/// The largest response. Key sets have a few kilobytes.
+const MAX_RESPONSE_BYTES: usize = 1 << 20;
+/// The most headers in a request that is given to [`ask`].
+const MAX_HEADERS: usize = 100;
 
-/// Why a request has no answer.
+/// Why [`ask`] has no response.
 #[derive(Debug)]
 pub enum HttpsError {
     /// The server cannot be reached, or its certificate is not accepted.
     Io(io::Error),
-    /// The answer did not come in time.
+    /// The response did not arrive in time.
     TimedOut,
-    /// The answer is larger than any key set or token.
+    /// The response is larger than any key set or token.
     TooLarge,
-    /// The answer is malformed.
+    /// The request is malformed.
     Http(HttpError),
 }
 
@@ -37,8 +39,8 @@ impl fmt::Display for HttpsError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Io(error) => error.fmt(f),
-            Self::TimedOut => write!(f, "no answer within {} s", TIMEOUT.as_secs()),
-            Self::TooLarge => write!(f, "the answer has more than {MAX_ANSWER_BYTES} bytes"),
+            Self::TimedOut => write!(f, "no response within {} s", TIMEOUT.as_secs()),
+            Self::TooLarge => write!(f, "the response has more than {MAX_RESPONSE_BYTES} bytes"),
             Self::Http(error) => error.fmt(f),
         }
     }
@@ -46,42 +48,62 @@ impl fmt::Display for HttpsError {
 
 impl std::error::Error for HttpsError {}
 
-/// Sends a request and returns the answer, whatever its status is.
+/// Sends a serialized HTTP/1.1 request, such as [`HttpsUrl::get`], to the host and port of `url`.
+/// Returns the response, whatever its status is; redirects are not followed. New code should use
+/// [`HttpClient`], which this function calls.
 ///
 /// # Errors
-/// When the server cannot be reached or trusted, or its answer is malformed, late or too large.
+/// When the request is malformed, the server is unreachable or not trusted, or its response is
+/// malformed, late or too large.
 pub async fn ask(
     url: &HttpsUrl,
     request: &[u8],
     tls: &Arc<ClientConfig>,
 ) -> Result<HttpAnswer, HttpsError> {
-    let exchange = exchange(url, request, tls);
-    tokio::time::timeout(TIMEOUT, exchange).await.map_err(|_| HttpsError::TimedOut)?
+    let request = parse_request(url, request).ok_or(HttpsError::Http(HttpError::Url))?;
+    let client = HttpClient::new(Some(Arc::clone(tls)), TIMEOUT, MAX_RESPONSE_BYTES);
+    match client.send(&request).await {
+        Ok(response) => Ok(HttpAnswer { status: response.status, body: response.body }),
+        Err(RequestError::TimedOut(_)) => Err(HttpsError::TimedOut),
+        Err(RequestError::TooLarge(_)) => Err(HttpsError::TooLarge),
+        Err(error) => Err(HttpsError::Io(io::Error::other(error))),
+    }
 }
 
-async fn exchange(
-    url: &HttpsUrl,
-    request: &[u8],
-    tls: &Arc<ClientConfig>,
-) -> Result<HttpAnswer, HttpsError> {
-    let name = ServerName::try_from(url.host.clone());
-    let name = name.map_err(|_| HttpsError::Http(HttpError::Url))?;
-    let stream = TcpStream::connect((url.host.as_str(), url.port)).await.map_err(HttpsError::Io)?;
-    let connector = TlsConnector::from(Arc::clone(tls));
-    let mut stream = connector.connect(name, stream).await.map_err(HttpsError::Io)?;
-    stream.write_all(request).await.map_err(HttpsError::Io)?;
-    stream.flush().await.map_err(HttpsError::Io)?;
-    let mut received = Vec::new();
-    loop {
-        let read_bytes = stream.read_buf(&mut received).await.map_err(HttpsError::Io)?;
-        if received.len() > MAX_ANSWER_BYTES {
-            return Err(HttpsError::TooLarge);
-        }
-        let answer = HttpAnswer::read(&received, read_bytes == 0).map_err(HttpsError::Http)?;
-        if let Some(answer) = answer {
-            return Ok(answer);
-        }
+fn parse_request(url: &HttpsUrl, bytes: &[u8]) -> Option<HttpRequest> {
+    let mut headers = [httparse::EMPTY_HEADER; MAX_HEADERS];
+    let mut head = httparse::Request::new(&mut headers);
+    let httparse::Status::Complete(head_bytes) = head.parse(bytes).ok()? else { return None };
+    let host = if url.host.contains(':') { format!("[{}]", url.host) } else { url.host.clone() };
+    let path = head.path.filter(|path| path.starts_with('/'))?;
+    let url = HttpUrl::parse(&format!("https://{host}:{}{path}", url.port)).ok()?;
+    let mut request = HttpRequest::new(Method::from_bytes(head.method?.as_bytes()).ok()?, url);
+    for header in &*head.headers {
+        let name = HeaderName::from_bytes(header.name.as_bytes()).ok()?;
+        request.headers.append(name, HeaderValue::from_bytes(header.value).ok()?);
     }
+    request.body = Bytes::copy_from_slice(bytes.get(head_bytes..)?);
+    request.follows_redirects = false;
+    Some(request)
+}
+
+/// The path of a `file:` URL; `None` for any other URL.
+#[must_use]
+pub fn file_path(url: &str) -> Option<PathBuf> {
+    let path = url.strip_prefix("file:")?;
+    Some(PathBuf::from(path.strip_prefix("//").unwrap_or(path)))
+}
+
+/// The client for an identity provider at `url`, with the truststore of [`provider_tls`].
+///
+/// # Errors
+/// When the truststore cannot be used, with the reason.
+pub fn provider_client(url: &HttpUrl, jaas: Option<&JaasConfig>) -> Result<HttpClient, String> {
+    let keys = ["ssl.truststore.certificates", "ssl.truststore.location"];
+    let has_truststore = jaas.is_some_and(|jaas| keys.iter().any(|key| jaas.option(key).is_some()));
+    // Plain HTTP must work on a machine without a system truststore.
+    let tls = (url.is_https() || has_truststore).then(|| provider_tls(jaas)).transpose()?;
+    Ok(HttpClient::new(tls, TIMEOUT, MAX_RESPONSE_BYTES))
 }
 
 /// The TLS configuration for an identity provider. It trusts the authorities of the system, or
@@ -113,6 +135,7 @@ mod tests {
 
     use milena_auth::authority::Authority;
     use milena_auth::tls::{ClientAuth, Identity, ServerTls, TlsVersions, server_config};
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::TcpListener;
     use tokio_rustls::TlsAcceptor;
 
@@ -141,7 +164,7 @@ mod tests {
             let Ok(mut stream) = acceptor.accept(stream).await else { return };
             let mut request = [0; 1024];
             let bytes = stream.read(&mut request).await.unwrap();
-            assert!(request[..bytes].starts_with(b"GET /keys HTTP/1.1\r\nHost: "));
+            assert!(request[..bytes].starts_with(b"GET /keys HTTP/1.1\r\n"));
             // The client closes the connection when it has seen enough.
             let _ = stream.write_all(&answer).await;
             let _ = stream.flush().await;
@@ -177,7 +200,7 @@ mod tests {
     #[tokio::test]
     async fn large_answers_are_cut() {
         let mut answer = b"HTTP/1.1 200 OK\r\n\r\n".to_vec();
-        answer.resize(MAX_ANSWER_BYTES * 2, b' ');
+        answer.resize(MAX_RESPONSE_BYTES * 2, b' ');
         let answer = answer_of(answer, "localhost", true).await;
         assert!(matches!(answer, Err(HttpsError::TooLarge)), "{answer:?}");
     }

@@ -12,6 +12,7 @@
 //! | [`security`] | TLS and SASL, by Kafka's own client properties |
 //! | [`settings`] | the cluster and the login that options, environment and profiles name |
 //! | [`access_tokens`], [`https`] | tokens of identity providers |
+//! | [`http_client`] | requests to identity providers and OpenTelemetry collectors |
 //! | [`tcp`] | the sockets underneath |
 //!
 //! All methods are `async` on tokio; their futures may be dropped at any await. Each request uses
@@ -70,6 +71,7 @@ pub mod dead_letters;
 mod entropy;
 pub mod error;
 pub mod group;
+pub mod http_client;
 pub mod https;
 mod identity;
 mod login;

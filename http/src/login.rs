@@ -123,17 +123,11 @@ impl Logins {
 
     /// Each listener for clients may accept tokens of another identity provider.
     async fn owner_of_token(&self, token: &str) -> Result<RequestUser, SaslError> {
-        let mut refusal = SaslError::InvalidCredentials;
-        for verifier in &self.tokens {
-            match verifier.check(token).await {
-                Ok(owner) => {
-                    let credential = Some(verifier.credential(token, &owner));
-                    return Ok(RequestUser { principal: Principal::user(&owner.name), credential });
-                }
-                Err(error) => refusal = SaslError::InvalidToken(error),
-            }
-        }
-        Err(refusal)
+        let checked = TokenVerifier::check_with_any(&self.tokens, token).await;
+        let (verifier, owner) =
+            checked.ok_or(SaslError::InvalidCredentials)?.map_err(SaslError::InvalidToken)?;
+        let credential = Some(verifier.credential(&owner));
+        Ok(RequestUser { principal: Principal::user(&owner.name), credential })
     }
 
     /// The answer to a client that has to log in, or whose log-in failed.

@@ -1,22 +1,23 @@
-//! The tokens of a client: from a text, or from an identity provider by client credentials
-//! (RFC 6749, section 4.4).
+//! The tokens of a client: from a file, or from an identity provider by the client credentials
+//! grant (RFC 6749, section 4.4).
 
 use std::fmt;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
-use serde::Deserialize;
+use serde_json::Value;
 
-use crate::http::{HttpAnswer, HttpError, HttpsUrl, form_encoded};
-
-/// The part of a token's lifetime, in percent, after which a client gets a new one.
+/// The part of a token's lifetime, in percent, after which a client requests a new one.
 const RENEWAL_PERCENT: i64 = 80;
+/// The most characters of a provider's error code that go into a message.
+const MAX_ERROR_CODE_CHARS: usize = 64;
 
-/// A token with which a client logs in.
+/// A token with which a client authenticates.
 #[derive(Clone, PartialEq, Eq)]
 pub struct AccessToken {
     text: String,
     renew_at_ms: i64,
+    expires_at_ms: i64,
 }
 
 impl fmt::Debug for AccessToken {
@@ -27,27 +28,48 @@ impl fmt::Debug for AccessToken {
     }
 }
 
-#[derive(Deserialize)]
-struct Lifetime {
-    exp: Option<f64>,
-}
-
 impl AccessToken {
-    /// A token from a text, with the time at which it was read. Blanks around it are left out.
+    /// A token that was obtained at `now_ms` and expires as its claim `exp` says. A token without
+    /// one is used only once. Surrounding whitespace is removed.
     #[must_use]
     pub fn new(text: &str, now_ms: i64) -> Self {
-        let text = text.trim().to_owned();
         let claims = text.split('.').nth(1).and_then(|part| URL_SAFE_NO_PAD.decode(part).ok());
-        let lifetime = claims.and_then(|claims| serde_json::from_slice::<Lifetime>(&claims).ok());
-        let expires_ms = lifetime.and_then(|claims| Some((claims.exp? * 1000.0) as i64));
-        Self::until(text, expires_ms, now_ms)
+        let claims = claims.and_then(|claims| serde_json::from_slice::<Value>(&claims).ok());
+        let expires_at_ms = claims.and_then(|claims| seconds_as_ms(claims.get("exp")?));
+        Self::expiring_at(text, expires_at_ms.unwrap_or(now_ms), now_ms)
     }
 
-    /// A token whose end is unknown is used only once.
-    fn until(text: String, expires_ms: Option<i64>, now_ms: i64) -> Self {
-        let lifetime_ms = expires_ms.unwrap_or(now_ms).saturating_sub(now_ms).max(0);
+    fn expiring_at(text: &str, expires_at_ms: i64, now_ms: i64) -> Self {
+        let lifetime_ms = expires_at_ms.saturating_sub(now_ms).max(0);
         let renew_at_ms = now_ms.saturating_add(lifetime_ms / 100 * RENEWAL_PERCENT);
-        Self { text, renew_at_ms }
+        Self { text: text.trim().to_owned(), renew_at_ms, expires_at_ms }
+    }
+
+    /// Reads the response of a token endpoint.
+    ///
+    /// # Errors
+    /// When the provider rejected the request, or the response has no token.
+    pub fn from_response(status: u16, body: &[u8], now_ms: i64) -> Result<Self, TokenRequestError> {
+        let response: Value = serde_json::from_slice(body).unwrap_or_default();
+        let text = |name: &str| response.get(name)?.as_str().filter(|text| !text.trim().is_empty());
+        // Only the code is reported: a description may repeat the client's secret.
+        if let Some(code) = text("error") {
+            let is_of_code = |sign: &char| sign.is_ascii_alphanumeric() || *sign == '_';
+            let code = code.chars().take_while(is_of_code).take(MAX_ERROR_CODE_CHARS).collect();
+            return Err(TokenRequestError::Rejected { status, code });
+        }
+        if !(200..300).contains(&status) {
+            return Err(TokenRequestError::Status(status));
+        }
+        // Google returns only an ID token to service accounts. Kafka's clients take it too.
+        let token = text("access_token").or_else(|| text("id_token"));
+        let token = token.ok_or(TokenRequestError::Malformed)?;
+        Ok(match response.get("expires_in").and_then(seconds_as_ms) {
+            Some(lifetime_ms) => {
+                Self::expiring_at(token, now_ms.saturating_add(lifetime_ms), now_ms)
+            }
+            None => Self::new(token, now_ms),
+        })
     }
 
     /// The token.
@@ -56,22 +78,56 @@ impl AccessToken {
         &self.text
     }
 
-    /// From when on a client uses a new token for its next login, in milliseconds since 1970.
+    /// When a client should request a new token, in milliseconds since 1970.
     #[must_use]
     pub fn renew_at_ms(&self) -> i64 {
         self.renew_at_ms
     }
+
+    /// When the token expires, in milliseconds since 1970.
+    #[must_use]
+    pub fn expires_at_ms(&self) -> i64 {
+        self.expires_at_ms
+    }
 }
 
-/// The id and secret with which a program gets tokens.
+/// Converts seconds, which Entra ID sends as a string, to milliseconds.
+fn seconds_as_ms(value: &Value) -> Option<i64> {
+    let seconds = value.as_f64().or_else(|| value.as_str()?.trim().parse().ok())?;
+    seconds.is_finite().then_some((seconds * 1000.0) as i64)
+}
+
+/// Why the response of a token endpoint has no token.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum TokenRequestError {
+    /// The provider rejected the request.
+    #[error("the identity provider rejected the token request with HTTP status {status}: {code}")]
+    Rejected {
+        /// The HTTP status.
+        status: u16,
+        /// An error code of RFC 6749, such as `invalid_client`.
+        code: String,
+    },
+    /// The response has an error status and no error code.
+    #[error("the token endpoint returned HTTP status {0}")]
+    Status(u16),
+    /// The response is successful but has no token.
+    #[error("the response is not JSON with an \"access_token\"")]
+    Malformed,
+}
+
+/// The id and secret with which an application requests tokens.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ClientCredentials {
     /// `sasl.oauthbearer.client.credentials.client.id`.
     pub client_id: String,
     /// `sasl.oauthbearer.client.credentials.client.secret`.
     pub client_secret: String,
-    /// `sasl.oauthbearer.scope`: what the token is for.
+    /// `sasl.oauthbearer.scope`.
     pub scope: Option<String>,
+    /// `sasl.oauthbearer.header.urlencode`: whether id and secret are URL-encoded, as RFC 6749
+    /// requires but not every provider expects.
+    pub is_url_encoded: bool,
 }
 
 impl fmt::Debug for ClientCredentials {
@@ -83,120 +139,103 @@ impl fmt::Debug for ClientCredentials {
     }
 }
 
-/// Why the answer of an identity provider has no token.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum TokenRequestError {
-    /// The provider refused, with one of the codes of RFC 6749, such as `invalid_client`.
-    Refused(String),
-    /// The provider answered with another status than 200, and no such code.
-    Status(HttpError),
-    /// The answer is not JSON with an `access_token`.
-    Malformed,
-}
-
-impl fmt::Display for TokenRequestError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Refused(code) => write!(f, "the identity provider refused: {code}"),
-            Self::Status(error) => error.fmt(f),
-            Self::Malformed => f.write_str("the answer is not JSON with an \"access_token\""),
-        }
-    }
-}
-
-impl std::error::Error for TokenRequestError {}
-
 impl ClientCredentials {
-    /// The request for a token, ready to be sent to the endpoint's host.
+    /// The `Authorization` header of a token request. It is a secret.
     #[must_use]
-    pub fn request(&self, endpoint: &HttpsUrl) -> Vec<u8> {
-        let mut body = "grant_type=client_credentials".to_owned();
-        if let Some(scope) = &self.scope {
-            body.push_str("&scope=");
-            body.push_str(&form_encoded(scope));
-        }
-        let login = STANDARD.encode(format!("{}:{}", self.client_id, self.client_secret));
-        endpoint.post_form(&format!("Basic {login}"), &body)
+    pub fn authorization(&self) -> String {
+        let [id, secret] = [&self.client_id, &self.client_secret]
+            .map(|part| if self.is_url_encoded { form_encode(part) } else { part.clone() });
+        format!("Basic {}", STANDARD.encode(format!("{id}:{secret}")))
     }
 
-    /// Reads the answer.
-    ///
-    /// # Errors
-    /// When the provider refused, or the answer has no token.
-    pub fn read_answer(answer: HttpAnswer, now_ms: i64) -> Result<AccessToken, TokenRequestError> {
-        #[derive(Deserialize)]
-        struct Answer {
-            access_token: Option<String>,
-            expires_in: Option<f64>,
-            error: Option<String>,
+    /// The body of a token request, as `application/x-www-form-urlencoded`.
+    #[must_use]
+    pub fn form(&self) -> String {
+        match &self.scope {
+            Some(scope) => format!("grant_type=client_credentials&scope={}", form_encode(scope)),
+            None => "grant_type=client_credentials".to_owned(),
         }
-        let read: Result<Answer, _> = serde_json::from_slice(&answer.body);
-        if let Ok(Answer { error: Some(code), .. }) = &read {
-            let is_of_code = |sign: &char| sign.is_ascii_alphanumeric() || *sign == '_';
-            let code = code.chars().filter(is_of_code).take(64).collect();
-            return Err(TokenRequestError::Refused(code));
-        }
-        answer.successful().map_err(TokenRequestError::Status)?;
-        let answer = read.map_err(|_| TokenRequestError::Malformed)?;
-        let token = answer.access_token.filter(|token| !token.trim().is_empty());
-        let token = token.ok_or(TokenRequestError::Malformed)?;
-        Ok(match answer.expires_in {
-            Some(seconds) => {
-                let expires_ms = now_ms.saturating_add((seconds * 1000.0) as i64);
-                AccessToken::until(token.trim().to_owned(), Some(expires_ms), now_ms)
-            }
-            None => AccessToken::new(&token, now_ms),
-        })
     }
+}
+
+fn form_encode(text: &str) -> String {
+    text.bytes().fold(String::new(), |mut out, byte| {
+        match byte {
+            b' ' => out.push('+'),
+            byte if byte.is_ascii_alphanumeric() || b"-._*".contains(&byte) => {
+                out.push(char::from(byte));
+            }
+            byte => out.push_str(&format!("%{byte:02X}")),
+        }
+        out
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// Clients would get no tokens, or show their secret in a log.
-    #[test]
-    fn tokens_are_asked_for_by_client_credentials() {
-        let credentials = ClientCredentials {
-            client_id: "app".into(),
-            client_secret: "hidden".into(),
-            scope: Some("kafka read&write".into()),
-        };
-        let endpoint = HttpsUrl::read("https://id.example/oauth/token?x=1").unwrap();
-        let request = String::from_utf8(credentials.request(&endpoint)).unwrap();
-        let (head, body) = request.split_once("\r\n\r\n").unwrap();
-        assert!(
-            head.starts_with("POST /oauth/token?x=1 HTTP/1.1\r\nHost: id.example\r\n"),
-            "{head}"
-        );
-        assert!(head.contains("\r\nAuthorization: Basic YXBwOmhpZGRlbg==\r\n"), "{head}");
-        assert!(head.contains(&format!("\r\nContent-Length: {}", body.len())), "{head}");
-        assert_eq!(body, "grant_type=client_credentials&scope=kafka+read%26write");
-        assert!(!format!("{credentials:?}").contains("hidden"));
+    fn read(status: u16, body: &str) -> Result<AccessToken, TokenRequestError> {
+        AccessToken::from_response(status, body.as_bytes(), 1_000_000)
+    }
 
-        let read = |status, body: &str, now_ms| {
-            let answer = HttpAnswer { status, body: body.as_bytes().to_vec() };
-            ClientCredentials::read_answer(answer, now_ms)
+    /// A token that expires 1000 s after the time of [`read`].
+    fn jwt() -> String {
+        format!("h.{}.s", URL_SAFE_NO_PAD.encode(r#"{"exp":2000}"#))
+    }
+
+    #[test]
+    fn requests_have_basic_authentication_and_a_form() {
+        let mut credentials = ClientCredentials {
+            client_id: "app".into(),
+            client_secret: "hidden+".into(),
+            scope: Some("kafka read&write".into()),
+            is_url_encoded: false,
         };
-        let answer = r#"{"access_token":"a.b.c","token_type":"Bearer","expires_in":3600}"#;
-        let token = read(200, answer, 1000).unwrap();
-        assert_eq!((token.text(), token.renew_at_ms()), ("a.b.c", 1000 + 2_880_000));
-        assert!(!format!("{token:?}").contains("a.b.c"));
-        let refused = read(401, r#"{"error":"invalid_client","error_description":"x"}"#, 0);
-        assert_eq!(refused, Err(TokenRequestError::Refused("invalid_client".into())));
-        let failed = Err(TokenRequestError::Status(HttpError::Status(500)));
-        assert_eq!(read(500, "<html>", 0), failed);
-        for malformed in ["<html>", "{}", r#"{"access_token":""}"#] {
-            assert_eq!(read(200, malformed, 0), Err(TokenRequestError::Malformed));
+        let basic = |login| format!("Basic {}", STANDARD.encode(login));
+        assert_eq!(credentials.authorization(), basic("app:hidden+"));
+        credentials.is_url_encoded = true;
+        assert_eq!(credentials.authorization(), basic("app:hidden%2B"));
+        assert_eq!(credentials.form(), "grant_type=client_credentials&scope=kafka+read%26write");
+        assert!(!format!("{credentials:?}").contains("hidden"));
+    }
+
+    #[test]
+    fn expires_in_is_a_number_or_a_string_and_otherwise_ignored() {
+        for (expires_in, expires_at_ms) in [
+            ("3599", 4_599_000),
+            (r#""3599""#, 4_599_000),
+            ("null", 2_000_000),
+            (r#""soon""#, 2_000_000),
+            (r#""inf""#, 2_000_000),
+        ] {
+            let body = format!(r#"{{"access_token":"{}","expires_in":{expires_in}}}"#, jwt());
+            assert_eq!(read(200, &body).unwrap().expires_at_ms(), expires_at_ms, "{expires_in}");
         }
     }
 
-    /// A client would log in with a token that has expired.
     #[test]
-    fn tokens_are_renewed_before_they_end() {
-        let claims = URL_SAFE_NO_PAD.encode(r#"{"exp":2000}"#);
-        let token = AccessToken::new(&format!(" h.{claims}.s\n"), 1_000_000);
-        assert_eq!(token.renew_at_ms(), 1_800_000);
+    fn an_id_token_is_used_only_without_an_access_token() {
+        assert_eq!(read(200, r#"{"id_token":"i","access_token":"a"}"#).unwrap().text(), "a");
+        assert_eq!(read(200, r#"{"id_token":"i","error":null}"#).unwrap().text(), "i");
+    }
+
+    #[test]
+    fn errors_have_the_code_but_not_the_description() {
+        let rejected = read(401, r#"{"error":"invalid_client: x","error_description":"x"}"#);
+        let code = "invalid_client".to_owned();
+        assert_eq!(rejected, Err(TokenRequestError::Rejected { status: 401, code }));
+        assert_eq!(read(500, "<html>"), Err(TokenRequestError::Status(500)));
+        for malformed in ["<html>", "{}", "[]", r#"{"access_token":""}"#] {
+            assert_eq!(read(200, malformed), Err(TokenRequestError::Malformed));
+        }
+    }
+
+    #[test]
+    fn tokens_are_renewed_before_they_expire() {
+        let token = AccessToken::new(&format!(" {}\n", jwt()), 1_000_000);
+        assert_eq!((token.text(), token.renew_at_ms()), (&*jwt(), 1_800_000));
+        assert!(!format!("{token:?}").contains(&jwt()));
         assert_eq!(AccessToken::new("opaque", 1000).renew_at_ms(), 1000);
     }
 }

@@ -1,34 +1,38 @@
 //! When a server fetches the key set of its identity provider.
 
-use std::collections::VecDeque;
 use std::time::Duration;
 
-/// How long an unknown key id does not cause another fetch.
-const SAME_KEY_ID_PAUSE_MS: i64 = 60_000;
-/// The shortest time between a fetch and the next one for an unknown key id. Clients can make up
-/// ids, and must not keep the identity provider busy.
-const UNKNOWN_KEY_ID_PAUSE_MS: i64 = 10_000;
-/// The number of unknown key ids that are remembered.
-const MAX_UNKNOWN_KEY_IDS: usize = 16;
-/// The longest key id, in bytes, that causes a fetch.
-const MAX_KEY_ID_BYTES: usize = 1000;
+/// The shortest pause between two fetches, whatever the settings say.
+const MIN_PAUSE_MS: i64 = 100;
+/// The pause before a fetch that an unknown key causes. It doubles with each such fetch, because
+/// clients can make up key ids and must not keep the identity provider busy.
+const FIRST_ON_DEMAND_PAUSE_MS: i64 = 500;
+/// The longest such pause. An authentication waits this long, so it is far below client timeouts.
+const MAX_ON_DEMAND_PAUSE_MS: i64 = 5_000;
+/// After this long without an unknown key, the pause is short again.
+const QUIET_MS: i64 = 60_000;
 
 /// The schedule of fetches. The first one is due at once. After that the key set is fetched at a
-/// regular interval, sooner after a failure, and when a token names a key that the set lacks.
+/// regular interval, sooner after a failure, and on demand when a token has an unknown key.
+///
+/// Times are milliseconds on a monotonic clock. Fetches run one at a time, numbered from 1.
 #[derive(Clone, Debug)]
 pub struct KeySetSchedule {
     interval_ms: i64,
     min_backoff_ms: i64,
     max_backoff_ms: i64,
-    due_at_ms: i64,
-    fetched_at_ms: Option<i64>,
+    regular_due_at_ms: i64,
+    started_count: u64,
+    finished_at_ms: i64,
     failures: u32,
-    /// Key ids that caused a fetch, with its time.
-    unknown: VecDeque<(String, i64)>,
+    /// Whether a token has had an unknown key since the last fetch started.
+    is_demanded: bool,
+    demanded_at_ms: i64,
+    on_demand_pause_ms: i64,
 }
 
-fn milliseconds(duration: Duration) -> i64 {
-    i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)
+fn pause_ms(duration: Duration) -> i64 {
+    i64::try_from(duration.as_millis()).unwrap_or(i64::MAX).max(MIN_PAUSE_MS)
 }
 
 impl KeySetSchedule {
@@ -37,60 +41,66 @@ impl KeySetSchedule {
     #[must_use]
     pub fn new(interval: Duration, min_backoff: Duration, max_backoff: Duration) -> Self {
         Self {
-            interval_ms: milliseconds(interval),
-            min_backoff_ms: milliseconds(min_backoff),
-            max_backoff_ms: milliseconds(max_backoff),
-            due_at_ms: i64::MIN,
-            fetched_at_ms: None,
+            interval_ms: pause_ms(interval),
+            min_backoff_ms: pause_ms(min_backoff),
+            max_backoff_ms: pause_ms(max_backoff),
+            regular_due_at_ms: i64::MIN,
+            started_count: 0,
+            finished_at_ms: i64::MIN,
             failures: 0,
-            unknown: VecDeque::new(),
+            is_demanded: false,
+            demanded_at_ms: i64::MIN,
+            on_demand_pause_ms: FIRST_ON_DEMAND_PAUSE_MS,
         }
     }
 
-    /// The same schedule with another regular interval.
+    /// The same schedule with a regular interval of at most `limit`.
     #[must_use]
-    pub fn with_interval(self, interval: Duration) -> Self {
-        Self { interval_ms: milliseconds(interval), ..self }
+    pub fn with_max_interval(self, limit: Duration) -> Self {
+        Self { interval_ms: self.interval_ms.min(pause_ms(limit)), ..self }
     }
 
     /// When the next fetch is due.
     #[must_use]
     pub fn due_at_ms(&self) -> i64 {
-        self.due_at_ms
+        if !self.is_demanded {
+            return self.regular_due_at_ms;
+        }
+        self.regular_due_at_ms.min(self.finished_at_ms.saturating_add(self.on_demand_pause_ms))
     }
 
-    /// Notes the end of a fetch.
-    pub fn fetched(&mut self, is_successful: bool, now_ms: i64) {
-        self.fetched_at_ms = Some(now_ms);
+    /// Records the start of a fetch, and returns its number.
+    pub fn start_fetch(&mut self) -> u64 {
+        if std::mem::take(&mut self.is_demanded) {
+            self.on_demand_pause_ms = (self.on_demand_pause_ms * 2).min(MAX_ON_DEMAND_PAUSE_MS);
+        }
+        self.started_count += 1;
+        self.started_count
+    }
+
+    /// Records the end of a fetch.
+    pub fn finish_fetch(&mut self, is_successful: bool, now_ms: i64) {
+        self.finished_at_ms = now_ms;
         let pause_ms = if is_successful {
             self.failures = 0;
             self.interval_ms
         } else {
             let factor = 1i64 << self.failures.min(30);
-            self.failures += 1;
+            self.failures = self.failures.saturating_add(1);
             self.min_backoff_ms.saturating_mul(factor).min(self.max_backoff_ms)
         };
-        self.due_at_ms = now_ms.saturating_add(pause_ms);
+        self.regular_due_at_ms = now_ms.saturating_add(pause_ms.min(self.interval_ms));
     }
 
-    /// Notes that a token named a key which the set lacks. Returns whether the next fetch is due
-    /// sooner now.
-    pub fn unknown_key(&mut self, id: &str, now_ms: i64) -> bool {
-        self.unknown.retain(|(_, at_ms)| now_ms.saturating_sub(*at_ms) < SAME_KEY_ID_PAUSE_MS);
-        if id.len() > MAX_KEY_ID_BYTES || self.unknown.iter().any(|(known, _)| known == id) {
-            return false;
+    /// Records that a token has an unknown key. Returns the number of the first fetch that can
+    /// prove that the provider lacks the key: a running fetch may be older than the key.
+    pub fn demand_fetch(&mut self, now_ms: i64) -> u64 {
+        if now_ms.saturating_sub(self.demanded_at_ms) >= QUIET_MS {
+            self.on_demand_pause_ms = FIRST_ON_DEMAND_PAUSE_MS;
         }
-        if self.unknown.len() == MAX_UNKNOWN_KEY_IDS {
-            self.unknown.pop_front();
-        }
-        self.unknown.push_back((id.to_owned(), now_ms));
-        let earliest_ms = self
-            .fetched_at_ms
-            .map_or(now_ms, |at_ms| at_ms.saturating_add(UNKNOWN_KEY_ID_PAUSE_MS));
-        let due_at_ms = earliest_ms.max(now_ms);
-        let is_sooner = due_at_ms < self.due_at_ms;
-        self.due_at_ms = self.due_at_ms.min(due_at_ms);
-        is_sooner
+        self.is_demanded = true;
+        self.demanded_at_ms = now_ms;
+        self.started_count + 1
     }
 }
 
@@ -98,51 +108,65 @@ impl KeySetSchedule {
 mod tests {
     use super::*;
 
+    fn fetch(schedule: &mut KeySetSchedule, is_successful: bool, now_ms: i64) {
+        schedule.start_fetch();
+        schedule.finish_fetch(is_successful, now_ms);
+    }
+
+    /// An hourly schedule after its first fetch, at time 0.
     fn schedule() -> KeySetSchedule {
         let seconds = Duration::from_secs;
         let mut schedule = KeySetSchedule::new(seconds(3600), seconds(1), seconds(10));
         assert!(schedule.due_at_ms() <= 0);
-        schedule.fetched(true, 0);
+        fetch(&mut schedule, true, 0);
         schedule
     }
 
-    /// New keys would not be noticed, or a provider that is down would be asked without a pause.
     #[test]
-    fn key_sets_are_fetched_hourly_and_again_after_failures() {
+    fn failed_fetches_are_retried_with_backoff() {
         let mut schedule = schedule();
         assert_eq!(schedule.due_at_ms(), 3_600_000);
         for pause_ms in [1000, 2000, 4000, 8000, 10_000, 10_000] {
             let now_ms = schedule.due_at_ms();
-            schedule.fetched(false, now_ms);
+            fetch(&mut schedule, false, now_ms);
             assert_eq!(schedule.due_at_ms() - now_ms, pause_ms);
         }
-        schedule.fetched(true, 0);
+        fetch(&mut schedule, true, 0);
         assert_eq!(schedule.due_at_ms(), 3_600_000);
-        let mut schedule = schedule.with_interval(Duration::from_secs(10));
-        schedule.fetched(true, 0);
-        assert_eq!(schedule.due_at_ms(), 10_000);
     }
 
-    /// Clients with made-up tokens could make this node flood the identity provider.
     #[test]
-    fn unknown_keys_cause_few_fetches() {
-        let mut schedule = schedule();
-        assert!(schedule.unknown_key("new", 60_000));
-        assert_eq!(schedule.due_at_ms(), 60_000);
-        schedule.fetched(true, 60_000);
-        assert!(!schedule.unknown_key("new", 119_999));
-        assert!(schedule.unknown_key("new", 120_000));
-        schedule.fetched(true, 120_000);
-        assert!(!schedule.unknown_key(&"x".repeat(1001), 200_000));
+    fn intervals_of_zero_do_not_flood_the_provider() {
+        let mut schedule = KeySetSchedule::new(Duration::ZERO, Duration::ZERO, Duration::ZERO);
+        for is_successful in [true, false] {
+            fetch(&mut schedule, is_successful, 0);
+            assert_eq!(schedule.due_at_ms(), MIN_PAUSE_MS);
+        }
+    }
 
-        let mut fetches = 0;
-        for now_ms in 200_000..300_000 {
-            schedule.unknown_key(&now_ms.to_string(), now_ms);
+    #[test]
+    fn a_key_that_is_unknown_during_a_fetch_causes_another_fetch() {
+        let mut schedule = schedule();
+        let running = schedule.start_fetch();
+        assert_eq!(schedule.demand_fetch(10), running + 1);
+        schedule.finish_fetch(true, 20);
+        assert_eq!(schedule.due_at_ms(), 20 + FIRST_ON_DEMAND_PAUSE_MS);
+    }
+
+    #[test]
+    fn unknown_keys_cause_one_fetch_in_five_seconds() {
+        let mut schedule = schedule();
+        let mut fetched_at_ms = Vec::new();
+        for now_ms in 1..20_000 {
+            schedule.demand_fetch(now_ms);
             if schedule.due_at_ms() <= now_ms {
-                schedule.fetched(true, now_ms);
-                fetches += 1;
+                fetch(&mut schedule, true, now_ms);
+                fetched_at_ms.push(now_ms);
             }
         }
-        assert_eq!((fetches, schedule.unknown.len()), (10, MAX_UNKNOWN_KEY_IDS));
+        assert_eq!(fetched_at_ms, [500, 1500, 3500, 7500, 12_500, 17_500]);
+        fetch(&mut schedule, true, 100_000);
+        schedule.demand_fetch(100_000);
+        assert_eq!(schedule.due_at_ms(), 100_500, "the pause is short again after a quiet time");
     }
 }

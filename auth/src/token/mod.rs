@@ -1,17 +1,20 @@
-//! Tokens of identity providers (JWT, RFC 7519): how a server checks them, and how a client gets
-//! one.
+//! Tokens of identity providers (JWT, RFC 7519): how a server validates them, and how a client
+//! requests one.
 //!
-//! Times are milliseconds since 1970, and arguments.
+//! Nothing here reads a clock: times are arguments, in milliseconds.
 
 mod access_token;
 mod key_set;
 mod key_set_schedule;
 mod rules;
+mod signature;
+mod web_key;
 
 pub use access_token::{AccessToken, ClientCredentials, TokenRequestError};
 pub use key_set::{KeySet, KeySetError};
 pub use key_set_schedule::KeySetSchedule;
 pub use rules::{TokenError, TokenOwner, TokenRules, UnsafeUnsignedTokens};
+pub use signature::SigningKeyId;
 
 #[cfg(test)]
 mod tests;

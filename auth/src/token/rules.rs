@@ -10,6 +10,7 @@ use serde::de::IgnoredAny;
 use serde_json::{Map, Value};
 
 use super::key_set::{KeySet, SignatureError};
+use super::signature::SigningKeyId;
 
 /// The longest token. Identity providers keep theirs below the 8 KiB that many servers allow.
 const MAX_TOKEN_BYTES: usize = 32 * 1024;
@@ -37,20 +38,24 @@ pub struct TokenOwner {
     pub name: String,
     /// The scopes of the token.
     pub scopes: Vec<String>,
-    /// When the login must end, in milliseconds since 1970. It is always in the future.
+    /// When the session must end, in milliseconds since 1970. It is always in the future.
     pub valid_until_ms: i64,
+    /// The key that signed the token; `None` for an unsigned token. The session must also end when
+    /// this key leaves the key set.
+    pub signing_key: Option<SigningKeyId>,
 }
 
-/// Why a token is refused. The text has nothing of the token's content.
+/// Why a token is rejected. The message has nothing of the token's content.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TokenError {
     /// The text is not a signed token.
     Malformed(&'static str),
-    /// The key set has no key with this id. A newer one may have it.
+    /// The key set has no key with this `kid`, which is empty if the token has none. A newer set
+    /// may have it.
     UnknownKey(String),
     /// The key is not for the token's algorithm, which may be one that is never accepted.
     Algorithm,
-    /// The signature is wrong.
+    /// The signature is invalid.
     Signature,
     /// The token is not valid now, not for this cluster, or lacks something.
     Claim(&'static str),
@@ -61,12 +66,12 @@ impl fmt::Display for TokenError {
         f.write_str(match self {
             Self::Malformed(what) => return write!(f, "the token is malformed: {what}"),
             Self::UnknownKey(_) => {
-                "the identity provider's key set has no key with the token's kid"
+                "the token's signing key is not in the identity provider's key set"
             }
             Self::Algorithm => {
                 "the token is signed with an algorithm that its key is not for, or not signed"
             }
-            Self::Signature => "the token's signature is wrong",
+            Self::Signature => "the token's signature is invalid",
             Self::Claim(what) => what,
         })
     }
@@ -96,34 +101,33 @@ impl TokenRules {
         let parts = TokenParts::read(token)?;
         let TokenHeader { alg, kid, .. } = &parts.header;
         let signature = decode(parts.signature)?;
-        keys.verify(kid.as_deref(), alg, parts.signed.as_bytes(), &signature).map_err(|error| {
-            match error {
-                SignatureError::UnknownKey => {
-                    TokenError::UnknownKey(kid.clone().unwrap_or_default())
-                }
-                SignatureError::Algorithm => TokenError::Algorithm,
-                SignatureError::Wrong => TokenError::Signature,
-            }
+        let verified = keys.verify(kid.as_deref(), alg, parts.signed.as_bytes(), &signature);
+        let signing_key = verified.map_err(|error| match error {
+            SignatureError::UnknownKey => TokenError::UnknownKey(kid.clone().unwrap_or_default()),
+            SignatureError::Algorithm => TokenError::Algorithm,
+            SignatureError::Invalid => TokenError::Signature,
         })?;
         let claims = parts.claims()?;
         if self.issuer.as_deref().is_some_and(|ours| claims.text("iss") != Some(ours)) {
-            return Err(TokenError::Claim("the token is of another issuer"));
+            return Err(TokenError::Claim("the token is from another issuer (iss)"));
         }
         let is_for = |ours: &Vec<String>| {
             claims.list("aud").iter().any(|audience| ours.iter().any(|our| our == audience))
         };
         if !self.audiences.as_ref().is_none_or(is_for) {
-            return Err(TokenError::Claim("the token is for another audience"));
+            return Err(TokenError::Claim("the token is for another audience (aud)"));
         }
         if !claims.0.contains_key("iat") {
             return Err(TokenError::Claim("the token does not say when it was issued (iat)"));
         }
-        claims.owner(&self.subject_claim, &self.scope_claim, self.clock_skew, now_ms)
+        let owner =
+            claims.owner(&self.subject_claim, &self.scope_claim, self.clock_skew, now_ms)?;
+        Ok(TokenOwner { signing_key: Some(signing_key), ..owner })
     }
 }
 
 /// Accepts tokens without a signature, as Kafka does by default. **Every client can make such a
-/// token and log in as any user.** This is for tests on one machine.
+/// token and authenticate as any user.** This is for tests on one machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnsafeUnsignedTokens {
     /// The claim that names the user.
@@ -198,8 +202,11 @@ impl<'a> TokenParts<'a> {
         });
         let (signed, header, claims, signature) =
             parts.ok_or(TokenError::Malformed("a token has three parts with dots between"))?;
-        let header: TokenHeader = serde_json::from_slice(&decode(header)?)
-            .map_err(|_| TokenError::Malformed("the header is not JSON with an \"alg\""))?;
+        // serde would also read the struct from an array.
+        let header = Some(decode(header)?).filter(|json| json.trim_ascii_start().starts_with(b"{"));
+        let header: TokenHeader = header
+            .and_then(|json| serde_json::from_slice(&json).ok())
+            .ok_or(TokenError::Malformed("the header is not a JSON object with an \"alg\""))?;
         if header.crit.is_some() {
             return Err(TokenError::Malformed("it has critical extensions, and none is known"));
         }
@@ -249,7 +256,8 @@ impl Claims {
         let skew_ms = i64::try_from(clock_skew.as_millis()).unwrap_or(i64::MAX);
         let latest_ms = now_ms.saturating_add(skew_ms);
         let expires_ms = self.time_ms("exp")?;
-        let expires_ms = expires_ms.ok_or(TokenError::Claim("the token has no end (exp)"))?;
+        let expires_ms =
+            expires_ms.ok_or(TokenError::Claim("the token has no expiration time (exp)"))?;
         let last_ms = expires_ms.saturating_add(skew_ms);
         if last_ms <= now_ms {
             return Err(TokenError::Claim("the token has expired"));
@@ -268,6 +276,7 @@ impl Claims {
             scopes: scopes.map(str::to_owned).collect(),
             // A token that is accepted thanks to the skew would otherwise end at once.
             valid_until_ms: if expires_ms > now_ms { expires_ms } else { last_ms },
+            signing_key: None,
         })
     }
 }

@@ -73,9 +73,9 @@ fn tokens_of_jose4j_are_checked_with_their_keys() {
     }
     let all = ["RS256 rsa", "RS384 rsa", "RS512 rsa", "PS256 rsa", "PS384 rsa", "PS512 rsa"];
     assert_eq!(accepted[..6], all);
-    assert_eq!(accepted[6..], ["PS256 ps256-only", "ES256 p256", "ES384 p384"]);
+    assert_eq!(accepted[6..], ["PS256 ps256-only", "ES256 p256", "ES384 p384", "ES512 p521"]);
     // The first is signed with a key that is only for PS256.
-    assert_eq!(refused, ["RS256", "ES512", "HS256"]);
+    assert_eq!(refused, ["RS256", "HS256"]);
 }
 
 /// A client could make its own token (CVE-2026-110985), also with the public key as the secret of
@@ -109,6 +109,8 @@ fn tokens_without_a_signature_of_the_provider_are_refused() {
         &provider.token(HEADER, &CLAIMS.replace(' ', "").replace("alice", &"a".repeat(1 << 15))),
         &provider.token(r#"{"alg":"ES256","crit":["b64"],"b64":false}"#, CLAIMS),
         &provider.token("[]", CLAIMS),
+        &provider.token(r#"["ES256","1",null]"#, CLAIMS),
+        &provider.token(r#"{"alg":"none","alg":"ES256"}"#, CLAIMS),
         &provider.token(HEADER, "[]"),
     ] {
         assert!(matches!(check(malformed, &keys), Err(TokenError::Malformed(_))), "{malformed}");
@@ -216,29 +218,4 @@ fn unsigned_tokens_need_their_own_rules() {
     assert!(rules.check(&token(none, claims, ""), NOW_MS).is_err());
     rules.clock_skew = Duration::from_secs(1);
     assert!(rules.check(&token(none, r#"{"exp":2000}"#, ""), NOW_MS).is_err());
-}
-
-/// A key set without usable keys would refuse every login, and nothing would say why.
-#[test]
-fn key_sets_without_usable_keys_are_refused() {
-    let read = |keys: &str| KeySet::read(format!(r#"{{"keys":[{keys}]}}"#).as_bytes()).map(drop);
-    let modulus = URL_SAFE_NO_PAD.encode([0xFF; 256]);
-    let rsa = format!(r#"{{"kty":"RSA","e":"AQAB","n":"{modulus}"}}"#);
-    assert_eq!(read(&rsa), Ok(()));
-    let short = URL_SAFE_NO_PAD.encode([&[0; 128][..], &[0xFF; 128]].concat());
-    for unusable in [
-        "",
-        r#"{"kty":"oct","k":"AAAA"}"#,
-        &rsa.replace("\"e\"", r#""use":"enc","e""#),
-        &rsa.replace("\"e\"", r#""key_ops":["encrypt"],"e""#),
-        &rsa.replace("\"e\"", r#""alg":"RSA-OAEP","e""#),
-        &rsa.replace(&modulus, &short),
-        r#"{"kty":"EC","crv":"P-256","x":"AA","y":"AA"}"#,
-    ] {
-        assert_eq!(read(unusable), Err(KeySetError::NoKeys), "{unusable}");
-    }
-    for malformed in ["<html>", "{}", r#"{"keys":[{"kty":1}]}"#] {
-        let read = KeySet::read(malformed.as_bytes());
-        assert!(matches!(read, Err(KeySetError::Malformed(_))), "{malformed}");
-    }
 }

@@ -19,8 +19,9 @@ use milena_cluster::configs::{ConfigKey, ConfigValue, Secret, broker_keys};
 use super::listeners::{SecurityProtocol, listener_prefix};
 use super::reading::ConfigReader;
 use crate::security::Credential;
+use crate::security::key_set_source::KeySetSource;
 use crate::security::sasl::{SaslMechanism, SaslSettings, ServedMechanism};
-use crate::security::token_verifier::{KeySetSource, TokenVerifier};
+use crate::security::token_verifier::TokenVerifier;
 use crate::security::tokens::token_key;
 
 /// The name that HTTP has as a listener.

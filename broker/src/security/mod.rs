@@ -4,6 +4,7 @@ pub mod audit;
 mod authorizer;
 mod credential;
 pub mod initial_users;
+pub mod key_set_source;
 mod origin;
 mod principal;
 pub mod sasl;

@@ -170,7 +170,7 @@ impl SaslExchange {
         match verifier.check(login.token).await {
             Ok(owner) => {
                 login.check(&owner.name)?;
-                let credential = Some(verifier.credential(login.token, &owner));
+                let credential = Some(verifier.credential(&owner));
                 let user = self.user(Principal::user(&owner.name));
                 let user = AuthenticatedUser { credential, ..user };
                 succeed(self.until(user, Timestamp(owner.valid_until_ms)), Vec::new())

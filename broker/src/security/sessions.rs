@@ -120,7 +120,7 @@ impl Sessions {
     }
 
     /// Checks all credentials of a kind again, and ends the sessions of those that are rejected.
-    /// For bearer tokens and certificates this verifies signatures: call it only after a change.
+    /// For certificates this verifies signatures: call it only after a change.
     pub fn recheck(&self, kind: CredentialKind) {
         let registry = self.registry.lock();
         let image = registry.image.clone();

@@ -1,90 +1,44 @@
-//! Checks the tokens of clients (OAUTHBEARER) with the current key set of the identity provider.
+//! Validates bearer tokens (OAUTHBEARER) with the current key set of the identity provider.
+//!
+//! Every successful fetch replaces the whole set, also with an empty one. A failed fetch leaves it
+//! as it is, so that an outage of the provider does not disconnect all clients.
 
 use std::fmt;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_auth::http::HttpsUrl;
-use milena_auth::jaas::JaasConfig;
-use milena_auth::rustls::ClientConfig;
+use futures_util::future::select_ok;
 use milena_auth::token::{KeySet, KeySetSchedule, TokenError, TokenOwner, TokenRules};
-use milena_client::https;
 use milena_protocol::ids::Timestamp;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
 
+use super::key_set_source::KeySetSource;
 use super::{Credential, CredentialKind, Sessions};
-use crate::system::blocking;
+use crate::limits::log_suppressor::LogSuppressor;
 use crate::system::clock::WallClock;
 
-/// How long a login waits for a key set with the key of its token.
-const MAX_KEY_WAIT: Duration = Duration::from_secs(5);
+/// How long an authentication waits for a key set with the key of its token: the longest pause
+/// between two fetches on demand, and time for the fetch.
+const MAX_KEY_WAIT: Duration = Duration::from_secs(8);
 
-/// How often a key set in a file is read, so that changes soon have an effect.
-const FILE_INTERVAL: Duration = Duration::from_secs(10);
+/// How often a key set in a file is read, so that a removed key is revoked within a second.
+const FILE_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Where the key set comes from: `sasl.oauthbearer.jwks.endpoint.url`.
-#[derive(Clone)]
-pub enum KeySetSource {
-    /// A file on this machine.
-    File(PathBuf),
-    /// An identity provider, with the TLS configuration for it.
-    Provider(HttpsUrl, Arc<ClientConfig>),
-}
-
-impl fmt::Display for KeySetSource {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::File(path) => path.display().fmt(f),
-            Self::Provider(url, _) => f.write_str(&url.host),
-        }
-    }
-}
-
-impl KeySetSource {
-    /// Reads a `file:` or `https:` URL. `sasl.jaas.config` may name the authorities of the identity
-    /// provider, as [`https::provider_tls`] says.
-    ///
-    /// # Errors
-    /// When the URL has another form, or the authorities cannot be used.
-    pub fn read(url: &str, jaas: Option<&JaasConfig>) -> Result<Self, String> {
-        if let Some(path) = url.strip_prefix("file:") {
-            return Ok(Self::File(PathBuf::from(path.strip_prefix("//").unwrap_or(path))));
-        }
-        let url = HttpsUrl::read(url).map_err(|error| format!("{error}, or file:///PATH"))?;
-        Ok(Self::Provider(url, https::provider_tls(jaas)?))
-    }
-
-    /// Fetches the key set.
-    ///
-    /// # Errors
-    /// When there is none, with the reason.
-    pub async fn fetch(&self) -> Result<KeySet, String> {
-        let text = match self {
-            Self::File(path) => {
-                let path = path.clone();
-                let read = blocking::spawn(move || std::fs::read(path)).await;
-                read.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?
-            }
-            Self::Provider(url, tls) => {
-                let answer = https::ask(url, &url.get(), tls).await;
-                let answer = answer.map_err(|error| error.to_string())?;
-                answer.successful().map_err(|error| error.to_string())?
-            }
-        };
-        KeySet::read(&text).map_err(|error| error.to_string())
-    }
-}
-
-/// The rules for tokens, with the key set that checks their signatures.
+/// The rules for tokens, with the key set that verifies their signatures.
 pub struct TokenVerifier {
     rules: TokenRules,
     source: KeySetSource,
+    /// Notifies only when the keys differ from the previous ones.
     keys: watch::Sender<KeySet>,
+    /// The number of the last successful fetch, which is sent after its keys; 0 before the first.
+    last_fetch: watch::Sender<u64>,
     schedule: Mutex<KeySetSchedule>,
-    /// Wakes [`TokenVerifier::keep_keys_current`] when the next fetch is due sooner.
-    is_due_sooner: Arc<Notify>,
+    /// Time 0 of the schedule.
+    created_at: Instant,
+    /// Wakes [`TokenVerifier::keep_keys_current`] when the next fetch may be due sooner.
+    demand: Arc<Notify>,
 }
 
 impl fmt::Debug for TokenVerifier {
@@ -97,46 +51,88 @@ impl fmt::Debug for TokenVerifier {
 }
 
 impl TokenVerifier {
-    /// A verifier without keys, which refuses all tokens. Call [`TokenVerifier::fetch_keys`] before
-    /// clients can log in, and then [`TokenVerifier::keep_keys_current`].
+    /// A verifier without keys. It rejects all tokens until [`TokenVerifier::keep_keys_current`]
+    /// runs.
     #[must_use]
     pub fn new(rules: TokenRules, source: KeySetSource, schedule: KeySetSchedule) -> Self {
         let schedule = match source {
-            KeySetSource::File(_) => schedule.with_interval(FILE_INTERVAL),
+            KeySetSource::File(_) => schedule.with_max_interval(FILE_INTERVAL),
             KeySetSource::Provider(..) => schedule,
         };
         Self {
             rules,
             source,
             keys: watch::Sender::default(),
+            last_fetch: watch::Sender::default(),
             schedule: Mutex::new(schedule),
-            is_due_sooner: Arc::default(),
+            created_at: Instant::now(),
+            demand: Arc::default(),
         }
     }
 
-    /// Checks a token. If the key set lacks its key, this waits a few seconds for a new key set:
-    /// clients take a refusal as final, and would stop when the identity provider changes its keys.
+    /// Validates a token. If the key set lacks its key, this waits a few seconds for a new key set:
+    /// clients take a rejection as final, and would stop when the provider rotates its keys.
     ///
     /// # Errors
-    /// When the token is not accepted.
+    /// When the token is rejected.
     pub async fn check(&self, token: &str) -> Result<TokenOwner, TokenError> {
-        let mut newer_keys = self.keys.subscribe();
-        let checked = self.check_with_current_keys(token);
-        let Err(TokenError::UnknownKey(id)) = &checked else { return checked };
-        if !self.expects_keys(id) {
-            return checked;
+        let mut fetches = self.last_fetch.subscribe();
+        let mut outcome = self.check_with_current_keys(token);
+        if !matches!(outcome, Err(TokenError::UnknownKey(_))) {
+            return outcome;
         }
-        let _ = tokio::time::timeout(MAX_KEY_WAIT, newer_keys.changed()).await;
-        self.check_with_current_keys(token)
+        let conclusive_fetch = self.schedule.lock().demand_fetch(self.elapsed_ms());
+        self.demand.notify_one();
+        let deadline = Instant::now() + MAX_KEY_WAIT;
+        while let Ok(Ok(())) = tokio::time::timeout_at(deadline, fetches.changed()).await {
+            let is_conclusive = *fetches.borrow_and_update() >= conclusive_fetch;
+            outcome = self.check_with_current_keys(token);
+            if is_conclusive || !matches!(outcome, Err(TokenError::UnknownKey(_))) {
+                break;
+            }
+        }
+        outcome
     }
 
-    /// The credential of a session that has authenticated with this token.
+    /// Validates a token with several verifiers, and waits for new key sets only if none has its
+    /// key. Returns the verifier that accepts it; `None` if there are no verifiers.
+    pub async fn check_with_any<'a>(
+        verifiers: &'a [Arc<Self>],
+        token: &str,
+    ) -> Option<Result<(&'a Arc<Self>, TokenOwner), TokenError>> {
+        verifiers.first()?;
+        let mut rejection = None;
+        for verifier in verifiers {
+            match verifier.check_with_current_keys(token) {
+                Ok(owner) => return Some(Ok((verifier, owner))),
+                Err(TokenError::UnknownKey(_)) => {}
+                Err(error) => rejection = Some(Err(error)),
+            }
+        }
+        if rejection.is_some() {
+            return rejection;
+        }
+        let mut checks = Vec::with_capacity(verifiers.len());
+        for verifier in verifiers {
+            checks.push(Box::pin(async move {
+                verifier.check(token).await.map(|owner| (verifier, owner))
+            }));
+        }
+        Some(select_ok(checks).await.map(|(accepted, _)| accepted))
+    }
+
+    fn check_with_current_keys(&self, token: &str) -> Result<TokenOwner, TokenError> {
+        self.rules.check(token, &self.keys.borrow(), WallClock.now().0)
+    }
+
+    /// The credential of a session that has authenticated with the token of `owner`. It is valid
+    /// while the key set has the key that signed the token.
     #[must_use]
-    pub fn credential(self: &Arc<Self>, token: &str, owner: &TokenOwner) -> Credential {
-        let (verifier, token) = (Arc::clone(self), token.to_owned());
+    pub fn credential(&self, owner: &TokenOwner) -> Credential {
+        let (keys, signing_key) = (self.keys.subscribe(), owner.signing_key);
         Credential::BearerToken {
             expires_at: Timestamp(owner.valid_until_ms),
-            check: Arc::new(move |_| verifier.check_with_current_keys(&token).is_ok()),
+            check: Arc::new(move |_| signing_key.is_some_and(|key| keys.borrow().contains(&key))),
         }
     }
 
@@ -145,59 +141,65 @@ impl TokenVerifier {
         let mut keys = self.keys.subscribe();
         async move {
             while keys.changed().await.is_ok() {
-                let sessions = sessions.clone();
-                let recheck = move || sessions.recheck(CredentialKind::BearerToken);
-                let _ = blocking::spawn(recheck).await;
+                sessions.recheck(CredentialKind::BearerToken);
             }
         }
     }
 
-    fn check_with_current_keys(&self, token: &str) -> Result<TokenOwner, TokenError> {
-        self.rules.check(token, &self.keys.borrow(), WallClock.now().0)
-    }
-
-    /// Notes that a key is not known. Returns whether a new key set may come soon.
-    fn expects_keys(&self, unknown_id: &str) -> bool {
-        let now_ms = WallClock.now().0;
-        let mut schedule = self.schedule.lock();
-        if schedule.unknown_key(unknown_id, now_ms) {
-            self.is_due_sooner.notify_one();
-        }
-        let wait_ms = schedule.due_at_ms().saturating_sub(now_ms);
-        u128::try_from(wait_ms).unwrap_or(0) < MAX_KEY_WAIT.as_millis()
-    }
-
-    /// Fetches the key set.
-    ///
-    /// # Errors
-    /// When there is none, with the reason. The last key set stays in use.
-    pub async fn fetch_keys(&self) -> Result<(), String> {
-        let fetched = self.source.fetch().await;
-        self.schedule.lock().fetched(fetched.is_ok(), WallClock.now().0);
-        self.keys.send_replace(fetched?);
-        Ok(())
-    }
-
-    /// Fetches the key set whenever it is due, until the verifier is used nowhere else.
+    /// Fetches the key set whenever it is due, until the verifier is used nowhere else. Call it
+    /// once.
     pub fn keep_keys_current(self: Arc<Self>) -> impl Future<Output = ()> {
-        let (verifier, is_due_sooner) = (Arc::downgrade(&self), Arc::clone(&self.is_due_sooner));
+        let (verifier, demand) = (Arc::downgrade(&self), Arc::clone(&self.demand));
         drop(self);
         async move {
+            let mut failures = LogSuppressor::default();
             while let Some(verifier) = verifier.upgrade() {
-                let wait_ms =
-                    verifier.schedule.lock().due_at_ms().saturating_sub(WallClock.now().0);
+                let due_at_ms = verifier.schedule.lock().due_at_ms();
+                let wait_ms = due_at_ms.saturating_sub(verifier.elapsed_ms());
                 if let Ok(wait_ms @ 1..) = u64::try_from(wait_ms) {
                     drop(verifier);
                     milena_client::select! {
                         () = tokio::time::sleep(Duration::from_millis(wait_ms)) => {}
-                        () = is_due_sooner.notified() => {}
+                        () = demand.notified() => {}
                     }
-                } else if let Err(error) = verifier.fetch_keys().await {
+                } else if let Err(error) = verifier.fetch_keys().await
+                    && failures.is_news()
+                {
                     let source = verifier.source.to_string();
-                    tracing::warn!(source, error, "the keys that check tokens cannot be fetched");
+                    tracing::warn!(source, error, "cannot fetch the OAuth key set; retrying");
                 }
             }
         }
+    }
+
+    async fn fetch_keys(&self) -> Result<(), String> {
+        let number = self.schedule.lock().start_fetch();
+        let fetched = self.source.fetch().await;
+        self.schedule.lock().finish_fetch(fetched.is_ok(), self.elapsed_ms());
+        let keys = fetched?;
+        if *self.last_fetch.borrow() == 0 || *self.keys.borrow() != keys {
+            self.log_key_set(&keys);
+            self.keys.send_replace(keys);
+        }
+        self.last_fetch.send_replace(number);
+        Ok(())
+    }
+
+    fn log_key_set(&self, keys: &KeySet) {
+        let source = self.source.to_string();
+        if keys.is_empty() {
+            tracing::warn!(
+                source,
+                "the OAuth key set has no usable signing key (RSA of 2048 to 8192 bits, P-256, \
+                 P-384, P-521, Ed25519, Ed448); all bearer tokens are rejected"
+            );
+        } else {
+            tracing::info!(source, ?keys, "loaded the OAuth key set");
+        }
+    }
+
+    fn elapsed_ms(&self) -> i64 {
+        i64::try_from(self.created_at.elapsed().as_millis()).unwrap_or(i64::MAX)
     }
 }
 
@@ -205,20 +207,18 @@ impl TokenVerifier {
 mod tests {
     use super::*;
 
-    /// Key sets and tokens as jose4j writes them.
+    /// A key set and tokens as jose4j writes them.
     const JOSE4J: &str = include_str!("../../../auth/tests/fixtures/jose4j-tokens.txt");
 
-    /// Clients that log in before the keys are there would give up, since a refusal is final for
-    /// them.
     #[tokio::test]
-    async fn logins_wait_for_the_key_of_their_token() {
+    async fn an_authentication_waits_for_the_first_key_set() {
         let (keys, tokens) = JOSE4J.split_once('\n').unwrap();
         let token = tokens.split_whitespace().nth(2).unwrap();
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), keys).unwrap();
         let source = KeySetSource::File(file.path().to_owned());
         let mut rules = TokenRules::new("https://id.example".into(), vec!["kafka".into()]);
-        // The tokens ended in 1970.
+        // The tokens expired in 1970.
         rules.clock_skew = Duration::from_secs(1 << 40);
         let seconds = Duration::from_secs;
         let schedule = KeySetSchedule::new(seconds(3600), seconds(1), seconds(10));
@@ -229,16 +229,5 @@ mod tests {
             () = verifier.clone().keep_keys_current() => unreachable!(),
         };
         assert_eq!(owner.unwrap().name, "alice");
-    }
-
-    /// A typing error would be found only when clients log in.
-    #[tokio::test]
-    async fn sources_without_keys_are_reported() {
-        for wrong in ["http://id.example/keys", "id.example", ""] {
-            assert!(KeySetSource::read(wrong, None).is_err(), "{wrong}");
-        }
-        let file = KeySetSource::read("file:///missing/keys.json", None).unwrap();
-        assert_eq!(file.to_string(), "/missing/keys.json");
-        assert!(file.fetch().await.is_err());
     }
 }

@@ -24,17 +24,23 @@ impl std::error::Error for OtlpError {}
 
 /// What a field contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum FieldValue<'a> {
+pub enum FieldValue<'a> {
+    /// An integer, a boolean or an enum.
     Varint(u64),
+    /// A `fixed64` or the bits of a `double`.
     Fixed64(u64),
+    /// A `fixed32` or the bits of a `float`.
     Fixed32(u32),
+    /// A string, bytes, a message or a packed list.
     Bytes(&'a [u8]),
 }
 
 /// A field of a message.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Field<'a> {
+pub struct Field<'a> {
+    /// The field's number in the schema.
     pub number: u64,
+    /// Its value.
     pub value: FieldValue<'a>,
     /// The field as it was written, with its number.
     pub raw: &'a [u8],
@@ -42,7 +48,7 @@ pub(super) struct Field<'a> {
 
 /// The fields of a message, in their order. After an error there are no more.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Fields<'a>(pub &'a [u8]);
+pub struct Fields<'a>(pub &'a [u8]);
 
 impl<'a> Iterator for Fields<'a> {
     type Item = Result<Field<'a>, OtlpError>;
@@ -121,7 +127,7 @@ pub(super) fn text(message: &[u8], number: u64) -> Result<&str, OtlpError> {
 }
 
 /// Appends a number of 7 bits a byte.
-pub(super) fn put_varint(out: &mut Vec<u8>, mut value: u64) {
+pub fn put_varint(out: &mut Vec<u8>, mut value: u64) {
     while value >= 0x80 {
         out.push(value as u8 | 0x80);
         value >>= 7;
@@ -130,7 +136,7 @@ pub(super) fn put_varint(out: &mut Vec<u8>, mut value: u64) {
 }
 
 /// Appends a field that is a message or a text.
-pub(super) fn put_bytes(out: &mut Vec<u8>, number: u64, bytes: &[u8]) {
+pub fn put_bytes(out: &mut Vec<u8>, number: u64, bytes: &[u8]) {
     put_varint(out, number << 3 | 2);
     put_varint(out, bytes.len() as u64);
     out.extend_from_slice(bytes);

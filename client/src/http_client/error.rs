@@ -1,0 +1,36 @@
+//! Why a request has no response.
+
+use std::error::Error as _;
+use std::time::Duration;
+
+/// Why a request has no response. The message names neither the server nor a secret.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum RequestError {
+    /// The truststore or a proxy variable cannot be used.
+    #[error("{0}")]
+    Configuration(String),
+    /// The server is unreachable or not trusted, or the connection failed.
+    #[error("{0}")]
+    Transport(String),
+    /// The response was not complete within this time.
+    #[error("no complete response within {0:?}")]
+    TimedOut(Duration),
+    /// The decompressed body exceeds this many bytes.
+    #[error("the response is larger than {0} bytes")]
+    TooLarge(usize),
+    /// The server redirected the request in a way that is not followed.
+    #[error("a redirect is not followed because {0}; configure the final URL")]
+    Redirect(&'static str),
+}
+
+impl RequestError {
+    /// Describes an error by its causes. reqwest's own message has the whole URL and little else.
+    pub(super) fn transport(error: reqwest::Error) -> Self {
+        let error = error.without_url();
+        let causes = std::iter::successors(error.source(), |&cause| cause.source());
+        let mut causes: Vec<String> = causes.map(ToString::to_string).collect();
+        causes.dedup();
+        Self::Transport(if causes.is_empty() { error.to_string() } else { causes.join(": ") })
+    }
+}
