@@ -1,0 +1,8 @@
+//! The matrix of docs/revocation.md: each credential, each way in, and each way of ending access.
+
+pub mod cluster;
+mod issuers;
+mod matrix;
+mod reauthentication;
+mod ways;
+pub mod wire;

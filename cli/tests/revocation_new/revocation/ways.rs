@@ -1,0 +1,207 @@
+//! The ways in: each opens a session that has access, and then waits until it has none.
+//!
+//! They use resources whose names begin with `app`: the topic `app` to read, `app-in` to write, and
+//! the groups `app-classic` and `app-share`. The share group reads the topic `queue`, which everyone
+//! may, so that only the group's ACL protects it.
+
+use std::thread::sleep;
+use std::time::Instant;
+
+use milena_harness::process::Process;
+use milena_harness::process::broker::{POLL_PAUSE, TOPIC, fetch_request, records_of};
+use milena_harness::process::cluster::{describe, topic};
+use milena_protocol::api::api_versions::ApiVersionsRequest;
+use milena_protocol::api::fetch::{FetchRequest, FetchResponse};
+use milena_protocol::api::incremental_alter_configs::{
+    IncrementalAlterConfigsRequest, IncrementalAlterConfigsResource,
+};
+use milena_protocol::api::join_group::{JoinGroupRequest, JoinGroupRequestProtocol};
+use milena_protocol::api::share_fetch::{ShareFetchPartition, ShareFetchRequest, ShareFetchTopic};
+use milena_protocol::error_code::ErrorCode;
+
+use super::wire::{Http, Kafka, Login, TIMEOUT};
+
+/// Longer than any test.
+const LONG_WAIT_MS: i32 = 600_000;
+const FETCH_VERSION: i16 = 12;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Way {
+    /// A Kafka connection that sends nothing.
+    IdleConnection,
+    /// A Kafka connection that keeps fetching in a fetch session.
+    FetchSession,
+    /// A Kafka connection whose requests the active controller decides.
+    ForwardedRequest,
+    WaitingFetch,
+    WaitingShareFetch,
+    WaitingJoin,
+    /// Requests on a keep-alive connection.
+    HttpRequest,
+    ConsolePage,
+    /// `records:stream`.
+    EventStream,
+    /// Records that are produced in one chunked request.
+    ProduceStream,
+}
+
+/// Returns when the session has lost its access.
+pub type UntilEnded = Box<dyn FnOnce() + Send>;
+
+impl Way {
+    pub const ALL: [Self; 10] = [
+        Self::IdleConnection,
+        Self::FetchSession,
+        Self::ForwardedRequest,
+        Self::WaitingFetch,
+        Self::WaitingShareFetch,
+        Self::WaitingJoin,
+        Self::HttpRequest,
+        Self::ConsolePage,
+        Self::EventStream,
+        Self::ProduceStream,
+    ];
+
+    pub fn is_http(self) -> bool {
+        matches!(
+            self,
+            Self::HttpRequest | Self::ConsolePage | Self::EventStream | Self::ProduceStream
+        )
+    }
+
+    /// Opens a session; `None` if it has no access.
+    pub fn open(self, node: &Process, login: &Login) -> Option<UntilEnded> {
+        if self.is_http() {
+            return self.open_http(node, Http::open(node, login)?);
+        }
+        let mut connection = Kafka::open(node, login)?;
+        let first = FetchRequest { session_epoch: 0, ..fetch_request("app", 0, 0) };
+        let first = connection.call(&first, FETCH_VERSION).filter(is_served)?;
+        match self {
+            Self::IdleConnection => Some(Box::new(move || {
+                assert!(connection.receive::<ApiVersionsRequest>(0).is_none());
+            })),
+            Self::FetchSession => {
+                let mut next = FetchRequest { session_id: first.session_id, ..Default::default() };
+                next.session_epoch = 0;
+                repeat(move || {
+                    next.session_epoch += 1;
+                    connection.call(&next, FETCH_VERSION).is_some_and(|it| is_served(&it))
+                })
+            }
+            Self::ForwardedRequest => repeat(move || may_alter_topic(&mut connection)),
+            Self::WaitingFetch => wait_in_fetch(connection),
+            Self::WaitingShareFetch => wait_in_share_fetch(node, connection),
+            _ => wait_in_join(connection),
+        }
+    }
+
+    fn open_http(self, node: &Process, mut http: Http) -> Option<UntilEnded> {
+        let topics = format!("/v3/clusters/{}/topics", describe(&mut node.connect()).cluster_id);
+        let records = format!("{topics}/app/partitions/0/records");
+        match self {
+            Self::HttpRequest => repeat(move || is_ok(http.get(&format!("{records}?offset=0")))),
+            Self::ConsolePage => repeat(move || is_ok(http.get("/console/topics/app"))),
+            Self::EventStream => {
+                http.send_head("GET", &format!("{records}:stream"), "")?;
+                http.read_head().filter(|(status, _)| *status == 200)?;
+                Some(Box::new(move || {
+                    let deadline = Instant::now() + TIMEOUT;
+                    while let Some(event) = http.read_chunk() {
+                        assert!(!event.contains("event: record"), "{event}");
+                        assert!(Instant::now() < deadline, "the stream is still open");
+                    }
+                }))
+            }
+            _ => {
+                let headers = "Content-Type: application/json\r\nTransfer-Encoding: chunked\r\n";
+                http.send_head("POST", &format!("{topics}/app-in/records"), headers)?;
+                http.read_head().filter(|(status, _)| *status == 200)?;
+                repeat(move || {
+                    let report = http.send_chunk("{}").and_then(|()| http.read_chunk());
+                    report.is_some_and(|report| report.contains("\"error_code\":200"))
+                })
+            }
+        }
+    }
+}
+
+/// A session that repeats a request; `None` if the first has no access.
+fn repeat(mut has_access: impl FnMut() -> bool + Send + 'static) -> Option<UntilEnded> {
+    has_access().then_some(())?;
+    Some(Box::new(move || {
+        let deadline = Instant::now() + TIMEOUT;
+        while has_access() {
+            assert!(Instant::now() < deadline, "the session still has access");
+            sleep(4 * POLL_PAUSE);
+        }
+    }))
+}
+
+fn is_ok(status: Option<u16>) -> bool {
+    assert!(matches!(status, None | Some(200 | 401 | 403 | 404 | 429)), "{status:?}");
+    status == Some(200)
+}
+
+pub fn is_served(response: &FetchResponse) -> bool {
+    assert_eq!(response.error_code, ErrorCode::NONE);
+    let mut partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+    partitions.all(|partition| partition.error_code.is_none())
+}
+
+fn may_alter_topic(connection: &mut Kafka) -> bool {
+    let resource = IncrementalAlterConfigsResource {
+        resource_type: TOPIC,
+        resource_name: "app".into(),
+        configs: Vec::new(),
+    };
+    let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: true };
+    connection.call(&request, 1).is_some_and(|it| it.responses[0].error_code.is_none())
+}
+
+fn wait_in_fetch(mut connection: Kafka) -> Option<UntilEnded> {
+    connection.send(&fetch_request("app", 0, LONG_WAIT_MS), FETCH_VERSION)?;
+    Some(Box::new(move || {
+        let Some(response) = connection.receive::<FetchRequest>(FETCH_VERSION) else { return };
+        let partition = &response.responses[0].partitions[0];
+        assert_eq!(partition.error_code, ErrorCode::TOPIC_AUTHORIZATION_FAILED);
+        assert!(records_of(partition).is_empty());
+    }))
+}
+
+fn wait_in_share_fetch(node: &Process, mut connection: Kafka) -> Option<UntilEnded> {
+    let queue = ShareFetchTopic {
+        topic_id: topic(&mut node.connect(), "queue").topic_id,
+        partitions: vec![ShareFetchPartition::default()],
+    };
+    let request = ShareFetchRequest {
+        group_id: Some("app-share".into()),
+        member_id: Some("member".into()),
+        max_wait_ms: LONG_WAIT_MS,
+        max_bytes: 1 << 20,
+        max_records: 10,
+        topics: vec![queue],
+        ..Default::default()
+    };
+    connection.send(&request, 1)?;
+    Some(Box::new(move || {
+        let Some(response) = connection.receive::<ShareFetchRequest>(1) else { return };
+        assert_eq!(response.error_code, ErrorCode::GROUP_AUTHORIZATION_FAILED, "{response:?}");
+    }))
+}
+
+fn wait_in_join(mut connection: Kafka) -> Option<UntilEnded> {
+    let request = JoinGroupRequest {
+        group_id: "app-classic".into(),
+        session_timeout_ms: LONG_WAIT_MS,
+        rebalance_timeout_ms: LONG_WAIT_MS,
+        protocol_type: "test".into(),
+        protocols: vec![JoinGroupRequestProtocol { name: "any".into(), ..Default::default() }],
+        ..Default::default()
+    };
+    connection.send(&request, 3)?;
+    Some(Box::new(move || {
+        let Some(response) = connection.receive::<JoinGroupRequest>(3) else { return };
+        assert_eq!(response.error_code, ErrorCode::GROUP_AUTHORIZATION_FAILED);
+    }))
+}
