@@ -292,7 +292,7 @@ impl<'a> KeyExplanation<'a> {
         let why_not = match declaration.effect {
             ConfigEffect::None(reason) | ConfigEffect::Refused(reason) => Some(reason),
             ConfigEffect::Acts => {
-                let is_meant = key == declaration.name || declaration.is_per_listener;
+                let is_meant = key == declaration.name || declaration.applies_per_listener();
                 (!is_meant).then_some(FOR_ONE_LISTENER)
             }
         };

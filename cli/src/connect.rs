@@ -123,8 +123,11 @@ impl Connect {
             profile: self.profile.clone(),
         };
         let found = ClientSettings::find(named, &Environment::of_process())?;
+        if !found.is_empty() {
+            return Ok(found);
+        }
         let local = local_node::files().local_client();
-        if !found.is_empty() || !local.exists() {
+        if !local.exists() {
             return Ok(found);
         }
         Ok(ClientSettings::read(PropertiesFile { profile: None, path: local })?)

@@ -33,6 +33,7 @@ mod time;
 mod token;
 mod topic;
 mod txn;
+mod usage_error;
 mod user;
 mod wait_notice;
 mod watch;
@@ -119,7 +120,7 @@ impl Line {
     fn of_process() -> Self {
         match ServeLine::try_parse() {
             Ok(line) => Self { command: None, serve: line.serve, profile: None },
-            Err(_) => Self::parse(),
+            Err(_) => Self::try_parse().unwrap_or_else(|error| usage_error::exit(&error)),
         }
     }
 }
@@ -364,6 +365,8 @@ fn serve(line: Serve, began: Instant) -> Result<(), String> {
     let config =
         secure_start::load(&sources, line.secure, line.join).map_err(|error| text(&error))?;
     let first_login = FirstLogin::find(&config);
+    // Without a record, commands need --command-config, which the banner shows.
+    let _record = config.secure.as_ref().and_then(|files| local_node::register(files).ok());
     for warning in config.warnings() {
         warning.log();
     }

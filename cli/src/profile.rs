@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use milena_auth::jaas::JaasConfig;
 use milena_auth::properties::write_entry;
+use milena_auth::redact;
 use milena_broker::system::private_file;
 use milena_client::settings::{
     BOOTSTRAP_SERVERS, ClientSettings, Environment, ProfileName, Profiles, PropertiesFile,
@@ -222,8 +223,10 @@ fn show(
     let path = profiles.find(&name)?;
     let file = PropertiesFile { profile: Some(name.clone()), path: path.clone() };
     let settings = ClientSettings::read(file)?;
-    let shown = settings.properties.iter().map(|(key, value)| {
-        let is_shown = SHOWN.contains(&key.as_str());
+    let entries = settings.properties.iter();
+    let shown = entries.filter(|(key, value)| redact::may_display_key(key, value));
+    let shown = shown.map(|(key, value)| {
+        let is_shown = SHOWN.contains(&key.as_str()) && !redact::may_contain_secret(value);
         (key.as_str(), if is_shown { value.as_str() } else { "[hidden]" })
     });
     if is_json {

@@ -105,7 +105,7 @@ impl StoppedNode {
         let no_data = |why: &str| {
             Err(CliError::Cannot(format!("{shown} is not a data directory with metadata: {why}")))
         };
-        let Ok(meta) = std::fs::read_to_string(path.join("meta.properties")) else {
+        let Ok(meta) = milena_auth::text::read(path.join("meta.properties")) else {
             return no_data("it has no meta.properties");
         };
         if !path.join(DIRECTORY).is_dir() {

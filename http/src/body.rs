@@ -130,5 +130,16 @@ pub fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Failure> {
 
 /// The failure for invalid JSON.
 pub fn invalid_json(error: &serde_json::Error) -> Failure {
-    Failure::bad_request(format!("the JSON cannot be read: {error}"))
+    Failure::bad_request(format!("the JSON cannot be read: {}", without_value(&error.to_string())))
+}
+
+/// Removes the value from a message such as `invalid type: string "hunter2", expected a map`. It
+/// may be a password, and responses end up in the logs of clients and proxies.
+fn without_value(message: &str) -> String {
+    let quotes_value =
+        message.starts_with("invalid type: ") || message.starts_with("invalid value: ");
+    let parts = message.rsplit_once(", expected ").filter(|_| quotes_value);
+    let Some((found, expected)) = parts else { return message.to_owned() };
+    let kind = found.split(['"', '`']).next().unwrap_or_default().trim_end();
+    format!("{kind}, expected {expected}")
 }

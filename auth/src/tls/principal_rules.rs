@@ -1,20 +1,27 @@
-//! `ssl.principal.mapping.rules`: how users are named whose certificate has a certain subject.
+//! `ssl.principal.mapping.rules`: maps the subject of a client certificate to a user name.
+//!
+//! A subject gets the name that Kafka's `SslPrincipalMapper` gives it. Rules for which that cannot
+//! be guaranteed are rejected, and a subject for which it cannot be decided gets no name.
 
-use std::fmt;
+use crate::java_regex::{JavaPattern, Replacement, SyntaxError, Undecided};
 
-use regex::Regex;
+/// The white space that Kafka allows around a rule.
+const WHITE_SPACE: [char; 6] = [' ', '\t', '\n', '\u{b}', '\u{c}', '\r'];
 
-/// Rules that make a user name of a certificate's subject. The first rule that matches is used.
+/// Rules that map a certificate's subject to a user name. The first rule that matches applies.
 #[derive(Clone, Debug)]
-pub struct PrincipalRules(Vec<PrincipalRule>);
+pub struct PrincipalRules {
+    rules: Vec<PrincipalRule>,
+    is_reserved: fn(&str) -> bool,
+}
 
 #[derive(Clone, Debug)]
 enum PrincipalRule {
     /// The name is the whole subject.
     Default,
     Replace {
-        pattern: Regex,
-        replacement: String,
+        pattern: Box<JavaPattern>,
+        replacement: Replacement,
         case: LetterCase,
     },
 }
@@ -26,147 +33,135 @@ enum LetterCase {
     Upper,
 }
 
-/// Why rules cannot be read.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RuleError(String);
-
-impl fmt::Display for RuleError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{}; legal: DEFAULT, or RULE:pattern/replacement/, which may be followed by L or U",
-            self.0
-        )
-    }
+/// A rule that is malformed, or that would not map subjects as Kafka does.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "DEFAULT or RULE:pattern/replacement/ with an optional L or U, separated by commas; in rule \
+     {number}, {reason}"
+)]
+pub struct RuleError {
+    number: usize,
+    reason: RuleProblem,
 }
 
-impl std::error::Error for RuleError {}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+enum RuleProblem {
+    #[error("the form is wrong (write \\/ for a slash)")]
+    Malformed,
+    #[error("the digits after a dollar sign in the replacement do not name a group")]
+    LiteralReference,
+    #[error(transparent)]
+    Syntax(#[from] SyntaxError),
+}
 
 impl Default for PrincipalRules {
     fn default() -> Self {
-        Self(vec![PrincipalRule::Default])
+        Self { rules: vec![PrincipalRule::Default], is_reserved: |_| false }
     }
 }
 
 impl PrincipalRules {
-    /// Reads rules that are separated by commas.
+    /// Parses rules that are separated by commas. Without any rule, no subject gets a name.
     ///
     /// # Errors
-    /// When a rule is malformed.
+    /// [`RuleError`].
     pub fn read(text: &str) -> Result<Self, RuleError> {
         let mut rules = Vec::new();
-        let mut rest = text.trim();
-        while !rest.is_empty() {
-            let (rule, behind) = Self::read_one(rest)?;
+        let mut rest = text;
+        loop {
+            rest = rest.trim_start_matches(|next| next == ',' || WHITE_SPACE.contains(&next));
+            if rest.is_empty() {
+                return Ok(Self { rules, ..Self::default() });
+            }
+            let error = |reason| RuleError { number: rules.len() + 1, reason };
+            let (rule, after) = PrincipalRule::parse(rest).map_err(error)?;
+            rest = after.trim_start_matches(WHITE_SPACE);
+            if !rest.is_empty() && !rest.starts_with(',') {
+                return Err(error(RuleProblem::Malformed));
+            }
             rules.push(rule);
-            let behind = behind.trim_start();
-            rest = match behind.strip_prefix(',') {
-                Some(behind) => behind.trim_start(),
-                None if behind.is_empty() => behind,
-                None => return Err(RuleError(format!("a comma is missing before {behind:?}"))),
-            };
         }
-        if rules.is_empty() {
-            return Ok(Self::default());
-        }
-        Ok(Self(rules))
     }
 
-    fn read_one(text: &str) -> Result<(PrincipalRule, &str), RuleError> {
-        if let Some(behind) = text.strip_prefix("DEFAULT") {
-            return Ok((PrincipalRule::Default, behind));
-        }
-        let wrong = || RuleError(format!("{text:?} is not a rule"));
-        let rule = text.strip_prefix("RULE:").ok_or_else(wrong)?;
-        let (pattern, rule) = until_slash(rule).ok_or_else(wrong)?;
-        let (replacement, behind) = until_slash(rule).ok_or_else(wrong)?;
-        let pattern = Regex::new(&format!("^(?:{pattern})$"))
-            .map_err(|_| RuleError(format!("{pattern:?} is not a regular expression")))?;
-        let (case, behind) = match behind.split_at_checked(1) {
-            Some(("L", behind)) => (LetterCase::Lower, behind),
-            Some(("U", behind)) => (LetterCase::Upper, behind),
-            _ => (LetterCase::AsIs, behind),
-        };
-        Ok((PrincipalRule::Replace { pattern, replacement, case }, behind))
+    /// Withholds the names for which `is_reserved` holds, whichever subject is mapped to them.
+    pub fn reserve(&mut self, is_reserved: fn(&str) -> bool) {
+        self.is_reserved = is_reserved;
     }
 
-    /// The user name for a subject. `None` if no rule matches; the connection is then refused.
+    /// The user name for a subject. `None` if no rule matches, matching exceeds its limits, or the
+    /// name is reserved; the connection must then be rejected.
     #[must_use]
     pub fn name(&self, subject: &str) -> Option<String> {
-        self.0.iter().find_map(|rule| match rule {
-            PrincipalRule::Default => Some(subject.to_owned()),
-            PrincipalRule::Replace { pattern, replacement, case } => {
-                let groups = pattern.captures(subject)?;
-                let name = expand(replacement, &groups);
-                Some(match case {
-                    LetterCase::AsIs => name,
-                    LetterCase::Lower => name.to_lowercase(),
-                    LetterCase::Upper => name.to_uppercase(),
-                })
-            }
-        })
+        self.map(subject).ok()?.filter(|name| !(self.is_reserved)(name))
+    }
+
+    /// An undecided rule ends the search: a later rule could give the subject another name.
+    fn map(&self, subject: &str) -> Result<Option<String>, Undecided> {
+        self.rules.iter().find_map(|rule| rule.apply(subject).transpose()).transpose()
     }
 }
 
-/// Splits a text at the next slash. `\/` is a slash within the first part.
-fn until_slash(text: &str) -> Option<(String, &str)> {
+impl PrincipalRule {
+    /// Parses the rule at the start of a text, and returns the rest of the text too.
+    fn parse(text: &str) -> Result<(Self, &str), RuleProblem> {
+        if let Some(rest) = text.strip_prefix("DEFAULT") {
+            return Ok((Self::Default, rest));
+        }
+        let rule = text.strip_prefix("RULE:").and_then(split_at_slash);
+        let (pattern, rest) = rule.ok_or(RuleProblem::Malformed)?;
+        let (replacement, rest) = split_at_slash(rest).ok_or(RuleProblem::Malformed)?;
+        let (case, rest) = match rest.split_at_checked(1) {
+            Some(("L", rest)) => (LetterCase::Lower, rest),
+            Some(("U", rest)) => (LetterCase::Upper, rest),
+            _ => (LetterCase::AsIs, rest),
+        };
+        let pattern = Box::new(JavaPattern::compile(pattern)?);
+        if has_literal_reference(replacement, pattern.group_count()) {
+            return Err(RuleProblem::LiteralReference);
+        }
+        let replacement = pattern.replacement(replacement)?;
+        Ok((Self::Replace { pattern, replacement, case }, rest))
+    }
+
+    fn apply(&self, subject: &str) -> Result<Option<String>, Undecided> {
+        let Self::Replace { pattern, replacement, case } = self else {
+            return Ok(Some(subject.to_owned()));
+        };
+        if !pattern.matches(subject)? {
+            return Ok(None);
+        }
+        let name = pattern.replace_all(subject, replacement)?;
+        Ok(Some(match case {
+            LetterCase::AsIs => name,
+            LetterCase::Lower => name.to_lowercase(),
+            LetterCase::Upper => name.to_uppercase(),
+        }))
+    }
+}
+
+/// Splits a text at the first slash that is not escaped. Escapes stay in the first part.
+fn split_at_slash(text: &str) -> Option<(&str, &str)> {
     let mut is_escaped = false;
-    for (at, sign) in text.char_indices() {
-        match sign {
-            '/' if !is_escaped => {
-                let before = text.get(..at)?.replace("\\/", "/");
-                return Some((before, text.get(at + 1..)?));
-            }
-            _ => is_escaped = sign == '\\' && !is_escaped,
+    for (position, character) in text.char_indices() {
+        match character {
+            '/' if !is_escaped => return Some((text.get(..position)?, text.get(position + 1..)?)),
+            '\n' | '\r' | '\u{85}' | '\u{2028}' | '\u{2029}' if is_escaped => return None,
+            _ => is_escaped = character == '\\' && !is_escaped,
         }
     }
     None
 }
 
-/// Replaces `$1` and the like by the groups of the match. As in Java, a number has one digit.
-fn expand(replacement: &str, groups: &regex::Captures<'_>) -> String {
-    let mut out = String::new();
-    let mut signs = replacement.chars().peekable();
-    while let Some(sign) = signs.next() {
-        let group = (sign == '$').then(|| signs.peek().and_then(|digit| digit.to_digit(10)));
-        match group.flatten() {
-            Some(digit) => {
-                signs.next();
-                let group = groups.get(usize::try_from(digit).unwrap_or(usize::MAX));
-                out.push_str(group.map_or("", |group| group.as_str()));
-            }
-            None => out.push(sign),
-        }
-    }
-    out
+/// Whether a replacement has a `$4` without a fourth group, escaped or not. Kafka copies that text
+/// into the name, so that a typing error gives all clients one identity.
+fn has_literal_reference(replacement: &str, group_count: usize) -> bool {
+    let is_literal = |after_dollar: &str| {
+        let digits: String = after_dollar.chars().take_while(char::is_ascii_digit).collect();
+        let first = digits.chars().next().and_then(|digit| digit.to_digit(10)).unwrap_or(0);
+        first as usize > group_count || first > 0 && digits.parse::<i32>().is_err()
+    };
+    group_count > 0 && replacement.split('$').skip(1).any(is_literal)
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// The owner of a certificate would have another name than in Kafka, and other rights.
-    #[test]
-    fn names_are_mapped_as_kafka_maps_them() {
-        let rules = PrincipalRules::read(
-            "RULE:^CN=(.*?),OU=ServiceUsers.*$/$1/,\
-             RULE:^CN=(.*?),OU=(.*?),O=(.*?),L=(.*?),ST=(.*?),C=(.*?)$/$1@$2/L, \
-             RULE:^.*[Cc][Nn]=([a-zA-Z0-9.]*).*$/$1/U,DEFAULT",
-        );
-        let rules = rules.unwrap();
-        for (subject, name) in [
-            ("CN=kafka1,OU=ServiceUsers,O=Unknown", "kafka1"),
-            ("CN=Adam,OU=Admin,O=Org,L=Rome,ST=Lazio,C=IT", "adam@admin"),
-            ("cn=Bob,dc=example", "BOB"),
-            ("OU=nobody", "OU=nobody"),
-        ] {
-            assert_eq!(rules.name(subject).as_deref(), Some(name));
-        }
-        let rules = PrincipalRules::read(r"RULE:CN=a\/(b),.*/$1\/c/").unwrap();
-        assert_eq!(rules.name("CN=a/b,O=x").as_deref(), Some("b/c"));
-        assert_eq!(rules.name("CN=other"), None);
-        for wrong in ["default", "RULE:a", "RULE:a/b", "RULE:(/b/", "DEFAULT DEFAULT"] {
-            assert!(PrincipalRules::read(wrong).is_err(), "{wrong}");
-        }
-    }
-}
+mod tests;

@@ -4,11 +4,12 @@ use std::fmt;
 use std::path::PathBuf;
 
 use milena_auth::properties::PropertyError;
+use milena_auth::redact;
 use milena_cluster::configs::{self, ConfigEffect};
 use milena_cluster::metadata::image::ConfigResource;
 
 use super::secure::SecureConflict;
-use super::settings::SettingSource;
+use super::settings::{ExplicitSettings, SettingSource, SettingValue};
 
 /// An error in the configuration, which keeps the node from starting.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,6 +64,15 @@ pub enum ConfigProblem {
         /// Why, and what to do.
         advice: &'static str,
     },
+    /// An unknown key that looks like a security setting, which must not be ignored.
+    UnknownSecurityKey {
+        /// The key.
+        key: String,
+        /// Where it was set.
+        source: SettingSource,
+        /// The existing key with the most similar name, if one is similar.
+        similar: Option<&'static str>,
+    },
     /// A secure node without the key of its authority. It would start open.
     NoAuthority {
         /// The directory with the files of a secure node.
@@ -102,6 +112,16 @@ impl fmt::Display for ConfigProblem {
             Self::Unprotected { key, source, advice } => {
                 write!(f, "{key} (from {source}) cannot be set: {advice}")
             }
+            Self::UnknownSecurityKey { key, source, similar } => {
+                write!(
+                    f,
+                    "unknown security setting {key} (from {source}) would protect nothing; "
+                )?;
+                match similar {
+                    Some(similar) => write!(f, "did you mean {similar}?"),
+                    None => f.write_str("correct or remove it (`milena config explain` lists all)"),
+                }
+            }
             Self::NoAuthority { directory } => write!(
                 f,
                 "this node was secure, and {0}/authority.key is missing: put the file back, start \
@@ -124,6 +144,30 @@ impl fmt::Display for ConfigProblem {
 pub struct ConfigError {
     /// At least one problem.
     pub problems: Vec<ConfigProblem>,
+}
+
+impl ConfigError {
+    /// Removes the hidden values of ordinary keys from the explanations, which come from parsers
+    /// that quote their input. The parsers of passwords and keys quote nothing.
+    pub(super) fn without_secrets(
+        mut problems: Vec<ConfigProblem>,
+        settings: &ExplicitSettings,
+    ) -> Self {
+        for (key, setting) in settings {
+            let SettingValue::Hidden(value) = &setting.value else { continue };
+            if configs::broker(key).is_none_or(|declaration| declaration.is_sensitive()) {
+                continue;
+            }
+            for problem in &mut problems {
+                if let ConfigProblem::Invalid { legal: text, .. }
+                | ConfigProblem::BrokenRule { why: text, .. } = problem
+                {
+                    *text = redact::scrub(text, value.reveal());
+                }
+            }
+        }
+        Self { problems }
+    }
 }
 
 impl fmt::Display for ConfigError {
@@ -151,6 +195,20 @@ pub enum ConfigWarning {
         source: SettingSource,
         /// The existing key with the most similar name, if one is similar.
         nearest: Option<&'static str>,
+    },
+    /// Text that does not look like a key. It is not displayed: it may be part of a secret.
+    NotASetting {
+        /// Where it is.
+        source: SettingSource,
+    },
+    /// A security setting that protects less than it seems to.
+    Weak {
+        /// The key.
+        key: &'static str,
+        /// Where it was set.
+        source: SettingSource,
+        /// Why, and what to do.
+        advice: &'static str,
     },
     /// A key that Kafka 4 removed.
     Removed {
@@ -200,7 +258,9 @@ impl ConfigWarning {
             Self::Removed { key, source } => {
                 tracing::warn!(key, %source, "configuration key was removed in Kafka 4, ignored");
             }
-            Self::NothingSet { .. } => tracing::warn!("{self}"),
+            Self::NothingSet { .. } | Self::NotASetting { .. } | Self::Weak { .. } => {
+                tracing::warn!("{self}");
+            }
             Self::WithoutEffect { .. } => tracing::info!("{self}"),
         }
     }
@@ -218,6 +278,14 @@ impl fmt::Display for ConfigWarning {
             }
             Self::Removed { key, source } => {
                 write!(f, "{key} (from {source}) was removed in Kafka 4 and is ignored")
+            }
+            Self::NotASetting { source } => write!(
+                f,
+                "text that is not a setting (from {source}) is ignored; to continue a value on \
+                 the next line, end its line with a backslash"
+            ),
+            Self::Weak { key, source, advice } => {
+                write!(f, "{key} (from {source}) is not safe: {advice}")
             }
             Self::NothingSet { path } => {
                 write!(f, "the configuration file {} sets nothing", path.display())

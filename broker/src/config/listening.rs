@@ -91,10 +91,40 @@ impl Config {
             let legal = "none: no listener uses TLS, so no client is asked for a certificate";
             reading.refuse(client_auth.name(), legal.to_owned());
         }
+        self.check_client_auth_applies(reading);
         let max_session = broker_keys::CONNECTIONS_MAX_REAUTH_MS;
         if reading.get(max_session) > 0 && !protocols().any(SecurityProtocol::has_login) {
             let legal = "0: no listener uses SASL, so no client has to log in again";
             reading.refuse(max_session.name(), legal.to_owned());
+        }
+    }
+
+    /// Rejects a demand for client certificates that no listener would follow.
+    fn check_client_auth_applies(&self, reading: &mut ConfigReader<'_>) {
+        let client_auth = broker_keys::SSL_CLIENT_AUTH;
+        let mut applies = self.http_listeners.iter().any(|listener| listener.is_encrypted);
+        let mut ignored_by = None;
+        for ListenerConfig { name, security_protocol: protocol, .. } in &self.listeners {
+            let own = format!("{}{}", listener_prefix(name), client_auth.name());
+            if !protocol.is_encrypted() {
+                if reading.get_as(client_auth, &own) != "none" {
+                    reading.refuse(&own, format!("none: the listener {name} does not use TLS"));
+                }
+            } else if !protocol.has_login() {
+                applies = true;
+            } else if !reading.is_set(&own) {
+                ignored_by = Some(own);
+            }
+        }
+        if let Some(own) = ignored_by
+            && !applies
+            && reading.get(client_auth) == "required"
+        {
+            let legal = format!(
+                "none: as in Kafka, it does not apply to SASL_SSL listeners; set {own}=required \
+                 to demand certificates there, or {own}=none"
+            );
+            reading.refuse(client_auth.name(), legal);
         }
     }
 

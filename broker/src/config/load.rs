@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use milena_auth::properties;
+use milena_auth::{properties, redact, text};
 use milena_cluster::configs::{
     self, BrokenRule, ConfigDeclaration, ConfigEffect, ConfigResolver, ConfigValueError, Secret,
     broken_rules, trimmed,
@@ -16,7 +16,7 @@ use super::secure::{self, SecureConflict, SecureFiles};
 use super::settings::{ExplicitSettings, Setting, SettingSource, SettingValue};
 use super::sources::ConfigSources;
 use super::typed::{Config, metadata_log_dir, static_values};
-use super::{environment, listeners, providers};
+use super::{environment, listeners, protection, providers, secure_clients};
 
 /// The default of `listeners` in Kafka.
 const EVERYWHERE: &str = "PLAINTEXT://:9092";
@@ -51,7 +51,7 @@ impl Config {
         let mut reading = ConfigReader::new(&settings, problems);
         let mut config = Self::read(&mut reading, sources);
         if !reading.problems.is_empty() {
-            return Err(ConfigError { problems: reading.problems });
+            return Err(ConfigError::without_secrets(reading.problems, &settings));
         }
         config.keep(settings, warnings);
         Ok(config)
@@ -72,7 +72,7 @@ impl Config {
         }
         match gathered.problems {
             problems if problems.is_empty() => Ok(files),
-            problems => Err(ConfigError { problems }),
+            problems => Err(ConfigError::without_secrets(problems, &gathered.settings)),
         }
     }
 }
@@ -97,6 +97,9 @@ impl ConfigLoader {
         self.listen_where_advertised();
         self.check();
         self.check_rules();
+        if self.problems.is_empty() {
+            self.warnings.extend(protection::weak_settings(&self.settings));
+        }
     }
 
     fn read_sources(&mut self, sources: &ConfigSources) {
@@ -146,8 +149,15 @@ impl ConfigLoader {
         let listeners = self.settings.get("listeners").map(|setting| setting.value.reveal());
         let listeners = secure::listeners_with(listeners);
         let unknown = listeners.as_ref().err().map(|name| SecureConflict::Listener(name.clone()));
+        let certificate_listener = format!(",{}://", secure::CERTIFICATE_LISTENER);
+        let has_certificate_listener =
+            listeners.as_ref().is_ok_and(|listeners| listeners.contains(&certificate_listener));
+        let of_clients = secure_clients::conflicts(&self.settings, has_certificate_listener);
         for (key, Setting { value, source }) in &self.settings {
+            let of_clients = of_clients.iter().find(|(other, _)| other == key);
             let conflict = match key.as_str() {
+                _ if of_clients.is_some() => of_clients.map(|(_, conflict)| conflict.clone()),
+                key if secure_clients::is_client_key(key) => None,
                 "listeners" => unknown.clone(),
                 "http.listeners" => {
                     value.reveal().contains("http://").then_some(SecureConflict::PlainHttp)
@@ -170,8 +180,10 @@ impl ConfigLoader {
         self.set("listeners".to_owned(), listeners, set.unwrap_or_else(|| source.clone()));
         let is_free = |(key, _): &(&str, String)| !self.settings.contains_key(*key);
         let defaults: Vec<_> = files.defaults().into_iter().filter(is_free).collect();
+        secure_clients::confine_to_clients(&mut self.settings, has_certificate_listener, &source);
         for (key, value) in files.settings().into_iter().chain(defaults) {
-            self.set(key.to_owned(), value, source.clone());
+            let (value, set) = secure_clients::combine(&self.settings, key, value);
+            self.set(key.to_owned(), value, set.unwrap_or_else(|| source.clone()));
         }
     }
 
@@ -197,7 +209,7 @@ impl ConfigLoader {
     }
 
     fn file(&mut self, path: &Path) {
-        let bytes = match std::fs::read(path) {
+        let bytes = match text::read_bytes(path) {
             Ok(bytes) => bytes,
             Err(error) => {
                 let reason = error.to_string();
@@ -228,9 +240,19 @@ impl ConfigLoader {
         if key.starts_with(listeners::LISTENER_PREFIX) {
             key = key.to_lowercase();
         }
-        // The value of an unknown key may be a secret of another program.
-        let value = if configs::broker(&key).is_some_and(|declaration| !declaration.is_sensitive())
+        let declaration = configs::broker(&key);
+        let is_variable = matches!(source, SettingSource::Environment { .. });
+        if declaration.is_none()
+            && !is_variable
+            && !redact::may_display_key(&key, &value)
+            && nearest(&key).is_none()
         {
+            self.warnings.push(ConfigWarning::NotASetting { source });
+            return;
+        }
+        // The value of an unknown key may be a secret of another program.
+        let is_public = declaration.is_some_and(|declaration| !declaration.is_sensitive());
+        let value = if is_public && !redact::may_contain_secret(&value) {
             SettingValue::Plain(value)
         } else {
             SettingValue::Hidden(Secret::new(value))
@@ -251,9 +273,18 @@ impl ConfigLoader {
                 continue;
             }
             let Some(declaration) = configs::broker(key) else {
-                self.warnings.push(unknown(key, &setting.source));
+                match unknown(key, &setting.source) {
+                    ConfigWarning::Unknown { key, source, nearest: similar }
+                        if protection::is_unknown_security_key(&key, &source, nearest) =>
+                    {
+                        let problem = ConfigProblem::UnknownSecurityKey { key, source, similar };
+                        self.problems.push(problem);
+                    }
+                    warning => self.warnings.push(warning),
+                }
                 continue;
             };
+            self.problems.extend(protection::check_prefix(key, declaration, &setting.source));
             if !declaration.is_sensitive() && has_comment_behind(setting) {
                 let legal = "a value without a comment behind it; a comment needs its own line";
                 self.problems.push(refused(
@@ -299,7 +330,7 @@ impl ConfigLoader {
 /// Whether a key has an effect as it was set. Most keys apply to all listeners, and have no effect
 /// with the prefix of one listener.
 fn acts(key: &str, declaration: &ConfigDeclaration) -> bool {
-    let is_meant = key == declaration.name || declaration.is_per_listener;
+    let is_meant = key == declaration.name || declaration.applies_per_listener();
     !matches!(declaration.effect, ConfigEffect::None(_)) && is_meant
 }
 

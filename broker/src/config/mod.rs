@@ -15,10 +15,12 @@ mod listeners;
 mod listening;
 mod load;
 mod peer_security;
+mod protection;
 mod providers;
 mod reading;
 mod reference;
 mod secure;
+mod secure_clients;
 mod settings;
 mod sources;
 mod typed;
@@ -37,5 +39,7 @@ pub use settings::{ExplicitSettings, Setting, SettingSource, SettingValue};
 pub use sources::ConfigSources;
 pub use typed::{Config, ProcessRoles, QuorumConfig};
 
+#[cfg(test)]
+mod security_tests;
 #[cfg(test)]
 mod tests;

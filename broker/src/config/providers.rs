@@ -6,8 +6,8 @@
 
 use std::path::{Component, Path, PathBuf};
 
-use milena_auth::properties;
-use milena_cluster::configs::{Secret, elements};
+use milena_auth::{properties, text};
+use milena_cluster::configs::{Secret, broker_keys, elements};
 use regex::Regex;
 
 use super::error::ConfigProblem;
@@ -40,7 +40,14 @@ pub fn resolve(
     for (key, setting) in settings.iter_mut().filter(|(key, _)| !key.starts_with(PREFIX)) {
         match replaced(setting.value.reveal(), &providers) {
             Ok(None) => {}
-            Ok(Some(text)) => setting.value = SettingValue::Hidden(Secret::new(text)),
+            Ok(Some(mut text)) => {
+                // Editors end a file with a line end, which Kafka drops too. Existing delegation
+                // tokens depend on every byte of their key.
+                if key != broker_keys::DELEGATION_TOKEN_SECRET_KEY.name() {
+                    text.truncate(text.trim_end_matches(['\r', '\n']).len());
+                }
+                setting.value = SettingValue::Hidden(Secret::new(text));
+            }
             Err(legal) => problems.push(invalid(key, setting, legal)),
         }
     }
@@ -144,7 +151,7 @@ impl<'a> ConfigProvider<'a> {
         match self {
             Self::File { allowed } => {
                 let path = allowed.path(place)?;
-                let bytes = std::fs::read(&path)
+                let bytes = text::read_bytes(&path)
                     .map_err(|error| format!("a readable file {place}: {error}"))?;
                 let properties =
                     properties::parse(&bytes).map_err(|error| format!("{place}: {error}"))?;
@@ -159,7 +166,8 @@ impl<'a> ConfigProvider<'a> {
                 if !is_name {
                     return Err(format!("the name of a file in {place}, not {key}"));
                 }
-                std::fs::read_to_string(path.join(key))
+                text::read_bytes(path.join(key))
+                    .and_then(|bytes| Ok(text::decode_keeping_line_ends(&bytes)?))
                     .map_err(|error| format!("a readable file {key} in {place}: {error}"))
             }
             Self::Environment { allowed, variables } => {

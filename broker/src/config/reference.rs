@@ -28,7 +28,7 @@ what holds and where it comes from; passwords are never shown, neither there nor
 
 Blanks and quotes around a value do not belong to it, and `TRUE` means `true`, wherever a value is \
 set. A setting that promises a protection that Milena does not have stops the start, such as a \
-policy that is a Java class.
+policy that is a Java class, or a misspelt `ssl.` or `sasl.` key.
 
 Secrets need not stand in the file. With `config.providers=file,env`, and for each name its class, \
 `${file:/etc/milena/secrets.properties:password}` and `${env:PASSWORD}` are replaced at start by \
@@ -81,6 +81,17 @@ pub fn markdown() -> String {
         if let ConfigEffect::Refused(advice) = declaration.effect {
             // Writing to a String cannot fail.
             let _ = writeln!(page, "- {}: {advice}", code(declaration.name));
+        }
+    }
+    page.push_str("\n## Plug-ins\n\n");
+    page.push_str("Java classes cannot be loaded. These keys protect something, so any value but ");
+    page.push_str("the default and those listed stops the start.\n\n");
+    for declaration in of_brokers() {
+        if matches!(declaration.effect, ConfigEffect::Refused(_)) {
+            let values = declaration.default.iter().chain(declaration.built_in);
+            let values: Vec<String> = values.map(|value| code(value)).collect();
+            let values = if values.is_empty() { "none".to_owned() } else { values.join(", ") };
+            let _ = writeln!(page, "- `{}`: {values}", declaration.name);
         }
     }
     page.push_str("\n## Without effect\n\n");

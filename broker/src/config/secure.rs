@@ -12,6 +12,8 @@ use super::listeners::{self, HostPort};
 
 /// The listener of clients, which has the name of its protocol.
 pub const CLIENT_LISTENER: &str = "SASL_SSL";
+/// The optional listener of clients that authenticate with a certificate.
+pub const CERTIFICATE_LISTENER: &str = "SSL";
 /// The listener on which the nodes reach each other.
 pub const NODE_LISTENER: &str = "NODES";
 /// The user who may do everything.
@@ -114,7 +116,9 @@ impl SecureFiles {
         vec![
             (
                 "listener.security.protocol.map",
-                format!("{CLIENT_LISTENER}:SASL_SSL,{NODE_LISTENER}:SSL"),
+                format!(
+                    "{CLIENT_LISTENER}:SASL_SSL,{NODE_LISTENER}:SSL,{CERTIFICATE_LISTENER}:SSL"
+                ),
             ),
             ("inter.broker.listener.name", NODE_LISTENER.to_owned()),
             ("sasl.enabled.mechanisms", "SCRAM-SHA-256,SCRAM-SHA-512".to_owned()),
@@ -138,7 +142,8 @@ impl SecureFiles {
     }
 }
 
-/// Whether a key says how the node is protected, so that it contradicts `--secure`.
+/// Whether a key says how the node is protected. It contradicts `--secure`, unless it concerns
+/// clients only.
 pub(super) fn is_protecting(key: &str) -> bool {
     let is_limit = LIMITS_OF_LISTENERS.iter().any(|limit| key.ends_with(limit));
     let is_one = |one: &&str| key == *one || (one.ends_with('.') && key.starts_with(*one));
@@ -155,8 +160,8 @@ pub(super) fn listeners_with(set: Option<&str>) -> Result<String, String> {
         return Ok(set.unwrap_or_default().to_owned());
     };
     let names = [(CLIENT_LISTENER, CLIENT_PORT), (NODE_LISTENER, NODE_PORT)];
-    if let Some((other, _)) = set.iter().find(|(name, _)| names.iter().all(|(one, _)| one != name))
-    {
+    let known = [CLIENT_LISTENER, NODE_LISTENER, CERTIFICATE_LISTENER];
+    if let Some((other, _)) = set.iter().find(|(name, _)| !known.contains(&name.as_str())) {
         return Err(other.clone());
     }
     let address = |(name, port): (&str, u16)| {
@@ -164,7 +169,9 @@ pub(super) fn listeners_with(set: Option<&str>) -> Result<String, String> {
         let endpoint = set.unwrap_or(HostPort { host: String::new(), port });
         format!("{name}://{endpoint}")
     };
-    Ok(names.map(address).join(","))
+    let optional = set.iter().filter(|(name, _)| name == CERTIFICATE_LISTENER);
+    let optional = optional.map(|(name, endpoint)| format!("{name}://{endpoint}"));
+    Ok(names.map(address).into_iter().chain(optional).collect::<Vec<_>>().join(","))
 }
 
 /// Why a setting contradicts `--secure`.
@@ -178,6 +185,10 @@ pub enum SecureConflict {
     PlainHttp,
     /// Other nodes would have no certificates of the new authority.
     OtherNodes,
+    /// No listener would ask clients for a certificate.
+    NoCertificateListener,
+    /// No CA is trusted for the certificates of clients.
+    NoClientTruststore,
 }
 
 impl fmt::Display for SecureConflict {
@@ -186,8 +197,16 @@ impl fmt::Display for SecureConflict {
             Self::Protection => f.write_str("leave it out"),
             Self::Listener(name) => write!(
                 f,
-                "there is no listener {name}, only {CLIENT_LISTENER} for clients and \
-                 {NODE_LISTENER} for nodes"
+                "there is no listener {name}, only {CLIENT_LISTENER} for clients, \
+                 {CERTIFICATE_LISTENER} for clients with certificates and {NODE_LISTENER} for nodes"
+            ),
+            Self::NoCertificateListener => write!(
+                f,
+                "clients with certificates need their own listener; add \
+                 {CERTIFICATE_LISTENER}://:9094 to listeners"
+            ),
+            Self::NoClientTruststore => f.write_str(
+                "set ssl.truststore.location to the CA that issues the certificates of clients",
             ),
             Self::PlainHttp => f.write_str("write https:// instead of http://"),
             Self::OtherNodes => f.write_str(

@@ -25,9 +25,10 @@ use super::listener_security::ListenerSecurity;
 use super::listeners::{self, ConfiguredVoter, HostPort, HttpListener, ListenerConfig};
 use super::peer_security::PeerSecurity;
 use super::reading::ConfigReader;
-use super::secure::SecureFiles;
+use super::secure::{NODE_LISTENER, SecureFiles};
 use super::settings::{ExplicitSettings, Setting, SettingSource, SettingValue, value_in};
 use super::sources::ConfigSources;
+use crate::security::Principal;
 use crate::telemetry::otlp::endpoint::CollectorEndpoint;
 
 /// The roles of a node.
@@ -244,9 +245,24 @@ impl Config {
         };
         config.read_listeners(reading);
         config.read_http(reading);
+        config.reserve_node_principals();
         config.check_cordoned(reading);
         check_collector(reading);
         config
+    }
+
+    /// On a secure node, no certificate gives a client the identity of a node, whatever CA issued
+    /// it and however it is mapped.
+    fn reserve_node_principals(&mut self) {
+        if self.secure.is_none() {
+            return;
+        }
+        let listeners = self.listener_security.iter_mut();
+        let of_clients = listeners.filter(|(name, _)| *name != NODE_LISTENER).map(|(_, it)| it);
+        for security in of_clients.chain([&mut self.http_security]) {
+            let rules = Arc::make_mut(&mut security.principal_rules);
+            rules.reserve(|name| Principal::user(name).is_of_nodes());
+        }
     }
 
     fn check_cordoned(&self, reading: &mut ConfigReader<'_>) {

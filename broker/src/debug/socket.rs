@@ -89,6 +89,12 @@ fn answer(mut stream: UnixStream, report: &NodeReport) -> io::Result<()> {
     stream.write_all(&serde_json::to_vec(report)?)
 }
 
+/// Whether a node uses a data directory, or did until it was killed.
+#[must_use]
+pub fn exists(directory: &Path) -> bool {
+    directory.join(NAME).exists()
+}
+
 /// Asks the node that uses a data directory.
 ///
 /// # Errors

@@ -12,7 +12,7 @@ use milena_storage::disk::create_data_directory;
 /// # Errors
 /// When it cannot be read.
 pub(super) fn read(directory: &Path, name: &str) -> io::Result<Option<String>> {
-    match fs::read_to_string(directory.join(name)) {
+    match milena_auth::text::read(directory.join(name)) {
         Ok(text) => Ok(Some(text)),
         // Errors of the directory itself are reported when it is opened.
         Err(error)

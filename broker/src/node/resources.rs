@@ -109,7 +109,7 @@ pub(super) fn known_property(config: &Config, key: &str) -> Option<String> {
 }
 
 fn read_property(directory: &Path, key: &str) -> Option<String> {
-    let text = std::fs::read_to_string(directory.join("meta.properties")).ok()?;
+    let text = milena_auth::text::read(directory.join("meta.properties")).ok()?;
     text.lines()
         .filter_map(|line| line.split_once('='))
         .find(|(name, _)| name.trim() == key)

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 use std::fs::File;
-use std::io::{self, Read as _};
+use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
@@ -16,8 +16,6 @@ use milena_auth::sasl::{SaslError, nonce};
 use milena_cluster::configs::Secret;
 use milena_protocol::metadata_record::{MetadataRecord, UserScramCredentialRecord};
 
-/// The largest file that is read.
-const MAX_BYTES: u64 = 1 << 20;
 /// The most users that a cluster begins with: they are in its first batch of records.
 const MAX_USERS: usize = 1000;
 /// The permissions of the group and of others.
@@ -53,8 +51,7 @@ pub fn read(path: &Path) -> Result<Vec<InitialUser>, String> {
              ends that; choose new passwords if they have done so"
         ));
     }
-    let mut text = String::new();
-    file.take(MAX_BYTES).read_to_string(&mut text).map_err(named)?;
+    let text = milena_auth::text::read_from(file).map_err(named)?;
     users(&text).map_err(|why| format!("{}: {why}", path.display()))
 }
 
@@ -62,16 +59,17 @@ fn users(text: &str) -> Result<Vec<InitialUser>, String> {
     let mut users = Vec::new();
     let mut names = BTreeSet::new();
     for (index, line) in text.lines().enumerate() {
-        if line.trim().is_empty() || line.starts_with('#') {
+        if line.trim().is_empty() || line.trim_start().starts_with('#') {
             continue;
         }
         let place = index + 1;
         let (name, password) = line
             .split_once(':')
+            .map(|(name, password)| (name.trim(), password))
             .filter(|(name, password)| !name.is_empty() && !password.is_empty())
             .ok_or_else(|| format!("line {place} is not NAME:PASSWORD"))?;
         if !names.insert(name) {
-            return Err(format!("line {place} names the user {name} again"));
+            return Err(format!("line {place} repeats the user name of an earlier line"));
         }
         let (name, password) = (name.to_owned(), Secret::new(password.to_owned()));
         users.push(InitialUser { name, password });
@@ -127,10 +125,24 @@ mod tests {
             ("admin", "line 1 is not"),
             ("a:x\n:y", "line 2 is not"),
             ("a:", "line 1 is not"),
-            ("a:x\na:y", "the user a again"),
+            ("a:x\na:y", "line 2 repeats"),
         ] {
             let refusal = users(bad).unwrap_err();
             assert!(refusal.contains(why), "{bad:?}: {refusal}");
+        }
+    }
+
+    #[test]
+    fn encoding_and_line_ends_do_not_change_the_users() {
+        let text = "\u{feff}admin:pä\r  bob :x\r";
+        let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for bytes in [text.as_bytes(), &utf16] {
+            let file = tempfile::NamedTempFile::new().unwrap();
+            std::fs::write(file.path(), bytes).unwrap();
+            let users = read(file.path()).unwrap();
+            let users: Vec<_> =
+                users.iter().map(|it| (&*it.name, &**it.password.reveal())).collect();
+            assert_eq!(users, [("admin", "pä"), ("bob", "x")]);
         }
     }
 

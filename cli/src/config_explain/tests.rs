@@ -114,8 +114,11 @@ fn secrets_stay_secret() {
                 environment.push((variable, secret(CANARY)));
             }
         }
-        set.push(format!("listener.name.plaintext.{name}={CANARY}"));
-        set.push(format!("listener.name.plaintext.plain.{name}={CANARY}"));
+        if name.starts_with("ssl.") {
+            set.push(format!("listener.name.plaintext.{name}={CANARY}"));
+        } else if name.starts_with("sasl.") {
+            set.push(format!("listener.name.plaintext.plain.{name}={CANARY}"));
+        }
         set.push(format!("unknown.{name}={CANARY}"));
     }
     let directory = tempfile::tempdir().unwrap();

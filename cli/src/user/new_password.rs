@@ -2,17 +2,18 @@
 //! which other users of the machine can read.
 
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, IsTerminal as _, Write as _};
+use std::io::{self, BufRead, BufReader, IsTerminal as _, Read as _, Write as _};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use milena_auth::text;
 use milena_client::admin::generated_password;
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 
 use crate::output::CliError;
 
 /// The longest password that is read, in bytes.
-const MAX_BYTES: u64 = 4096;
+const MAX_BYTES: usize = 4096;
 
 /// Where a new password comes from. By default, a prompt asks for it.
 #[derive(Args, Clone, Debug)]
@@ -49,7 +50,7 @@ impl PasswordSource {
                 let named = |error: io::Error| {
                     io::Error::new(error.kind(), format!("{}: {error}", path.display()))
                 };
-                first_line(BufReader::new(File::open(path).map_err(named)?))?
+                File::open(path).and_then(|file| first_line(BufReader::new(file))).map_err(named)?
             }
             None => typed_twice(user)?,
         };
@@ -60,13 +61,22 @@ impl PasswordSource {
     }
 }
 
-/// The first line without its end.
-fn first_line(input: impl BufRead) -> Result<String, CliError> {
-    let mut line = String::new();
-    input.take(MAX_BYTES).read_line(&mut line)?;
-    let end = line.trim_end_matches(['\r', '\n']).len();
-    line.truncate(end);
-    Ok(line)
+/// The first line without its end. It does not wait for the end of a terminal or a pipe.
+fn first_line(input: impl BufRead) -> io::Result<String> {
+    let mut input = input.take(text::MAX_BYTES);
+    let mut bytes = Vec::new();
+    input.read_until(b'\n', &mut bytes)?;
+    // In UTF-16 that byte is only half of a character.
+    if bytes.starts_with(&[0xff, 0xfe]) || bytes.starts_with(&[0xfe, 0xff]) {
+        input.read_to_end(&mut bytes)?;
+    }
+    let text = text::decode(&bytes)?;
+    let line = text.lines().next().unwrap_or_default();
+    if line.len() > MAX_BYTES {
+        let message = format!("the password is longer than {MAX_BYTES} bytes");
+        return Err(io::Error::new(io::ErrorKind::InvalidData, message));
+    }
+    Ok(line.to_owned())
 }
 
 fn typed_twice(user: &str) -> Result<String, CliError> {
@@ -94,7 +104,7 @@ fn typed(question: &str) -> Result<String, CliError> {
     let line = first_line(io::stdin().lock());
     drop(silence);
     writeln!(terminal)?;
-    line
+    Ok(line?)
 }
 
 /// A terminal that does not show what is typed, until this is dropped.
@@ -124,9 +134,16 @@ mod tests {
     /// A user could not log in, because the end of the line would belong to the password.
     #[test]
     fn a_password_is_one_line() {
-        for file in ["a b", "a b\n", "a b\r\n", "a b\nmore\n"] {
+        for file in ["a b", "a b\n", "a b\r\n", "a b\nmore\n", "\u{feff}a b\rmore"] {
             assert_eq!(first_line(file.as_bytes()).unwrap(), "a b", "{file:?}");
         }
         assert_eq!(first_line(&b""[..]).unwrap(), "");
+        let utf16 = "\u{feff}a\u{10a}b\r\n".encode_utf16().flat_map(u16::to_le_bytes);
+        assert_eq!(first_line(&utf16.collect::<Vec<u8>>()[..]).unwrap(), "a\u{10a}b");
+    }
+
+    #[test]
+    fn a_long_password_is_rejected_and_not_truncated() {
+        assert!(first_line("a".repeat(MAX_BYTES + 1).as_bytes()).is_err());
     }
 }

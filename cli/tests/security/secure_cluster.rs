@@ -293,7 +293,7 @@ fn a_secure_cluster_is_joined_with_a_token() {
 fn settings_that_contradict_are_refused() {
     let node = SecureNode::new();
     for (setting, says) in [
-        ("ssl.keystore.location=/x.pem", "ssl.keystore.location"),
+        ("listener.name.nodes.ssl.truststore.location=/x.pem", "nodes.ssl.truststore.location"),
         ("listeners=PLAINTEXT://127.0.0.1:0", "no listener PLAINTEXT"),
         ("http.allow.unauthenticated=true", "http.allow.unauthenticated"),
     ] {

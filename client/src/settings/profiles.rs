@@ -138,7 +138,7 @@ impl Profiles {
     pub fn current(&self) -> Result<Option<ProfileName>, SettingsError> {
         let Ok(path) = self.current_file() else { return Ok(None) };
         let wrong = |error: &dyn fmt::Display| SettingsError::about(path.display(), error);
-        match fs::read_to_string(&path) {
+        match milena_auth::text::read(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(wrong(&error)),
             Ok(text) if text.trim().is_empty() => Ok(None),

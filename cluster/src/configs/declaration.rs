@@ -70,6 +70,8 @@ pub struct ConfigDeclaration {
     pub broker_synonym: Option<&'static Self>,
     /// Whether it has any effect.
     pub effect: ConfigEffect,
+    /// For [`ConfigEffect::Refused`]: the values besides the default that mean what Milena does.
+    pub built_in: &'static [&'static str],
     /// Whether `listener.name.<listener>.` sets it for one listener.
     pub is_per_listener: bool,
     /// Whether DescribeConfigs lists it only if it is set.
@@ -109,6 +111,7 @@ impl ConfigDeclaration {
             coarser: &[],
             broker_synonym: None,
             effect: ConfigEffect::Acts,
+            built_in: &[],
             is_per_listener: false,
             is_unlisted: false,
             doc: "",
@@ -236,6 +239,12 @@ impl ConfigDeclaration {
         Self { effect: ConfigEffect::Refused(advice), ..self }
     }
 
+    /// Also accepts these values of a key that [protects](Self::protects), whose behaviour is
+    /// built in.
+    pub(super) const fn built_in(self, built_in: &'static [&'static str]) -> Self {
+        Self { built_in, ..self }
+    }
+
     /// Sets the description for users.
     pub(super) const fn documented(self, doc: &'static str) -> Self {
         Self { doc: doc.trim_ascii(), ..self }
@@ -247,6 +256,14 @@ impl ConfigDeclaration {
     #[must_use]
     pub fn is_sensitive(&self) -> bool {
         self.kind == ConfigType::Password
+    }
+
+    /// Whether it applies with the prefix of a listener.
+    #[must_use]
+    pub fn applies_per_listener(&self) -> bool {
+        self.is_per_listener
+            || self.name.starts_with("sasl.oauthbearer.")
+            || matches!(self.effect, ConfigEffect::Refused(_))
     }
 
     /// Whether it can be changed at runtime.
@@ -282,7 +299,9 @@ impl ConfigDeclaration {
         }
         let canonical = self.normalised(value).filter(|value| self.legal.allows(value));
         let canonical = canonical.ok_or_else(|| ConfigValueError::Value(self.legal_values()))?;
-        let is_harmless = canonical.is_empty() || self.default == Some(&*canonical);
+        let is_harmless = canonical.is_empty()
+            || self.default == Some(&*canonical)
+            || self.built_in.iter().any(|value| *value == canonical);
         match self.effect {
             ConfigEffect::Refused(advice) if !is_harmless => {
                 Err(ConfigValueError::Unprotected(advice))

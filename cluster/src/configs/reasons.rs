@@ -1,7 +1,5 @@
 //! Reasons why keys of Kafka have no effect in Milena, and advice for those that are refused.
 
-/// Keys that concern the Java virtual machine.
-pub const JVM: &str = "concerns the Java virtual machine, which Milena does not use";
 /// Sizes of thread pools.
 pub const THREADS: &str = "Milena has no thread pool of this kind";
 /// How often a purgatory is cleaned.
@@ -50,6 +48,13 @@ pub const UNUSED: &str = "Milena has nothing that this would change";
 /// Policies for topics and configurations.
 pub const NO_POLICY: &str =
     "Java classes cannot be loaded, so the policy would not hold; leave the key out";
+/// Plug-ins that verify credentials or name users.
+pub const NO_AUTHENTICATION_PLUGIN: &str = "Java classes cannot be loaded, so clients would not be \
+    authenticated as this class does it; leave the key out, and see docs/authentication.md for \
+    what is built in";
+/// Providers and implementations of TLS.
+pub const NO_TLS_PLUGIN: &str = "Java's security providers cannot be loaded, so their checks and \
+    certifications would not apply; leave the key out";
 /// Plug-ins for quotas.
 pub const NO_QUOTAS: &str =
     "Java classes cannot be loaded, so no quota would hold; leave the key out";

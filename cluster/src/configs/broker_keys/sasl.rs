@@ -4,8 +4,17 @@ use std::time::Duration;
 
 use super::super::declaration::{boolean, class, double, int, list, long, password, short, string};
 use super::super::key::keys;
-use super::super::reasons::{KERBEROS, OAUTH, PLUGIN};
+use super::super::reasons::{KERBEROS, NO_AUTHENTICATION_PLUGIN, OAUTH, PLUGIN};
 use super::super::secret::Secret;
+
+/// Kafka's own classes for `sasl.server.callback.handler.class`.
+const SERVER_CALLBACK_HANDLERS: &[&str] = &[
+    "org.apache.kafka.common.security.authenticator.SaslServerCallbackHandler",
+    "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler",
+    "org.apache.kafka.common.security.oauthbearer.secured.OAuthBearerValidatorCallbackHandler",
+    "org.apache.kafka.common.security.plain.internals.PlainServerCallbackHandler",
+    "org.apache.kafka.common.security.scram.internals.ScramServerCallbackHandler",
+];
 
 keys! { SASL_KEYS =>
     /// How long a connection stays open after a failed authentication.
@@ -166,7 +175,8 @@ keys! { SASL_KEYS =>
     /// The class that verifies OAuth tokens.
     SASL_OAUTHBEARER_JWT_VALIDATOR_CLASS: String = class("sasl.oauthbearer.jwt.validator.class")
         .default("org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator")
-        .without_effect(OAUTH);
+        .protects(NO_AUTHENTICATION_PLUGIN)
+        .built_in(&["org.apache.kafka.common.security.oauthbearer.BrokerJwtValidator"]);
     /// The scope for which this broker requests OAuth tokens.
     SASL_OAUTHBEARER_SCOPE: Option<String> = string("sasl.oauthbearer.scope");
     /// The field of an OAuth token that contains its scope.
@@ -180,7 +190,7 @@ keys! { SASL_KEYS =>
         string("sasl.oauthbearer.token.endpoint.url");
     /// The class that checks the credentials of clients.
     SASL_SERVER_CALLBACK_HANDLER_CLASS: Option<String> = class("sasl.server.callback.handler.class")
-        .without_effect(PLUGIN);
+        .protects(NO_AUTHENTICATION_PLUGIN).built_in(SERVER_CALLBACK_HANDLERS);
     /// The largest message of an authentication.
     SASL_SERVER_MAX_RECEIVE_SIZE: i32 = int("sasl.server.max.receive.size").default("524288");
 }

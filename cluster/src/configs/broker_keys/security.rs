@@ -3,7 +3,8 @@
 use super::super::declaration::{boolean, class, list, password, string};
 use super::super::key::keys;
 use super::super::reasons::{
-    JAVA_TLS, JVM, NO_POLICY, NO_QUOTAS, PLUGIN, STORE_TYPE, WITH_METADATA,
+    JAVA_TLS, NO_AUTHENTICATION_PLUGIN, NO_POLICY, NO_QUOTAS, NO_TLS_PLUGIN, STORE_TYPE,
+    WITH_METADATA,
 };
 use super::super::secret::Secret;
 
@@ -29,9 +30,9 @@ keys! { SECURITY_KEYS =>
     /// The class that determines the user of a connection.
     PRINCIPAL_BUILDER_CLASS: String = class("principal.builder.class")
         .default("org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder")
-        .per_broker().without_effect(PLUGIN);
+        .per_broker().protects(NO_AUTHENTICATION_PLUGIN);
     /// Providers of cryptography of the Java virtual machine.
-    SECURITY_PROVIDERS: Option<String> = string("security.providers").without_effect(JVM);
+    SECURITY_PROVIDERS: Option<String> = string("security.providers").protects(NO_TLS_PLUGIN);
     /// Allows another subject when a certificate is replaced.
     SSL_ALLOW_DN_CHANGES: bool = boolean("ssl.allow.dn.changes").default("false");
     /// Allows other alternative names when a certificate is replaced.
@@ -49,12 +50,13 @@ keys! { SECURITY_KEYS =>
         .default("https").per_listener();
     /// The class that makes TLS connections.
     SSL_ENGINE_FACTORY_CLASS: Option<String> = class("ssl.engine.factory.class").per_broker()
-        .without_effect(JAVA_TLS);
+        .protects(NO_TLS_PLUGIN)
+        .built_in(&["org.apache.kafka.common.security.ssl.DefaultSslEngineFactory"]);
     /// The password of the private key.
     SSL_KEY_PASSWORD: Option<Secret<String>> = password("ssl.key.password").per_listener();
     /// The algorithm of the Java key manager.
     SSL_KEYMANAGER_ALGORITHM: String = string("ssl.keymanager.algorithm").default("SunX509")
-        .per_broker().without_effect(JAVA_TLS);
+        .per_broker().protects(NO_TLS_PLUGIN).built_in(&["NewSunX509", "PKIX"]);
     /// The certificate and those that signed it, as PEM text.
     SSL_KEYSTORE_CERTIFICATE_CHAIN: Option<Secret<String>> =
         password("ssl.keystore.certificate.chain").per_listener();
@@ -75,13 +77,16 @@ keys! { SECURITY_KEYS =>
     SSL_PROTOCOL: String = string("ssl.protocol").default("TLSv1.3").per_broker()
         .without_effect(JAVA_TLS);
     /// The Java security provider for TLS.
-    SSL_PROVIDER: Option<String> = string("ssl.provider").per_broker().without_effect(JAVA_TLS);
+    SSL_PROVIDER: Option<String> = string("ssl.provider").per_broker().protects(NO_TLS_PLUGIN)
+        .built_in(&["SunJSSE"]);
     /// The random number generator of the Java virtual machine.
     SSL_SECURE_RANDOM_IMPLEMENTATION: Option<String> = string("ssl.secure.random.implementation")
-        .per_broker().without_effect(JAVA_TLS);
+        .per_broker().protects(NO_TLS_PLUGIN).built_in(&[
+            "DRBG", "NativePRNG", "NativePRNGBlocking", "NativePRNGNonBlocking", "SHA1PRNG",
+        ]);
     /// The algorithm of the Java trust manager.
     SSL_TRUSTMANAGER_ALGORITHM: String = string("ssl.trustmanager.algorithm").default("PKIX")
-        .per_broker().without_effect(JAVA_TLS);
+        .per_broker().protects(NO_TLS_PLUGIN).built_in(&["SunPKIX", "SunX509", "X.509", "X509"]);
     /// The trusted certificates, as PEM text.
     SSL_TRUSTSTORE_CERTIFICATES: Option<Secret<String>> = password("ssl.truststore.certificates")
         .per_listener();

@@ -1,0 +1,43 @@
+//! Reports errors in the command line without repeating secrets that it may contain.
+
+use clap::error::{ContextKind, ContextValue, ErrorKind};
+use milena_auth::redact;
+
+/// Commands next to which people type passwords and tokens.
+const COMMANDS_WITH_SECRETS: [&str; 5] = ["--set", "--join", "serve", "token", "user"];
+
+/// Prints the error, help or version, and ends the process.
+pub fn exit(error: &clap::Error) -> ! {
+    let arguments = std::env::args_os().map(|argument| argument.to_string_lossy().into_owned());
+    let Some(secret) = quoted_secret(error, &arguments.collect::<Vec<_>>()) else { error.exit() };
+    let message = error.render().to_string().replace(&format!("'{secret}'"), redact::HIDDEN);
+    eprint!("{}", redact::scrub(&message, secret));
+    std::process::exit(error.exit_code())
+}
+
+/// The text that an error quotes, if it may be a secret.
+fn quoted_secret<'a>(error: &'a clap::Error, arguments: &[String]) -> Option<&'a str> {
+    let context = |kind| match error.get(kind) {
+        Some(ContextValue::String(text)) => Some(text.as_str()),
+        _ => None,
+    };
+    let has_credentials = |text: &str| {
+        text.split_once(':').is_some_and(|(user, rest)| user != "User" && rest.contains('@'))
+    };
+    let is_secret = |text: &&str| redact::may_contain_secret(text) || has_credentials(text);
+    let argument = context(ContextKind::InvalidArg);
+    // A stray word is often a password, or the second half of one with a space in it.
+    let stray = match error.kind() {
+        ErrorKind::UnknownArgument => argument.filter(|word| !word.starts_with("--")),
+        _ => None,
+    };
+    let follows_secret = arguments.iter().any(|it| COMMANDS_WITH_SECRETS.contains(&it.as_str()));
+    let value = context(ContextKind::InvalidValue);
+    let is_join = argument.is_some_and(|flag| flag.starts_with("--join"));
+    let subcommand = context(ContextKind::InvalidSubcommand);
+    let follows_set = arguments.iter().any(|it| it.starts_with("--set") || it == "--join");
+    (stray.filter(|_| follows_secret))
+        .or(subcommand.filter(|_| follows_set))
+        .or(value.filter(|value| is_join && value.len() > 24))
+        .or_else(|| [value, stray, subcommand].into_iter().flatten().find(is_secret))
+}
