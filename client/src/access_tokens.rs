@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
+use std::pin::Pin;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use milena_auth::jaas::JaasConfig;
@@ -134,7 +135,12 @@ impl AccessTokens {
             TokenSource::File(path) => text::read(path)
                 .map(|text| AccessToken::new(&text, now_ms()))
                 .map_err(|error| error.to_string()),
-            TokenSource::Provider(endpoint) => endpoint.request_token().await,
+            TokenSource::Provider(endpoint) => {
+                // Boxed, or the future of every connection would contain that of an HTTP request.
+                let request: Pin<Box<dyn Future<Output = _> + Send + '_>> =
+                    Box::pin(endpoint.request_token());
+                request.await
+            }
         };
         let (token, renew_at_ms) = match (fetched, current.take()) {
             (Ok(token), _) => {

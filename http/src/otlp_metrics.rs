@@ -1,46 +1,39 @@
-//! Sends the metrics of `/metrics` to a collector of OpenTelemetry once a minute.
+//! Sends the metrics of `/metrics` to an OpenTelemetry collector at a regular interval.
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use milena_broker::broker::Broker;
-use milena_broker::limits::log_suppressor::LogSuppressor;
 use milena_broker::system::blocking;
-use milena_broker::telemetry::otlp::endpoint::{CollectorEndpoint, attribute, resource};
+use milena_broker::telemetry::otlp::attribute::attribute;
 use milena_broker::telemetry::scrape::ExpositionFormat;
 use milena_broker::telemetry::state::NodeState;
-use milena_cluster::configs::broker_keys;
 use serde_json::{Value, json};
+use tokio::time::MissedTickBehavior;
 
 use crate::state;
 
-/// The time between two messages.
-const INTERVAL: Duration = Duration::from_secs(60);
 /// Sums that grow from the start of the process on.
 const CUMULATIVE: i32 = 2;
 
 /// Sends the metrics until the runtime ends, if there is a collector.
 pub async fn export(broker: Arc<Broker>) {
-    let endpoint = broker.config.get(broker_keys::MILENA_OTLP_ENDPOINT);
-    let Some(endpoint) = endpoint.and_then(|url| CollectorEndpoint::read(&url).ok()) else {
-        return;
-    };
-    let mut failures = LogSuppressor::default();
+    let settings = &broker.config.otlp;
+    let Some(exporter) = &settings.metrics else { return };
+    let mut interval = tokio::time::interval(settings.metric_interval);
+    interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
+        interval.tick().await;
         // The metrics of clients go there as the clients send them.
         let state = NodeState { client_series: 0, ..state::of_node(&broker, None).await };
-        let (metrics, sender) =
-            (broker.metrics.clone(), resource(&broker.cluster_id, broker.node_id.0));
-        let made = blocking::spawn(move || {
-            message(&metrics.encode(state, ExpositionFormat::Text), &sender)
+        let metrics = broker.metrics.clone();
+        let resource = settings.resource(&broker.cluster_id, broker.node_id.0);
+        let request = blocking::spawn(move || {
+            message(&metrics.encode(state, ExpositionFormat::Text), &resource)
         });
-        if let Ok(message) = made.await
-            && let Err(why) = endpoint.send("v1/metrics", &message).await
-            && failures.is_news()
-        {
-            tracing::warn!(why, "metrics are not exported");
+        if let Ok(request) = request.await {
+            exporter.export(request).await;
         }
-        tokio::time::sleep(INTERVAL).await;
     }
 }
 

@@ -18,7 +18,6 @@ use crate::drivers::active_controller::ActiveController;
 use crate::limits::log_suppressor::LogSuppressor;
 use crate::peers::{BrokerConnector, PeerPurpose};
 use crate::telemetry::client_metrics::PushedMetrics;
-use crate::telemetry::otlp::endpoint::CollectorEndpoint;
 
 /// The most bytes that leave together.
 const MAX_BATCH_BYTES: usize = 1 << 20;
@@ -31,23 +30,16 @@ const DELIVERY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Sends metrics until the runtime ends, if there is a collector.
 pub async fn send_to_collector(broker: Arc<Broker>) {
-    let endpoint = broker.config.get(broker_keys::MILENA_OTLP_ENDPOINT);
-    let Some(endpoint) = endpoint.and_then(|url| CollectorEndpoint::read(&url).ok()) else {
-        return;
-    };
+    let Some(exporter) = &broker.config.otlp.metrics else { return };
     let outbox = &broker.metrics.observed.clients.for_collector;
     outbox.open();
-    let mut failures = LogSuppressor::default();
     loop {
         let batch = outbox.take(MAX_BATCH_BYTES).await;
         // In Protobuf, messages behind each other are one message.
         let message: Vec<u8> = batch.iter().flat_map(|one| &one.data).copied().collect();
         let is_full = message.len() > MAX_BATCH_BYTES / 2;
-        if let Err(why) = endpoint.send_metrics(message).await {
+        if !exporter.export_protobuf(message).await {
             outbox.lose(batch.len());
-            if failures.is_news() {
-                tracing::warn!(why, "metrics of clients are not exported");
-            }
         }
         if !is_full {
             sleep(PAUSE).await;

@@ -222,6 +222,11 @@ pub enum ConfigWarning {
         /// The file.
         path: PathBuf,
     },
+    /// An `OTEL_*` variable that is ignored.
+    Variable {
+        /// Which one, and why.
+        message: String,
+    },
     /// Keys of Kafka that were set and have no effect in Milena.
     WithoutEffect {
         /// The keys.
@@ -258,7 +263,10 @@ impl ConfigWarning {
             Self::Removed { key, source } => {
                 tracing::warn!(key, %source, "configuration key was removed in Kafka 4, ignored");
             }
-            Self::NothingSet { .. } | Self::NotASetting { .. } | Self::Weak { .. } => {
+            Self::NothingSet { .. }
+            | Self::NotASetting { .. }
+            | Self::Weak { .. }
+            | Self::Variable { .. } => {
                 tracing::warn!("{self}");
             }
             Self::WithoutEffect { .. } => tracing::info!("{self}"),
@@ -290,6 +298,7 @@ impl fmt::Display for ConfigWarning {
             Self::NothingSet { path } => {
                 write!(f, "the configuration file {} sets nothing", path.display())
             }
+            Self::Variable { message } => f.write_str(message),
             Self::WithoutEffect { keys } => write!(
                 f,
                 "these configuration keys have no effect here: {}; `milena config explain KEY` \

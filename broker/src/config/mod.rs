@@ -14,6 +14,7 @@ mod listener_security;
 mod listeners;
 mod listening;
 mod load;
+mod otlp;
 mod peer_security;
 mod protection;
 mod providers;

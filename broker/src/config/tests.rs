@@ -289,7 +289,7 @@ fn contradictions_and_missing_protection_are_refused() {
         ("super.users=admin", "write User:name"),
         ("create.topic.policy.class.name=a.b.Policy", "leave the key out"),
         ("milena.audit.topic=a b", "Topic name is invalid"),
-        ("milena.otlp.endpoint=https://a", "http://HOST:PORT of a collector"),
+        ("milena.otlp.endpoint=a:4318", "https://HOST:PORT of a collector"),
         ("milena.audit.topic=__consumer_offsets", "a topic of its own"),
         ("ssl.client.auth=required", "no listener uses TLS"),
         ("connections.max.reauth.ms=1000", "no listener uses SASL"),

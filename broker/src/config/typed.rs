@@ -29,7 +29,7 @@ use super::secure::{NODE_LISTENER, SecureFiles};
 use super::settings::{ExplicitSettings, Setting, SettingSource, SettingValue, value_in};
 use super::sources::ConfigSources;
 use crate::security::Principal;
-use crate::telemetry::otlp::endpoint::CollectorEndpoint;
+use crate::telemetry::otlp::settings::OtlpSettings;
 
 /// The roles of a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -103,6 +103,8 @@ pub struct Config {
     /// Whether consumers read from replicas in their rack, as `replica.selector.class` says
     /// (KIP-392).
     pub is_read_by_rack: bool,
+    /// The export of traces and metrics to an OpenTelemetry collector.
+    pub otlp: OtlpSettings,
 
     settings: ExplicitSettings,
     static_values: StaticValues,
@@ -213,6 +215,8 @@ impl Config {
         self.static_values = static_values(&settings);
         self.settings = settings;
         self.warnings = warnings;
+        let ignored = self.otlp.warnings.iter().cloned();
+        self.warnings.extend(ignored.map(|message| ConfigWarning::Variable { message }));
     }
 
     /// Reads the settings with a structure of their own. `reading` collects the errors.
@@ -247,7 +251,7 @@ impl Config {
         config.read_http(reading);
         config.reserve_node_principals();
         config.check_cordoned(reading);
-        check_collector(reading);
+        config.otlp = super::otlp::read(reading, sources);
         config
     }
 
@@ -286,13 +290,6 @@ pub(super) fn static_values(settings: &ExplicitSettings) -> StaticValues {
         }
     }
     values
-}
-
-fn check_collector(reading: &mut ConfigReader<'_>) {
-    let endpoint = reading.get(broker_keys::MILENA_OTLP_ENDPOINT);
-    if let Some(Err(legal)) = endpoint.map(|url| CollectorEndpoint::read(&url)) {
-        reading.refuse("milena.otlp.endpoint", legal.to_owned());
-    }
 }
 
 fn cluster_id(reading: &mut ConfigReader<'_>) -> Option<String> {

@@ -9,9 +9,9 @@ use milena_cluster::wire::WireContext;
 
 use super::resources::NodeResources;
 use crate::background::{share_states, txn_markers};
-use crate::broker::{Broker, Subsystems};
 use crate::broker::advertised_endpoints::AdvertisedEndpoints;
 use crate::broker::readiness::Readiness;
+use crate::broker::{Broker, Subsystems};
 use crate::config::Config;
 use crate::drivers::active_controller::ActiveController;
 use crate::drivers::controller::ControllerHandle;
@@ -37,7 +37,6 @@ use crate::share::sessions::ShareSessions;
 use crate::system::clock::{SteadyClock, WallClock};
 use crate::system::named_task::TaskBoard;
 use crate::telemetry::metrics::Metrics;
-use crate::telemetry::otlp::endpoint::CollectorEndpoint;
 use crate::traffic::clients::ClientRegistry;
 use crate::traffic::recorder::FlightRecorder;
 use crate::traffic::tracer::Tracer;
@@ -152,12 +151,9 @@ pub(super) fn new_broker(
     })
 }
 
-/// Records spans for the collector of the configuration, which was checked before.
+/// The tracer, if traces are exported.
 fn tracer(config: &Config) -> Option<Arc<Tracer>> {
-    let endpoint = config.get(broker_keys::MILENA_OTLP_ENDPOINT)?;
-    let endpoint = CollectorEndpoint::read(&endpoint).ok()?;
-    let ratio = config.get(broker_keys::MILENA_TRACES_SAMPLE_RATIO);
-    Some(Arc::new(Tracer::new(endpoint, ratio)))
+    Some(Arc::new(Tracer::new(config.otlp.traces.clone()?, config.otlp.sampling)))
 }
 
 fn record_validation(config: &Config) -> milena_storage::RecordValidation {

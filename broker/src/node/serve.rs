@@ -113,10 +113,8 @@ impl Node {
         broker.tasks.spawn("scrubber", scrubber::scrub_logs(broker.clone()));
         stall_watch::start(broker.clone());
         if let Some(tracer) = broker.tracer.clone() {
-            let broker = broker.clone();
-            tokio::spawn(async move {
-                tracer.export(&broker.cluster_id, broker.node_id.0).await;
-            });
+            let resource = broker.config.otlp.resource(&broker.cluster_id, broker.node_id.0);
+            tokio::spawn(tracer.export(resource));
         }
         if !self.is_new {
             banner.start = StartupMode::Recovered {

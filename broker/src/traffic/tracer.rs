@@ -2,7 +2,6 @@
 //! comparison.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use milena_protocol::api::ApiKey;
@@ -12,12 +11,13 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
-use crate::limits::log_suppressor::LogSuppressor;
 use crate::metadata::MetadataCache;
 use crate::request::RequestContext;
-use crate::telemetry::otlp::endpoint::{CollectorEndpoint, attribute, number, resource};
+use crate::telemetry::otlp::attribute::{attribute, number};
+use crate::telemetry::otlp::exporter::OtlpExporter;
+use crate::telemetry::otlp::sampler::{Sampler, Sampling};
 use crate::telemetry::otlp::span::{Delivery, FinishedSpan, MAX_MESSAGES, OpenSpan, SpanKind};
-use crate::telemetry::otlp::trace_parent::{MAX_PARENTS, SpanId, recorded_parents};
+use crate::telemetry::otlp::trace_parent::{MAX_PARENTS, SpanId, trace_parents};
 use crate::telemetry::stages;
 
 /// Spans that wait for the collector. Further ones are dropped.
@@ -30,12 +30,10 @@ const COLLECT_FOR: Duration = Duration::from_secs(1);
 /// Records spans of a part of the requests.
 #[derive(Debug)]
 pub struct Tracer {
-    /// One request in so many gets a span; 0 for none but those of a recorded trace.
-    period: u64,
-    seen: AtomicU64,
+    sampler: Sampler,
     queue: mpsc::Sender<FinishedSpan>,
     finished: Mutex<Option<mpsc::Receiver<FinishedSpan>>>,
-    endpoint: CollectorEndpoint,
+    exporter: Arc<OtlpExporter>,
 }
 
 /// When the stages of a fetch began and ended. Only its records show whether it gets a span, so the
@@ -67,37 +65,32 @@ impl FetchTimes {
 }
 
 impl Tracer {
-    /// A tracer for a part of the requests, from 0 to 1.
+    /// A tracer whose spans [`Tracer::export`] sends to `exporter`.
     #[must_use]
-    pub fn new(endpoint: CollectorEndpoint, ratio: f64) -> Self {
+    pub fn new(exporter: Arc<OtlpExporter>, sampling: Sampling) -> Self {
         let (queue, finished) = mpsc::channel(MAX_WAITING);
-        let period = if ratio > 0.0 { (1.0 / ratio).round().max(1.0) as u64 } else { 0 };
         let finished = Mutex::new(Some(finished));
-        Self { period, seen: AtomicU64::new(0), queue, finished, endpoint }
+        Self { sampler: Sampler::new(sampling), queue, finished, exporter }
     }
 
-    fn is_sampled(&self) -> bool {
-        self.period > 0 && self.seen.fetch_add(1, Ordering::Relaxed).is_multiple_of(self.period)
-    }
-
-    /// Begins the span of work that no request waits for, if it is one of the part.
+    /// Begins the span of work that no request waits for, if it is sampled.
     pub fn begin(&self, kind: SpanKind, name: impl FnOnce() -> String) -> Option<OpenSpan> {
         let begin = || OpenSpan::begin(name(), kind, None, Instant::now(), self.queue.clone());
-        self.is_sampled().then(begin)
+        self.sampler.starts_trace().then(begin)
     }
 
-    /// Begins the span of a request that is about to be handled, if it is one of the part. Produces
+    /// Begins the span of a request that is about to be handled, if it is sampled. Produces
     /// and fetches are not: their records may name a trace. What another node has forwarded belongs
     /// to the span of the forwarded request.
     pub fn request(&self, context: &RequestContext) -> Option<OpenSpan> {
         let has_records = matches!(context.api, ApiKey::Produce | ApiKey::Fetch);
-        if has_records || stages::is_recorded() || !self.is_sampled() {
+        if has_records || stages::is_recorded() || !self.sampler.starts_trace() {
             return None;
         }
         Some(self.span_of(context, format!("{:?}", context.api), None))
     }
 
-    /// Begins the span of a produce, if its producer's trace is recorded or it is one of the part.
+    /// Begins the span of a produce, if its producer's trace is recorded or it is sampled.
     pub fn produce(
         &self,
         context: &RequestContext,
@@ -106,8 +99,13 @@ impl Tracer {
     ) -> Option<OpenSpan> {
         let topic = request.topic_data.first();
         let records = topic.and_then(|topic| topic.partition_data.first()?.records.as_ref());
-        let parent = records.and_then(|records| recorded_parents(&records.0).next());
-        if parent.is_none() && !self.is_sampled() {
+        let mut has_parent = false;
+        let parent = records.and_then(|records| {
+            let mut parents = trace_parents(&records.0).inspect(|_| has_parent = true);
+            parents.find(|parent| self.sampler.joins(parent)).map(|parent| parent.id)
+        });
+        let may_start_trace = !has_parent || self.sampler.ignores_other_parents();
+        if parent.is_none() && !(may_start_trace && self.sampler.starts_trace()) {
             return None;
         }
         // From version 13 on, the request has only the topic's id.
@@ -122,7 +120,7 @@ impl Tracer {
     }
 
     /// The span of a fetch that has read what it answers, if some of that is of a recorded trace or
-    /// the fetch is one of the part. `read` has the records of each partition with its topic.
+    /// the fetch is sampled. `read` has the records of each partition with its topic.
     pub fn fetch<'a>(
         &self,
         context: &RequestContext,
@@ -130,10 +128,10 @@ impl Tracer {
         follower: Option<NodeId>,
         read: impl Iterator<Item = (&'a str, &'a [u8])>,
     ) -> Option<OpenSpan> {
-        let is_sampled = self.is_sampled();
+        let is_sampled = self.sampler.starts_trace();
         let (topic, producers) = match follower {
             Some(_) => Default::default(),
-            None => recorded_producers(read),
+            None => sampled_producers(&self.sampler, read),
         };
         if !is_sampled && producers.is_empty() {
             return None;
@@ -166,9 +164,8 @@ impl Tracer {
     }
 
     /// Sends spans to the collector until the runtime ends.
-    pub async fn export(self: Arc<Self>, cluster_id: &str, node: i32) {
+    pub async fn export(self: Arc<Self>, resource: Value) {
         let Some(mut finished) = self.finished.lock().take() else { return };
-        let mut failures = LogSuppressor::default();
         let mut spans: Vec<Value> = Vec::new();
         while let Some(first) = finished.recv().await {
             spans.extend(first.to_messages());
@@ -181,29 +178,27 @@ impl Tracer {
                 spans.extend(span.to_messages());
             }
             let message = json!({ "resourceSpans": [{
-                "resource": resource(cluster_id, node),
+                "resource": resource,
                 "scopeSpans": [{
                     "scope": { "name": "milena" },
                     "spans": std::mem::take(&mut spans),
                 }],
             }] });
-            if let Err(why) = self.endpoint.send("v1/traces", &message).await
-                && failures.is_news()
-            {
-                tracing::warn!(why, "traces are lost");
-            }
+            self.exporter.export(message).await;
         }
     }
 }
 
-/// The spans that produced the first records of an answer, if their traces are recorded, and the
+/// The spans that produced the first records of a response, if their traces are sampled, and the
 /// topic of the first one.
-fn recorded_producers<'a>(
+fn sampled_producers<'a>(
+    sampler: &Sampler,
     read: impl Iterator<Item = (&'a str, &'a [u8])>,
 ) -> (&'a str, Vec<SpanId>) {
     let mut found = ("", Vec::new());
     for (topic, records) in read.filter(|(_, records)| !records.is_empty()).take(MAX_PARENTS) {
-        for producer in recorded_parents(records) {
+        let parents = trace_parents(records).filter(|parent| sampler.joins(parent));
+        for producer in parents.map(|parent| parent.id) {
             if found.1.is_empty() {
                 found.0 = topic;
             }

@@ -1,6 +1,14 @@
-//! Traces and metrics for a collector of OpenTelemetry: OTLP over HTTP, as JSON
+//! Exports traces and metrics to an OpenTelemetry collector by OTLP over HTTP
 //! (<https://opentelemetry.io/docs/specs/otlp/>).
+//!
+//! Messages are built in OTLP's JSON form, and converted if the protocol is Protobuf.
 
-pub mod endpoint;
+pub mod attribute;
+mod environment;
+pub mod exporter;
+mod protobuf;
+mod response;
+pub mod sampler;
+pub mod settings;
 pub mod span;
 pub mod trace_parent;

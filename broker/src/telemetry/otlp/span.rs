@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
-use super::endpoint::attribute;
+use super::attribute::attribute;
 use super::trace_parent::{MAX_PARENTS, SpanId};
 use crate::system::entropy::new_uuid;
 

@@ -21,6 +21,15 @@ pub struct SpanId {
     pub span: u64,
 }
 
+/// The span that produced a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TraceParent {
+    /// The span.
+    pub id: SpanId,
+    /// Whether the producer has sampled the trace.
+    pub is_recorded: bool,
+}
+
 impl SpanId {
     /// Another span of the same trace.
     #[must_use]
@@ -41,9 +50,9 @@ impl SpanId {
     }
 }
 
-/// The spans that sent the first records of a batch, of traces that are recorded. A compressed
-/// batch names none: it would have to be unpacked.
-pub fn recorded_parents(bytes: &[u8]) -> impl Iterator<Item = SpanId> + '_ {
+/// The spans that sent the first records of a batch. A compressed batch names none: it would have
+/// to be decompressed.
+pub fn trace_parents(bytes: &[u8]) -> impl Iterator<Item = TraceParent> + '_ {
     let batch = Batch::parse(bytes).ok().map(|(batch, _)| batch);
     let batch = batch.filter(|batch| {
         let attributes = batch.attributes();
@@ -58,8 +67,8 @@ pub fn recorded_parents(bytes: &[u8]) -> impl Iterator<Item = SpanId> + '_ {
     })
 }
 
-/// Reads `00-TRACE-SPAN-FLAGS`. None if it is malformed, or the trace is not recorded.
-fn read(value: &[u8]) -> Option<SpanId> {
+/// Reads `00-TRACE-SPAN-FLAGS`. None if it is malformed.
+fn read(value: &[u8]) -> Option<TraceParent> {
     let text = std::str::from_utf8(value).ok()?;
     let mut parts = text.split('-');
     let mut part = |length: usize| {
@@ -72,7 +81,7 @@ fn read(value: &[u8]) -> Option<SpanId> {
         span: u64::from_str_radix(span, 16).ok()?,
     };
     let is_recorded = u8::from_str_radix(flags, 16).ok()? & 1 == 1;
-    (version != "ff" && id.trace != 0 && id.span != 0 && is_recorded).then_some(id)
+    (version != "ff" && id.trace != 0 && id.span != 0).then_some(TraceParent { id, is_recorded })
 }
 
 #[cfg(test)]
@@ -97,7 +106,9 @@ mod tests {
     #[test]
     fn the_producers_span_is_found_in_the_first_records() {
         let found = |compression, headers: &[Option<&str>]| {
-            recorded_parents(&batch(compression, headers)).collect::<Vec<_>>()
+            let batch = batch(compression, headers);
+            let recorded = trace_parents(&batch).filter(|parent| parent.is_recorded);
+            recorded.map(|parent| parent.id).collect::<Vec<_>>()
         };
         let expected =
             SpanId { trace: 0x4bf9_2f35_77b3_4da6_a3ce_929d_0e0e_4736, span: 0xf0_67aa_0ba9_02b7 };
@@ -109,6 +120,6 @@ mod tests {
         for wrong in ["", "00-xyz", "00-+1-2-01", &not_recorded, &no_span] {
             assert_eq!(found(Compression::None, &[Some(wrong), None]), [], "{wrong}");
         }
-        assert_eq!(recorded_parents(b"no batch").count(), 0);
+        assert_eq!(trace_parents(b"no batch").count(), 0);
     }
 }

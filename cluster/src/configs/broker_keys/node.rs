@@ -43,8 +43,8 @@ keys! { NODE_KEYS =>
     /// leads to several nodes: behind a balancer or a forwarded port.
     MILENA_CLUSTER_CHECK_ENABLE: bool = boolean("milena.cluster.check.enable").default("true")
         .unlisted();
-    /// A collector of OpenTelemetry, as http://HOST:4318. It gets the metrics once a minute, and
-    /// the traces.
+    /// The OpenTelemetry collector that receives metrics and traces, as http://HOST:4318 or
+    /// https://HOST:4318. Takes precedence over OTEL_EXPORTER_OTLP_ENDPOINT.
     MILENA_OTLP_ENDPOINT: Option<String> = string("milena.otlp.endpoint").unlisted();
     /// How far a client's batch is checked before it is stored: every record in it (records), or
     /// its header and checksum (batch).
@@ -54,8 +54,9 @@ keys! { NODE_KEYS =>
     /// deletes it, as Kafka does.
     MILENA_SHARE_GROUP_RETENTION_MS: i64 = long("milena.share.group.retention.ms").default("-1")
         .at_least(-1).unlisted();
-    /// The part of all requests that get a trace, from 0 to 1. Records with the header traceparent
-    /// of a recorded trace are always traced. Needs milena.otlp.endpoint.
+    /// The fraction of requests that are traced, from 0 to 1. Records with the traceparent header
+    /// of a sampled trace are always traced. Needs a collector, and takes precedence over
+    /// OTEL_TRACES_SAMPLER.
     MILENA_TRACES_SAMPLE_RATIO: f64 = double("milena.traces.sample.ratio").default("0")
         .fraction(0.0, 1.0).unlisted();
     /// The id of this node, unique among brokers and controllers.
