@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
-use std::path::Path;
+use std::path::PathBuf;
 use std::sync::Arc;
 
+use milena_auth::redact;
 use milena_auth::tls::{
-    CertificateStore, ClientTls, HostCheck, Identity, KeyStoreFile, LiveIdentity, StorePasswords,
-    TlsError, TlsVersions, client_config,
+    CertificateStore, HostCheck, Identity, KeyStoreFile, LiveIdentity, LiveTruststore,
+    StorePasswords, TlsError, TlsVersions, TruststoreFiles, live_client_config,
 };
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::ClientConfig;
@@ -23,6 +24,7 @@ use crate::tcp::TcpStream;
 pub struct Security {
     tls: Option<Arc<ClientConfig>>,
     identity: Option<Arc<LiveIdentity>>,
+    truststore: Option<Arc<LiveTruststore>>,
     login: Option<Arc<Login>>,
 }
 
@@ -50,7 +52,8 @@ impl std::error::Error for SecurityError {}
 
 impl Security {
     /// Reads `security.protocol`, `ssl.*` and `sasl.*` as Kafka's clients do. Other keys are left
-    /// to others. Stores are PEM; files are read here, once.
+    /// to others. Stores are PEM, PKCS12 or JKS; `milena.ssl.crl.location` names a file with
+    /// revocation lists. Files are read here, once.
     ///
     /// # Errors
     /// When a value is not valid, or a file cannot be used.
@@ -69,7 +72,7 @@ impl Security {
                 )));
             }
         };
-        let (tls, identity) = if is_encrypted { properties.tls()? } else { (None, None) };
+        let tls = if is_encrypted { properties.tls()? } else { Self::default() };
         let login = if has_login {
             {
                 let login = Login::from_properties(properties.0).map_err(SecurityError)?;
@@ -78,13 +81,19 @@ impl Security {
         } else {
             None
         };
-        Ok(Self { tls, identity, login })
+        Ok(Self { login, ..tls })
     }
 
     /// The client's own key and certificate, which can be replaced while connections are made.
     #[must_use]
     pub fn identity(&self) -> Option<&Arc<LiveIdentity>> {
         self.identity.as_ref()
+    }
+
+    /// The trusted CAs and their revocation lists, which can be replaced or reloaded too.
+    #[must_use]
+    pub fn truststore(&self) -> Option<&Arc<LiveTruststore>> {
+        self.truststore.as_ref()
     }
 
     /// Encrypts a new connection to `HOST:PORT`, if that is wanted.
@@ -121,9 +130,6 @@ impl Security {
     }
 }
 
-/// What a client's side of TLS needs, and its own key and certificate.
-type TlsParts = (Option<Arc<ClientConfig>>, Option<Arc<LiveIdentity>>);
-
 struct Properties<'a>(&'a BTreeMap<String, String>);
 
 impl Properties<'_> {
@@ -137,11 +143,18 @@ impl Properties<'_> {
             return Ok(Some(text.as_bytes().to_vec()));
         }
         let Some(path) = self.get(location) else { return Ok(None) };
-        let read = std::fs::read(Path::new(path));
-        read.map(Some).map_err(|error| SecurityError(format!("{location}={path}: {error}")))
+        milena_auth::text::read_bytes(path).map(Some).map_err(|error| {
+            let path = if redact::may_contain_secret(path) { redact::HIDDEN } else { path };
+            SecurityError(format!("{location}={path}: {error}"))
+        })
     }
 
-    fn tls(&self) -> Result<TlsParts, SecurityError> {
+    /// The file of a store, unless its text is inline.
+    fn file(&self, inline: &str, location: &str) -> Option<PathBuf> {
+        self.get(location).filter(|_| self.get(inline).is_none()).map(PathBuf::from)
+    }
+
+    fn tls(&self) -> Result<Security, SecurityError> {
         let wrong = |key: &str, error: &dyn fmt::Display| SecurityError(format!("{key}: {error}"));
         let trusted = self.store("ssl.truststore.certificates", "ssl.truststore.location")?;
         let authorities = trusted
@@ -181,26 +194,28 @@ impl Properties<'_> {
                 "ssl.enabled.protocols={protocols} leaves none that is served: TLSv1.2, TLSv1.3"
             ))
         })?;
-        let settings = ClientTls {
-            authorities: authorities.map_err(|error| wrong("ssl.truststore", &error))?,
-            identity,
-            host_check,
-            versions,
+        let authorities = authorities.map_err(|error| wrong("ssl.truststore", &error))?;
+        let owned = |key: &str| self.get(key).map(str::to_owned);
+        let files = TruststoreFiles {
+            truststore: self.file("ssl.truststore.certificates", "ssl.truststore.location"),
+            password: owned("ssl.truststore.password"),
+            crl: self.get("milena.ssl.crl.location").map(PathBuf::from),
         };
         let failed = |error: TlsError| SecurityError(error.to_string());
-        let mut config = Arc::unwrap_or_clone(client_config(&settings).map_err(failed)?);
-        let Some(identity) = settings.identity else { return Ok((Some(Arc::new(config)), None)) };
-        let inline = self.get("ssl.keystore.key");
-        let file = self.get("ssl.keystore.location").filter(|_| inline.is_none());
-        let file = file.map(|path| KeyStoreFile {
-            path: path.into(),
-            store_password: self.get("ssl.keystore.password").map(str::to_owned),
-            key_password: self.get("ssl.key.password").map(str::to_owned),
-            trusted: settings.authorities.clone(),
-        });
-        let identity = LiveIdentity::new(identity, file).map_err(failed)?;
-        config.client_auth_cert_resolver = identity.clone();
-        Ok((Some(Arc::new(config)), Some(identity)))
+        let truststore = LiveTruststore::new(authorities.as_ref(), files).map_err(failed)?;
+        let file =
+            self.file("ssl.keystore.key", "ssl.keystore.location").map(|path| KeyStoreFile {
+                path,
+                store_password: owned("ssl.keystore.password"),
+                key_password: owned("ssl.key.password"),
+                trusted: None,
+            });
+        let configured = authorities.map(|_| truststore.clone());
+        let identity = identity.map(|one| LiveIdentity::with_truststore(one, file, configured));
+        let identity = identity.transpose().map_err(|error| wrong("ssl.keystore", &error))?;
+        let config = live_client_config(identity.clone(), truststore.clone(), host_check, versions);
+        let tls = Some(config.map_err(failed)?);
+        Ok(Security { tls, identity, truststore: Some(truststore), ..Security::default() })
     }
 }
 

@@ -1,55 +1,60 @@
-//! The fields of a certificate (RFC 5280) that key stores, principals and renewals need.
+//! Parses certificates with OpenSSL.
 
-use super::der::{DerValue, DerValues, OBJECT_IDENTIFIER, OCTET_STRING, SEQUENCE};
+use std::cell::RefCell;
+use std::net::IpAddr;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// 2.5.29.17, the extension with further names of the owner.
-const SUBJECT_ALTERNATIVE_NAMES: &[u8] = &[0x55, 0x1D, 17];
+use openssl::asn1::{Asn1Time, Asn1TimeRef};
+use openssl::x509::{GeneralNameRef, X509, X509Ref};
 
-/// Some fields of a certificate, as they are encoded.
-pub(super) struct CertificateFields<'a> {
-    /// The name of the authority that signed the certificate.
-    pub issuer: &'a [u8],
-    /// Its first and its last moment.
-    pub validity: DerValue<'a>,
-    /// The name of the owner.
-    pub subject: DerValue<'a>,
-    /// The bits of the public key.
-    pub public_key: &'a [u8],
-    extensions: DerValues<'a>,
+/// The most certificates that a peer may send, as in Java.
+pub(super) const MAX_CHAIN_LENGTH: usize = 10;
+
+/// Enough for the chain of one handshake.
+const CACHED_CERTIFICATES: usize = 4;
+
+thread_local! {
+    /// What [`parse_cached`] has parsed last, the newest first.
+    static RECENT: RefCell<Vec<(Vec<u8>, X509)>> = const { RefCell::new(Vec::new()) };
 }
 
-impl<'a> CertificateFields<'a> {
-    /// Reads a certificate; `None` if it is malformed.
-    pub fn read(certificate: &'a [u8]) -> Option<Self> {
-        let certificate = DerValues(certificate).read(SEQUENCE)?;
-        let mut fields = certificate.values().read(SEQUENCE)?.values();
-        // The version may be missing. Serial number and algorithm follow.
-        let first = fields.next()?;
-        let issuer = fields.nth(if first.tag == 0xA0 { 2 } else { 1 })?;
-        let validity = fields.next()?;
-        let subject = fields.next()?;
-        let public_key = fields.next()?.values().nth(1)?.content.get(1..)?;
-        let extensions = fields.find(|field| field.tag == 0xA3);
-        let extensions = extensions.and_then(|field| field.values().read(SEQUENCE));
-        Some(Self {
-            issuer: issuer.whole,
-            validity,
-            subject,
-            public_key,
-            extensions: extensions.map_or(DerValues(&[]), DerValue::values),
-        })
-    }
+/// Parses a certificate; `None` if it is malformed or followed by other bytes.
+pub(super) fn parse(der: &[u8]) -> Option<X509> {
+    X509::from_der(der).ok().filter(|parsed| parsed.to_der().is_ok_and(|encoded| encoded == der))
+}
 
-    /// The alternative names of the owner, as they are encoded: host names and addresses above all.
-    pub fn alternative_names(&self) -> DerValues<'a> {
-        let names = self.extensions.into_iter().find_map(|extension| {
-            let mut fields = extension.values();
-            let kind = fields.read(OBJECT_IDENTIFIER)?;
-            // A flag may be between the two.
-            let value = fields.find(|field| field.tag == OCTET_STRING)?;
-            let is_wanted = kind.content == SUBJECT_ALTERNATIVE_NAMES;
-            is_wanted.then(|| value.values().read(SEQUENCE)).flatten()
-        });
-        names.map_or(DerValues(&[]), DerValue::values)
-    }
+/// Like [`parse`], for the certificates of peers. A handshake needs them several times, and parsing
+/// costs OpenSSL 3.0 more than verifying a signature.
+pub(super) fn parse_cached(der: &[u8]) -> Option<X509> {
+    RECENT.with_borrow_mut(|recent| {
+        let entry = match recent.iter().position(|(known, _)| known == der) {
+            Some(index) => recent.remove(index),
+            None => (der.to_vec(), parse(der)?),
+        };
+        let parsed = entry.1.clone();
+        recent.truncate(CACHED_CERTIFICATES - 1);
+        recent.insert(0, entry);
+        Some(parsed)
+    })
+}
+
+/// The subject alternative names that are host names, addresses, URIs or email addresses.
+pub(super) fn alternative_names(certificate: &X509Ref) -> Vec<String> {
+    let text = |name: &GeneralNameRef| match name.ipaddress() {
+        Some(address) => {
+            let v4 = <[u8; 4]>::try_from(address).map(IpAddr::from);
+            let address = v4.or_else(|_| <[u8; 16]>::try_from(address).map(IpAddr::from));
+            address.ok().map(|address| address.to_string())
+        }
+        None => name.dnsname().or(name.uri()).or(name.email()).map(str::to_owned),
+    };
+    let names = certificate.subject_alt_names();
+    names.map(|names| names.iter().filter_map(text).collect()).unwrap_or_default()
+}
+
+/// Converts a time. Times before 1970 become the start of that year.
+pub(super) fn system_time(time: &Asn1TimeRef) -> Option<SystemTime> {
+    let since_epoch = Asn1Time::from_unix(0).ok()?.diff(time).ok()?;
+    let seconds = i64::from(since_epoch.days) * 24 * 3600 + i64::from(since_epoch.secs);
+    UNIX_EPOCH.checked_add(Duration::from_secs(seconds.try_into().unwrap_or_default()))
 }

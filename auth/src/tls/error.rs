@@ -1,33 +1,36 @@
-//! Why a configuration of TLS cannot be made.
+//! Why TLS cannot be configured, or a changed file is not used.
 
 use std::fmt;
+use std::path::{Path, PathBuf};
 
-/// Why a TLS configuration cannot be made.
+/// Why a TLS configuration cannot be built.
 #[derive(Debug)]
 pub enum TlsError {
-    /// The key and its certificate do not fit together or cannot be used.
+    /// The key and its certificate do not match or cannot be used.
     Rustls(rustls::Error),
-    /// Client certificates are requested, but there is no trust store to check them.
+    /// Client certificates are requested, but there is no truststore to verify them.
     NoAuthorities,
-    /// There is no trust store, and the system has none either.
+    /// There is no truststore, and the system has none either.
     NoSystemAuthorities,
-    /// The certificates of the trust store cannot be used.
+    /// The certificates or revocation lists of the truststore cannot be used.
     Verifier(String),
 }
 
 impl fmt::Display for TlsError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::Rustls(rustls::Error::General(reason)) => f.write_str(reason),
             Self::Rustls(error) => write!(f, "key and certificate cannot be used: {error}"),
             Self::NoAuthorities => f.write_str(
-                "client certificates are requested, but there is no trust store to check them: set \
-                 ssl.truststore.location or ssl.truststore.certificates",
+                "client certificates are requested, but there is no truststore to verify them: \
+                 set ssl.truststore.location or ssl.truststore.certificates",
             ),
             Self::NoSystemAuthorities => f.write_str(
-                "this system has no certificates of authorities (package ca-certificates): set \
-                 ssl.truststore.location or ssl.truststore.certificates",
+                "no CA certificates were found on this system (package ca-certificates, or \
+                 SSL_CERT_FILE and SSL_CERT_DIR if they are set): set ssl.truststore.location or \
+                 ssl.truststore.certificates",
             ),
-            Self::Verifier(why) => write!(f, "the trust store cannot be used: {why}"),
+            Self::Verifier(reason) => write!(f, "the truststore cannot be used: {reason}"),
         }
     }
 }
@@ -37,5 +40,19 @@ impl std::error::Error for TlsError {}
 impl From<rustls::Error> for TlsError {
     fn from(error: rustls::Error) -> Self {
         Self::Rustls(error)
+    }
+}
+
+/// Why the content of a changed file is not used.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}: {reason}", file.display())]
+pub struct ReloadError {
+    file: PathBuf,
+    reason: String,
+}
+
+impl ReloadError {
+    pub(super) fn new(file: &Path, reason: &dyn fmt::Display) -> Self {
+        Self { file: file.to_owned(), reason: reason.to_string() }
     }
 }

@@ -4,26 +4,32 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use rustls::SignatureScheme;
 use rustls::client::ResolvesClientCert;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 
-use super::error::TlsError;
-use super::provider::provider;
+use super::error::{ReloadError, TlsError};
+use super::live_truststore::LiveTruststore;
 use super::renewal::{AllowedChanges, check_authority, check_renewal};
+use super::signing::certified_key;
 use super::stores::{CertificateStore, Identity, StorePasswords};
 use super::validity::Validity;
+use crate::fingerprint::Fingerprint;
+use crate::text;
 
-/// The key and certificate with which a node answers clients, or connects to servers.
+/// The key and certificate with which a node serves clients, or connects to servers.
 #[derive(Debug)]
 pub struct LiveIdentity {
     current: ArcSwap<CurrentIdentity>,
     file: Option<KeyStoreFile>,
+    /// The hash of the file when it was last in use. Decrypting it again can take a second.
+    loaded: ArcSwapOption<Fingerprint>,
+    truststore: Option<Arc<LiveTruststore>>,
 }
 
-/// The file of a key store, and its passwords.
+/// The file of a keystore, and its passwords.
 #[derive(Clone)]
 pub struct KeyStoreFile {
     /// The file.
@@ -32,7 +38,7 @@ pub struct KeyStoreFile {
     pub store_password: Option<String>,
     /// `ssl.key.password`.
     pub key_password: Option<String>,
-    /// The trust store of this node, if it has one.
+    /// The truststore of this node, if it has one.
     pub trusted: Option<CertificateStore>,
 }
 
@@ -50,37 +56,35 @@ struct CurrentIdentity {
 
 impl CurrentIdentity {
     fn new(identity: Identity) -> Result<Self, TlsError> {
-        let Identity { chain, key } = identity.clone();
-        let certified = Arc::new(CertifiedKey::from_der(chain, key, &provider())?);
+        let certified = Arc::new(certified_key(&identity)?);
         Ok(Self { identity, certified })
     }
 }
 
-/// Why the file of a key store was not taken over.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ReloadError {
-    file: PathBuf,
-    why: String,
-}
-
-impl fmt::Display for ReloadError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.file.display(), self.why)
-    }
-}
-
-impl std::error::Error for ReloadError {}
-
 impl LiveIdentity {
-    /// Begins with this key and certificate. `file` is the key store from which they come.
+    /// Starts with this key and certificate. `file` is the keystore from which they come.
     ///
     /// # Errors
-    /// When they do not fit together.
+    /// When they do not match.
     pub fn new(identity: Identity, file: Option<KeyStoreFile>) -> Result<Arc<Self>, TlsError> {
-        Ok(Arc::new(Self { current: ArcSwap::from_pointee(CurrentIdentity::new(identity)?), file }))
+        Self::with_truststore(identity, file, None)
     }
 
-    /// The file of the key store; `None` if the settings have key and certificate themselves.
+    /// Like [`Self::new`]. A renewed certificate is checked against the current state of
+    /// `truststore` instead of [`KeyStoreFile::trusted`].
+    ///
+    /// # Errors
+    /// When key and certificate do not match.
+    pub fn with_truststore(
+        identity: Identity,
+        file: Option<KeyStoreFile>,
+        truststore: Option<Arc<LiveTruststore>>,
+    ) -> Result<Arc<Self>, TlsError> {
+        let current = ArcSwap::from_pointee(CurrentIdentity::new(identity)?);
+        Ok(Arc::new(Self { current, file, loaded: ArcSwapOption::empty(), truststore }))
+    }
+
+    /// The file of the keystore; `None` if the settings have key and certificate themselves.
     #[must_use]
     pub fn file(&self) -> Option<&Path> {
         self.file.as_ref().map(|file| &*file.path)
@@ -92,17 +96,20 @@ impl LiveIdentity {
         Validity::of_chain(&self.current.load().identity.chain)
     }
 
-    /// Reads the key store again, and uses its key and certificate for new connections. True if
+    /// Reads the keystore again, and uses its key and certificate for new connections. True if
     /// they have changed.
     ///
     /// # Errors
-    /// When the file cannot be read, its key and certificate do not fit together, or the change is
+    /// When the file cannot be read, its key and certificate do not match, or the change is
     /// not allowed. The old ones then remain.
     pub fn reload(&self, allowed: AllowedChanges) -> Result<bool, ReloadError> {
         let Some(file) = &self.file else { return Ok(false) };
-        let failed =
-            |why: &dyn fmt::Display| ReloadError { file: file.path.clone(), why: why.to_string() };
-        let bytes = std::fs::read(&file.path).map_err(|error| failed(&error))?;
+        let failed = |reason: &dyn fmt::Display| ReloadError::new(&file.path, reason);
+        let bytes = text::read_bytes(&file.path).map_err(|error| failed(&error))?;
+        let hash = Some(Arc::new(Fingerprint::of(&bytes)));
+        if *self.loaded.load() == hash {
+            return Ok(false);
+        }
         let passwords = StorePasswords {
             store: file.store_password.as_deref(),
             key: file.key_password.as_deref(),
@@ -110,15 +117,20 @@ impl LiveIdentity {
         let identity = Identity::open(&bytes, &bytes, passwords).map_err(|error| failed(&error))?;
         let current = self.current.load();
         if identity.chain == current.identity.chain {
+            self.loaded.store(hash);
             return Ok(false);
         }
         check_renewal(&current.identity, &identity, allowed).map_err(|error| failed(&error))?;
-        if let Some(trusted) = &file.trusted {
+        let live = self.truststore.as_ref().map(|truststore| truststore.current());
+        if let Some(trusted) =
+            live.as_ref().map(|live| live.certificates()).or(file.trusted.as_ref())
+        {
             let checked = check_authority(&current.identity, &identity, trusted);
             checked.map_err(|error| failed(&error))?;
         }
         let changed = CurrentIdentity::new(identity).map_err(|error| failed(&error))?;
         self.current.store(Arc::new(changed));
+        self.loaded.store(hash);
         Ok(true)
     }
 }

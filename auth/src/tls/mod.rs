@@ -1,38 +1,56 @@
-//! TLS: key stores and trust stores, the configurations of server and client, and the user that a
-//! client certificate stands for.
+//! TLS: keystores and truststores, the configurations of server and client, and the principal of a
+//! client certificate.
+//!
+//! rustls speaks the protocol, and OpenSSL parses and verifies certificates (decision 0011).
 
+mod algorithms;
+mod asn1;
 mod certificate;
+mod chain;
 mod client;
-mod der;
-mod ec_key;
+mod crl;
 mod encryption;
 mod error;
 mod handshake;
+mod jks;
 mod live_identity;
+mod live_truststore;
 mod no_trust;
+mod pem;
 mod pinned;
 mod pkcs12;
 mod principal_rules;
 mod provider;
 mod renewal;
 mod server;
+mod signing;
+mod store_entries;
 mod store_error;
 mod stores;
 mod subject;
+mod system;
+mod truststore;
 mod validity;
+mod verifier;
+mod watched_file;
 
-pub use client::{ClientTls, HostCheck, client_config, system_authorities};
-pub use error::TlsError;
+pub use chain::PeerRole;
+pub use client::{ClientTls, HostCheck, client_config, live_client_config};
+pub use error::{ReloadError, TlsError};
 pub use handshake::try_handshake;
-pub use live_identity::{KeyStoreFile, LiveIdentity, ReloadError};
+pub use live_identity::{KeyStoreFile, LiveIdentity};
+pub use live_truststore::{LiveTruststore, TruststoreFiles};
 pub use no_trust::no_trust_client_config;
 pub use pinned::{pinned_client_config, pinned_server_config};
 pub use principal_rules::{PrincipalRules, RuleError};
 pub use renewal::{AllowedChanges, RenewalError, check_renewal};
-pub use server::{ClientAuth, ServerTls, TlsVersions, server_config};
+pub use server::{ClientAuth, ServerTls, TlsVersions, live_server_config, server_config};
+pub use store_entries::StoreEntries;
 pub use store_error::StoreError;
-pub use stores::{CertificateStore, Identity, StorePasswords};
-pub use subject::subject;
+pub use stores::{CertificateStore, Identity, StorePasswords, parse_store};
+pub use subject::{distinguished_name, subject};
+pub use system::system_authorities;
+pub use truststore::Truststore;
 pub use validity::{Validity, ValidityProblem};
 
 #[cfg(test)]

@@ -2,19 +2,21 @@
 
 use std::sync::Arc;
 
-use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, ServerConfig,
-    SignatureScheme,
+    CertificateError, ClientConfig, DigitallySignedStruct, Error, ServerConfig, SignatureScheme,
 };
 
-use super::client::AnyHost;
+use super::chain::PeerRole;
 use super::error::TlsError;
 use super::live_identity::LiveIdentity;
 use super::provider::provider;
+use super::stores::CertificateStore;
+use super::truststore::Truststore;
+use super::verifier::{
+    supported_schemes, system_time, verify_tls12_signature, verify_tls13_signature,
+};
 use crate::fingerprint::Fingerprint;
 
 /// Makes the configuration of a client that trusts one authority, whichever host the server's
@@ -47,19 +49,17 @@ impl ServerCertVerifier for PinnedAuthority {
         &self,
         end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
-        server_name: &ServerName<'_>,
-        ocsp_response: &[u8],
+        _server_name: &ServerName<'_>,
+        _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let authority = intermediates.iter().find(|one| Fingerprint::of(one) == self.0);
         let authority =
             authority.ok_or(Error::InvalidCertificate(CertificateError::UnknownIssuer))?;
-        let mut roots = RootCertStore::empty();
-        roots.add(authority.clone().into_owned())?;
-        let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider());
-        let verifier = verifier.build().map_err(|error| Error::General(error.to_string()))?;
-        let verifier = AnyHost(verifier);
-        verifier.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now)
+        let trusted = Truststore::new(&CertificateStore(vec![authority.clone().into_owned()]));
+        let trusted = trusted.map_err(|_| CertificateError::BadEncoding)?;
+        trusted.verify(end_entity, intermediates, PeerRole::Server(None), system_time(now))?;
+        Ok(ServerCertVerified::assertion())
     }
 
     fn verify_tls12_signature(
@@ -68,8 +68,7 @@ impl ServerCertVerifier for PinnedAuthority {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        let algorithms = &provider().signature_verification_algorithms;
-        verify_tls12_signature(message, cert, dss, algorithms)
+        verify_tls12_signature(message, cert, dss)
     }
 
     fn verify_tls13_signature(
@@ -78,12 +77,11 @@ impl ServerCertVerifier for PinnedAuthority {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        let algorithms = &provider().signature_verification_algorithms;
-        verify_tls13_signature(message, cert, dss, algorithms)
+        verify_tls13_signature(message, cert, dss)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        provider().signature_verification_algorithms.supported_schemes()
+        supported_schemes()
     }
 }
 

@@ -1,17 +1,13 @@
 //! Whether a certificate may replace another one while a node runs, as in Kafka.
 
 use std::fmt;
+use std::time::SystemTime;
 
-use rustls::client::verify_server_cert_signed_by_trust_anchor;
-use rustls::pki_types::UnixTime;
-use rustls::server::ParsedCertificate;
-
-use super::certificate::CertificateFields;
-use super::der::DerValue;
-use super::provider::provider;
-use super::server::roots;
+use super::certificate::{alternative_names, parse};
+use super::chain::PeerRole;
 use super::stores::{CertificateStore, Identity};
 use super::subject::subject;
+use super::truststore::Truststore;
 
 /// Which changes of a certificate are allowed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -54,9 +50,9 @@ impl fmt::Display for RenewalError {
                 names.join(", ")
             ),
             Self::Authority => f.write_str(
-                "the trust store (ssl.truststore.location) does not have the authority of the new \
-                 certificate, or it is not valid now; other nodes would refuse it. Add the \
-                 authority to the trust store of every node and restart them one by one",
+                "the truststore (ssl.truststore.location) does not have the CA of the new \
+                 certificate, or it is not valid now; other nodes would reject it. Add the CA to \
+                 the truststore of every node first",
             ),
             Self::Malformed => f.write_str("the new certificate is malformed"),
         }
@@ -77,18 +73,18 @@ pub fn check_renewal(
     let (Some(old), Some(new)) = (old.chain.first(), new.chain.first()) else {
         return Err(RenewalError::Malformed);
     };
-    let Some(fields) = CertificateFields::read(new) else { return Err(RenewalError::Malformed) };
+    let Some(fields) = parse(new) else { return Err(RenewalError::Malformed) };
     if !allowed.subject {
         let (old, new) = (subject(old).unwrap_or_default(), subject(new).unwrap_or_default());
         if old != new {
             return Err(RenewalError::Subject { old, new });
         }
     }
-    let old_fields = CertificateFields::read(old);
+    let old_fields = parse(old);
     if let Some(old_fields) = old_fields.filter(|_| !allowed.alternative_names) {
-        let is_missing = |name: &DerValue<'_>| fields.alternative_names().all(|one| one != *name);
-        let missing = old_fields.alternative_names().filter(is_missing).map(name_text);
-        let missing: Vec<String> = missing.collect();
+        let kept = alternative_names(&fields);
+        let mut missing = alternative_names(&old_fields);
+        missing.retain(|name| !kept.contains(name));
         if !missing.is_empty() {
             return Err(RenewalError::AlternativeNames(missing));
         }
@@ -113,33 +109,9 @@ pub fn check_authority(
 }
 
 fn accepts(trusted: &CertificateStore, identity: &Identity) -> bool {
-    let (Ok(roots), [certificate, authorities @ ..]) = (roots(trusted), &*identity.chain) else {
+    let (Ok(trusted), [leaf, intermediates @ ..]) = (Truststore::new(trusted), &*identity.chain)
+    else {
         return false;
     };
-    let algorithms = provider().signature_verification_algorithms.all;
-    ParsedCertificate::try_from(certificate).is_ok_and(|certificate| {
-        let now = UnixTime::now();
-        verify_server_cert_signed_by_trust_anchor(
-            &certificate,
-            &roots,
-            authorities,
-            now,
-            algorithms,
-        )
-        .is_ok()
-    })
-}
-
-/// An alternative name in words.
-fn name_text(name: DerValue<'_>) -> String {
-    let text = || String::from_utf8_lossy(name.content).into_owned();
-    match (name.tag, name.content) {
-        (0x81 | 0x82 | 0x86, _) => text(),
-        (0x87, [a, b, c, d]) => std::net::Ipv4Addr::new(*a, *b, *c, *d).to_string(),
-        (0x87, address) => match <[u8; 16]>::try_from(address) {
-            Ok(address) => std::net::Ipv6Addr::from(address).to_string(),
-            Err(_) => "an address".to_owned(),
-        },
-        _ => "a name of another type".to_owned(),
-    }
+    trusted.verify(leaf, intermediates, PeerRole::Server(None), SystemTime::now()).is_ok()
 }

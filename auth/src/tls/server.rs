@@ -2,13 +2,16 @@
 
 use std::sync::Arc;
 
-use rustls::server::WebPkiClientVerifier;
+use rustls::server::NoServerSessionStorage;
 use rustls::version::{TLS12, TLS13};
-use rustls::{RootCertStore, ServerConfig, SupportedProtocolVersion};
+use rustls::{ServerConfig, SupportedProtocolVersion};
 
 use super::error::TlsError;
+use super::live_identity::LiveIdentity;
+use super::live_truststore::{LiveTruststore, TruststoreFiles};
 use super::provider::provider;
 use super::stores::{CertificateStore, Identity};
+use super::verifier::ClientVerifier;
 
 /// `ssl.client.auth`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -66,43 +69,47 @@ pub struct ServerTls {
     pub identity: Identity,
     /// Whether clients need a certificate.
     pub client_auth: ClientAuth,
-    /// The authorities that are trusted to sign client certificates.
+    /// The CAs that are trusted to sign client certificates.
     pub authorities: Option<CertificateStore>,
     /// The enabled versions.
     pub versions: TlsVersions,
 }
 
-/// Makes the configuration of a listener.
+/// Builds the configuration of a listener.
 ///
 /// # Errors
-/// When the key, the certificates or the trust store cannot be used.
+/// When the key, the certificates or the truststore cannot be used.
 pub fn server_config(settings: &ServerTls) -> Result<Arc<ServerConfig>, TlsError> {
-    let provider = provider();
-    let builder = ServerConfig::builder_with_provider(provider.clone())
-        .with_protocol_versions(&settings.versions.list())?;
-    let builder = match settings.client_auth {
-        ClientAuth::None => builder.with_no_client_auth(),
-        wanted => {
-            let authorities = settings.authorities.as_ref().ok_or(TlsError::NoAuthorities)?;
-            let roots = Arc::new(roots(authorities)?);
-            let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider);
-            let verifier = match wanted {
-                ClientAuth::Requested => verifier.allow_unauthenticated(),
-                _ => verifier,
-            };
-            let verifier =
-                verifier.build().map_err(|error| TlsError::Verifier(error.to_string()))?;
-            builder.with_client_cert_verifier(verifier)
-        }
-    };
-    let Identity { chain, key } = settings.identity.clone();
-    Ok(Arc::new(builder.with_single_cert(chain, key)?))
+    let identity = LiveIdentity::new(settings.identity.clone(), None)?;
+    let trusted =
+        settings.authorities.as_ref().filter(|_| settings.client_auth != ClientAuth::None);
+    let truststore =
+        trusted.map(|store| LiveTruststore::new(Some(store), TruststoreFiles::default()));
+    live_server_config(identity, truststore.transpose()?, settings.client_auth, settings.versions)
 }
 
-pub(super) fn roots(authorities: &CertificateStore) -> Result<RootCertStore, TlsError> {
-    let mut roots = RootCertStore::empty();
-    for certificate in &authorities.0 {
-        roots.add(certificate.clone()).map_err(|error| TlsError::Verifier(error.to_string()))?;
+/// Builds the configuration of a listener whose certificate and truststore can be replaced.
+///
+/// # Errors
+/// When client certificates are requested without a truststore.
+pub fn live_server_config(
+    identity: Arc<LiveIdentity>,
+    truststore: Option<Arc<LiveTruststore>>,
+    client_auth: ClientAuth,
+    versions: TlsVersions,
+) -> Result<Arc<ServerConfig>, TlsError> {
+    let builder =
+        ServerConfig::builder_with_provider(provider()).with_protocol_versions(&versions.list())?;
+    if client_auth == ClientAuth::None {
+        return Ok(Arc::new(builder.with_no_client_auth().with_cert_resolver(identity)));
     }
-    Ok(roots)
+    let verifier = Arc::new(ClientVerifier {
+        truststore: truststore.ok_or(TlsError::NoAuthorities)?,
+        is_required: client_auth == ClientAuth::Required,
+    });
+    let mut config = builder.with_client_cert_verifier(verifier).with_cert_resolver(identity);
+    // A resumed session is not verified again, so it would outlive a revocation or an expiry.
+    config.session_storage = Arc::new(NoServerSessionStorage {});
+    config.send_tls13_tickets = 0;
+    Ok(Arc::new(config))
 }

@@ -1,79 +1,64 @@
-//! Why key stores and trust stores cannot be read, and what to do then.
+//! Why a keystore or truststore cannot be read, and what to do about it.
+//!
+//! Stores contain secrets, so no error carries their bytes or the text of a library's error.
 
-use std::fmt;
+const CONVERT_TO_PEM: &str = "convert it: openssl pkcs12 -in store.p12 -out store.pem -nodes";
 
 /// Why a store cannot be read.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StoreError {
-    /// JKS or JCEKS, Java's own formats.
+    /// A JKS or JCEKS store is malformed, or contains secret keys.
+    #[error(
+        "this JKS or JCEKS store is damaged or contains secret keys; convert it: keytool \
+         -importkeystore -srckeystore store.jks -destkeystore store.p12 -deststoretype PKCS12"
+    )]
     Jks,
     /// The store needs a password.
+    #[error("this PKCS12 store needs its password")]
     PasswordNeeded,
     /// The store's password is wrong.
+    #[error("the password of the store is wrong, or the store is damaged")]
     WrongPassword,
     /// A store in PEM, which has no password, was given one.
+    #[error(
+        "this store is PEM, which has no password: remove the store's password; an encrypted \
+         private key needs ssl.key.password"
+    )]
     PasswordForPem,
     /// The private key needs a password.
+    #[error("the private key is encrypted: set ssl.key.password")]
     KeyPasswordNeeded,
     /// The private key's password is wrong.
+    #[error("ssl.key.password is wrong or missing, or the private key is damaged")]
     WrongKeyPassword,
-    /// The private key is encrypted in the old format of openssl.
+    /// The private key is encrypted in OpenSSL's traditional format.
+    #[error(
+        "the private key is encrypted in an old format; convert it: openssl pkcs8 -topk8 -in \
+         key.pem -out new.pem"
+    )]
     OldKeyEncryption,
     /// The private key is malformed.
+    #[error("the private key is malformed")]
     MalformedKey,
-    /// A key or the store is encrypted in a way that is not supported.
+    /// A key or the store is encrypted with an unsupported scheme, or with too many iterations.
+    #[error(
+        "the encryption scheme or iteration count of this store or key is not supported; {}",
+        CONVERT_TO_PEM
+    )]
     UnknownEncryption,
     /// The store begins like PKCS12 and is malformed.
+    #[error("this is neither PEM nor an intact PKCS12 store; {}", CONVERT_TO_PEM)]
     MalformedPkcs12,
     /// There is no private key.
+    #[error("there is no private key (BEGIN PRIVATE KEY)")]
     NoKey,
-    /// There are several private keys.
+    /// A store in PEM has several private keys.
+    #[error("there is more than one private key; keep only the one to use")]
     SeveralKeys,
     /// There is no certificate.
+    #[error("there is no certificate (BEGIN CERTIFICATE)")]
     NoCertificate,
     /// The text is not PEM.
+    #[error("this is not PEM, PKCS12 or JKS: {0}")]
     Malformed(String),
 }
-
-impl fmt::Display for StoreError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        const VIA_PEM: &str = "convert it: openssl pkcs12 -in store.p12 -out store.pem -nodes";
-        f.write_str(match self {
-            Self::Jks => {
-                "this is a JKS or JCEKS store; convert it: keytool -importkeystore -srckeystore \
-                 store.jks -destkeystore store.p12 -deststoretype PKCS12"
-            }
-            Self::PasswordNeeded => "this PKCS12 store needs its password",
-            Self::WrongPassword => "the password of the store is wrong, or the store is damaged",
-            Self::PasswordForPem => {
-                "this store is PEM, which has no password: remove the store's password; an \
-                 encrypted private key needs ssl.key.password"
-            }
-            Self::KeyPasswordNeeded => "the private key is encrypted: set ssl.key.password",
-            Self::WrongKeyPassword => "ssl.key.password is wrong, or the private key is damaged",
-            Self::OldKeyEncryption => {
-                "the private key is encrypted in an old format; convert it: openssl pkcs8 -topk8 \
-                 -in key.pem -out new.pem"
-            }
-            Self::MalformedKey => "the private key is malformed",
-            Self::UnknownEncryption => {
-                return write!(
-                    f,
-                    "the encryption of this store or key is not supported; {VIA_PEM}"
-                );
-            }
-            Self::MalformedPkcs12 => {
-                return write!(f, "this is neither PEM nor a PKCS12 store in DER; {VIA_PEM}");
-            }
-            Self::NoKey => "there is no private key (BEGIN PRIVATE KEY)",
-            Self::SeveralKeys => {
-                "there is more than one private key; copy the one to use: keytool -importkeystore \
-                 -srckeystore all.p12 -srcalias NAME -destkeystore one.p12"
-            }
-            Self::NoCertificate => "there is no certificate (BEGIN CERTIFICATE)",
-            Self::Malformed(why) => return write!(f, "this is not PEM: {why}"),
-        })
-    }
-}
-
-impl std::error::Error for StoreError {}

@@ -1,22 +1,22 @@
-//! Reads key stores and trust stores: PEM, as text or in a file, and PKCS12. The first bytes tell
-//! the format; file names and `ssl.keystore.type` often do not.
+//! Reads keystores and truststores in PEM, PKCS12, JKS and JCEKS. The first bytes determine the
+//! format, because file names and `ssl.keystore.type` are often wrong.
 
 use std::fmt;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD as BASE64;
-use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
-use super::certificate::CertificateFields;
-use super::ec_key::with_public_key;
-use super::pkcs12::{Pkcs12Store, decrypt_key};
+use super::encryption::IterationBudget;
+use super::store_entries::{KeyEntry, StoreEntries, StoredKey};
 use super::store_error::StoreError;
+use super::{jks, pem, pkcs12};
+
+/// Java's maximum of five million, for each of the MAC, the certificates and the key.
+const MAX_ITERATIONS: u32 = 15_000_000;
 
 /// A private key and its certificate.
 #[derive(Debug)]
 pub struct Identity {
-    /// The certificate, followed by those of the authorities between it and a root.
+    /// The certificate, followed by those of the intermediate CAs.
     pub chain: Vec<CertificateDer<'static>>,
     /// The key. Its `Debug` output is redacted.
     pub key: PrivateKeyDer<'static>,
@@ -28,16 +28,16 @@ impl Clone for Identity {
     }
 }
 
-/// The certificates of authorities that are trusted.
+/// Trusted certificates: those of CAs, or of single peers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CertificateStore(pub Vec<CertificateDer<'static>>);
 
-/// The passwords of a key store.
+/// The passwords of a keystore. An empty password is the same as none.
 #[derive(Clone, Copy, Default)]
 pub struct StorePasswords<'a> {
-    /// `ssl.keystore.password`, for PKCS12.
+    /// `ssl.keystore.password`, for PKCS12 and JKS.
     pub store: Option<&'a str>,
-    /// `ssl.key.password`, for the private key. In PKCS12 it is that of the store by default.
+    /// `ssl.key.password`, for the private key. The default is the password of the store.
     pub key: Option<&'a str>,
 }
 
@@ -47,24 +47,8 @@ impl fmt::Debug for StorePasswords<'_> {
     }
 }
 
-enum StoreFormat {
-    Pem,
-    Pkcs12,
-}
-
-impl StoreFormat {
-    fn of(bytes: &[u8]) -> Result<Self, StoreError> {
-        match bytes {
-            [0xFE, 0xED, 0xFE, 0xED, ..] | [0xCE, 0xCE, 0xCE, 0xCE, ..] => Err(StoreError::Jks),
-            // A text can begin with 0x30 too, which is the digit 0.
-            [0x30, 0x80..=0xFF, ..] => Ok(Self::Pkcs12),
-            _ => Ok(Self::Pem),
-        }
-    }
-}
-
 impl Identity {
-    /// Reads a key and its certificates in PEM, from one text or two. The key is not encrypted.
+    /// Reads a key and its certificates, which need no password.
     ///
     /// # Errors
     /// As [`Identity::open`].
@@ -73,41 +57,32 @@ impl Identity {
     }
 
     /// Reads a private key and its certificates. In PEM they may be in two texts or in one, which
-    /// is then given twice. A PKCS12 store is given as `key`, and `chain` does not matter.
+    /// is then given twice. A PKCS12 or JKS store is given as `key`, and `chain` is ignored.
     ///
     /// # Errors
-    /// When key or certificate are missing, there are several keys, a password is wrong or missing,
-    /// or the format is not supported.
+    /// When the key or the certificate is missing, a password is wrong or missing, or the format is
+    /// not supported.
     pub fn open(
         key: &[u8],
         chain: &[u8],
         passwords: StorePasswords<'_>,
     ) -> Result<Self, StoreError> {
-        let (key, chain) = match StoreFormat::of(key)? {
-            StoreFormat::Pkcs12 => {
-                let store = Pkcs12Store::read(key, passwords.store)?;
-                let (key, chain) = store.identity(passwords.key.or(passwords.store))?;
-                (PrivateKeyDer::Pkcs8(key.into()), chain)
-            }
-            StoreFormat::Pem if passwords.store.is_some() => {
-                return Err(StoreError::PasswordForPem);
-            }
-            StoreFormat::Pem => (private_key(key, passwords.key)?, certificates(chain)?),
+        let entries = parse_store(key, passwords.store, MAX_ITERATIONS)?;
+        let password = non_empty(passwords.key).or(non_empty(passwords.store));
+        let private_key = entries.private_key(password)?;
+        let chain = match StoreFormat::of(key) {
+            StoreFormat::Pem => pem_certificates(chain)?,
+            StoreFormat::Pkcs12 | StoreFormat::Jks => entries.chain(),
         };
-        let public_key = chain.first().and_then(|leaf| CertificateFields::read(leaf));
-        let key = match (&key, public_key.map(|leaf| leaf.public_key)) {
-            (PrivateKeyDer::Pkcs8(pkcs8), Some(public_key)) => {
-                with_public_key(pkcs8.secret_pkcs8_der(), public_key)
-                    .map_or(key, |whole| PrivateKeyDer::Pkcs8(whole.into()))
-            }
-            _ => key,
-        };
-        Ok(Self { chain, key })
+        if chain.is_empty() {
+            return Err(StoreError::NoCertificate);
+        }
+        Ok(Self { chain, key: private_key })
     }
 }
 
 impl CertificateStore {
-    /// Reads the certificates of authorities, in PEM or in a PKCS12 store without a password.
+    /// Reads a truststore that needs no password.
     ///
     /// # Errors
     /// As [`CertificateStore::open`].
@@ -115,53 +90,79 @@ impl CertificateStore {
         Self::open(bytes, None)
     }
 
-    /// Reads the certificates of authorities. The password is for PKCS12 stores; without one they
-    /// are read unchecked, if they are not encrypted.
+    /// Reads a truststore. Without a password, the integrity of PKCS12 and JKS is not checked.
     ///
     /// # Errors
     /// When there is no certificate, the password is wrong or missing, or the format is not
     /// supported.
     pub fn open(bytes: &[u8], password: Option<&str>) -> Result<Self, StoreError> {
-        match StoreFormat::of(bytes)? {
-            StoreFormat::Pkcs12 => {
-                let trusted = Pkcs12Store::read(bytes, password)?.trusted();
-                if trusted.is_empty() { Err(StoreError::NoCertificate) } else { Ok(Self(trusted)) }
-            }
-            StoreFormat::Pem if password.is_some() => Err(StoreError::PasswordForPem),
-            StoreFormat::Pem => certificates(bytes).map(Self),
+        let trusted = match StoreFormat::of(bytes) {
+            StoreFormat::Pem if non_empty(password).is_none() => pem_certificates(bytes)?,
+            _ => parse_store(bytes, password, MAX_ITERATIONS)?.trusted,
+        };
+        if trusted.is_empty() { Err(StoreError::NoCertificate) } else { Ok(Self(trusted)) }
+    }
+}
+
+/// Reads the entries of a store in any format. At most `max_iterations` of key derivation are
+/// spent on the store and its key together.
+///
+/// # Errors
+/// When the store is malformed, the password is wrong or missing, or the encryption is not
+/// supported.
+pub fn parse_store(
+    bytes: &[u8],
+    password: Option<&str>,
+    max_iterations: u32,
+) -> Result<StoreEntries, StoreError> {
+    let (password, budget) = (non_empty(password), IterationBudget(max_iterations));
+    match StoreFormat::of(bytes) {
+        StoreFormat::Jks => jks::read(bytes, password, budget),
+        StoreFormat::Pkcs12 => pkcs12::read(bytes, password, budget),
+        StoreFormat::Pem if password.is_some() => Err(StoreError::PasswordForPem),
+        StoreFormat::Pem => pem_key(bytes, budget),
+    }
+}
+
+enum StoreFormat {
+    Pem,
+    Pkcs12,
+    Jks,
+}
+
+impl StoreFormat {
+    fn of(bytes: &[u8]) -> Self {
+        match bytes {
+            [0xFE, 0xED, 0xFE, 0xED, ..] | [0xCE, 0xCE, 0xCE, 0xCE, ..] => Self::Jks,
+            // A text can begin with 0x30 too, which is the digit 0.
+            [0x30, 0x80..=0xFF, ..] => Self::Pkcs12,
+            _ => Self::Pem,
         }
     }
 }
 
-fn malformed(error: pem::Error) -> StoreError {
-    StoreError::Malformed(error.to_string())
+fn non_empty(password: Option<&str>) -> Option<&str> {
+    password.filter(|password| !password.is_empty())
 }
 
-fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, StoreError> {
-    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
-    let all = all.map_err(malformed)?;
-    if all.is_empty() { Err(StoreError::NoCertificate) } else { Ok(all) }
+fn pem_certificates(text: &[u8]) -> Result<Vec<CertificateDer<'static>>, StoreError> {
+    let blocks = pem::blocks(text)?.into_iter();
+    let blocks = blocks.filter(|block| matches!(&*block.label, "CERTIFICATE" | "X509 CERTIFICATE"));
+    blocks.map(|block| block.decode().map(CertificateDer::from)).collect()
 }
 
-/// The only private key in a text.
-fn private_key(pem: &[u8], password: Option<&str>) -> Result<PrivateKeyDer<'static>, StoreError> {
-    let text = String::from_utf8_lossy(pem);
-    if text.contains("\nProc-Type: 4,ENCRYPTED") {
-        return Err(StoreError::OldKeyEncryption);
+/// Reads the only private key of a text. Its chain may be in another text.
+fn pem_key(text: &[u8], budget: IterationBudget) -> Result<StoreEntries, StoreError> {
+    let mut entries = StoreEntries::new(budget);
+    for block in pem::blocks(text)? {
+        let key = match &*block.label {
+            "PRIVATE KEY" => StoredKey::Plain(PrivateKeyDer::Pkcs8(block.decode()?.into())),
+            "RSA PRIVATE KEY" => StoredKey::Plain(PrivateKeyDer::Pkcs1(block.decode()?.into())),
+            "EC PRIVATE KEY" => StoredKey::Plain(PrivateKeyDer::Sec1(block.decode()?.into())),
+            "ENCRYPTED PRIVATE KEY" => StoredKey::Encrypted(block.decode()?),
+            _ => continue,
+        };
+        entries.keys.push(KeyEntry { alias: String::new(), key, chain: Vec::new() });
     }
-    let plain: Result<Vec<_>, _> = PrivateKeyDer::pem_slice_iter(pem).collect();
-    let mut plain = plain.map_err(malformed)?;
-    let mut encrypted = text.split("-----BEGIN ENCRYPTED PRIVATE KEY-----").skip(1);
-    match (plain.pop(), encrypted.next()) {
-        (None, None) => Err(StoreError::NoKey),
-        (Some(key), None) if plain.is_empty() => Ok(key),
-        (None, Some(key)) if encrypted.next().is_none() => {
-            let password = password.ok_or(StoreError::KeyPasswordNeeded)?;
-            let base64 = key.split("-----END").next().unwrap_or_default();
-            let base64: String = base64.split_whitespace().collect();
-            let key = BASE64.decode(base64).map_err(|_| StoreError::MalformedKey)?;
-            Ok(PrivateKeyDer::Pkcs8(decrypt_key(&key, password)?.into()))
-        }
-        _ => Err(StoreError::SeveralKeys),
-    }
+    if entries.keys.len() > 1 { Err(StoreError::SeveralKeys) } else { Ok(entries) }
 }

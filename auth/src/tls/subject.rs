@@ -3,8 +3,8 @@
 
 use std::fmt::Write as _;
 
-use super::certificate::CertificateFields;
-use super::der::{DerValue, DerValues};
+use super::asn1::{Asn1, Tag};
+use super::certificate;
 
 /// The attributes that are written with a name. All others are written with their number.
 const NAMES: [(&[u8], &str); 9] = [
@@ -20,33 +20,40 @@ const NAMES: [(&[u8], &str); 9] = [
 ];
 /// The types of text that Java writes as text: UTF8String, PrintableString, T61String, IA5String,
 /// GeneralString and BMPString. It reads all of them as UTF-8.
-const TEXT_TAGS: [u8; 6] = [0x0C, 0x13, 0x14, 0x16, 0x1B, 0x1E];
+const TEXT_TAGS: [Tag; 6] = [
+    Tag::UTF8_STRING,
+    Tag::PRINTABLE_STRING,
+    Tag::TELETEX_STRING,
+    Tag::IA5_STRING,
+    Tag::GENERAL_STRING,
+    Tag::BMP_STRING,
+];
 
 /// The subject of a certificate in DER; `None` if the certificate is malformed.
 #[must_use]
 pub fn subject(certificate: &[u8]) -> Option<String> {
-    distinguished_name(CertificateFields::read(certificate)?.subject.content)
+    distinguished_name(&certificate::parse_cached(certificate)?.subject_name().to_der().ok()?)
 }
 
-fn distinguished_name(name: &[u8]) -> Option<String> {
-    let mut parts: Vec<DerValue<'_>> = DerValues(name).collect();
-    parts.reverse();
-    let parts: Option<Vec<String>> = parts.into_iter().map(relative_name).collect();
+/// Formats an X.500 name in DER as Java does; `None` if it is malformed.
+#[must_use]
+pub fn distinguished_name(name: &[u8]) -> Option<String> {
+    let name = Asn1::parse(name).filter(|name| name.tag() == Tag::SEQUENCE)?;
+    let parts: Option<Vec<String>> = name.fields().iter().rev().map(relative_name).collect();
     Some(parts?.join(","))
 }
 
 /// One part of a name, such as `CN=alice`. A part with several attributes is written `CN=a+O=b`.
-fn relative_name(part: DerValue<'_>) -> Option<String> {
-    let attributes = DerValues(part.content).map(|attribute| {
-        let mut fields = DerValues(attribute.content);
-        let (kind, value) = (fields.next()?, fields.next()?);
-        let name = NAMES.iter().find(|(number, _)| *number == kind.content);
-        Some(match name {
-            Some((_, name)) if TEXT_TAGS.contains(&value.tag) => {
-                format!("{name}={}", escaped(&String::from_utf8_lossy(value.content)))
+fn relative_name(part: &Asn1) -> Option<String> {
+    let attributes = part.fields().iter().map(|attribute| {
+        let [kind, value] = attribute.fields() else { return None };
+        let kind = kind.oid()?;
+        Some(match NAMES.iter().find(|(number, _)| *number == kind) {
+            Some((_, name)) if TEXT_TAGS.contains(&value.tag()) => {
+                format!("{name}={}", escaped(&String::from_utf8_lossy(&value.octets())))
             }
-            Some((_, name)) => format!("{name}=#{}", hex(value.whole)),
-            None => format!("{}=#{}", dotted(kind.content), hex(value.whole)),
+            Some((_, name)) => format!("{name}=#{}", hex(&value.encode())),
+            None => format!("{}=#{}", dotted(kind)?, hex(&value.encode())),
         })
     });
     let attributes: Option<Vec<String>> = attributes.collect();
@@ -79,12 +86,12 @@ fn hex(bytes: &[u8]) -> String {
     })
 }
 
-/// An object identifier as text, such as `2.5.4.3`.
-fn dotted(identifier: &[u8]) -> String {
-    let mut numbers: Vec<u64> = Vec::new();
-    let mut number: u64 = 0;
+/// An object identifier as text, such as `2.5.4.3`; `None` if an arc is longer than a UUID.
+fn dotted(identifier: &[u8]) -> Option<String> {
+    let mut numbers: Vec<u128> = Vec::new();
+    let mut number: u128 = 0;
     for byte in identifier {
-        number = number << 7 | u64::from(byte & 0x7F);
+        number = number.checked_mul(128)? | u128::from(byte & 0x7F);
         if byte & 0x80 == 0 {
             if numbers.is_empty() {
                 let first = (number / 40).min(2);
@@ -95,7 +102,7 @@ fn dotted(identifier: &[u8]) -> String {
             number = 0;
         }
     }
-    numbers.iter().map(ToString::to_string).collect::<Vec<_>>().join(".")
+    Some(numbers.iter().map(ToString::to_string).collect::<Vec<_>>().join("."))
 }
 
 #[cfg(test)]
@@ -107,7 +114,11 @@ mod tests {
         let length = |of: &str, more: usize| format!("{:02x}", of.len() / 2 + more);
         let (inner, value) = (length(&text, 7), format!("{tag}{}{text}", length(&text, 0)));
         let name = format!("31{}30{inner}0603550403{value}", length(&text, 9));
-        distinguished_name(&bytes(&name))
+        format_parts(&name)
+    }
+
+    fn format_parts(parts: &str) -> Option<String> {
+        distinguished_name(&bytes(&format!("30{:02x}{parts}", parts.len() / 2)))
     }
 
     fn bytes(hex: &str) -> Vec<u8> {
@@ -116,7 +127,7 @@ mod tests {
         digits.map(|pair| u8::from_str_radix(pair, 16).unwrap()).collect()
     }
 
-    /// The owner of a certificate would have another name than in Kafka, and other rights. The
+    /// The owner of a certificate would have another name than in Kafka, and other permissions. The
     /// expected texts are those of Java 17.
     #[test]
     fn names_are_written_as_java_writes_them() {
@@ -146,7 +157,7 @@ mod tests {
         }
         let parts = "3114300806035504030c01613008060355040a0c01623112301006092a864886f70d010901\
             1603614062310a30080603550405130131310b3009060355040613024445";
-        let parts = distinguished_name(&bytes(parts));
+        let parts = format_parts(parts);
         let expected = "C=DE,2.5.4.5=#130131,1.2.840.113549.1.9.1=#1603614062,CN=a+O=b";
         assert_eq!(parts.as_deref(), Some(expected));
     }

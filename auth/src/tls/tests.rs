@@ -174,7 +174,7 @@ fn problems_of_key_stores_are_named() {
     }
     authority.openssl("pkcs8 -topk8 -in one.key -out locked.key -passout pass:x -scrypt");
     let locked = authority.read("locked.key");
-    assert_eq!(refused(&locked, Some("x")), StoreError::UnknownEncryption);
+    assert!(with_password(&locked, Some("x")).is_ok());
     authority.openssl("ec -aes128 -in one.key -out old.key -passout pass:x");
     assert_eq!(refused(&authority.read("old.key"), Some("x")), StoreError::OldKeyEncryption);
 
@@ -184,8 +184,7 @@ fn problems_of_key_stores_are_named() {
     assert_eq!(refused(&chain, None), StoreError::NoKey);
     assert_eq!(refused(&key.repeat(2), None), StoreError::SeveralKeys);
     let passwords = StorePasswords { store: Some("changeit"), key: None };
-    let several = Identity::open(TWO_KEYS, TWO_KEYS, passwords).unwrap_err();
-    assert_eq!(several, StoreError::SeveralKeys);
+    assert_eq!(server_of(Identity::open(TWO_KEYS, TWO_KEYS, passwords).unwrap()), Ok(()));
     assert_eq!(Identity::open(&key, &chain, passwords).unwrap_err(), StoreError::PasswordForPem);
     assert_eq!(CertificateStore::read(b"text"), Err(StoreError::NoCertificate));
 }

@@ -1,15 +1,15 @@
 //! When certificates are valid.
 
 use std::fmt;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime};
 
+use openssl::x509::X509Ref;
 use rustls::pki_types::CertificateDer;
-use time::{Date, Month, OffsetDateTime};
+use time::OffsetDateTime;
 
-use super::certificate::CertificateFields;
-use super::der::{DerValue, GENERALIZED_TIME, UTC_TIME};
+use super::certificate::{parse_cached, system_time};
 
-/// A certificate that ends within this time ends soon, if that is at most a tenth of its lifetime:
+/// A certificate that expires within this time expires soon, if that is at most a tenth of its lifetime:
 /// short-lived certificates are renewed late.
 const SOON: Duration = Duration::from_secs(14 * 24 * 3600);
 
@@ -34,24 +34,24 @@ pub enum ValidityProblem {
 }
 
 impl Validity {
-    /// When a certificate is valid together with those of the authorities behind it. `None` if
+    /// When a certificate is valid together with those of its intermediate CAs. `None` if
     /// there is none, or it is malformed.
     #[must_use]
     pub fn of_chain(chain: &[CertificateDer<'_>]) -> Option<Self> {
         let (certificate, authorities) = chain.split_first()?;
-        let own = Self::read(&CertificateFields::read(certificate)?)?;
-        let authorities = authorities.iter().filter_map(|one| CertificateFields::read(one));
-        // Clients take the root from their own trust store.
-        let between = authorities.filter(|fields| fields.issuer != fields.subject.whole);
-        Some(between.filter_map(|fields| Self::read(&fields)).fold(own, |all, one| Self {
+        let own = Self::read(&*parse_cached(certificate)?)?;
+        let authorities = authorities.iter().filter_map(|one| parse_cached(one));
+        // Clients take the root from their own truststore.
+        let between = authorities.filter(|one| one.issuer_name_hash() != one.subject_name_hash());
+        Some(between.filter_map(|one| Self::read(&one)).fold(own, |all, one| Self {
             begins_at: all.begins_at.max(one.begins_at),
             ends_at: all.ends_at.min(one.ends_at),
         }))
     }
 
-    fn read(fields: &CertificateFields<'_>) -> Option<Self> {
-        let mut times = fields.validity.values();
-        Some(Self { begins_at: moment(times.next()?)?, ends_at: moment(times.next()?)? })
+    fn read(certificate: &X509Ref) -> Option<Self> {
+        let begins_at = system_time(certificate.not_before())?;
+        Some(Self { begins_at, ends_at: system_time(certificate.not_after())? })
     }
 
     /// Why the certificate has to be replaced; `None` if it is fine.
@@ -85,31 +85,10 @@ impl fmt::Display for UtcTime {
     }
 }
 
-/// The moment of a `UTCTime` such as `260131235959Z`, or of a `GeneralizedTime`, whose year has
-/// four digits (RFC 5280, 4.1.2.5).
-fn moment(time: DerValue<'_>) -> Option<SystemTime> {
-    let text = std::str::from_utf8(time.content).ok()?.strip_suffix('Z')?;
-    let (year, rest) = text.split_at_checked(match time.tag {
-        UTC_TIME => 2,
-        GENERALIZED_TIME => 4,
-        _ => return None,
-    })?;
-    let year: i32 = year.parse().ok()?;
-    let year = match time.tag {
-        UTC_TIME if year < 50 => 2000 + year,
-        UTC_TIME => 1900 + year,
-        _ => year,
-    };
-    let part = |index: usize| rest.get(2 * index..2 * index + 2)?.parse::<u8>().ok();
-    let date = Date::from_calendar_date(year, Month::try_from(part(0)?).ok()?, part(1)?).ok()?;
-    let time = date.with_hms(part(2)?, part(3)?, part(4)?).ok()?;
-    // A certificate from before 1970 is as old as one of that year.
-    let seconds = time.assume_utc().unix_timestamp().try_into().unwrap_or_default();
-    UNIX_EPOCH.checked_add(Duration::from_secs(seconds))
-}
-
 #[cfg(test)]
 mod tests {
+    use std::time::UNIX_EPOCH;
+
     use super::*;
     use crate::authority::Authority;
     use crate::tls::Identity;
@@ -136,22 +115,5 @@ mod tests {
         let ten_days = validity(9).unwrap();
         assert_eq!(ten_days.problem(now + 7 * DAY), None);
         assert_eq!(ten_days.problem(now + 9 * DAY - DAY / 2), Some(ValidityProblem::EndsSoon));
-    }
-
-    /// A certificate of this century would count as one of the last, or the other way round.
-    #[test]
-    fn both_forms_of_a_time_are_read() {
-        let read = |tag, text: &str| {
-            moment(DerValue { tag, content: text.as_bytes(), whole: &[] })
-                .map(|time| UtcTime(time).to_string())
-        };
-        let expected = |text: &str| Some(text.to_owned());
-        assert_eq!(read(UTC_TIME, "491231235959Z"), expected("2049-12-31T23:59Z"));
-        assert_eq!(read(UTC_TIME, "990102030405Z"), expected("1999-01-02T03:04Z"));
-        assert_eq!(read(GENERALIZED_TIME, "20500101000000Z"), expected("2050-01-01T00:00Z"));
-        assert_eq!(read(GENERALIZED_TIME, "99991231235959Z"), expected("9999-12-31T23:59Z"));
-        for wrong in ["", "Z", "2612", "261301000000Z", "26010100Z", "é60101000000Z"] {
-            assert_eq!(read(UTC_TIME, wrong), None, "{wrong}");
-        }
     }
 }

@@ -133,6 +133,8 @@ fn reload(config: &Config) -> Result<bool, String> {
         subject: is_free || config.get(broker_keys::SSL_ALLOW_DN_CHANGES),
         alternative_names: is_free || config.get(broker_keys::SSL_ALLOW_SAN_CHANGES),
     };
+    // A new certificate may need a new CA. `watch_truststores` reports errors and ends sessions.
+    config.truststores().for_each(|truststore| drop(truststore.reload()));
     let mut outcome = Ok(false);
     for identity in config.identities() {
         match identity.reload(allowed) {

@@ -18,4 +18,5 @@ pub mod retention;
 pub mod scrubber;
 pub mod share_states;
 pub mod stall_watch;
+pub mod truststores;
 pub mod txn_markers;

@@ -3,15 +3,16 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use milena_auth::jaas::{JaasConfig, LoginModule};
 use milena_auth::rustls::ServerConfig;
 use milena_auth::rustls::pki_types::CertificateDer;
 use milena_auth::tls::{
-    CertificateStore, ClientAuth, Identity, KeyStoreFile, LiveIdentity, PrincipalRules, ServerTls,
-    StorePasswords, TlsVersions, server_config,
+    CertificateStore, ClientAuth, Identity, KeyStoreFile, LiveIdentity, LiveTruststore,
+    PrincipalRules, StorePasswords, TlsVersions, TruststoreFiles, live_server_config,
 };
 use milena_auth::token::{KeySetSchedule, TokenRules};
 use milena_cluster::configs::{ConfigKey, ConfigValue, Secret, broker_keys};
@@ -34,6 +35,8 @@ pub struct ListenerSecurity {
     pub tls: Option<Arc<ServerConfig>>,
     /// The key and certificate of the listener, which can be replaced while it serves.
     pub identity: Option<Arc<LiveIdentity>>,
+    /// The CAs and revocation lists for client certificates, which can be replaced too.
+    pub truststore: Option<Arc<LiveTruststore>>,
     /// The names that the owners of client certificates get.
     pub principal_rules: Arc<PrincipalRules>,
     /// The users that may log in; `None` if clients do not have to.
@@ -65,8 +68,13 @@ impl ListenerSecurity {
     /// The credential of a client whose certificate chain this listener has accepted.
     #[must_use]
     pub fn certificate_credential(&self, chain: &[CertificateDer<'static>]) -> Credential {
-        // The truststore does not change while the node runs.
-        Credential::certificate(chain, Arc::new(|_| true))
+        let (truststore, presented) = (self.truststore.clone(), chain.to_vec());
+        let is_accepted = move || {
+            let truststore = truststore.as_ref();
+            truststore
+                .is_some_and(|store| store.still_accepts_client(&presented, SystemTime::now()))
+        };
+        Credential::certificate(chain, Arc::new(move |_| is_accepted()))
     }
 
     /// Reads the settings that a listener needs for its protocol. Errors are added to the problems.
@@ -74,11 +82,10 @@ impl ListenerSecurity {
         let mut reader = ListenerReader::new(reading, name);
         let has_login = protocol.has_login();
         let client_auth = reader.client_auth(has_login);
-        let (tls, identity) =
-            protocol.is_encrypted().then(|| reader.tls(client_auth)).flatten().unzip();
+        let tls = protocol.is_encrypted().then(|| reader.tls(client_auth)).flatten();
         let sasl = has_login.then(|| Arc::new(reader.sasl()));
         let principal_rules = Arc::new(reader.principal_rules());
-        Self { tls, identity, principal_rules, sasl }
+        Self { principal_rules, sasl, ..tls.unwrap_or_default() }
     }
 
     /// Reads the settings of HTTP, which are those of a listener with the name `http`. It has users
@@ -88,7 +95,7 @@ impl ListenerSecurity {
         let mut reader = ListenerReader::new(reading, HTTP);
         if is_encrypted {
             let client_auth = reader.http_client_auth();
-            (security.tls, security.identity) = reader.tls(client_auth).unzip();
+            security = reader.tls(client_auth).unwrap_or_default();
             security.principal_rules = Arc::new(reader.principal_rules());
         }
         if reader.reading.is_set(&reader.name_of_plain_users()) {
@@ -133,7 +140,7 @@ impl<'r, 'a> ListenerReader<'r, 'a> {
             return Some(text.reveal().clone().into_bytes());
         }
         let path = self.get(location)?;
-        match std::fs::read(&path) {
+        match milena_auth::text::read_bytes(&path) {
             Ok(bytes) => Some(bytes),
             Err(error) => {
                 self.refuse(location.name(), format!("a file that can be read ({error})"));
@@ -142,7 +149,8 @@ impl<'r, 'a> ListenerReader<'r, 'a> {
         }
     }
 
-    fn tls(&mut self, client_auth: ClientAuth) -> Option<(Arc<ServerConfig>, Arc<LiveIdentity>)> {
+    /// The TLS parts of the listener; `None` after a problem.
+    fn tls(&mut self, client_auth: ClientAuth) -> Option<ListenerSecurity> {
         let location = broker_keys::SSL_KEYSTORE_LOCATION;
         let key = self.store(self.get(broker_keys::SSL_KEYSTORE_KEY), location);
         let chain = self.store(self.get(broker_keys::SSL_KEYSTORE_CERTIFICATE_CHAIN), location);
@@ -150,34 +158,29 @@ impl<'r, 'a> ListenerReader<'r, 'a> {
             if !self.reading.is_refused(&self.name_of(location.name())) {
                 self.refuse(
                     location.name(),
-                    "a PEM or PKCS12 file with the private key and the certificate of this \
+                    "a PEM, PKCS12 or JKS file with the private key and the certificate of this \
                      listener, which uses TLS",
                 );
             }
             return None;
         };
+        let is_inline = self.get(broker_keys::SSL_KEYSTORE_KEY).is_some();
+        let key_name =
+            if is_inline { broker_keys::SSL_KEYSTORE_KEY.name() } else { location.name() };
         let store_password = self.get(broker_keys::SSL_KEYSTORE_PASSWORD);
         let key_password = self.get(broker_keys::SSL_KEY_PASSWORD);
         let passwords = StorePasswords { store: text(&store_password), key: text(&key_password) };
         let identity = match Identity::open(&key, &chain, passwords) {
             Ok(identity) => identity,
             Err(error) => {
-                self.refuse(location.name(), format!("a private key and its certificate: {error}"));
+                self.refuse(key_name, format!("a private key and its certificate: {error}"));
                 return None;
             }
         };
-        let trusted = self.store(
-            self.get(broker_keys::SSL_TRUSTSTORE_CERTIFICATES),
-            broker_keys::SSL_TRUSTSTORE_LOCATION,
-        );
-        let password = self.get(broker_keys::SSL_TRUSTSTORE_PASSWORD);
-        let authorities =
-            trusted.map(|bytes| CertificateStore::open(&bytes, text(&password))).transpose();
-        let authorities = match authorities {
-            Ok(authorities) => authorities,
-            Err(error) => {
-                let location = broker_keys::SSL_TRUSTSTORE_LOCATION;
-                self.refuse(location.name(), format!("certificates of authorities: {error}"));
+        let truststore = match self.truststore() {
+            Ok(truststore) => truststore,
+            Err((key, expected)) => {
+                self.refuse(key, expected);
                 return None;
             }
         };
@@ -192,27 +195,47 @@ impl<'r, 'a> ListenerReader<'r, 'a> {
             self.refuse(broker_keys::SSL_CIPHER_SUITES.name(), legal);
             return None;
         }
-        let settings = ServerTls { identity, client_auth, authorities, versions };
-        let is_inline = self.get(broker_keys::SSL_KEYSTORE_KEY).is_some();
         let file = self.get(location).filter(|_| !is_inline).map(|path| KeyStoreFile {
             path: path.into(),
             store_password: store_password.map(|password| password.reveal().clone()),
             key_password: key_password.map(|password| password.reveal().clone()),
-            trusted: settings.authorities.clone(),
+            trusted: None,
         });
-        let made = server_config(&settings).and_then(|config| {
-            let identity = LiveIdentity::new(settings.identity, file)?;
-            let mut config = Arc::unwrap_or_clone(config);
-            config.cert_resolver = identity.clone();
-            Ok((Arc::new(config), identity))
+        let identity = LiveIdentity::with_truststore(identity, file, truststore.clone());
+        let built = identity.and_then(|identity| {
+            let tls =
+                live_server_config(identity.clone(), truststore.clone(), client_auth, versions);
+            Ok((Some(tls?), Some(identity)))
         });
-        match made {
-            Ok(made) => Some(made),
+        match built {
+            Ok((tls, identity)) => {
+                Some(ListenerSecurity { tls, identity, truststore, ..ListenerSecurity::default() })
+            }
             Err(error) => {
-                self.refuse(location.name(), format!("a key that fits its certificate: {error}"));
+                self.refuse(key_name, format!("a keystore that this listener can use: {error}"));
                 None
             }
         }
+    }
+
+    /// The truststore, if one is set. An error is the name of a setting and what it must be.
+    fn truststore(&mut self) -> Result<Option<Arc<LiveTruststore>>, (&'static str, String)> {
+        let (inline, location) =
+            (broker_keys::SSL_TRUSTSTORE_CERTIFICATES, broker_keys::SSL_TRUSTSTORE_LOCATION);
+        let Some(bytes) = self.store(self.get(inline), location) else { return Ok(None) };
+        let is_inline = self.get(inline).is_some();
+        let key = if is_inline { inline.name() } else { location.name() };
+        let password = self.get(broker_keys::SSL_TRUSTSTORE_PASSWORD);
+        let certificates = CertificateStore::open(&bytes, text(&password))
+            .map_err(|error| (key, format!("CA certificates: {error}")))?;
+        let crl = self.get(broker_keys::MILENA_SSL_CRL_LOCATION);
+        let files = TruststoreFiles {
+            truststore: self.get(location).filter(|_| !is_inline).map(PathBuf::from),
+            password: text(&password).map(str::to_owned),
+            crl: crl.filter(|path| !path.is_empty()).map(PathBuf::from),
+        };
+        let truststore = LiveTruststore::new(Some(&certificates), files);
+        truststore.map(Some).map_err(|error| (key, format!("CA certificates: {error}")))
     }
 
     /// Where clients log in by SASL, only the listener's own setting asks for certificates too, as

@@ -11,7 +11,8 @@ use super::reading::ConfigReader;
 use crate::security::sasl::SaslMechanism;
 
 /// The keys of TLS that clients have too.
-const TLS_KEYS: [&str; 11] = [
+const TLS_KEYS: [&str; 12] = [
+    "milena.ssl.crl.location",
     "ssl.enabled.protocols",
     "ssl.endpoint.identification.algorithm",
     "ssl.key.password",

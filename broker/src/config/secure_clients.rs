@@ -15,8 +15,13 @@ use super::settings::{ExplicitSettings, Setting, SettingSource, SettingValue};
 const CLIENT_LISTENERS: [&str; 3] = [CLIENT_LISTENER, CERTIFICATE_LISTENER, HTTP];
 
 /// Prefixes of the keys that say which certificate a listener presents and which ones it accepts.
-const CERTIFICATE_KEYS: [&str; 5] =
-    ["ssl.crl.", "ssl.key.password", "ssl.keystore.", "ssl.principal.mapping.", "ssl.truststore."];
+const CERTIFICATE_KEYS: [&str; 5] = [
+    "milena.ssl.crl.",
+    "ssl.key.password",
+    "ssl.keystore.",
+    "ssl.principal.mapping.",
+    "ssl.truststore.",
+];
 
 const CLIENT_AUTH: &str = "ssl.client.auth";
 

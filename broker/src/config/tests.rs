@@ -457,7 +457,7 @@ fn listeners_that_cannot_work_are_refused() {
         (&["listeners=127.0.0.1:9092"], "NAME://host:port"),
         (&["listeners=A://:1,A://:2", "listener.security.protocol.map=A:PLAINTEXT"], "twice"),
         (&["listeners=PLAINTEXT://h:1,SSL://h:1"], "h:1 is there twice"),
-        (&["listeners=SSL://:9093"], "a PEM or PKCS12 file with the private key"),
+        (&["listeners=SSL://:9093"], "a PEM, PKCS12 or JKS file with the private key"),
         (&["listeners=SASL_PLAINTEXT://:9093"], "GSSAPI is not served"),
         (&["listeners=INSIDE://:9093"], "each listener's protocol; INSIDE has none"),
         (&["advertised.listeners=PLAINTEXT://0.0.0.0:9092"], "not 0.0.0.0:9092"),

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use milena_auth::tls::LiveIdentity;
+use milena_auth::tls::{LiveIdentity, LiveTruststore};
 use milena_client::security::Security;
 use milena_cluster::authorization::StandardAuthorizer;
 use milena_cluster::configs::{
@@ -160,6 +160,14 @@ impl Config {
         let own = listeners.filter_map(|one| one.identity.as_ref());
         let peers = [&self.peer_security.brokers, &self.peer_security.controllers];
         own.chain(peers.into_iter().filter_map(Security::identity))
+    }
+
+    /// The truststores of this node's listeners, and of its connections to other nodes.
+    pub fn truststores(&self) -> impl Iterator<Item = &Arc<LiveTruststore>> {
+        let listeners = self.listener_security.values().chain([&self.http_security]);
+        let own = listeners.filter_map(|one| one.truststore.as_ref());
+        let peers = [&self.peer_security.brokers, &self.peer_security.controllers];
+        own.chain(peers.into_iter().filter_map(Security::truststore))
     }
 
     /// Sets the node's id as if it were configured, so that DescribeConfigs shows it.

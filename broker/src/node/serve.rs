@@ -21,7 +21,7 @@ use super::startup_banner::{StartupBanner, StartupMode};
 use crate::background::{
     audit_topic, broker_liveness, certificates, client_metrics, coordinators, directory_moves,
     failure_detection, left_letters, log_cleaner, log_directories, log_repair, orphaned_tokens,
-    reachability, retention, scrubber, stall_watch,
+    reachability, retention, scrubber, stall_watch, truststores,
 };
 use crate::broker::Broker;
 use crate::debug;
@@ -98,6 +98,7 @@ impl Node {
         broker.tasks.spawn("failure detection", failure_detection::watch_peers(broker.clone()));
         let candidacy = quorum_seat.and_then(|seat| seat.take(broker.metadata.clone()));
         broker.tasks.spawn("certificates", certificates::keep_certificates(broker.clone()));
+        broker.tasks.spawn("truststores", truststores::watch_truststores(broker.clone()));
         if let Some(files) = &broker.config.secure {
             secure::add_administrator(&broker, files).await;
         }

@@ -33,6 +33,10 @@ keys! { SECURITY_KEYS =>
         .per_broker().protects(NO_AUTHENTICATION_PLUGIN);
     /// Providers of cryptography of the Java virtual machine.
     SECURITY_PROVIDERS: Option<String> = string("security.providers").protects(NO_TLS_PLUGIN);
+    /// A file with certificate revocation lists in PEM or DER, each signed by a CA of the
+    /// truststore. A change takes effect within a second, also on open connections.
+    MILENA_SSL_CRL_LOCATION: Option<String> = string("milena.ssl.crl.location").per_listener()
+        .unlisted();
     /// Allows another subject when a certificate is replaced.
     SSL_ALLOW_DN_CHANGES: bool = boolean("ssl.allow.dn.changes").default("false");
     /// Allows other alternative names when a certificate is replaced.
