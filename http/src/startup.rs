@@ -85,8 +85,8 @@ async fn accept(
 /// Responds to one request.
 async fn serve(stream: TcpStream, security: Option<ListenerSecurity>) {
     let stream: Box<dyn HttpStream> = match &security {
-        Some(ListenerSecurity { tls: Some(config), principal_rules, .. }) => {
-            let Ok(opened) = tls::open(stream, config, principal_rules).await else { return };
+        Some(security @ ListenerSecurity { tls: Some(config), .. }) => {
+            let Ok(opened) = tls::open(stream, config, security).await else { return };
             opened.stream
         }
         _ => Box::new(stream),
