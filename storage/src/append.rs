@@ -234,6 +234,8 @@ impl LogState {
             let what = format_args!("a segment at {base_offset} cannot follow one at {old}");
             return Err(self.refuse_contradiction("begin a segment", what));
         }
+        let sealed = self.manifest_entry(&old, self.log_end());
+        self.manifest.append(&self.environment, &self.directory, sealed.as_slice())?;
         let (new, writer) = match self.take_prepared(tail, base_offset)? {
             Some((segment, writer)) => (segment, Some(writer)),
             None => (self.create_segment(base_offset)?, None),

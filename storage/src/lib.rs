@@ -59,6 +59,7 @@ pub mod inspect;
 mod ledger;
 mod log;
 mod loss_witness;
+mod manifest;
 #[allow(unsafe_code, reason = "mapping files is unsafe; the module's head says why it holds")]
 mod map;
 mod move_mark;

@@ -39,6 +39,7 @@ use crate::growth::{GrowthPace, NextSegment};
 use crate::holes;
 use crate::index::{AbortedTransaction, OffsetIndex, TimeIndex, TransactionIndex};
 use crate::ledger::{LogCheckpoints, TailMark};
+use crate::manifest::{self, SegmentManifest};
 use crate::map::SegmentMap;
 use crate::producers::{ProducerChange, ProducerStateManager, window};
 use crate::segment::{Segment, SegmentFileKind, TimestampOffset};
@@ -93,6 +94,7 @@ pub(crate) fn recover(
                 log_start::restore(environment, &directory, name, target.topic_id);
         }
     }
+    files.replace_missing_start(environment, &directory, target.marks.log_start)?;
     let mut segments: Vec<Arc<Segment>> = Vec::with_capacity(files.logs.len().max(1));
     for base_offset in &files.logs {
         let path = SegmentFileKind::Log.path(&directory, *base_offset);
@@ -180,7 +182,9 @@ pub(crate) fn recover(
     evidence.gap = evidence.gap.filter(|gap| !is_compacted && (first..log_end).contains(gap));
     // Other programs and earlier releases do not checkpoint the start that retention leaves.
     let known_start = target.marks.log_start.unwrap_or(Offset::ZERO);
-    if first > known_start && evidence.has_reached_offset && !evidence.has_deleted_segments {
+    let is_retention = evidence.has_deleted_segments
+        || files.manifest.was_intact && !evidence.is_marked_incomplete;
+    if first > known_start && evidence.has_reached_offset && !is_retention {
         evidence.is_start_lost = files.indexes.iter().any(|base| *base < first);
         if evidence.is_start_lost || !environment.checkpoints.is_inherited {
             evidence.note_gap(known_start);
@@ -214,6 +218,7 @@ pub(crate) fn recover(
         number,
         directory,
         segments,
+        manifest: files.manifest,
         epochs: recovery.epochs,
         tail,
         saving,
@@ -227,6 +232,7 @@ pub(crate) fn recover(
     };
     let state = LogState::new(Arc::clone(environment), beginning);
     state.suspect_at_open(&files.suspects);
+    state.compare_with_manifest()?;
     Ok(state)
 }
 
@@ -277,10 +283,33 @@ struct LogFiles {
     indexes: Vec<Offset>,
     /// Whether there is a second copy of the log start offset.
     has_log_start: bool,
+    manifest: SegmentManifest,
     evidence: RecoveryEvidence,
 }
 
 impl LogFiles {
+    /// Creates empty files for the first segments if they are listed and missing. The log then
+    /// keeps its start offset, and they are repaired like emptied ones.
+    fn replace_missing_start(
+        &mut self,
+        environment: &DirectoryEnvironment,
+        directory: &Path,
+        log_start: Option<Offset>,
+    ) -> Result<(), StorageError> {
+        let Some(first) = self.logs.first() else { return Ok(()) };
+        let missing = log_start.unwrap_or(Offset::ZERO)..*first;
+        let listed = self.manifest.entries().into_values();
+        let listed = listed.filter(|entry| missing.contains(&entry.last_offset));
+        let bases: Vec<Offset> = listed.map(|entry| entry.base_offset).collect();
+        for base in &bases {
+            let path = SegmentFileKind::Log.path(directory, *base);
+            let created = create_segment_file(&*environment.disk, &path);
+            environment.check_io("create a segment", created)?;
+        }
+        self.logs.splice(..0, bases);
+        Ok(())
+    }
+
     /// Notes sealed segments that are empty, or of which only an index is left.
     fn note_missing_segments(
         &self,
@@ -312,7 +341,8 @@ impl LogFiles {
             entries = disk.list(directory)?;
         }
         let suspects = holes::prepare_directory(disk, directory, &entries)?;
-        Ok(Self { suspects, ..Self::sort(environment, directory, entries)? })
+        let manifest = SegmentManifest::open(disk, directory, &entries)?;
+        Ok(Self { suspects, manifest, ..Self::sort(environment, directory, entries)? })
     }
 
     fn list(environment: &DirectoryEnvironment, directory: &Path) -> io::Result<Self> {
@@ -335,6 +365,7 @@ impl LogFiles {
                 Some((offset, SegmentFileKind::TransactionCheck)) => checks.push(offset),
                 Some((offset, SegmentFileKind::TimeIndex)) => files.indexes.push(offset),
                 Some(_) => {}
+                None if entry.name == manifest::GUARD_NAME => {}
                 None => remove_leftover(environment, &directory.join(&entry.name), &entry.name)?,
             }
         }

@@ -424,6 +424,21 @@ impl Segment {
         self.first_batch(environment, map, offset, |_, batch| batch.last_offset() >= offset)
     }
 
+    /// The offset after the last batch; the base offset if there is none. Blocks.
+    pub(crate) fn end_of_batches(
+        &self,
+        environment: &DirectoryEnvironment,
+    ) -> Result<Offset, ReadError> {
+        let mut end = self.base_offset;
+        if let Some(map) = self.map(environment)? {
+            self.first_batch(environment, &map, Offset(i64::MAX), |_, batch| {
+                end = batch.next_offset();
+                false
+            })?;
+        }
+        Ok(end)
+    }
+
     /// The position of the first batch that begins at or behind `offset`, or the end.
     pub(crate) fn position_of_end(
         &self,

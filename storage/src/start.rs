@@ -109,6 +109,8 @@ impl LogState {
         let removed = self.take_oldest(&mut tail, plan.len());
         drop(tail);
         self.checkpoint_log_start();
+        let first = self.segments.load().first().map(|segment| segment.base_offset);
+        self.update_manifest(|entries| entries.retain(|base, _| Some(*base) >= first))?;
         for segment in &removed {
             self.discard(segment)?;
         }

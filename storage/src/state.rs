@@ -32,6 +32,7 @@ use crate::error::{ReadError, StorageError};
 use crate::evidence::{self, REACHED_OFFSET, ReachedOffset, RecoveryEvidence};
 use crate::growth::{GrowthPace, NextSegment};
 use crate::ledger::LogCheckpoints;
+use crate::manifest::SegmentManifest;
 use crate::map::MapWriter;
 use crate::producers::ProducerStateManager;
 use crate::segment::{Segment, TimestampOffset};
@@ -60,6 +61,7 @@ pub(crate) struct LogState {
     /// The settings in force, which batches are checked against without the writer's lock.
     pub(crate) config: ArcSwap<LogConfig>,
     pub(crate) segments: ArcSwap<SegmentList>,
+    pub(crate) manifest: SegmentManifest,
     pub(crate) epochs: RwLock<LeaderEpochHistory>,
     epochs_file: Mutex<()>,
     pub(crate) tail: Mutex<LogTail>,
@@ -146,6 +148,7 @@ pub(crate) struct InitialLogState {
     pub(crate) number: LogNumber,
     pub(crate) directory: Arc<Path>,
     pub(crate) segments: SegmentList,
+    pub(crate) manifest: SegmentManifest,
     pub(crate) epochs: LeaderEpochHistory,
     pub(crate) tail: LogTail,
     pub(crate) saving: SavedSnapshots,
@@ -172,6 +175,7 @@ impl LogState {
             config: ArcSwap::from_pointee(beginning.config),
             segments: ArcSwap::from_pointee(beginning.segments),
             epochs: RwLock::new(beginning.epochs),
+            manifest: beginning.manifest,
             epochs_file: Mutex::new(()),
             tail: Mutex::new(beginning.tail),
             replacing: Mutex::default(),

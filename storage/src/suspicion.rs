@@ -9,8 +9,9 @@ use std::sync::atomic::Ordering;
 use milena_protocol::ids::Offset;
 
 use crate::batch_check::BatchRules;
-use crate::error::ReadError;
+use crate::error::{ReadError, StorageError};
 use crate::holes;
+use crate::manifest::{ManifestEntries, ManifestEntry};
 use crate::segment::Segment;
 use crate::state::LogState;
 
@@ -54,6 +55,49 @@ impl LogState {
         }
     }
 
+    /// The manifest's entry for a segment whose offsets end at `end`; `None` if it is empty, or its
+    /// last batch cannot be read.
+    pub(crate) fn manifest_entry(&self, segment: &Segment, end: Offset) -> Option<ManifestEntry> {
+        let (base_offset, bytes) = (segment.base_offset, segment.size());
+        let last_offset = match self.may_be_compacted() {
+            true => segment.end_of_batches(&self.environment).ok()?.plus(-1),
+            false => end.plus(-1),
+        };
+        let entry = ManifestEntry { base_offset, last_offset, bytes };
+        (bytes > 0 && (base_offset..end).contains(&last_offset)).then_some(entry)
+    }
+
+    /// Changes the manifest durably. The caller holds `replacing`.
+    pub(crate) fn update_manifest(
+        &self,
+        change: impl FnOnce(&mut ManifestEntries),
+    ) -> Result<(), StorageError> {
+        self.manifest.update(&self.environment, &self.directory, change)
+    }
+
+    /// Marks the segments of a log that was just opened that differ from the manifest, and lists
+    /// those that it lacks.
+    pub(crate) fn compare_with_manifest(&self) -> Result<(), StorageError> {
+        let (segments, active) = (self.segments.load_full(), self.active().base_offset);
+        // Records that are missing at the end make the log incomplete, and are fetched again.
+        self.update_manifest(|entries| entries.retain(|_, entry| entry.last_offset < active))?;
+        let entries = self.manifest.entries();
+        for entry in entries.values().filter(|entry| entry.last_offset >= self.log_start()) {
+            let found = segments.get(Self::segment_index(&segments, entry.last_offset));
+            if found
+                .is_none_or(|it| (it.base_offset, it.size()) != (entry.base_offset, entry.bytes))
+            {
+                self.suspect(entry.last_offset, 0);
+            }
+        }
+        let sealed = segments.iter().zip(segments.iter().skip(1));
+        let unlisted: Vec<ManifestEntry> = sealed
+            .filter(|(segment, _)| !entries.contains_key(&segment.base_offset))
+            .filter_map(|(segment, next)| self.manifest_entry(segment, next.base_offset))
+            .collect();
+        self.manifest.append(&self.environment, &self.directory, &unlisted)
+    }
+
     /// Whether a scan has found damage that is not repaired yet.
     pub(crate) fn is_damaged(&self) -> bool {
         self.segments.load().iter().any(|segment| !segment.integrity.damage.lock().is_empty())
@@ -91,8 +135,10 @@ impl LogState {
 
     /// Whether records are missing in the gap at the end of a sealed segment.
     pub(crate) fn is_hole(&self, segment: &Segment, gap: &Range<Offset>) -> bool {
-        gap.start.max(self.log_start()) < gap.end
+        let readable = gap.start.max(self.log_start())..gap.end;
+        !readable.is_empty()
             && (!self.may_be_compacted()
+                || self.manifest.has_batch_in(&readable)
                 || holes::had_records(&self.directory, segment.base_offset, gap))
     }
 
@@ -102,13 +148,7 @@ impl LogState {
         if segment.is_end_checked() {
             return Ok(());
         }
-        let mut next = segment.base_offset;
-        if let Some(map) = segment.map(&self.environment)? {
-            segment.first_batch(&self.environment, &map, end, |_, batch| {
-                next = batch.next_offset();
-                false
-            })?;
-        }
+        let next = segment.end_of_batches(&self.environment)?;
         if next > end || self.is_hole(segment, &(next..end)) {
             return Err(segment.corrupt(usize::try_from(segment.size()).unwrap_or(usize::MAX)));
         }

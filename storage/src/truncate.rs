@@ -140,7 +140,11 @@ impl LogState {
             tail.writer = None;
             let file = self.environment.check_io("open a segment", cut.file(&self.environment))?;
             self.check_room_for_copy(&cut)?;
+            let end = self.end_before_hole(&cut, end);
             self.lower_checkpoints(end, None)?;
+            self.update_manifest(|entries| {
+                entries.retain(|_, it| it.last_offset < cut.base_offset)
+            })?;
             let (short, actual_end) = self.shortened(&cut, end)?;
             let short = Arc::new(short);
             for segment in segments.iter().skip(keep + 1).rev() {
@@ -168,6 +172,18 @@ impl LogState {
         })
     }
 
+    /// Lowers a truncation offset that lies in a hole at the end of a segment to the start of the
+    /// hole. Appends would otherwise turn the hole into a gap between batches, which is valid.
+    fn end_before_hole(&self, segment: &Segment, end: Offset) -> Offset {
+        let next = self.batch_rules(segment).offsets.end;
+        match segment.end_of_batches(&self.environment) {
+            Ok(last) if (segment.base_offset..end).contains(&last) => {
+                if self.is_hole(segment, &(last..next)) { last } else { end }
+            }
+            _ => end,
+        }
+    }
+
     pub(crate) fn truncate_fully(&self, start: Offset, now: Timestamp) -> Result<(), StorageError> {
         self.ensure_available()?;
         let _alone = self.replacing.lock();
@@ -177,6 +193,7 @@ impl LogState {
             self.ensure_available()?;
             log_start::remove(&self.environment, &self.directory)?;
             self.lower_checkpoints(start, Some(start))?;
+            self.update_manifest(|entries| entries.clear())?;
             tail.writer = None;
             let segments = self.segments.load_full();
             for segment in segments.iter().rev() {

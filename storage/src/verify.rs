@@ -16,6 +16,7 @@ use crate::file_scan::{FileScan, ScanResult};
 use crate::file_window::ReadSource;
 use crate::holes;
 use crate::ledger::{CheckpointStore, KernelIdentity};
+use crate::manifest::SegmentManifest;
 use crate::segment::SegmentFileKind;
 
 /// The result of checking one log.
@@ -63,7 +64,11 @@ impl LogVerifier {
         let mut log = VerifiedLog { segments: bases.len(), ..VerifiedLog::default() };
         let first = bases.iter().min().copied().unwrap_or(Offset(i64::MAX));
         bases.extend(holes::orphans(&entries).into_iter().filter(|base| *base < first));
+        let manifest = SegmentManifest::read(directory, &entries).unwrap_or_default();
+        let missing = manifest.entries().into_values().filter(|entry| entry.last_offset < first);
+        bases.extend(missing.map(|entry| entry.base_offset));
         bases.sort_unstable();
+        bases.dedup();
         let epochs = std::fs::read_to_string(directory.join("leader-epoch-checkpoint"));
         let epochs = epochs.ok().and_then(|text| LeaderEpochHistory::parse(&text));
         for (index, base) in bases.iter().copied().enumerate() {
@@ -83,7 +88,9 @@ impl LogVerifier {
             log.bytes += size;
             let ScanResult { mut damage, end_gap } = scan.finish();
             let is_hole = |gap: &DamagedRange| {
-                marks.first_dirty.is_none() || holes::had_records(directory, base, &gap.offsets)
+                marks.first_dirty.is_none()
+                    || manifest.has_batch_in(&gap.offsets)
+                    || holes::had_records(directory, base, &gap.offsets)
             };
             if next.is_some() {
                 damage.extend(end_gap.filter(is_hole));

@@ -303,6 +303,8 @@ fn retention_by_an_earlier_release_leaves_a_log_complete() {
             fs::remove_file(path).unwrap();
         }
     }
+    // An earlier release removes this file when it opens the log.
+    fs::remove_file(fixture.log().join("leader-epoch-checkpoint.deleted")).unwrap();
     let recovery_points = fixture.root().join("recovery-point-offset-checkpoint");
     fs::write(recovery_points, "0\n1\norders 0 30\n").unwrap();
     assert_eq!(fixture.incomplete(), None);
@@ -311,6 +313,7 @@ fn retention_by_an_earlier_release_leaves_a_log_complete() {
 #[test]
 fn a_kill_while_a_segment_is_removed_leaves_no_evidence_of_a_loss() {
     let fixture = Fixture::killed(true);
+    fs::remove_file(fixture.log().join("leader-epoch-checkpoint.deleted")).unwrap();
     fs::rename(fixture.segment(0), fixture.segment(0).with_extension("log.deleted")).unwrap();
     let index = fixture.segment(0).with_extension("timeindex");
     assert!(index.exists());

@@ -461,7 +461,7 @@ fn retention_goes_by_start_size_and_time() {
     assert_eq!((log.log_start_offset(), log.log_end_offset()), (Offset(400), Offset(400)));
     assert_eq!(append(&mut log, &[value(0)]).unwrap().base_offset, Offset(400));
     let deleted = std::fs::read_dir(root.path().join("orders-0")).unwrap();
-    assert!(deleted.flatten().all(|f| !f.path().to_string_lossy().ends_with(".deleted")));
+    assert!(deleted.flatten().all(|f| !f.path().to_string_lossy().ends_with(".log.deleted")));
 }
 
 /// Old data that is replayed would end in one segment that time retention can never remove.

@@ -29,10 +29,18 @@ pub(super) struct SegmentWriter<'s> {
     index_interval_bytes: usize,
     since_index: usize,
     written: usize,
+    last_offset: Option<Offset>,
     largest: TimestampOffset,
     earliest_delete_horizon: Timestamp,
     /// Something differs from the one segment that this one replaces.
     pub(super) is_changed: bool,
+}
+
+/// A segment whose files are written.
+pub(super) struct NewSegment {
+    pub(super) segment: Segment,
+    /// The last offset of its last batch, if it has one.
+    pub(super) last_offset: Option<Offset>,
 }
 
 struct SegmentFiles {
@@ -79,6 +87,7 @@ impl<'s> SegmentWriter<'s> {
             index_interval_bytes: index_interval_bytes as usize,
             since_index: 0,
             written: 0,
+            last_offset: None,
             largest: TimestampOffset::NONE,
             earliest_delete_horizon: Timestamp(i64::MAX),
             is_changed: false,
@@ -98,6 +107,7 @@ impl<'s> SegmentWriter<'s> {
             return Err(CompactError::TooLarge { segment: self.segment.base_offset });
         }
         self.largest.observe(batch.max_timestamp(), batch.last_offset());
+        self.last_offset = Some(batch.last_offset());
         self.segment.observe(batch.record_count());
         if let Some(horizon) = delete_horizon(&batch).filter(|_| !batch.attributes().is_control()) {
             self.earliest_delete_horizon = self.earliest_delete_horizon.min(horizon);
@@ -138,8 +148,8 @@ impl<'s> SegmentWriter<'s> {
         reins.record_transfer(bytes)
     }
 
-    /// Syncs the files. The segment is whole then, and not in the log yet.
-    pub(super) fn finish(mut self, reins: &mut IoPacer<'_>) -> Result<Segment, CompactError> {
+    /// Syncs the files. The segment is complete then, and not in the log yet.
+    pub(super) fn finish(mut self, reins: &mut IoPacer<'_>) -> Result<NewSegment, CompactError> {
         self.flush(reins)?;
         let environment = &*self.state.environment;
         let Self { segment, files, largest, written, earliest_delete_horizon, .. } = self;
@@ -155,7 +165,7 @@ impl<'s> SegmentWriter<'s> {
         segment.integrity.is_end_checked.store(true, Ordering::Release);
         segment.sealed.store(true, Ordering::Release);
         segment.finished.store(true, Ordering::Release);
-        Ok(segment)
+        Ok(NewSegment { segment, last_offset: self.last_offset })
     }
 }
 

@@ -22,7 +22,7 @@ use super::budget::CompactionBudget;
 use super::expiry::{self, ExpiryBounds};
 use super::filter::{BatchRetention, FilterBuffers, FilterContext, FilterState};
 use super::offsets::OffsetMap;
-use super::output::{self, SegmentWriter};
+use super::output::{self, NewSegment, SegmentWriter};
 use super::plan::{self, CompactionAssessment, SegmentSize};
 use super::selection::UnreadableBatch;
 use super::transactions::TransactionTracker;
@@ -33,6 +33,7 @@ use crate::derived::aborted::AbortedSearch;
 use crate::derived::transaction_check;
 use crate::error::{CompactError, StorageError};
 use crate::ledger::CheckpointFile;
+use crate::manifest::ManifestEntry;
 use crate::producers::LastTrace;
 use crate::segment::{Segment, SegmentFileKind};
 use crate::state::{LogState, SegmentList};
@@ -304,7 +305,7 @@ impl<'p> CompactionPass<'p> {
         offsets: &OffsetMap,
         walk: &mut FilterState,
         last_traces: &HashMap<ProducerId, LastTrace>,
-    ) -> Result<Option<Segment>, CompactError> {
+    ) -> Result<Option<NewSegment>, CompactError> {
         let environment = &*self.state.environment;
         let base = sources.first().map_or(Offset::ZERO, |segment| segment.base_offset);
         let interval = self.config.index_interval_bytes;
@@ -344,7 +345,7 @@ impl<'p> CompactionPass<'p> {
     fn replace_segments(
         &self,
         sources: &[Arc<Segment>],
-        new: Segment,
+        NewSegment { segment: new, last_offset }: NewSegment,
     ) -> Result<u64, CompactError> {
         let state = &**self.state;
         let environment = &*state.environment;
@@ -358,6 +359,13 @@ impl<'p> CompactionPass<'p> {
         let Some(end) = end_of(&state.segments.load(), sources) else {
             return Err(CompactError::Disturbed);
         };
+        // The old segments have the new one's last batch too, so this holds before the swap.
+        state.update_manifest(|entries| {
+            entries.retain(|listed, _| !(base..end).contains(listed));
+            let entry =
+                |last_offset| (base, ManifestEntry { base_offset: base, last_offset, bytes });
+            entries.extend(last_offset.map(entry));
+        })?;
         let committed = swap::commit(disk, &state.directory, base);
         environment.check_io("commit a compacted segment", committed)?;
         // From here on there is no way back: the directory says so.

@@ -19,6 +19,7 @@ use crate::error::StorageError;
 use crate::health;
 use crate::ledger::{LogCheckpoints, TailMark};
 use crate::log::Log;
+use crate::manifest;
 use crate::move_mark::CopyMark;
 use crate::reader::LogReader;
 use crate::segment::SegmentFileKind;
@@ -236,6 +237,10 @@ impl LogRelocation {
         let (Some(segment), Some(next)) = (segments.get(index), segments.get(index + 1)) else {
             return Ok(false);
         };
+        if source.may_be_compacted() {
+            // In the copy, a hole would look like a gap that compaction has left.
+            source.check_sealed_end(segment).map_err(MoveError::Log)?;
+        }
         let environment = self.target.environment();
         let has_room = environment.has_room(environment.reserve_bytes + segment.size());
         if !has_room.map_err(MoveError::Target)? {
@@ -292,6 +297,8 @@ impl LogRelocation {
     fn remove_files(&self, is_removed: impl Fn(Offset) -> bool) -> Result<(), MoveError> {
         let disk = &*self.environment().disk;
         let removed = disk.list(&self.path).and_then(|entries| {
+            // The copy gets a new manifest when it is opened.
+            manifest::remove(disk, &self.path, &entries)?;
             for entry in entries {
                 let stem = entry.name.strip_suffix(".tmp").unwrap_or(&entry.name);
                 if SegmentFileKind::parse(stem).is_some_and(|(offset, _)| is_removed(offset)) {

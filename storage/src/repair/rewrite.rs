@@ -24,6 +24,7 @@ use crate::file_scan::FileScan;
 use crate::file_window::{FileWindow, ReadSource, WINDOW_BYTES};
 use crate::holes::{self, REPAIR_SUFFIX};
 use crate::index::{AbortedTransaction, OffsetIndex, TimeIndex, TransactionIndex};
+use crate::manifest::ManifestEntry;
 use crate::producers::{ProducerChange, ProducerStateManager};
 use crate::segment::{Segment, SegmentFileKind, TimestampOffset, with_suffix};
 use crate::state::LogState;
@@ -51,14 +52,16 @@ pub(super) struct SegmentRewrite {
     pub(super) inserted_bytes: u64,
     /// The new segment, once its files are complete.
     finished: Option<Segment>,
+    /// The new segment's entry in the manifest, if it has batches.
+    pub(super) entry: Option<ManifestEntry>,
     has_files: bool,
 }
 
 impl SegmentRewrite {
     pub(super) fn new(state: &Arc<LogState>, source: &Arc<Segment>, replaced: Range<u64>) -> Self {
         let (state, source) = (Arc::clone(state), Arc::clone(source));
-        let (file, finished) = (None, None);
-        Self { state, source, replaced, file, inserted_bytes: 0, finished, has_files: false }
+        let (file, finished, entry) = (None, None, None);
+        Self { state, source, replaced, file, inserted_bytes: 0, finished, entry, has_files: false }
     }
 
     /// Opens the source for reading.
@@ -144,11 +147,12 @@ impl SegmentRewrite {
         let segment = Segment::new(environment, state.number, directory, base, size);
         let interval = state.config.load().index_interval_bytes as usize;
         let (mut largest, mut indexed, mut intact_bytes) = (TimestampOffset::NONE, 0, 0);
-        let mut derived = Vec::new();
+        let (mut derived, mut last_offset) = (Vec::new(), None);
         let mut visit = |position: u64, batch: &Batch<'_>| {
             if inserted.contains(&position) {
                 intact_bytes += batch.total_bytes() as u64;
             }
+            last_offset = Some(batch.last_offset());
             largest.observe(batch.max_timestamp(), batch.last_offset());
             if position as usize - indexed > interval {
                 indexed = position as usize;
@@ -173,6 +177,11 @@ impl SegmentRewrite {
         segment.sealed.store(true, Ordering::Release);
         segment.finished.store(true, Ordering::Release);
         self.finished = Some(segment);
+        self.entry = last_offset.map(|last_offset| ManifestEntry {
+            base_offset: base,
+            last_offset,
+            bytes: size,
+        });
         Ok(())
     }
 

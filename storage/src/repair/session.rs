@@ -358,7 +358,25 @@ impl LogRepair {
             let swapped = self.segments.iter_mut().try_for_each(|it| it.swap_in(offsets));
             swapped
                 .map_err(|error| environment.health.take_offline("swap a segment", &error).into())
-        })
+        })?;
+        // After the swap: a crash before it must not forget the damage. One here repeats the repair.
+        let _alone = state.replacing.lock();
+        state.ensure_available()?;
+        if state.truncation_count() != self.truncation_count {
+            return Err(RepairError::Disturbed);
+        }
+        let first = state.segments.load().first().map(|segment| segment.base_offset);
+        Ok(state.update_manifest(|entries| {
+            entries.retain(|_, entry| !offsets.contains(&entry.last_offset));
+            let repaired = self.segments.iter().filter_map(|segment| segment.entry);
+            for entry in repaired.filter(|entry| Some(entry.base_offset) >= first) {
+                // A later last offset belongs to damage that is not repaired yet.
+                let listed = entries.entry(entry.base_offset).or_insert(entry);
+                if listed.last_offset <= entry.last_offset {
+                    *listed = entry;
+                }
+            }
+        })?)
     }
 }
 
