@@ -1,8 +1,8 @@
 //! `milena-segments`: the sealed segments that a log must have.
 //!
 //! Compaction leaves gaps and retention removes first segments, so the remaining files do not show
-//! that a segment was emptied, shortened or deleted. Each line, `BASE LAST_OFFSET BYTES CRC`, states
-//! that a batch of the log ends at `LAST_OFFSET`. The last line for a base offset counts.
+//! that a segment was emptied, shortened or deleted. Each line, `BASE LAST_OFFSET BYTES CRC`,
+//! says that a batch of the log ends at `LAST_OFFSET`. The last line for a base offset counts.
 //!
 //! A line is appended, without a sync, when a segment is sealed. It is removed durably before its
 //! batch is. So after a crash lines may be missing, but none is wrong.

@@ -603,7 +603,11 @@ impl LogRecovery<'_> {
             segment.set_size(end);
             // A gap before the next segment is allowed only if this one's file was in its final
             // form: compaction leaves such gaps.
-            if follower.is_some_and(|base| base < next_offset || base > next_offset && !is_clean) {
+            // A power cut can also keep the names of later segments and none of their records.
+            let is_unsynced = start.mark.is_none() && Some(next_offset) >= start.recovery_point;
+            let is_end = !is_clean
+                || is_unsynced && segments.iter().skip(index + 1).all(|later| later.size() == 0);
+            if follower.is_some_and(|base| base < next_offset || base > next_offset && is_end) {
                 self.note_damage(&segment, end, next_offset);
                 self.quarantine_from(segments, index + 1)?;
                 break;

@@ -141,14 +141,21 @@ impl LogState {
             let file = self.environment.check_io("open a segment", cut.file(&self.environment))?;
             self.check_room_for_copy(&cut)?;
             let end = self.end_before_hole(&cut, end);
-            self.lower_checkpoints(end, None)?;
+            let (position, actual_end) = match &cut.map(&self.environment)? {
+                None => (0, end),
+                Some(map) => self.find_truncation_point(&cut, map, end)?,
+            };
+            self.lower_checkpoints(actual_end, None)?;
             self.update_manifest(|entries| {
                 entries.retain(|_, it| it.last_offset < cut.base_offset)
             })?;
-            let (short, actual_end) = self.shortened(&cut, end)?;
-            let short = Arc::new(short);
+            let short = Arc::new(self.shortened(&cut, position, actual_end)?);
             for segment in segments.iter().skip(keep + 1).rev() {
                 self.retry_on_exhaustion(|| self.discard(segment))?;
+            }
+            if keep + 1 < segments.len() {
+                // A power cut must not bring them back behind the shortened segment.
+                self.retry_on_exhaustion(|| self.sync_directory())?;
             }
             let mut kept: SegmentList = segments.iter().take(keep).cloned().collect();
             drop(segments);
@@ -293,14 +300,15 @@ impl LogState {
         Ok(())
     }
 
-    /// The part of a segment below `end` as a segment of its own, which has the same file still,
-    /// and where it ends.
-    fn shortened(&self, old: &Segment, end: Offset) -> Result<(Segment, Offset), StorageError> {
+    /// The part of a segment before `position`, which ends at `end`, as a segment of its own. It
+    /// still has the same file.
+    fn shortened(
+        &self,
+        old: &Segment,
+        position: usize,
+        end: Offset,
+    ) -> Result<Segment, StorageError> {
         let environment = &self.environment;
-        let (position, actual_end) = match &old.map(environment)? {
-            None => (0, end),
-            Some(map) => self.find_truncation_point(old, map, end)?,
-        };
         let segment = Segment::new(
             environment,
             self.number,
@@ -309,12 +317,12 @@ impl LogState {
             position as u64,
         );
         let (offsets, times) = environment.with_reserve(|| {
-            let indexes = cut_indexes(environment, old, position as u64, actual_end);
+            let indexes = cut_indexes(environment, old, position as u64, end);
             environment.check_io("truncate an index", indexes)
         })?;
         segment.offset_index.store(Arc::new(offsets));
         *segment.time_index.lock() = times;
-        Ok((segment, actual_end))
+        Ok(segment)
     }
 
     /// Refuses to cut a segment that has readers if the disk has no room for a copy of the part
@@ -365,11 +373,14 @@ impl LogState {
             let stays = map.as_ref().and_then(|map| map.bytes(0..short.limit(map)));
             let replaced = self.replace_file(short, stays.unwrap_or_default());
             environment.check_io("truncate a segment", replaced)?;
-            let synced = environment.disk.sync_directory(&self.directory);
-            synced.map_err(|error| {
-                environment.health.classify_sync_failure("sync a directory", &error)
-            })
+            self.sync_directory()
         })
+    }
+
+    fn sync_directory(&self) -> Result<(), StorageError> {
+        let environment = &self.environment;
+        let synced = environment.disk.sync_directory(&self.directory);
+        synced.map_err(|error| environment.health.classify_sync_failure("sync a directory", &error))
     }
 
     fn cut_in_place(&self, file: &File, bytes: u64) -> io::Result<()> {

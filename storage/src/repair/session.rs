@@ -359,7 +359,7 @@ impl LogRepair {
             swapped
                 .map_err(|error| environment.health.take_offline("swap a segment", &error).into())
         })?;
-        // After the swap: a crash before it must not forget the damage. One here repeats the repair.
+        // After the swap, so that a crash cannot forget the damage. It may repeat the repair.
         let _alone = state.replacing.lock();
         state.ensure_available()?;
         if state.truncation_count() != self.truncation_count {
