@@ -81,15 +81,12 @@ impl LogState {
         let from = self.recovery_point();
         let target = self.log_end();
         let segments = self.segments.load_full();
-        let mut next_base = Offset(i64::MAX);
-        for segment in segments.iter().rev() {
-            if segment.base_offset < target && next_base > from {
+        // In the order of offsets, so that a power cut in between leaves no hole.
+        for segment in segments.iter().skip(Self::segment_index(&segments, from)) {
+            if segment.base_offset < target {
                 let file = match segment.file(environment) {
                     // Removed by retention or with its log: nothing is left to keep.
-                    Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                        next_base = segment.base_offset;
-                        continue;
-                    }
+                    Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                     file => environment.check_io("open a segment to sync", file)?,
                 };
                 environment
@@ -97,7 +94,6 @@ impl LogState {
                     .sync_data(&file)
                     .map_err(|error| environment.health.take_offline("fdatasync", &error))?;
             }
-            next_base = segment.base_offset;
         }
         self.sync_names()?;
         self.raise_recovery_point(target);
