@@ -47,7 +47,7 @@ pub struct JaasError(String);
 impl fmt::Display for JaasError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let reason = &self.0;
-        write!(f, "{reason}; legal: MODULE required username=\"…\" password=\"…\" ;")
+        write!(f, "{reason}; expected MODULE required username=\"…\" password=\"…\" ;")
     }
 }
 
@@ -122,6 +122,20 @@ impl JaasConfig {
         let options = self.options.iter();
         options.filter_map(move |(key, value)| Some((key.strip_prefix(prefix)?, value.as_str())))
     }
+}
+
+/// Writes a text that [`JaasConfig::read`] and Kafka read as this module with these options.
+#[must_use]
+pub fn format<'a>(
+    module: LoginModule,
+    options: impl IntoIterator<Item = (impl fmt::Display, &'a str)>,
+) -> String {
+    let class = MODULES.iter().find(|(_, other)| *other == module).map_or("", |(class, _)| *class);
+    let options = options.into_iter().map(|(key, value)| {
+        let value = value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
+        format!(" {key}=\"{value}\"")
+    });
+    format!("{class} required{};", options.collect::<String>())
 }
 
 fn malformed_option(before: usize) -> JaasError {

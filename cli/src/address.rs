@@ -10,6 +10,9 @@ const PORT: u16 = 9092;
 /// # Errors
 /// When it is not an address.
 pub fn with_port(text: &str) -> Result<String, String> {
+    if text.contains('@') || milena_auth::redact::may_contain_secret(text) {
+        return Err("an address is HOST:PORT; credentials belong in --command-config".to_owned());
+    }
     // The start screen and `listeners` write it with the protocol.
     let given = text.trim().strip_prefix("PLAINTEXT://").unwrap_or(text.trim());
     if given.parse::<Ipv6Addr>().is_ok() {

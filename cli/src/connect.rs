@@ -54,8 +54,8 @@ pub struct Connect {
     #[arg(long, global = true, value_name = "SECONDS",
         value_parser = clap::value_parser!(u64).range(1..=86_400))]
     timeout: Option<u64>,
-    /// A file of client properties as Kafka's tools take it: security.protocol, ssl.*, sasl.*. By
-    /// default the one that a node on this machine has written that runs with --secure.
+    /// A file of client properties (security.protocol, ssl.*, sasl.*) in the format of Kafka's
+    /// tools or of librdkafka. By default the one of a --secure node on this machine.
     ///
     /// [env: MILENA_COMMAND_CONFIG]
     #[arg(long, global = true, value_name = "FILE")]

@@ -117,7 +117,7 @@ pub fn provider_tls(jaas: Option<&JaasConfig>) -> Result<Arc<ClientConfig>, Stri
     let store = match (option("ssl.truststore.certificates"), option("ssl.truststore.location")) {
         (Some(text), _) => Some(text.as_bytes().to_vec()),
         (None, Some(path)) => {
-            let read = std::fs::read(path);
+            let read = milena_auth::text::read_bytes(path);
             Some(read.map_err(|error| format!("ssl.truststore.location={path}: {error}"))?)
         }
         (None, None) => None,

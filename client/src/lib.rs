@@ -79,6 +79,7 @@ pub mod metadata;
 mod offsets;
 pub mod producer;
 pub mod security;
+mod security_keys;
 pub mod settings;
 pub mod share;
 #[cfg(feature = "simulation")]

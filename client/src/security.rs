@@ -16,6 +16,7 @@ use tokio_rustls::rustls::ClientConfig;
 use tokio_rustls::rustls::pki_types::ServerName;
 
 use crate::login::Login;
+use crate::security_keys;
 use crate::stream::{ReadHalf, WriteHalf};
 use crate::tcp::TcpStream;
 
@@ -58,7 +59,11 @@ impl Security {
     /// # Errors
     /// When a value is not valid, or a file cannot be used.
     pub fn from_properties(properties: &BTreeMap<String, String>) -> Result<Self, SecurityError> {
-        let properties = Properties(properties);
+        Self::read(&Properties(properties))
+            .map_err(|error| SecurityError(security_keys::scrub(error.0, properties)))
+    }
+
+    fn read(properties: &Properties<'_>) -> Result<Self, SecurityError> {
         let protocol = properties.get("security.protocol").unwrap_or("PLAINTEXT");
         let (is_encrypted, has_login) = match protocol.to_ascii_uppercase().as_str() {
             "PLAINTEXT" => (false, false),
@@ -72,6 +77,7 @@ impl Security {
                 )));
             }
         };
+        security_keys::check(properties.0, is_encrypted, has_login).map_err(SecurityError)?;
         let tls = if is_encrypted { properties.tls()? } else { Self::default() };
         let login = if has_login {
             {

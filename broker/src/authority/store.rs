@@ -7,11 +7,12 @@ use std::time::{Duration, SystemTime};
 
 use milena_auth::authority::Authority;
 use milena_auth::client_properties::ClientProperties;
+use milena_auth::properties::write_entry;
 use milena_client::admin::generated_password;
 use milena_cluster::configs::broker_keys;
 
 use super::error::AuthorityFileError;
-use crate::config::{ADMINISTRATOR, Config, HostPort, Secret, SecureFiles};
+use crate::config::{ADMINISTRATOR, ClientCa, Config, HostPort, Secret, SecureFiles};
 use crate::system::local_hosts::local_hosts;
 use crate::system::private_file;
 
@@ -124,20 +125,27 @@ pub fn write_client_files(
     files: &SecureFiles,
     clients: &HostPort,
     nodes: &HostPort,
+    client_ca: ClientCa,
 ) -> Result<(), AuthorityFileError> {
+    let is_cluster_ca = client_ca == ClientCa::Cluster;
+    let authorities = match client_ca {
+        ClientCa::Cluster => Some(text(files.authority_certificate())?),
+        ClientCa::Root(pem) => Some(pem),
+        ClientCa::System => None,
+    };
     if let Some(new) = NewAdministrator::find(files) {
         let properties = ClientProperties {
             bootstrap: clients.to_string(),
             mechanism: "SCRAM-SHA-256".to_owned(),
             user: ADMINISTRATOR.to_owned(),
             password: new.password.reveal().clone(),
-            authorities: Some(text(files.authority_certificate())?),
+            authorities: authorities.clone(),
             is_encrypted: true,
         };
         write(files.administrator(), &properties.to_string())?;
     }
     let absolute = |path: PathBuf| std::path::absolute(&path).unwrap_or(path);
-    let local = format!(
+    let mut local = format!(
         "# The node writes this file at each start: commands of `milena` on this machine log in \
          with it.\n\
          bootstrap.servers={nodes}\n\
@@ -151,6 +159,11 @@ pub fn write_client_files(
         absolute(files.node_certificate()).display(),
         absolute(files.authority_certificate()).display(),
     );
+    if !is_cluster_ca {
+        let pem = authorities.unwrap_or_default();
+        // Writing to a String cannot fail.
+        let _ = write_entry(&mut local, "clients.ssl.truststore.certificates", &pem);
+    }
     write(files.local_client(), &local)
 }
 

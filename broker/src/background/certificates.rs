@@ -91,9 +91,10 @@ fn unfit_certificates(config: &Config, now: SystemTime) -> Vec<UnfitCertificate>
             _ if problem == ValidityProblem::Early => {
                 (identity.file(), "check the clock of this machine, and the certificate")
             }
-            Some(file) if config.secure.is_some() => {
-                (Some(file), "this node renews it, unless a warning before this one says why not")
-            }
+            Some(_) if is_renewed_here(config, identity.file()) => (
+                identity.file(),
+                "this node renews it, unless a warning before this one says why not",
+            ),
             Some(file) => {
                 (Some(file), "write a new one into this file; it is used within ten seconds")
             }
@@ -119,6 +120,11 @@ pub fn ending_certificates(config: &Config, now: SystemTime) -> BTreeMap<String,
     unfit.map(|one| (one.place, one.validity.to_string())).collect()
 }
 
+/// Whether a keystore is the one that a secure node renews itself, not one of the operator.
+fn is_renewed_here(config: &Config, keystore: Option<&std::path::Path>) -> bool {
+    config.secure.as_ref().is_some_and(|files| keystore == Some(files.node_certificate().as_path()))
+}
+
 /// Gives a secure node a new certificate.
 fn renew(config: &Config) -> Result<(), String> {
     let Some(files) = &config.secure else { return Ok(()) };
@@ -127,16 +133,16 @@ fn renew(config: &Config) -> Result<(), String> {
 
 /// Reads all key stores again. True if one has changed. An error of one leaves the others alone.
 fn reload(config: &Config) -> Result<bool, String> {
-    // A node that makes its own certificates may move to other addresses.
-    let is_free = config.secure.is_some();
-    let allowed = AllowedChanges {
-        subject: is_free || config.get(broker_keys::SSL_ALLOW_DN_CHANGES),
-        alternative_names: is_free || config.get(broker_keys::SSL_ALLOW_SAN_CHANGES),
-    };
     // A new certificate may need a new CA. `watch_truststores` reports errors and ends sessions.
     config.truststores().for_each(|truststore| drop(truststore.reload()));
     let mut outcome = Ok(false);
     for identity in config.identities() {
+        // A node that makes its own certificates may move to other addresses.
+        let is_free = is_renewed_here(config, identity.file());
+        let allowed = AllowedChanges {
+            subject: is_free || config.get(broker_keys::SSL_ALLOW_DN_CHANGES),
+            alternative_names: is_free || config.get(broker_keys::SSL_ALLOW_SAN_CHANGES),
+        };
         match identity.reload(allowed) {
             Ok(is_new) => outcome = outcome.map(|has_changed| has_changed || is_new),
             Err(error) => outcome = Err(error.to_string()),

@@ -5,6 +5,7 @@
 //! unknown key causes a warning. A wrong value keeps the node from starting, and the error names
 //! the key, the value, its source and the legal values.
 
+mod client_ca;
 mod cordoned;
 mod environment;
 mod error;
@@ -26,6 +27,7 @@ mod settings;
 mod sources;
 mod typed;
 
+pub use client_ca::ClientCa;
 pub use cordoned::{is_cordoned, unknown_cordoned_dirs};
 pub use error::{ConfigError, ConfigProblem, ConfigWarning};
 pub use listener_security::ListenerSecurity;

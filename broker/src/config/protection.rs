@@ -10,7 +10,7 @@ use super::settings::{ExplicitSettings, SettingSource, value_in};
 use crate::security::sasl::SaslMechanism;
 
 /// Prefixes of the keys that protect a node.
-const SECURITY_PREFIXES: [&str; 16] = [
+const SECURITY_PREFIXES: [&str; 17] = [
     "allow.everyone.",
     "alter.config.policy.",
     "authorizer.",
@@ -21,6 +21,7 @@ const SECURITY_PREFIXES: [&str; 16] = [
     "http.authentication",
     "listener.security.",
     "milena.audit.",
+    "milena.ssl.",
     "principal.",
     "sasl.",
     "security.",

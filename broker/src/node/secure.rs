@@ -127,7 +127,10 @@ pub(super) fn login_options(config: &Config) -> Option<LoginOptions> {
     let (file, authority) = (files.local_client(), files.authority_certificate());
     let milena =
         if is_elsewhere { format!(" --command-config {}", file.display()) } else { String::new() };
-    let curl = format!(" -u {ADMINISTRATOR} --cacert {}", authority.display());
+    let mut curl = format!(" -u {ADMINISTRATOR}");
+    if !config.has_http_keystore() {
+        curl = format!("{curl} --cacert {}", authority.display());
+    }
     Some(LoginOptions { milena, curl })
 }
 
@@ -144,7 +147,7 @@ pub(super) fn note_addresses(
     let unknown = || HostPort { host: "localhost".to_owned(), port: 0 };
     let clients = address(CLIENT_LISTENER).unwrap_or_else(unknown);
     let nodes = address(NODE_LISTENER).unwrap_or_else(unknown);
-    authority::write_client_files(files, &clients, &nodes)
+    authority::write_client_files(files, &clients, &nodes, config.client_ca())
 }
 
 /// Adds the administrator of a new cluster to the metadata. An error is logged; the next start

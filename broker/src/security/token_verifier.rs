@@ -122,7 +122,11 @@ impl TokenVerifier {
     }
 
     fn check_with_current_keys(&self, token: &str) -> Result<TokenOwner, TokenError> {
-        self.rules.check(token, &self.keys.borrow(), WallClock.now().0)
+        let owner = self.rules.check(token, &self.keys.borrow(), WallClock.now().0)?;
+        if super::principal::Principal::user(&owner.name).is_of_nodes() {
+            return Err(TokenError::Claim("the token's subject is reserved for nodes"));
+        }
+        Ok(owner)
     }
 
     /// The credential of a session that has authenticated with the token of `owner`. It is valid

@@ -1,10 +1,12 @@
-//! The file of properties with which the clients of a user log in.
+//! The configuration files with which the clients of a user authenticate.
 
-use std::path::PathBuf;
+use std::io;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use milena_auth::client_properties::ClientProperties;
-use milena_auth::properties;
+use milena_auth::client_properties::{ClientProperties, truststore_pem};
+use milena_auth::tls::CertificateStore;
+use milena_auth::{properties, text};
 use milena_broker::system::private_file;
 use milena_client::client::{Client, ClientOptions, Topics};
 use milena_client::connection::Transport;
@@ -32,6 +34,14 @@ pub struct NewLogin<'a> {
     pub mechanism: &'a str,
 }
 
+/// The files that were written.
+pub struct ClientFiles {
+    /// For Kafka's Java client and tools.
+    pub java: PathBuf,
+    /// For librdkafka and kcat; none if their format cannot hold the user name or the password.
+    pub librdkafka: Option<PathBuf>,
+}
+
 /// The file that is meant: without a name it is that of the user.
 fn path(file: &str, user: &str) -> PathBuf {
     if file.is_empty() { format!("{user}.properties").into() } else { file.into() }
@@ -43,7 +53,7 @@ fn path(file: &str, user: &str) -> PathBuf {
 /// When there is such a file.
 pub fn check_replaceable(file: &str, user: &str) -> Result<(), CliError> {
     let path = path(file, user);
-    match std::fs::read(&path) {
+    match text::read_bytes(&path) {
         Ok(content) if !content.is_empty() && !ClientProperties::is_login_of(&content, user) => {
             let path = path.display();
             Err(CliError::Cannot(format!(
@@ -64,17 +74,11 @@ pub async fn write(
     login: NewLogin<'_>,
     connect: &Connect,
     client: &Client,
-) -> Result<PathBuf, CliError> {
+) -> Result<ClientFiles, CliError> {
     let NewLogin { user, password, mechanism } = login;
     let settings = connect.settings()?;
     let value = |key: &str| settings.properties.get(key).filter(|value| !value.is_empty());
-    let authorities = match value("ssl.truststore.certificates") {
-        Some(text) => Some(text.clone()),
-        // Clients get the certificates and not the file, which they may not have.
-        None => value("ssl.truststore.location")
-            .and_then(|path| std::fs::read_to_string(path).ok())
-            .filter(|text| text.contains("BEGIN CERTIFICATE")),
-    };
+    let authorities = trusted_cas(&settings);
     let protocol = value("security.protocol").map_or("PLAINTEXT", String::as_str);
     let mut properties = ClientProperties {
         bootstrap: String::new(),
@@ -99,15 +103,51 @@ pub async fn write(
         }
     };
     properties.bootstrap = named.unwrap_or(properties.bootstrap);
-    let file = path(file, user);
-    private_file::replace(&file, &properties.to_string()).map_err(|error| {
-        let file = file.display();
+    let java = path(file, user);
+    let librdkafka = write_files(&java, &properties).map_err(|error| {
+        let file = java.display();
         CliError::Cannot(format!(
             "the user has the password, but {file} cannot be written: {error}; `milena user \
              password {user} --client-config=FILE` sets another one and writes the file"
         ))
     })?;
-    Ok(file)
+    Ok(ClientFiles { java, librdkafka })
+}
+
+/// Writes both formats. Returns the file for librdkafka, if its format can hold the credentials.
+fn write_files(java: &Path, properties: &ClientProperties) -> io::Result<Option<PathBuf>> {
+    private_file::replace(java, &properties.to_string())?;
+    let java = java.to_string_lossy();
+    let stem = java.strip_suffix(".properties").unwrap_or(&*java);
+    let file = PathBuf::from(format!("{stem}.librdkafka.conf"));
+    let ca_file = std::path::absolute(format!("{stem}.librdkafka-ca.pem"))?;
+    let Some(content) = properties.to_librdkafka(&ca_file) else {
+        // It would have the previous password.
+        private_file::remove(&file)?;
+        return Ok(None);
+    };
+    if let Some(pem) = &properties.authorities {
+        private_file::replace(&ca_file, pem)?;
+    }
+    private_file::replace(&file, &content)?;
+    Ok(Some(file))
+}
+
+/// The CA certificates that clients need, in PEM. They get the certificates and not the path of a
+/// truststore, which they may not have.
+fn trusted_cas(settings: &ClientSettings) -> Option<String> {
+    let value = |key: &str| settings.properties.get(key).map(|value| value.trim());
+    // A secure node sets this if clients see another CA than this command does.
+    if let Some(pem) = value("clients.ssl.truststore.certificates") {
+        return (!pem.is_empty()).then(|| format!("{pem}\n"));
+    }
+    let value = |key: &str| value(key).filter(|value| !value.is_empty());
+    let bytes = match value("ssl.truststore.certificates") {
+        Some(pem) => pem.as_bytes().to_vec(),
+        None => text::read_bytes(value("ssl.truststore.location")?).ok()?,
+    };
+    let truststore = CertificateStore::open(&bytes, value("ssl.truststore.password")).ok()?;
+    Some(truststore_pem(&truststore))
 }
 
 /// The addresses of several brokers, as this client is told them; none if it is told of none.

@@ -45,8 +45,8 @@ struct PasswordSetting {
     #[arg(long, value_name = "COUNT",
         value_parser = clap::value_parser!(u32).range(4096..=16384))]
     iterations: Option<u32>,
-    /// Writes a file of client properties with which the user logs in, by default
-    /// NAME.properties. The password is generated if none is given.
+    /// Writes client properties with the user's credentials, by default to NAME.properties, and
+    /// NAME.librdkafka.conf beside it for librdkafka and kcat. The password is generated if none is given.
     #[arg(long, value_name = "FILE", num_args = 0..=1, require_equals = true,
         default_missing_value = "")]
     client_config: Option<String>,
@@ -140,13 +140,18 @@ impl PasswordSetting {
                 "user": user,
                 "mechanisms": set,
                 "password": shown,
-                "client_config": file,
+                "client_config": file.as_ref().map(|files| &files.java),
+            "librdkafka_config": file.as_ref().and_then(|files| files.librdkafka.as_ref()),
             });
             return Ok(write_json(&told, out)?);
         }
         writeln!(out, "{user} {done}, for {}", set.join(" and "))?;
-        if let Some(file) = file {
-            writeln!(out, "clients log in with {}, which has the password", file.display())?;
+        if let Some(client_config::ClientFiles { java, librdkafka }) = file {
+            writeln!(out, "for Java clients and Kafka's tools: {}", java.display())?;
+            match librdkafka {
+                Some(file) => writeln!(out, "for librdkafka and `kcat -F`: {}", file.display())?,
+                None => writeln!(out, "no file for librdkafka: it would lose outer white space")?,
+            }
         }
         if let Some(password) = shown {
             writeln!(out, "password: {password}\nIt is not shown again.")?;

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::fs;
 use std::path::PathBuf;
 
-use milena_auth::properties;
+use milena_auth::{properties, text};
 
 use super::environment::Environment;
 use super::error::SettingsError;
+use super::librdkafka;
 use super::profiles::{ProfileName, Profiles};
 use crate::security::Security;
 
@@ -20,7 +20,7 @@ pub const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
 pub struct NamedCluster {
     /// The brokers to ask first, as `HOST:PORT[,HOST:PORT]…`.
     pub bootstrap: Option<String>,
-    /// A file of Kafka's client properties.
+    /// A file of client properties, in the format of Kafka or of librdkafka.
     pub file: Option<PathBuf>,
     /// A profile.
     pub profile: Option<ProfileName>,
@@ -66,10 +66,18 @@ impl PropertiesFile {
     }
 
     fn read(&self) -> Result<BTreeMap<String, String>, SettingsError> {
-        let bytes = fs::read(&self.path).map_err(|error| SettingsError::about(self, error))?;
-        let entries = properties::parse(&bytes);
-        let entries = entries.map_err(|error| SettingsError::about(self, error))?;
-        Ok(entries.into_iter().map(|entry| (entry.key, entry.value)).collect())
+        let bytes =
+            text::read_bytes(&self.path).map_err(|error| SettingsError::about(self, error))?;
+        let mut entries = match librdkafka::parse(&bytes) {
+            Some(entries) => entries,
+            None => {
+                let entries = properties::parse(&bytes);
+                let entries = entries.map_err(|error| SettingsError::about(self, error))?;
+                entries.into_iter().map(|entry| (entry.key, entry.value)).collect()
+            }
+        };
+        librdkafka::translate(&mut entries).map_err(|error| SettingsError::about(self, error))?;
+        Ok(entries)
     }
 }
 
@@ -157,6 +165,7 @@ impl ClientSettings {
         };
         let mut found = file.map(Self::read).transpose()?.unwrap_or_default();
         found.properties.extend(variables);
+        librdkafka::translate(&mut found.properties)?;
         Ok(found)
     }
 
@@ -187,6 +196,8 @@ impl ClientSettings {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     /// A directory with the profiles `prod`, which is in use, and `dev`, and a file of properties.

@@ -25,6 +25,7 @@
 mod client_settings;
 mod environment;
 mod error;
+mod librdkafka;
 mod profiles;
 
 pub use client_settings::{BOOTSTRAP_SERVERS, ClientSettings, NamedCluster, PropertiesFile};

@@ -1,0 +1,252 @@
+//! `--secure` combined with a company's certificates, OAuth and more super users, and the files
+//! with which commands and clients authenticate.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::{BufRead as _, BufReader};
+use std::process::{Child, Command, Output, Stdio};
+use std::time::Duration;
+
+use milena_harness::milena;
+use milena_harness::process::broker::until;
+use rdkafka::consumer::{BaseConsumer, Consumer as _};
+use serde_json::json;
+
+use crate::issuers::{CertificateAuthority, SigningKey, tomorrow};
+
+const LISTENERS: &str = "listeners=SASL_SSL://127.0.0.1:0,NODES://127.0.0.1:0";
+const WITH_CERTIFICATES: &str =
+    "listeners=SASL_SSL://127.0.0.1:0,NODES://127.0.0.1:0,SSL://127.0.0.1:0";
+
+/// A home directory, in which a secure node and all commands run.
+struct Machine {
+    home: tempfile::TempDir,
+    node: Option<Child>,
+    /// The port of each listener; that of HTTP is under `https`.
+    ports: BTreeMap<String, String>,
+}
+
+impl Machine {
+    fn new() -> Self {
+        Self { home: tempfile::tempdir().unwrap(), node: None, ports: BTreeMap::new() }
+    }
+
+    fn write(&self, name: &str, content: impl AsRef<[u8]>) {
+        fs::write(self.home.path().join(name), content).unwrap();
+    }
+
+    fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.home.path().join(name)).unwrap()
+    }
+
+    fn command(&self, line: &str) -> Command {
+        let mut command = Command::new(milena());
+        command.args(line.split(' ')).current_dir(self.home.path()).stdin(Stdio::null());
+        command.env_clear().env("HOME", self.home.path());
+        command
+    }
+
+    fn serve(&self, settings: &[&str]) -> Command {
+        let mut command = self.command("serve --secure --log-level error");
+        let common = ["log.dirs=data", LISTENERS, "http.listeners=https://127.0.0.1:0"];
+        command.args(common.iter().chain(settings).flat_map(|setting| ["--set", setting]));
+        command
+    }
+
+    fn start(&mut self, settings: &[&str]) {
+        let node = self.serve(settings).stdout(Stdio::piped()).spawn().unwrap();
+        let banner = BufReader::new(self.node.insert(node).stdout.take().unwrap());
+        for line in banner.lines().map_while(Result::ok).take_while(|it| !it.contains(" started "))
+        {
+            let address = line.split_whitespace().find_map(|word| word.split_once("://"));
+            if let Some((name, address)) = address {
+                let port = address.rsplit(':').next().unwrap();
+                self.ports.entry(name.to_owned()).or_insert_with(|| port.to_owned());
+            }
+        }
+        assert!(self.ports.contains_key("SASL_SSL"), "the node has not started");
+    }
+
+    fn run(&self, line: &str) -> Output {
+        self.command(line).output().unwrap()
+    }
+
+    fn succeed(&self, line: &str) -> String {
+        let output = self.run(line);
+        assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    /// The status of a request that needs authentication.
+    fn http_status(&self, options: &[&str]) -> String {
+        let url = format!("https://localhost:{}/v3/clusters", self.ports["https"]);
+        let mut curl = Command::new("curl");
+        curl.args(["-s", "--noproxy", "*", "-o", "/dev/null", "-w", "%{http_code}", &url]);
+        let output = curl.args(options).current_dir(self.home.path()).output().unwrap();
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    /// Starts a node with the certificate of a company, whose CA also certifies clients.
+    fn start_with_company_ca(&mut self, settings: &[&str]) -> CertificateAuthority {
+        let ca = CertificateAuthority::new("Company");
+        self.write("company.pem", ca.certificate_pem());
+        self.write("server.pem", ca.issue("kafka", tomorrow()));
+        let company = [
+            "ssl.keystore.location=server.pem",
+            "ssl.truststore.location=company.pem",
+            "advertised.listeners=SASL_SSL://localhost:0,SSL://localhost:0",
+            WITH_CERTIFICATES,
+        ];
+        self.start(&[&company[..], settings].concat());
+        ca
+    }
+
+    /// Whether the owner of a certificate may create a topic through a listener.
+    fn certificate_may_create(&self, certificate: &str, listener: &str, trusted: &str) -> bool {
+        self.write("client.pem", certificate);
+        let properties = format!(
+            "bootstrap.servers=127.0.0.1:{}\nsecurity.protocol=SSL\n\
+             ssl.keystore.location=client.pem\nssl.truststore.location={trusted}\n\
+             ssl.endpoint.identification.algorithm=\n",
+            self.ports[listener]
+        );
+        self.write("client.properties", properties);
+        let topic = self.run("topic list --command-config data/local.properties").stdout.len();
+        let line = format!("topic create t{topic} --command-config client.properties");
+        self.run(&line).status.success()
+    }
+}
+
+impl Drop for Machine {
+    fn drop(&mut self) {
+        if let Some(node) = &mut self.node {
+            let _ = node.kill();
+            let _ = node.wait();
+        }
+    }
+}
+
+#[test]
+fn clients_and_http_get_the_companys_certificate() {
+    let mut machine = Machine::new();
+    machine.start_with_company_ca(&[]);
+    machine.succeed("topic list --command-config data/admin.properties");
+    machine.succeed("user add app --client-config --command-config data/local.properties");
+    assert_eq!(machine.read("app.librdkafka-ca.pem"), machine.read("company.pem"));
+    machine.succeed("topic list --command-config app.properties");
+    assert_eq!(machine.http_status(&["--cacert", "company.pem"]), "401");
+}
+
+#[test]
+fn client_certificates_name_users_and_never_a_node() {
+    let mut machine = Machine::new();
+    let ca = machine.start_with_company_ca(&[
+        "ssl.principal.mapping.rules=RULE:^CN=(?<name>ops|app)$/${name}/,\
+         RULE:^CN=mapped$/CN=milena-node/,DEFAULT",
+        "super.users=User:ops",
+        "ssl.client.auth=required",
+    ]);
+    for (name, may_create, status) in
+        [("ops", true, "200"), ("milena-node", false, "401"), ("mapped", false, "401")]
+    {
+        let certificate = ca.issue(name, tomorrow());
+        assert_eq!(machine.certificate_may_create(&certificate, "SSL", "company.pem"), may_create);
+        let found = machine.http_status(&["--cacert", "company.pem", "--cert", "client.pem"]);
+        assert_eq!(found, status, "{name}");
+    }
+    assert!(!machine.certificate_may_create(&ca.issue("app", tomorrow()), "SSL", "company.pem"));
+    let local = machine.read("data/local.properties");
+    let nodes = local.lines().find_map(|line| line.strip_prefix("bootstrap.servers=")).unwrap();
+    machine.ports.insert("NODES".to_owned(), nodes.rsplit(':').next().unwrap().to_owned());
+    let may_create = |certificate: &str| {
+        machine.certificate_may_create(certificate, "NODES", "data/authority.pem")
+    };
+    assert!(may_create(&machine.read("data/node.pem")));
+    assert!(!may_create(&ca.issue("milena-node", tomorrow())));
+}
+
+#[test]
+fn bearer_tokens_name_users_and_never_a_node() {
+    let (mut machine, key) = (Machine::new(), SigningKey::new("key"));
+    machine.write("keys.json", json!({ "keys": [key.web_key()] }).to_string());
+    let home = machine.home.path().display().to_string();
+    machine.start(&[
+        &format!("sasl.oauthbearer.jwks.endpoint.url=file://{home}/keys.json"),
+        "sasl.oauthbearer.expected.issuer=issuer",
+        "sasl.oauthbearer.expected.audience=kafka",
+        "super.users=User:ops",
+    ]);
+    let properties = format!(
+        "bootstrap.servers=127.0.0.1:{}\nsecurity.protocol=SASL_SSL\nsasl.mechanism=OAUTHBEARER\n\
+         sasl.oauthbearer.method=oidc\nsasl.oauthbearer.token.endpoint.url=file://{home}/token\n\
+         ssl.ca.location=data/authority.pem\n",
+        machine.ports["SASL_SSL"]
+    );
+    machine.write("oauth.conf", properties);
+    for (topic, user, status) in [("a", "ops", "200"), ("b", "CN=milena-node", "401")] {
+        let token = key.issue(user, tomorrow());
+        machine.write("token", &token);
+        let created = machine.run(&format!("topic create {topic} --command-config oauth.conf"));
+        assert_eq!(created.status.success(), status == "200", "{created:?}");
+        let options = ["--cacert", "data/authority.pem", "--oauth2-bearer", &token];
+        assert_eq!(machine.http_status(&options), status, "{user}");
+    }
+    machine.succeed("topic create c --command-config data/admin.properties");
+}
+
+#[test]
+fn client_certificates_need_a_listener_and_a_ca() {
+    let machine = Machine::new();
+    for (setting, advice) in [
+        (WITH_CERTIFICATES, "set ssl.truststore.location"),
+        ("listener.name.http.ssl.client.auth=requested", "set ssl.truststore.location"),
+        ("ssl.client.auth=required", "add SSL://"),
+        ("listener.name.ssl.ssl.client.auth=none", "leave it out"),
+    ] {
+        let output = machine.serve(&[setting]).output().unwrap();
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert!(!output.status.success() && error.contains(advice), "{setting}: {error}");
+    }
+}
+
+#[test]
+fn commands_find_a_node_with_any_data_directory() {
+    let mut machine = Machine::new();
+    machine.start(&[]);
+    // Unlike other commands, this one connects to no default address if it finds no node.
+    machine.succeed("cluster token");
+    machine.succeed("topic create found");
+    assert!(machine.succeed("topic list --command-config data/admin.properties").contains("found"));
+}
+
+#[test]
+fn a_password_file_with_a_mark_gives_client_files_with_the_same_password() {
+    let mut machine = Machine::new();
+    machine.start(&[]);
+    let password = r#"p\u "ä=#\"#;
+    machine.write("password", format!("\u{feff}{password}\rnext line"));
+    let add = "user add app --password-file password --client-config";
+    machine.succeed(&format!("{add} --command-config data/local.properties"));
+    assert!(machine.read("app.librdkafka.conf").contains(&format!("sasl.password={password}\n")));
+    for file in ["app.properties", "app.librdkafka.conf"] {
+        machine.succeed(&format!("topic list --command-config {file}"));
+    }
+}
+
+#[test]
+fn librdkafka_accepts_the_file_that_is_written_for_it() {
+    let home = tempfile::tempdir().unwrap();
+    let node = milena_harness::process::Process::start(&home.path().join("data"), &[]);
+    let mut add = Command::new(milena());
+    add.args(["user", "add", "app", "--client-config", "-b", &node.address]);
+    assert!(add.current_dir(home.path()).output().unwrap().status.success());
+    let file = fs::read_to_string(home.path().join("app.librdkafka.conf")).unwrap();
+    let mut config = rdkafka::ClientConfig::new();
+    for (key, value) in file.lines().map(|line| line.split_once('=').unwrap()) {
+        config.set(key, value);
+    }
+    assert_eq!(config.get("sasl.username"), Some("app"));
+    // The library of the tests is built without TLS and SCRAM, but it checks every key.
+    let consumer: BaseConsumer = config.set("security.protocol", "PLAINTEXT").create().unwrap();
+    until("metadata", || consumer.fetch_metadata(None, Duration::from_secs(5)).is_ok());
+}

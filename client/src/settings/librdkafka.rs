@@ -1,0 +1,118 @@
+//! Reads the configuration files of librdkafka and kcat as Kafka's client properties.
+//!
+//! They have `key=value` lines without escapes or continuations, and other names for credentials.
+
+use std::collections::BTreeMap;
+
+use milena_auth::jaas::{self, LoginModule};
+use milena_auth::text;
+
+use super::error::SettingsError;
+
+type Properties = BTreeMap<String, String>;
+
+/// Keys that differ in their name only: librdkafka's, and Kafka's.
+const RENAMED: [(&str, &str); 9] = [
+    ("metadata.broker.list", "bootstrap.servers"),
+    ("sasl.mechanisms", "sasl.mechanism"),
+    ("sasl.oauthbearer.client.id", "sasl.oauthbearer.client.credentials.client.id"),
+    ("sasl.oauthbearer.client.secret", "sasl.oauthbearer.client.credentials.client.secret"),
+    ("ssl.ca.location", "ssl.truststore.location"),
+    ("ssl.ca.pem", "ssl.truststore.certificates"),
+    ("ssl.certificate.pem", "ssl.keystore.certificate.chain"),
+    ("ssl.crl.location", "milena.ssl.crl.location"),
+    ("ssl.key.pem", "ssl.keystore.key"),
+];
+
+/// Keys that name a file, with Kafka's key for its content.
+const INLINED: [(&str, &str); 2] = [
+    ("ssl.certificate.location", "ssl.keystore.certificate.chain"),
+    ("ssl.key.location", "ssl.keystore.key"),
+];
+
+/// The entries of a file, if it has keys that only librdkafka knows and none that only Java knows.
+pub(super) fn parse(bytes: &[u8]) -> Option<Properties> {
+    let text = text::decode_or_latin1(bytes).ok()?;
+    let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
+    let entries = lines.filter(|line| !line.starts_with('#')).map(|line| {
+        let (key, value) = line.split_once('=')?;
+        Some((key.trim().to_owned(), value.trim().to_owned()))
+    });
+    let entries: Properties = entries.collect::<Option<_>>()?;
+    let own = RENAMED.iter().chain(&INLINED).map(|(own, _)| *own);
+    let has_own = own.chain(["sasl.password"]).any(|key| entries.contains_key(key));
+    let is_java = |key: &String| key == "sasl.jaas.config" || key.starts_with("ssl.truststore.");
+    (has_own && !entries.keys().any(is_java)).then_some(entries)
+}
+
+/// Replaces librdkafka's keys by Kafka's. Where both are set, Kafka's stays.
+///
+/// # Errors
+/// When a file with a key or a certificate cannot be read.
+pub(super) fn translate(properties: &mut Properties) -> Result<(), SettingsError> {
+    // This value selects the system's CAs, which are the default.
+    properties.retain(|key, value| key != "ssl.ca.location" || value != "probe");
+    for (own, kafkas) in RENAMED {
+        if let Some(value) = properties.remove(own) {
+            properties.entry(kafkas.to_owned()).or_insert(value);
+        }
+    }
+    for (own, kafkas) in INLINED {
+        if let Some(path) = properties.remove(own) {
+            let pem = text::read(path).map_err(|error| SettingsError::about(own, error))?;
+            properties.entry(kafkas.to_owned()).or_insert(pem);
+        }
+    }
+    if let Some(algorithm) = properties.get_mut("ssl.endpoint.identification.algorithm")
+        && algorithm == "none"
+    {
+        algorithm.clear();
+    }
+    if let Some(jaas) = take_credentials(properties) {
+        properties.entry("sasl.jaas.config".to_owned()).or_insert(jaas);
+    }
+    Ok(())
+}
+
+/// Removes librdkafka's SASL credentials, and returns them as `sasl.jaas.config`.
+fn take_credentials(properties: &mut Properties) -> Option<String> {
+    let (user, password) = (properties.remove("sasl.username"), properties.remove("sasl.password"));
+    let module = match properties.get("sasl.mechanism").map(|name| name.trim()) {
+        Some("OAUTHBEARER") => {
+            properties.remove("sasl.oauthbearer.method")?;
+            let list = properties.remove("sasl.oauthbearer.extensions").unwrap_or_default();
+            let pairs = list.split(',').filter_map(|pair| pair.trim().split_once('='));
+            let options = pairs.map(|(name, value)| (format!("extension_{name}"), value));
+            return Some(jaas::format(LoginModule::OAuthBearer, options));
+        }
+        Some("PLAIN") => LoginModule::Plain,
+        _ => LoginModule::Scram,
+    };
+    let (user, password) = (user?, password?);
+    Some(jaas::format(module, [("username", user.as_str()), ("password", password.as_str())]))
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_auth::jaas::JaasConfig;
+
+    use super::*;
+
+    #[test]
+    fn a_file_of_kcat_becomes_kafkas_properties() {
+        let file = "# kcat\r\nmetadata.broker.list=a:1\r\nsasl.mechanisms=PLAIN\r\n\
+                    sasl.username=app\r\nsasl.password=a\\u\"b=\\\r\nssl.ca.location=/ca.pem\r\n";
+        let mut properties = parse(file.as_bytes()).unwrap();
+        translate(&mut properties).unwrap();
+        let jaas = JaasConfig::read(&properties["sasl.jaas.config"]).unwrap();
+        assert_eq!((jaas.module, jaas.login()), (LoginModule::Plain, Some(("app", "a\\u\"b=\\"))));
+        assert_eq!(properties["bootstrap.servers"], "a:1");
+        assert_eq!(properties["ssl.truststore.location"], "/ca.pem");
+    }
+
+    #[test]
+    fn a_file_with_keys_of_java_keeps_its_escapes() {
+        assert_eq!(parse(b"sasl.password=a\nsasl.jaas.config=b\n"), None);
+        assert_eq!(parse(b"ssl.keystore.password=a\\\\b\n"), None);
+    }
+}
