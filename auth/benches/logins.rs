@@ -55,8 +55,7 @@ fn scram(mechanism: ScramMechanism) {
     let begin = || ScramClient::begin(mechanism, "alice", "pencil", "client");
     let challenge = |first: &[u8]| {
         let first = ClientFirst::read(first).expect("the message is valid");
-        let credential = Some(credential.clone());
-        ScramServer::challenge(mechanism, &first, credential, "server", b"secret")
+        ScramServer::challenge(mechanism, &first, credential.clone(), "server")
     };
     let (mut client, first) = begin();
     let proof = client.prove(&challenge(&first).1).expect("the challenge is valid");

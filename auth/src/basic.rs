@@ -13,7 +13,7 @@ use subtle::ConstantTimeEq;
 
 use crate::sasl::SaslError;
 use crate::sasl::plain::PlainLogin;
-use crate::sasl::scram::{MIN_ITERATIONS, ScramCredential, ScramMechanism};
+use crate::sasl::scram::{ScramCredential, ScramMechanism};
 
 /// How long a password is remembered.
 const REMEMBERED_FOR: Duration = Duration::from_secs(300);
@@ -65,17 +65,13 @@ impl BasicLogin {
         PlainLogin::read(self.message.as_bytes()).is_ok_and(|login| login.check(known).is_ok())
     }
 
-    /// Whether the password fits a credential of SCRAM. This hashes it thousands of times, also
-    /// without a credential, so that it does not show whether the user exists.
+    /// Whether the password matches a SCRAM credential. This hashes it thousands of times.
     #[must_use]
-    pub fn fits(&self, mechanism: ScramMechanism, credential: Option<&ScramCredential>) -> bool {
-        let (salt, iterations) = match credential {
-            Some(known) => (&*known.salt, known.iterations),
-            None => (&b"none"[..], MIN_ITERATIONS),
-        };
+    pub fn fits(&self, mechanism: ScramMechanism, credential: &ScramCredential) -> bool {
+        let (salt, iterations) = (&credential.salt, credential.iterations);
         let salted = mechanism.salted_password(self.password(), salt, iterations);
         let given = ScramCredential::of_salted_password(mechanism, &salted, salt, iterations);
-        credential.is_some_and(|known| given.stored_key.ct_eq(&known.stored_key).into())
+        given.stored_key.ct_eq(&credential.stored_key).into()
     }
 }
 
@@ -139,6 +135,7 @@ fn remembered_text(login: &BasicLogin, credential: &ScramCredential) -> Vec<u8> 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::sasl::scram::MIN_ITERATIONS;
 
     fn login(text: &str) -> BasicLogin {
         BasicLogin::read(&BASE64.encode(text)).unwrap()
@@ -157,9 +154,8 @@ mod tests {
         assert!(alice.has_password(Some("pen:cil ü")));
         assert!(!alice.has_password(Some("pen")) && !alice.has_password(None));
         for mechanism in ScramMechanism::ALL {
-            assert!(alice.fits(mechanism, Some(&credential(mechanism, "pen:cil ü"))));
-            assert!(!alice.fits(mechanism, Some(&credential(mechanism, "pen"))));
-            assert!(!alice.fits(mechanism, None));
+            assert!(alice.fits(mechanism, &credential(mechanism, "pen:cil ü")));
+            assert!(!alice.fits(mechanism, &credential(mechanism, "pen")));
         }
         assert!(!format!("{alice:?}").contains("pen"));
         for wrong in ["alice", ":x", "alice:", "a\0b:x", "alice:x\0"] {

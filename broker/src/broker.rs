@@ -4,6 +4,7 @@ pub mod advertised_endpoints;
 pub mod readiness;
 
 use std::borrow::Borrow;
+use std::net::IpAddr;
 use std::ops::Deref;
 use std::sync::{Arc, Weak};
 
@@ -27,7 +28,7 @@ use crate::limits::ClientLimits;
 use crate::limits::memory_budget::MemoryBudget;
 use crate::metadata::MetadataCache;
 use crate::replicas::ReplicaManager;
-use crate::security::{AuditLog, Authorizer, Sessions};
+use crate::security::{AuditLog, AuthenticationGuard, Authorizer, Requester, Sessions, Visibility};
 use crate::share::partitions::SharePartitions;
 use crate::share::persister::SharePersister;
 use crate::share::sessions::ShareSessions;
@@ -130,6 +131,19 @@ impl Broker {
     #[must_use]
     pub fn resolver<'a>(&'a self, image: &'a MetadataImage) -> ConfigResolver<'a> {
         ConfigResolver { node: self.node_id, static_values: self.config.static_values(), image }
+    }
+
+    /// Guards the authentication of a client on a listener.
+    #[must_use]
+    pub fn guard<'a>(&'a self, listener: &'a str, address: IpAddr) -> AuthenticationGuard<'a> {
+        let (audit, throttle) = (&self.audit, self.limits.passwords());
+        AuthenticationGuard { audit, throttle, listener, address }
+    }
+
+    /// What a requester may see of the data that this node collects.
+    #[must_use]
+    pub fn visibility<'a>(&'a self, requester: &'a Requester) -> Visibility<'a> {
+        Visibility::new(&self.authorizer, requester, self.metadata.image_owned())
     }
 
     /// Whether clients can be sent to a leader: the controller has not fenced it, and this broker

@@ -228,6 +228,7 @@ impl ClusterHealthCheck {
         }
         let known = |kind, name: &str| match kind {
             NameKind::Topic if !may_know(ObservedName::Topic(name)) => "a topic".to_owned(),
+            NameKind::Group if !may_know(ObservedName::Group(name)) => "a group".to_owned(),
             _ => name.to_owned(),
         };
         let stalls = noticed.stalls.iter().map(|stall| rewrite_names(stall, known));

@@ -22,6 +22,7 @@ use tokio::time::{Instant, sleep};
 use crate::backoff::Backoff;
 use crate::connection::{Connection, ConnectionOptions, Transport};
 use crate::error::{ClientError, Refused};
+use crate::interceptor::{RequestInterceptor, SharedInterceptor};
 use crate::metadata::{Metadata, Topic};
 
 /// How long one broker may take to accept a connection before the next one is dialled in parallel,
@@ -92,6 +93,7 @@ impl std::panic::RefUnwindSafe for ClientInner {}
 struct ClientInner {
     options: ClientOptions,
     transport: Transport,
+    interceptor: Option<SharedInterceptor>,
     metadata: Mutex<Arc<Metadata>>,
     connections: Mutex<BTreeMap<String, Arc<ConnectionSlot>>>,
     /// Addresses that could not be reached, with the time of the last failure. Removed on success.
@@ -148,6 +150,7 @@ impl Client {
         Self(Arc::new(ClientInner {
             options,
             transport,
+            interceptor: None,
             metadata: Mutex::default(),
             connections: Mutex::default(),
             gone: Mutex::default(),
@@ -157,9 +160,20 @@ impl Client {
     /// A client with connections of its own, which starts with this one's metadata.
     #[must_use]
     pub fn apart(&self) -> Self {
+        self.apart_with(self.0.interceptor.clone())
+    }
+
+    /// As [`Client::apart`], with an interceptor that handles some of the requests.
+    #[must_use]
+    pub fn intercepted(&self, interceptor: Arc<dyn RequestInterceptor>) -> Self {
+        self.apart_with(Some(SharedInterceptor(interceptor)))
+    }
+
+    fn apart_with(&self, interceptor: Option<SharedInterceptor>) -> Self {
         Self(Arc::new(ClientInner {
             options: self.0.options.clone(),
             transport: self.0.transport.clone(),
+            interceptor,
             metadata: Mutex::new(self.metadata()),
             connections: Mutex::default(),
             gone: Mutex::new(self.gone().clone()),
@@ -555,7 +569,10 @@ impl Client {
                 Some(connection) => connection,
                 None => {
                     let options = self.0.options.connection.clone();
-                    Arc::new(Connection::open_over(address, options, &self.0.transport).await?)
+                    let mut opened =
+                        Connection::open_over(address, options, &self.0.transport).await?;
+                    opened.interceptor.clone_from(&self.0.interceptor);
+                    Arc::new(opened)
                 }
             };
             match (known.cluster_id.as_deref(), broker) {

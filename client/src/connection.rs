@@ -23,6 +23,7 @@ use socket2::SockRef;
 use tokio::time::{Instant, timeout};
 
 use crate::error::{ClientError, Refused};
+use crate::interceptor::SharedInterceptor;
 use crate::security::Security;
 use crate::tcp::{self, TcpStream};
 use crate::throttle::Throttle;
@@ -96,6 +97,7 @@ pub struct Connection {
     renew_at: Option<Instant>,
     /// The broker that the peer has confirmed to be.
     pub(crate) verified_broker: OnceLock<NodeId>,
+    pub(crate) interceptor: Option<SharedInterceptor>,
 }
 
 impl Connection {
@@ -142,6 +144,7 @@ impl Connection {
             features: Vec::new(),
             renew_at: None,
             verified_broker: OnceLock::new(),
+            interceptor: None,
         };
         connection.negotiate_versions().await?;
         let lifetime = connection.log_in(&transport.security).await?;
@@ -271,7 +274,7 @@ impl Connection {
         version: i16,
         answered: bool,
     ) -> Result<Answer<R>, ClientError> {
-        let outcome = self.wire.submit(answered, |correlation_id| {
+        let encode = |correlation_id| {
             let mut writer = Writer::new();
             writer.plain().extend_from_slice(&[0; 4]);
             let header = RequestHeader {
@@ -286,7 +289,13 @@ impl Connection {
             writer
                 .into_chunks()
                 .map_err(|error| ClientError::Unwritable { api: R::KEY, why: error.to_string() })
-        })?;
+        };
+        let outcome = match &self.interceptor {
+            Some(SharedInterceptor(interceptor)) if interceptor.intercepts(R::KEY) => {
+                interceptor.submit(Bytes::from(encode(0)?.concat()).slice(4..))
+            }
+            _ => self.wire.submit(answered, encode)?,
+        };
         Ok(Answer {
             wire: Arc::clone(&self.wire),
             throttle: Arc::clone(&self.throttle),

@@ -16,8 +16,11 @@ mod ranges;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
+use bytes::Bytes;
 use milena_protocol::ids::{Offset, Uuid};
+use tokio::time::timeout;
 
 pub use self::notes::NOTES_TOPIC;
 use self::notes::Sent;
@@ -25,7 +28,7 @@ pub use self::origin::Origin;
 use self::origin::SHARE_PREFIX;
 use self::ranges::SentRanges;
 use crate::client::Client;
-use crate::consumer::{ConsumedRecord, Start};
+use crate::consumer::{ConsumedRecord, ConsumerOptions, Start};
 use crate::error::ClientError;
 use crate::metadata::Topic;
 use crate::producer::{NewRecord, Producer, ProducerOptions};
@@ -48,7 +51,7 @@ impl DeadLetter {
     /// Whether the key, the value or the reason has this text.
     #[must_use]
     pub fn contains(&self, text: &str) -> bool {
-        let has = |bytes: &Option<bytes::Bytes>| {
+        let has = |bytes: &Option<Bytes>| {
             bytes.as_ref().is_some_and(|bytes| String::from_utf8_lossy(bytes).contains(text))
         };
         text.is_empty()
@@ -64,6 +67,25 @@ impl DeadLetter {
         let ConsumedRecord { key, value, headers, .. } = &self.record;
         let is_of_share_group = headers.iter().any(|(name, _)| name.starts_with(SHARE_PREFIX));
         key.is_some() || value.is_some() || !is_of_share_group
+    }
+
+    /// The memory that the record's key, value and headers take, in bytes.
+    #[must_use]
+    pub fn size_bytes(&self) -> usize {
+        let size = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
+        let ConsumedRecord { key, value, headers, .. } = &self.record;
+        let texts: usize = headers.iter().map(|(name, value)| name.len() + size(value)).sum();
+        size(key) + size(value) + texts + size_of_val(headers.as_slice())
+    }
+
+    /// Copies the record's bytes, so that it does not keep its whole batch in memory.
+    fn detached(mut self) -> Self {
+        let ConsumedRecord { key, value, headers, .. } = &mut self.record;
+        let values = headers.iter_mut().map(|(_, value)| value);
+        for bytes in [key, value].into_iter().chain(values).flatten() {
+            *bytes = Bytes::copy_from_slice(bytes);
+        }
+        self
     }
 
     /// The record as it was, for the partition that it came from.
@@ -94,6 +116,30 @@ pub struct SentBack {
     pub sent: usize,
     /// How many were not, because they [have no copy](DeadLetter::has_copy) of their record.
     pub without_copy: usize,
+    /// Whether a [limit](DeadLetterLimits) was reached, so that more may be waiting.
+    pub is_incomplete: bool,
+}
+
+/// Bounds the memory and time of one call, for servers that make it on behalf of others.
+#[derive(Clone, Copy, Debug)]
+pub struct DeadLetterLimits {
+    /// The most records that are sent back.
+    pub records: usize,
+    /// Reading stops once the chosen records have this [size](DeadLetter::size_bytes).
+    pub bytes: usize,
+    /// The largest decompressed batch, in bytes. A larger one is an error.
+    pub batch_bytes: usize,
+    /// How long records are searched before they are sent back.
+    pub search_time: Duration,
+}
+
+impl DeadLetterLimits {
+    const NONE: Self = Self {
+        records: usize::MAX,
+        bytes: usize::MAX,
+        batch_bytes: usize::MAX,
+        search_time: Duration::MAX,
+    };
 }
 
 /// A topic with dead letters.
@@ -101,13 +147,32 @@ pub struct SentBack {
 pub struct DeadLetterTopic {
     client: Client,
     name: Arc<str>,
+    limits: DeadLetterLimits,
+    consumer: ConsumerOptions,
 }
 
 impl DeadLetterTopic {
     /// The topic of this name.
     #[must_use]
     pub fn new(client: &Client, name: &str) -> Self {
-        Self { client: client.clone(), name: name.into() }
+        let (limits, consumer) = (DeadLetterLimits::NONE, notes::consumer_options());
+        Self { client: client.clone(), name: name.into(), limits, consumer }
+    }
+
+    /// Applies limits to each call.
+    #[must_use]
+    pub fn with_limits(mut self, limits: DeadLetterLimits) -> Self {
+        // One batch for each fetch, because the size of a response says little about the size of
+        // its decompressed records.
+        self.consumer.max_bytes = 1;
+        self.consumer.max_batch_bytes = limits.batch_bytes;
+        Self { limits, ..self }
+    }
+
+    /// The transactional id with which the dead letters of a topic are sent back.
+    #[must_use]
+    pub fn transactional_id(topic: &str) -> String {
+        format!("milena-dead-letters-{topic}")
     }
 
     /// The chosen dead letters that were not sent back yet, at most `limit`, partition by
@@ -121,13 +186,14 @@ impl DeadLetterTopic {
         mut is_chosen: impl FnMut(&DeadLetter) -> bool,
     ) -> Result<Vec<DeadLetter>, ClientError> {
         let topic = self.client.topic(&self.name, false).await?;
-        let sent = notes::read(&self.client, topic.id).await?;
-        let mut found = Vec::new();
+        let sent = notes::read(&self.client, &self.consumer, topic.id).await?;
+        let (mut found, mut bytes) = (Vec::new(), 0);
         self.read(&topic, &sent, |letter| {
             if is_chosen(&letter) {
-                found.push(letter);
+                bytes += letter.size_bytes();
+                found.push(letter.detached());
             }
-            found.len() < limit
+            found.len() < limit && bytes < self.limits.bytes
         })
         .await?;
         Ok(found)
@@ -144,7 +210,7 @@ impl DeadLetterTopic {
     ) -> Result<SentBack, ClientError> {
         notes::create_topic(&self.client).await?;
         let options = ProducerOptions {
-            transactional_id: Some(format!("milena-dead-letters-{}", self.name)),
+            transactional_id: Some(Self::transactional_id(&self.name)),
             create_topics: false,
             ..ProducerOptions::default()
         };
@@ -152,22 +218,34 @@ impl DeadLetterTopic {
         // What another program has sent is committed or aborted now, so the notes are complete.
         producer.init_transactions().await?;
         let topic = self.client.topic(&self.name, false).await?;
-        let mut sent = notes::read(&self.client, topic.id).await?;
-        let (mut chosen, mut without_copy) = (Vec::new(), 0);
-        self.read(&topic, &sent, |letter| {
+        let mut sent = notes::read(&self.client, &self.consumer, topic.id).await?;
+        let (mut chosen, mut bytes, mut without_copy) = (Vec::new(), 0, 0);
+        let mut is_incomplete = false;
+        let search = self.read(&topic, &sent, |letter| {
+            is_incomplete = chosen.len() >= self.limits.records || bytes >= self.limits.bytes;
+            if is_incomplete {
+                return false;
+            }
             match (is_chosen(&letter), letter.has_copy()) {
-                (true, true) => chosen.push(letter),
+                (true, true) => {
+                    bytes += letter.size_bytes();
+                    chosen.push(letter.detached());
+                }
                 (true, false) => without_copy += 1,
                 (false, _) => {}
             }
             true
-        })
-        .await?;
+        });
+        let searched = timeout(self.limits.search_time, search).await;
+        match searched {
+            Ok(searched) => searched?,
+            Err(_) => is_incomplete = true,
+        }
         for letters in chosen.chunks(BATCH) {
             self.send_together(&producer, letters, topic.id, &mut sent).await?;
         }
         producer.close().await;
-        Ok(SentBack { sent: chosen.len(), without_copy })
+        Ok(SentBack { sent: chosen.len(), without_copy, is_incomplete })
     }
 
     async fn send_together(
@@ -212,7 +290,7 @@ impl DeadLetterTopic {
             let first = sent.get(&one.index).map_or(Offset::ZERO, SentRanges::start);
             (one.index, Start::Offset(first))
         });
-        notes::read_to_end(&self.client, &self.name, partitions, |record| {
+        notes::read_to_end(&self.client, &self.consumer, &self.name, partitions, |record| {
             let is_sent = |ranges: &SentRanges| ranges.has(record.offset);
             if sent.get(&record.partition).is_some_and(is_sent) {
                 return true;

@@ -74,6 +74,7 @@ pub mod group;
 pub mod http_client;
 pub mod https;
 mod identity;
+pub mod interceptor;
 mod login;
 pub mod metadata;
 mod offsets;

@@ -2,6 +2,7 @@
 
 use axum::Json;
 use futures_util::future::join_all;
+use milena_broker::handlers::visible_observations::{hide_in_client, hide_in_client_details};
 use milena_broker::security::{AclOperation, AclResource, RequestedApi};
 use milena_broker::telemetry::client_metrics::{
     ClientDetails, ClientSummary, connected_clients, merge_details,
@@ -43,7 +44,9 @@ impl HttpRequestContext {
                 None => silent.push(*node),
             }
         }
-        ClusterClients { clients: connected_clients(known), silent }
+        let (mut clients, view) = (connected_clients(known), self.visibility());
+        clients.iter_mut().for_each(|client| hide_in_client(&view, client));
+        ClusterClients { clients, silent }
     }
 
     /// All metrics of the clients with this client id or instance id.
@@ -51,7 +54,10 @@ impl HttpRequestContext {
         let key = format!("{CLIENT_KEY}{client}");
         let nodes = self.live_brokers();
         let asked = nodes.iter().map(|node| timeout(PATIENCE, self.observed(*node, &key)));
-        merge_details(join_all(asked).await.into_iter().filter_map(|answer| answer.ok().flatten()))
+        let responses = join_all(asked).await.into_iter().filter_map(|it| it.ok().flatten());
+        let (mut details, view) = (merge_details(responses), self.visibility());
+        details.iter_mut().for_each(|client| hide_in_client_details(&view, client));
+        details
     }
 }
 

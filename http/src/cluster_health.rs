@@ -12,10 +12,12 @@ use milena_cluster::transaction::TransactionState;
 use milena_protocol::api::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
 use milena_protocol::api::describe_log_dirs::{DescribeLogDirsRequest, DescribeLogDirsResult};
 use milena_protocol::api::list_transactions::ListTransactionsRequest;
+use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 use milena_storage::disk::DiskSpace;
 use serde::de::DeserializeOwned;
+use tokio::time::timeout;
 
 use crate::error::Failure;
 use crate::forwarding::VersionedRequest;
@@ -105,30 +107,43 @@ impl HttpRequestContext {
         // Disks only, without the partitions on them.
         let request = DescribeLogDirsRequest { topics: Some(Vec::new()) };
         let asked = VersionedRequest::newest(request);
-        let directories = self.ask_broker(node, asked, describe_log_dirs::handle);
-        let asked = VersionedRequest::newest(ListTransactionsRequest {
-            state_filters: TransactionState::OPEN.map(|state| state.name().into()).to_vec(),
-            duration_filter: i64::try_from(LONG_TRANSACTION.as_millis()).unwrap_or(i64::MAX),
-            ..Default::default()
-        });
-        let transactions = self.ask_broker(node, asked, list_transactions::handle);
+        let directories = self.query_unfiltered(node, asked, describe_log_dirs::handle);
+        // The report is shared between callers, and this node's own list depends on the caller.
+        let transactions = async {
+            if node == self.broker.node_id {
+                Vec::new()
+            } else {
+                self.open_transactions(node).await
+            }
+        };
         let noticed = async {
             let told: Option<NodeObservations> = self.observed(node, OBSERVATIONS_KEY).await;
             told.map(NodeObservations::received)
         };
         let (directories, transactions, noticed) = tokio::join!(directories, transactions, noticed);
-        let open = transactions.map(|listed| listed.transaction_states).unwrap_or_default();
         Some(NodeReport {
             directories: directories.ok()?.results,
             noticed: noticed.unwrap_or_default(),
-            open_transactions: open.into_iter().map(|one| one.transactional_id).collect(),
+            open_transactions: transactions,
         })
     }
 
-    /// What a broker has observed; none if it does not answer, or is too old.
+    /// The ids of a coordinator's transactions that have been open for minutes.
+    async fn open_transactions(&self, node: NodeId) -> Vec<Text> {
+        let request = VersionedRequest::newest(ListTransactionsRequest {
+            state_filters: TransactionState::OPEN.map(|state| state.name().into()).to_vec(),
+            duration_filter: i64::try_from(LONG_TRANSACTION.as_millis()).unwrap_or(i64::MAX),
+            ..Default::default()
+        });
+        let listed = self.query_unfiltered(node, request, list_transactions::handle).await;
+        let open = listed.map(|listed| listed.transaction_states).unwrap_or_default();
+        open.into_iter().map(|one| one.transactional_id).collect()
+    }
+
+    /// What a broker has observed, not filtered for the caller. None if it does not respond, or is
+    /// too old.
     pub async fn observed<T: DeserializeOwned>(&self, node: NodeId, key: &str) -> Option<T> {
         if node == self.broker.node_id {
-            // The caller has checked the rights.
             let observed = describe_configs::observation(&self.broker, key)?;
             return serde_json::from_str(&observed).ok();
         }
@@ -139,7 +154,7 @@ impl HttpRequestContext {
         };
         let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
         let asked = VersionedRequest::newest(request);
-        let answer = self.ask_broker(node, asked, describe_configs::handle).await.ok()?;
+        let answer = self.query_unfiltered(node, asked, describe_configs::handle).await.ok()?;
         let parts = answer.results.into_iter().flat_map(|result| result.configs);
         let text: String = parts.filter_map(|part| Some(part.value?.to_string())).collect();
         serde_json::from_str(&text).ok()
@@ -165,8 +180,9 @@ impl HttpRequestContext {
             RequestedApi::Http("/v3/clusters/{cluster_id}/health"),
             (AclOperation::Describe, AclResource::Cluster),
         )?;
-        let (heard, quorum) =
-            tokio::join!(self.query_brokers(patience), self.known_quorum(patience));
+        let open_here = timeout(patience, self.open_transactions(self.broker.node_id));
+        let (heard, quorum, open_here) =
+            tokio::join!(self.query_brokers(patience), self.known_quorum(patience), open_here);
         let heard = heard?;
         let mut examination = self.examine_partitions(&heard.missed);
         if !self.broker.config.process_roles.broker {
@@ -185,7 +201,8 @@ impl HttpRequestContext {
                 ObservedName::Group(group) => AclResource::Group(group),
             })
         };
-        let mut open_transactions = Vec::new();
+        let mut open_transactions: Vec<_> =
+            open_here.unwrap_or_default().iter().map(ToString::to_string).collect();
         for (node, report) in &heard.reports {
             examination.note_observations(*node, &report.noticed, may_know);
             let open = report.open_transactions.iter();
@@ -194,7 +211,14 @@ impl HttpRequestContext {
         }
         examination.note_open_transactions(open_transactions);
         // Without a leader of the quorum, the other findings are still reported.
-        Ok(examination.diagnose(&heard.missed, quorum.as_deref()))
+        let mut diagnosis = examination.diagnose(&heard.missed, quorum.as_deref());
+        // Causes are free text, which may name other topics.
+        let mut view = self.visibility();
+        let findings = diagnosis.findings.iter_mut().chain(&mut diagnosis.warnings);
+        for item in findings.flat_map(|finding| &mut finding.which) {
+            *item = view.redact(item);
+        }
+        Ok(diagnosis)
     }
 
     /// Examines all partitions in this node's metadata. Topics that the caller may not describe are

@@ -3,9 +3,11 @@
 use std::fmt;
 use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use milena_broker::security::Principal;
 use tokio::net::TcpStream;
+use tokio::sync::Notify;
 
 /// The listener name of HTTP requests.
 pub const LISTENER: &str = "HTTP";
@@ -46,6 +48,8 @@ pub struct ClientConnection {
     pub requires_login: bool,
     /// The owner of the client's certificate, if it has sent one.
     pub certificate_owner: Option<Principal>,
+    /// Notified when it must close, because others need the memory of its response.
+    pub evicted: Arc<Notify>,
 }
 
 /// The user for whom a request is made.

@@ -89,6 +89,11 @@ impl Failure {
         Self::new(StatusCode::FORBIDDEN, code::NOT_AUTHORIZED, message)
     }
 
+    /// 429: the caller has to slow down.
+    pub fn throttled(message: impl Into<String>) -> Self {
+        Self::new(StatusCode::TOO_MANY_REQUESTS, code::THROTTLED, message)
+    }
+
     /// The request has lost its connection, which is a bug.
     pub fn without_connection() -> Self {
         let message = "the request came over no connection";

@@ -11,6 +11,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, PartitionIndex};
 
 use crate::error::Failure;
+use crate::node_identity::{ReadOnlyQuery, query_unfiltered};
 use crate::request_context::HttpRequestContext;
 use milena_broker::broker::Broker;
 use milena_broker::request::RequestContext;
@@ -46,18 +47,20 @@ impl HttpRequestContext {
         asked: VersionedRequest<R>,
         here: impl FnOnce(Arc<Broker>, RequestContext, R) -> F,
     ) -> Result<R::Response, Failure> {
-        if to != self.broker.node_id {
-            self.check(R::KEY, (operation, resource))?;
+        let VersionedRequest { request, version } = asked;
+        if to == self.broker.node_id {
+            return Ok(here(self.broker.clone(), self.context_in::<R>(version), request).await);
         }
-        self.ask_broker(to, asked, here).await
+        let node = self.as_node(R::KEY, (operation, resource))?;
+        node.send(to, &request, version).await.ok_or_else(|| no_response(to))
     }
 
-    /// As [`HttpRequestContext::send_to_broker`], for a request whose answer is checked instead:
-    /// another broker answers as if the HTTP caller had all rights.
+    /// As [`HttpRequestContext::send_to_broker`], for a query whose response the route filters
+    /// instead: another broker responds as if the HTTP caller had all permissions.
     ///
     /// # Errors
-    /// If the broker does not answer.
-    pub async fn ask_broker<R: api::Request, F: Future<Output = R::Response>>(
+    /// If the broker does not respond.
+    pub async fn query_unfiltered<R: ReadOnlyQuery, F: Future<Output = R::Response>>(
         &self,
         to: NodeId,
         asked: VersionedRequest<R>,
@@ -68,8 +71,7 @@ impl HttpRequestContext {
         if to == self.broker.node_id {
             return Ok(here(self.broker.clone(), context, request).await);
         }
-        let answer = self.broker.broker_clients.questions.ask(to, &request, version).await;
-        answer.ok_or_else(|| no_response(to))
+        query_unfiltered(&self.broker, to, &request, version).await.ok_or_else(|| no_response(to))
     }
 
     /// The leader of a partition.

@@ -6,17 +6,21 @@ use axum::http::header::{ACCEPT, CONTENT_TYPE};
 use axum::response::IntoResponse;
 use milena_cluster::reachability;
 use serde::Serialize;
+use tokio::sync::Semaphore;
 use utoipa::ToSchema;
 
 use crate::error::Failure;
 use crate::request_context::HttpRequestContext;
-use crate::state;
+use crate::{request_limits, state, visible_metrics};
 use milena_broker::diagnosis::{ClusterHealthCheck, Finding, NodeObservations, OfflineStorage};
 use milena_broker::security::{AclOperation, AclResource, RequestedApi};
 use milena_broker::system::blocking;
 use milena_broker::telemetry::metrics::Metrics;
 use milena_broker::telemetry::scrape::ExpositionFormat;
 use milena_broker::telemetry::state::NodeState;
+
+/// Scrapes that may run at the same time. Each holds all metrics in memory.
+static SCRAPES: Semaphore = Semaphore::const_new(4);
 
 /// The liveness of the node.
 #[derive(Debug, Serialize, ToSchema)]
@@ -151,15 +155,22 @@ async fn page(
     path: &'static str,
     encode: fn(&Metrics, NodeState, ExpositionFormat) -> String,
 ) -> Result<impl IntoResponse + use<>, Failure> {
-    // They name topics, groups and clients.
     call.check(RequestedApi::Http(path), (AclOperation::Describe, AclResource::Cluster))?;
+    let permit = request_limits::acquire(&SCRAPES, "scrapes").await?;
     let state = state::of_node(&call.broker, call.kafka_address()).await;
-    let metrics = call.broker.metrics.clone();
     // The header may be repeated.
     let accepted = headers.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok());
     let format = ExpositionFormat::accepted(&accepted.collect::<Vec<_>>().join(","));
     // Encoding the metrics of many partitions and groups takes long.
-    let text = blocking::spawn(move || encode(&metrics, state, format)).await;
-    let text = text.unwrap_or_default();
+    let text = blocking::spawn(move || {
+        // Continues if the client disconnects, so the permit moves in here.
+        let _permit = permit;
+        let (page, view) = (encode(&call.broker.metrics, state, format), call.visibility());
+        if view.sees_all() {
+            return page;
+        }
+        visible_metrics::filter(&page, |name, value| view.sees_label(name, value))
+    });
+    let text = text.await.unwrap_or_default();
     Ok(([(CONTENT_TYPE, format.content_type())], text))
 }

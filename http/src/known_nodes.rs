@@ -49,8 +49,8 @@ pub struct NodeReport {
 pub struct CoordinatedTransactions {
     /// The first ones, those that are open before others.
     pub described: Vec<DescribeTransactionsTransaction>,
-    /// How many it has.
-    pub count: usize,
+    /// The ids of all.
+    pub ids: Vec<Text>,
 }
 
 /// The bytes of replicas, by topic and partition.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::{Request, State};
-use axum::http::header::{AUTHORIZATION, WWW_AUTHENTICATE};
+use axum::http::header::{AUTHORIZATION, RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
@@ -18,12 +18,14 @@ use milena_auth::sasl::SaslError;
 use milena_cluster::configs::broker_keys;
 use tokio::time::Instant;
 
+use crate::claim::Claim;
 use crate::connection::{Caller, ClientConnection, LISTENER};
 use crate::error::Failure;
 use crate::passwords::PasswordCheck;
 use crate::revocation;
 use milena_broker::broker::Broker;
 use milena_broker::network::refused_clients::RefusedClients;
+use milena_broker::security::authentication_guard::THROTTLED;
 use milena_broker::security::token_verifier::TokenVerifier;
 use milena_broker::security::{Credential, Principal, Sessions};
 
@@ -77,8 +79,8 @@ impl From<Principal> for RequestUser {
 }
 
 /// Finds the users of requests.
-#[derive(Debug)]
 pub struct Logins {
+    broker: Arc<Broker>,
     passwords: PasswordCheck,
     tokens: Vec<Arc<TokenVerifier>>,
     sessions: Arc<Sessions>,
@@ -93,6 +95,7 @@ impl Logins {
     pub fn new(broker: &Arc<Broker>) -> Self {
         let pause = broker_keys::CONNECTION_FAILED_AUTHENTICATION_DELAY_MS;
         Self {
+            broker: broker.clone(),
             passwords: PasswordCheck::new(broker),
             tokens: broker.config.http_tokens(),
             sessions: broker.users.clone(),
@@ -168,6 +171,15 @@ pub async fn check(
         request.headers_mut().remove(AUTHORIZATION);
         return next.run(request).await;
     }
+    let guard = logins.broker.guard(LISTENER, client.ends.remote.ip());
+    let claim = Claim::of(request.headers());
+    let permit = match &claim.user {
+        Some(user) => match guard.permit(claim.mechanism, user).await {
+            Some(permit) => Some(permit),
+            None => return ([(RETRY_AFTER, "5")], Failure::throttled(THROTTLED)).into_response(),
+        },
+        None => None,
+    };
     let user = match logins.log_in(&client, request.headers_mut()).await {
         Ok(user) => user,
         Err(LoginRefusal::Credentials(SaslError::InvalidCredentials))
@@ -177,12 +189,17 @@ pub async fn check(
             return Failure::not_ready(message).into_response();
         }
         Err(refusal) => {
+            drop(permit);
+            guard.failed(claim.mechanism, claim.user.as_deref(), &refusal);
             logins.refused.log(client.ends.remote, LISTENER, &refusal);
             // Counted from the start, so that the time of the check does not show.
             tokio::time::sleep_until(began_at + logins.pause_after_failure).await;
             return logins.ask_for_login(format!("the log-in failed: {refusal}"));
         }
     };
+    if let Some(permit) = permit {
+        permit.succeeded();
+    }
     let is_admitted = user.is_some() || !client.requires_login;
     if !is_admitted && !READINESS.contains(&request.uri().path()) {
         let message = "log in with a user and a password, as curl does with -u USER";

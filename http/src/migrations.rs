@@ -12,12 +12,14 @@ use milena_broker::migration::{
     ClusterSnapshot, MigrationError, MigrationObserver, PartitionId, PlacementGoal, PlannedMove,
     RATE_KEYS, REPLICA_LIST_KEYS, ReplicaMigration, ReplicationThrottle, remove_limits, set_rates,
 };
-use milena_broker::peers::{BrokerConnector, PeerPurpose};
+use milena_broker::peers::PeerPurpose;
 use milena_client::ClientError;
 use milena_client::admin::{Admin, Resource};
 use milena_cluster::metadata::image::{ConfigResource, MetadataImage};
 use milena_protocol::ids::NodeId;
 use parking_lot::Mutex;
+
+use crate::request_context::HttpRequestContext;
 
 /// Migrations that are remembered, with the replicas from before.
 const MAX_KEPT: usize = 10;
@@ -32,7 +34,14 @@ pub struct Migrations {
     all: Mutex<VecDeque<Arc<Migration>>>,
     numbers: AtomicU64,
     /// The limit that pages have set. It is removed when nothing moves any more.
-    limit: tokio::sync::Mutex<Option<ReplicationThrottle>>,
+    limit: tokio::sync::Mutex<Option<ConsoleThrottle>>,
+}
+
+/// A replication throttle, which is extended and removed as the user who set it.
+#[derive(Debug)]
+struct ConsoleThrottle {
+    throttle: ReplicationThrottle,
+    admin: Admin,
 }
 
 /// A migration that a page has started.
@@ -121,7 +130,7 @@ impl MigrationObserver for PageObserver {
 
     async fn begins(
         &mut self,
-        admin: &Admin,
+        _admin: &Admin,
         seen: &ClusterSnapshot,
         steps: &[PlannedMove],
     ) -> Result<(), ClientError> {
@@ -133,7 +142,7 @@ impl MigrationObserver for PageObserver {
             }
         }
         match &mut *self.migrations.limit.lock().await {
-            Some(limit) => limit.apply(admin, steps, &seen.brokers).await,
+            Some(limit) => limit.throttle.apply(&limit.admin, steps, &seen.brokers).await,
             None => Ok(()),
         }
     }
@@ -147,14 +156,9 @@ impl MigrationObserver for PageObserver {
     }
 }
 
-/// A client of the cluster with the rights of this node.
-///
-/// # Errors
-/// When no broker answers.
-pub async fn administer(broker: &Broker) -> Result<Admin, ClientError> {
-    let (purpose, metadata) = (PeerPurpose::HttpAdministration, broker.metadata.clone());
-    let client = BrokerConnector::new(purpose, &broker.config, metadata).client().await?;
-    Ok(Admin::new(client))
+/// An admin client that makes its changes as the caller.
+async fn administer(caller: &HttpRequestContext) -> Result<Admin, ClientError> {
+    caller.client(PeerPurpose::HttpAdministration).await.map(Admin::new)
 }
 
 impl Migrations {
@@ -167,11 +171,15 @@ impl Migrations {
         self.all.lock().iter().any(|one| one.is_running())
     }
 
-    /// Starts a migration.
+    /// Starts a migration. It runs as the caller, and fails if the caller loses a permission.
     ///
     /// # Errors
     /// If as many run as are remembered.
-    pub fn start(self: &Arc<Self>, broker: &Arc<Broker>, new: NewMigration) -> Result<(), String> {
+    pub fn start(
+        self: &Arc<Self>,
+        caller: &HttpRequestContext,
+        new: NewMigration,
+    ) -> Result<(), String> {
         let NewMigration { title, drained, wanted, is_way_back, limit } = new;
         let migration = Arc::new(Migration {
             number: self.numbers.fetch_add(1, Ordering::Relaxed),
@@ -192,14 +200,14 @@ impl Migrations {
             }
             all.push_front(migration.clone());
         }
-        let (broker, migrations) = (broker.clone(), self.clone());
+        let (caller, migrations) = (caller.clone(), self.clone());
         tokio::spawn(async move {
             let limited = match limit {
-                Some(rate) => migrations.set_limit(&broker, rate).await,
+                Some(rate) => migrations.set_limit(&caller, rate).await,
                 None => Ok(()),
             };
             let mut observer = PageObserver { migrations, migration: migration.clone() };
-            let ended = match (limited, administer(&broker).await) {
+            let ended = match (limited, administer(&caller).await) {
                 (Ok(()), Ok(admin)) => wanted.run(&admin, None, &mut observer).await,
                 (Err(error), _) | (_, Err(error)) => Err(MigrationError::Client(error)),
             };
@@ -211,11 +219,11 @@ impl Migrations {
         Ok(())
     }
 
-    /// Stops a migration, and cancels its moves in progress.
-    pub fn stop(&self, number: u64) {
-        if let Some(found) = self.all().iter().find(|one| one.number == number) {
-            found.is_stopped.store(true, Ordering::Relaxed);
-        }
+    /// Stops a migration, and cancels its moves in progress. Returns its title, if it was running.
+    pub fn stop(&self, number: u64) -> Option<String> {
+        let found = self.all().into_iter().find(|one| one.number == number && one.is_running())?;
+        found.is_stopped.store(true, Ordering::Relaxed);
+        Some(found.title.clone())
     }
 
     /// Has the migrations leave a partition where it is.
@@ -254,13 +262,13 @@ impl Migrations {
     /// When a broker does not answer, or refuses.
     pub async fn set_limit(
         self: &Arc<Self>,
-        broker: &Arc<Broker>,
+        caller: &HttpRequestContext,
         rate: i64,
     ) -> Result<(), ClientError> {
-        let admin = administer(broker).await?;
+        let (admin, broker) = (administer(caller).await?, &caller.broker);
         let mut limit = self.limit.lock().await;
         if let Some(limit) = &mut *limit {
-            return limit.change_rate(&admin, rate).await;
+            return limit.throttle.change_rate(&admin, rate).await;
         }
         let image = broker.metadata.image_owned();
         if !limits(&image).is_empty() {
@@ -276,7 +284,7 @@ impl Migrations {
             let _ = new.restore(&admin).await;
             return Err(error);
         }
-        *limit = Some(new);
+        *limit = Some(ConsoleThrottle { throttle: new, admin });
         tokio::spawn(self.clone().end_limit(broker.clone()));
         Ok(())
     }
@@ -291,10 +299,7 @@ impl Migrations {
             if self.is_any_running() || is_any_moving(&broker.metadata.image()) {
                 continue;
             }
-            let restored = match administer(&broker).await {
-                Ok(admin) => set.restore(&admin).await,
-                Err(error) => Err(error),
-            };
+            let restored = set.throttle.restore(&set.admin).await;
             match restored {
                 Ok(()) => {
                     *limit = None;
@@ -312,11 +317,11 @@ impl Migrations {
     ///
     /// # Errors
     /// When a broker does not answer, or refuses.
-    pub async fn remove_limit(&self, broker: &Arc<Broker>) -> Result<(), ClientError> {
-        let admin = administer(broker).await?;
+    pub async fn remove_limit(&self, caller: &HttpRequestContext) -> Result<(), ClientError> {
+        let (admin, broker) = (administer(caller).await?, &caller.broker);
         let mut limit = self.limit.lock().await;
         if let Some(set) = &*limit {
-            set.restore(&admin).await?;
+            set.throttle.restore(&admin).await?;
             *limit = None;
             return Ok(());
         }

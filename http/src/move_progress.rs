@@ -143,7 +143,7 @@ impl HttpRequestContext {
     ) -> Option<ReplicaSizes> {
         let request = DescribeLogDirsRequest { topics: Some(topics) };
         let asked = VersionedRequest::newest(request);
-        let answer = self.ask_broker(node, asked, describe_log_dirs::handle).await.ok()?;
+        let answer = self.query_unfiltered(node, asked, describe_log_dirs::handle).await.ok()?;
         let topics = answer.results.into_iter().flat_map(|directory| directory.topics);
         let replicas = topics.flat_map(|topic| {
             let name = topic.name;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::Query;
 use axum::extract::rejection::QueryRejection;
+use axum::response::Response;
 use milena_cluster::configs::topic_keys;
 use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
 use milena_protocol::api::list_offsets::{
@@ -354,12 +355,13 @@ pub async fn list(
 pub async fn list_all(
     at: ClusterRequest<ClusterPath>,
     query: Result<Query<PartitionFilter>, QueryRejection>,
-) -> Result<Json<List<Partition>>, Failure> {
+) -> Result<Response, Failure> {
     let Query(wanted) = query.map_err(Failure::bad_query)?;
-    let topics = at.topics().await;
-    let look = PartitionView::at(&at);
-    let data = topics.iter().flat_map(|topic| wanted.of_topic(&at, &look, topic)).collect();
-    Ok(Json(at.list("KafkaPartitionList", "/topics/-/partitions", data)))
+    let list = at.list("KafkaPartitionList", "/topics/-/partitions", Vec::new());
+    let rows = move |call: &HttpRequestContext, topic: &MetadataTopic| {
+        wanted.of_topic(call, &PartitionView::at(call), topic)
+    };
+    Ok(at.stream_by_topic(list, rows).await)
 }
 
 /// Describes a partition.
@@ -452,22 +454,18 @@ pub async fn replica(at: ClusterRequest<ReplicaPath>) -> Result<Json<Replica>, F
 #[utoipa::path(get, path = "/v3/clusters/{cluster_id}/brokers/{broker_id}/partition-replicas",
     operation_id = "listBrokerReplicas", tag = "Replicas", params(BrokerPath),
     responses((status = 200, description = "The replicas.", body = List<Replica>), Failure))]
-pub async fn replicas_of_broker(
-    at: ClusterRequest<BrokerPath>,
-) -> Result<Json<List<Replica>>, Failure> {
+pub async fn replicas_of_broker(at: ClusterRequest<BrokerPath>) -> Result<Response, Failure> {
     let id = at.path.broker_id;
     let node = NodeId(id);
     if at.broker.metadata.image().broker(node).is_none() {
         return Err(brokers::broker_not_found(id));
     }
-    let mut data = Vec::new();
-    let topics = at.topics().await;
-    let look = PartitionView::at(&at);
-    for topic in topics {
-        let name = topic.name.as_deref().unwrap_or_default();
+    let list =
+        at.list("KafkaReplicaList", &format!("/brokers/{id}/partition-replicas"), Vec::new());
+    let rows = move |call: &HttpRequestContext, topic: &MetadataTopic| -> Vec<Replica> {
+        let (name, look) = (topic.name.as_deref().unwrap_or_default(), PartitionView::at(call));
         let here = topic.partitions.iter().filter(|found| found.replica_nodes.contains(&node));
-        data.extend(here.map(|partition| Replica::of(&at, &look, (name, partition), node)));
-    }
-    let path = format!("/brokers/{id}/partition-replicas");
-    Ok(Json(at.list("KafkaReplicaList", &path, data)))
+        here.map(|partition| Replica::of(call, &look, (name, partition), node)).collect()
+    };
+    Ok(at.stream_by_topic(list, rows).await)
 }

@@ -8,6 +8,7 @@ use milena_auth::sasl::SaslError;
 use milena_auth::sasl::scram::{ScramCredential, ScramMechanism};
 use milena_broker::broker::Broker;
 use milena_broker::security::Credential;
+use milena_broker::security::decoys::user_decoy;
 use milena_broker::security::sasl::{SaslSettings, scram_credential};
 use milena_broker::system::blocking;
 use milena_protocol::ids::Offset;
@@ -64,6 +65,7 @@ impl PasswordCheck {
         if let Some(matched) = self.find_remembered(&login, &credentials) {
             return Ok(matched);
         }
+        let credentials = self.with_decoys(login.user(), credentials)?;
         let turn = HASHING_PERMITS.acquire().await;
         // Requests of one client come together: the first one has hashed its password for all.
         if let Some(matched) = self.find_remembered(&login, &credentials) {
@@ -101,6 +103,23 @@ impl PasswordCheck {
         ScramMechanism::ALL.into_iter().filter_map(credential).collect()
     }
 
+    /// Adds decoys for the missing credentials, so that a wrong password takes as long for an
+    /// unknown user as for a known one.
+    fn with_decoys(
+        &self,
+        user: &str,
+        mut credentials: Vec<UserCredential>,
+    ) -> Result<Vec<UserCredential>, SaslError> {
+        let image = self.broker.metadata.image();
+        for mechanism in ScramMechanism::ALL {
+            let decoy = user_decoy(&image, mechanism, user)?;
+            if credentials.iter().all(|(stored, _)| *stored != mechanism) {
+                credentials.push((mechanism, decoy));
+            }
+        }
+        Ok(credentials)
+    }
+
     fn find_remembered(
         &self,
         login: &BasicLogin,
@@ -112,12 +131,9 @@ impl PasswordCheck {
     }
 }
 
-/// The first credential that the password fits. A user without one takes as long as others.
+/// The first credential that the password fits.
 fn fitting(login: &BasicLogin, credentials: Vec<UserCredential>) -> Option<ScramCredential> {
-    if credentials.is_empty() {
-        let _ = login.fits(ScramMechanism::Sha256, None);
-    }
     let mut credentials = credentials.into_iter();
-    let fits = |(mechanism, known): &UserCredential| login.fits(*mechanism, Some(known));
+    let fits = |(mechanism, known): &UserCredential| login.fits(*mechanism, known);
     credentials.find(fits).map(|(_, credential)| credential)
 }

@@ -16,6 +16,7 @@ use milena_protocol::message::Message;
 use tokio::time::timeout;
 
 use crate::group_lag::{GroupLag, IsolationLevel};
+use crate::node_identity::query_unfiltered;
 use milena_broker::broker::Broker;
 
 /// The special timestamp for the first offset in ListOffsets.
@@ -143,8 +144,7 @@ async fn offsets(
         topics: topics.collect(),
         ..Default::default()
     };
-    let questions = &broker.broker_clients.questions;
-    let answer = questions.ask(leader, &request, ListOffsetsRequest::VERSIONS.max).await;
+    let answer = query_unfiltered(broker, leader, &request, ListOffsetsRequest::VERSIONS.max).await;
     let topics = answer.map(|answer| answer.topics).unwrap_or_default();
     let partitions = topics.into_iter().flat_map(|topic| {
         topic.partitions.into_iter().map(move |partition| (topic.name.clone(), partition))

@@ -18,12 +18,14 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::message::Message;
 use milena_schemas::registry::SchemaRegistry;
+use tokio::sync::Notify;
 
 use crate::connection::{Caller, ClientConnection, LISTENER};
 use crate::error::Failure;
 use crate::known_nodes::KnownNodes;
 use milena_broker::broker::Broker;
 use milena_broker::handlers::{describe_cluster, metadata};
+use milena_broker::limits::response_budget::{HeldResponse, MIN_COUNTED_BYTES};
 use milena_broker::request::{ConnectionPeer, ListenerScope, RequestContext};
 use milena_broker::security::{AclOperation, AclResource, Requester};
 
@@ -44,6 +46,8 @@ pub struct HttpRequestContext {
     is_admitted: bool,
     /// Scheme, host and prefix of links in the answer.
     base: Arc<str>,
+    /// Closes the connection.
+    evicted: Arc<Notify>,
 }
 
 impl FromRequestParts<Arc<Broker>> for HttpRequestContext {
@@ -76,6 +80,7 @@ impl FromRequestParts<Arc<Broker>> for HttpRequestContext {
             schemas: schemas.clone(),
             peer: Arc::new(peer),
             is_admitted: caller.is_admitted,
+            evicted: client.evicted.clone(),
             base: format!("{}://{host}{prefix}", client.scheme()).into(),
         })
     }
@@ -86,6 +91,13 @@ impl HttpRequestContext {
     #[must_use]
     pub fn requester(&self) -> &Requester {
         &self.peer.requester
+    }
+
+    /// Counts bytes that wait for the client towards the response budget, unless they are few.
+    #[must_use]
+    pub fn hold_response(&self, bytes: usize) -> Option<HeldResponse> {
+        let budget = self.broker.limits.responses();
+        (bytes >= MIN_COUNTED_BYTES).then(|| budget.hold(bytes, &self.evicted))
     }
 
     /// Whether the caller may know the state of this node.

@@ -2,11 +2,13 @@
 
 use std::convert::Infallible;
 use std::future::ready;
+use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
-use futures_util::stream::{Stream, StreamExt, once};
+use futures_util::stream::{Stream, StreamExt, iter, once};
+use milena_protocol::api::metadata::MetadataTopic;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -117,6 +119,27 @@ impl HttpRequestContext {
     #[must_use]
     pub fn list<T>(&self, kind: &'static str, path: &str, data: Vec<T>) -> List<T> {
         List::new(kind, self.url(path), data)
+    }
+
+    /// Sends a list with the rows of all topics that the caller may describe. Only the rows of one
+    /// topic are in memory at a time.
+    pub async fn stream_by_topic<T: Serialize + Send + 'static>(
+        &self,
+        list: List<T>,
+        rows: impl Fn(&Self, &MetadataTopic) -> Vec<T> + Send + Sync + 'static,
+    ) -> Response {
+        let names: Vec<_> =
+            self.topics().await.into_iter().filter_map(|topic| topic.name).collect();
+        let held = self.hold_response(size_of_val(names.as_slice()));
+        let shared = Arc::new((self.clone(), rows, held));
+        list.into_streaming_response(iter(names).then(move |name| {
+            let shared = shared.clone();
+            async move {
+                let (call, rows, _) = &*shared;
+                // A topic that has been deleted meanwhile is left out.
+                call.topic(&name).await.map(|topic| rows(call, &topic)).unwrap_or_default()
+            }
+        }))
     }
 }
 

@@ -2,7 +2,8 @@
 
 use std::fmt;
 
-use milena_broker::security::{AclOperation, AclResource, RequestOrigin, RequestedApi};
+use milena_broker::security::audit::{self, AuditedChange};
+use milena_broker::security::{AclOperation, AclResource, RequestOrigin, RequestedApi, Visibility};
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 
@@ -52,6 +53,19 @@ impl HttpRequestContext {
         self.broker.authorizer.sees(self.requester(), AclOperation::Describe, resource)
     }
 
+    /// What the caller may see of the data that this node collects.
+    #[must_use]
+    pub fn visibility(&self) -> Visibility<'_> {
+        self.broker.visibility(self.requester())
+    }
+
+    /// Records a change that the caller has made, where no handler records it.
+    pub fn audit(&self, api: impl Into<RequestedApi>, resource: AclResource<'_>, change: String) {
+        let origin = RequestOrigin { requester: self.requester(), api: api.into() };
+        let resource = audit::resource(resource.resource_type(), resource.name());
+        self.broker.audit.changed(origin, AuditedChange::new(resource, change));
+    }
+
     /// Converts an error code of a handler to a result. `right` is what the handler asks for.
     ///
     /// # Errors
@@ -71,6 +85,7 @@ impl HttpRequestContext {
         match code {
             ErrorCode::TOPIC_AUTHORIZATION_FAILED
             | ErrorCode::GROUP_AUTHORIZATION_FAILED
+            | ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED
             | ErrorCode::CLUSTER_AUTHORIZATION_FAILED => self.missing_right(right),
             code => Failure::from_error_code(code, message),
         }

@@ -19,7 +19,7 @@ use crate::login::{self, Logins};
 use crate::records::{batch, page, stream, watch};
 use crate::{
     acls, brokers, clients, cluster_health, clusters, health, host, partitions, quorum,
-    reassignments, request_context, topics,
+    reassignments, request_context, request_limits, topics,
 };
 use milena_broker::broker::Broker;
 use milena_schemas::registry::SchemaRegistry;
@@ -71,6 +71,7 @@ pub fn router(node: Arc<Broker>, logins: Arc<Logins>, history: Arc<History>) -> 
         .nest(request_context::CLOUD_PREFIX, cloud)
         .fallback(error::no_such_route)
         .method_not_allowed_fallback(error::no_such_method)
+        .layer(middleware::from_fn_with_state(node.clone(), request_limits::apply))
         .layer(Extension(nodes))
         .layer(Extension(Arc::new(SchemaRegistry::default())))
         // Each handler has its own limit for the size of its body.

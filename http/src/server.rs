@@ -17,7 +17,7 @@ use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 
 use crate::connection::{ClientConnection, LISTENER, SocketEndpoints};
@@ -33,6 +33,8 @@ use milena_broker::limits::connection_quotas::{
     ConnectionCap, ConnectionLimits, ConnectionPermit, ConnectionPriority, ConnectionQuotas,
 };
 use milena_broker::limits::log_suppressor::LogSuppressor;
+use milena_broker::limits::response_budget::EVICTED;
+use milena_broker::network::admission::is_disconnect;
 use milena_broker::network::refused_clients::RefusedClients;
 use milena_broker::node::Node;
 use milena_broker::security::Sessions;
@@ -54,6 +56,7 @@ struct ListenerContext {
     listener: HttpListener,
     security: ListenerSecurity,
     sessions: Arc<Sessions>,
+    broker: Arc<Broker>,
     /// Clients that were not served, by address: one line a minute for each.
     refused: RefusedClients,
 }
@@ -72,6 +75,7 @@ pub fn serve(node: &mut Node) {
             listener: bound.listener,
             security: broker.config.http_security.clone(),
             sessions: broker.users.clone(),
+            broker: broker.clone(),
             refused: RefusedClients::default(),
         };
         tokio::spawn(async move {
@@ -142,17 +146,20 @@ impl ListenerContext {
         let Some(opened) = self.open(stream, &place).await else { return };
         let (failure, stream) = match opened {
             Ok(OpenStream { stream, certificate_owner, credential }) => {
+                let evicted = Arc::new(Notify::new());
                 let connection = ClientConnection {
                     ends,
                     is_encrypted: self.listener.is_encrypted,
                     requires_login: self.listener.requires_login,
                     certificate_owner,
+                    evicted: evicted.clone(),
                 };
                 let session = self.sessions.open(credential);
                 let mut watch = session.as_ref().map(|it| it.watch()).unwrap_or_default();
                 tokio::select! {
                     biased;
                     end = watch.ended() => tracing::debug!(%ends, "HTTP connection closed: {end}"),
+                    () = evicted.notified() => self.refused.log(ends.remote, LISTENER, &EVICTED),
                     () = self.answer(router, stream, connection, place) => {}
                 }
                 return;
@@ -160,6 +167,16 @@ impl ListenerContext {
             Err(OpenError::Closed) => return,
             Err(error) => {
                 self.refused.log(ends.remote, LISTENER, &error);
+                let guard = self.broker.guard(LISTENER, ends.remote.ip());
+                match &error {
+                    OpenError::NoPrincipal(_, subject) => {
+                        guard.failed("TLS", Some(subject), &error)
+                    }
+                    OpenError::Failed(cause) if !is_disconnect(cause) => {
+                        guard.failed("TLS", None, &error);
+                    }
+                    _ => {}
+                }
                 let message = error.to_string();
                 match error {
                     OpenError::WithoutTls(stream) => (Failure::bad_request(message), stream),

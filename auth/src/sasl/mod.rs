@@ -1,5 +1,6 @@
 //! SASL mechanisms (RFC 4422). Each step takes a message of the other side and returns the answer.
 
+pub mod decoy;
 mod error;
 mod names;
 pub mod oauthbearer;

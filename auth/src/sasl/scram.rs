@@ -138,17 +138,9 @@ impl ScramCredential {
             iterations,
         }
     }
-
-    /// A made-up credential for a user that does not exist. The same user always gets the same one.
-    fn decoy(mechanism: ScramMechanism, secret: &[u8], user: &str) -> Self {
-        let random = mechanism.sign(secret, user.as_bytes());
-        let salted = mechanism.sign(secret, &random);
-        Self::of_salted_password(mechanism, &salted, &salt_of(&random), MIN_ITERATIONS)
-    }
 }
 
-/// A random salt for a new credential. It has the form that Kafka's tools give it, which is also
-/// the form of the salts that users who do not exist seem to have.
+/// A random salt for a new credential, in the format of Kafka's tools.
 ///
 /// # Errors
 /// When the system gives no random bytes.
@@ -159,7 +151,7 @@ pub fn salt() -> Result<Vec<u8>, SaslError> {
 }
 
 /// 130 random bits as a number in base 36.
-fn salt_of(random: &[u8]) -> Vec<u8> {
+pub(super) fn salt_of(random: &[u8]) -> Vec<u8> {
     let mut number: Vec<u8> = random.iter().copied().take(SALT_SOURCE_BYTES).collect();
     if let Some(first) = number.first_mut() {
         *first &= 3;
@@ -232,7 +224,6 @@ impl ClientFirst {
 pub struct ScramServer {
     mechanism: ScramMechanism,
     credential: ScramCredential,
-    is_known: bool,
     header: String,
     client_nonce: String,
     /// The client's and the server's part.
@@ -242,29 +233,21 @@ pub struct ScramServer {
 }
 
 impl ScramServer {
-    /// Answers the first message with the salt and the number of iterations.
-    ///
-    /// `credential` is `None` if the user does not exist. The answer then has a salt derived from
-    /// `decoy_secret` and the name, so that the client cannot tell. `nonce` is a new
-    /// [`nonce`](super::nonce).
+    /// Responds to the first message with the salt and the iteration count. For an unknown user,
+    /// `credential` is a [decoy](super::decoy). `nonce` is a new [`nonce`](super::nonce).
     #[must_use]
     pub fn challenge(
         mechanism: ScramMechanism,
         first: &ClientFirst,
-        credential: Option<ScramCredential>,
+        credential: ScramCredential,
         nonce: &str,
-        decoy_secret: &[u8],
     ) -> (Self, Vec<u8>) {
-        let decoy = ScramCredential::decoy(mechanism, decoy_secret, &first.user);
-        let is_known = credential.is_some();
-        let credential = credential.unwrap_or(decoy);
         let nonce = format!("{}{nonce}", first.nonce);
         let salt = BASE64.encode(&credential.salt);
         let answer = format!("r={nonce},s={salt},i={}", credential.iterations);
         let exchanged = format!("{},{answer}", first.bare);
         let (header, client_nonce) = (first.header.clone(), first.nonce.clone());
-        let server =
-            Self { mechanism, credential, is_known, header, client_nonce, nonce, exchanged };
+        let server = Self { mechanism, credential, header, client_nonce, nonce, exchanged };
         (server, answer.into_bytes())
     }
 
@@ -293,7 +276,7 @@ impl ScramServer {
         let signature = self.mechanism.sign(&credential.stored_key, exchanged.as_bytes());
         let client_key = combine(&proof, &signature);
         let is_right = self.mechanism.hash(&client_key).ct_eq(&credential.stored_key);
-        if !(bool::from(is_right) && self.is_known && proof.len() == signature.len()) {
+        if !(bool::from(is_right) && proof.len() == signature.len()) {
             return Err(SaslError::InvalidCredentials);
         }
         let signature = self.mechanism.sign(&credential.server_key, exchanged.as_bytes());
@@ -403,9 +386,8 @@ impl ScramClient {
 
 #[cfg(test)]
 mod tests {
+    use super::super::decoy::{CredentialShape, DecoyKey};
     use super::*;
-
-    const SECRET: &[u8] = b"secret of the node";
 
     fn credential(mechanism: ScramMechanism, password: &str) -> ScramCredential {
         let salted = mechanism.salted_password(password, b"salt", MIN_ITERATIONS);
@@ -422,9 +404,9 @@ mod tests {
         let (mut client, first) = ScramClient::begin(mechanism, "a,b=c", password, "here=");
         let first = ClientFirst::read(&first)?;
         assert_eq!(first.user, "a,b=c");
-        let credential = known.map(|password| credential(mechanism, password));
-        let (server, challenge) =
-            ScramServer::challenge(mechanism, &first, credential, "there", SECRET);
+        let decoy = DecoyKey::new(b"secret").credential(mechanism, "a", CredentialShape::default());
+        let credential = known.map_or(decoy, |password| credential(mechanism, password));
+        let (server, challenge) = ScramServer::challenge(mechanism, &first, credential, "there");
         let proof = String::from_utf8(client.prove(&challenge)?).unwrap();
         client.finish(&server.finish(change(proof).as_bytes())?)
     }
@@ -442,8 +424,7 @@ mod tests {
         assert_eq!(server, "wfPLwcE6nTWhTAmQ7tl2KeoiWGPlZqQxSrmfPwDl2dU=");
         let first = ClientFirst::read(b"n,,n=user,r=rOprNGfwEbeRWgbNEkqO").unwrap();
         let nonce = "%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0";
-        let (exchange, challenge) =
-            ScramServer::challenge(mechanism, &first, Some(credential), nonce, SECRET);
+        let (exchange, challenge) = ScramServer::challenge(mechanism, &first, credential, nonce);
         let expected: &[u8] = b"r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,\
             s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096";
         assert_eq!(challenge, expected);
@@ -487,22 +468,6 @@ mod tests {
         let outcome = exchange(ScramMechanism::Sha256, Some("x"), "x", twice);
         // The nonce is accepted, and the proof is one for another message.
         assert_eq!(outcome, Err(SaslError::InvalidCredentials));
-    }
-
-    /// A client could find out which users exist.
-    #[test]
-    fn an_unknown_user_looks_like_a_known_one() {
-        let first = ClientFirst::read(b"n,,n=ghost,r=abc").unwrap();
-        let mechanism = ScramMechanism::Sha256;
-        let challenge = || ScramServer::challenge(mechanism, &first, None, "def", SECRET).1;
-        let text = String::from_utf8(challenge()).unwrap();
-        assert!(text.starts_with("r=abcdef,s=") && text.ends_with(",i=4096"), "{text}");
-        assert_eq!(challenge(), text.as_bytes(), "the salt is the same each time");
-        let salt = BASE64.decode(text.split_once(",s=").unwrap().1.split(',').next().unwrap());
-        for salt in [salt.unwrap(), super::salt().unwrap()] {
-            assert!((20..=26).contains(&salt.len()), "{salt:?}");
-            assert!(salt.iter().all(|digit| char::from(*digit).is_digit(36)), "{salt:?}");
-        }
     }
 
     /// A client could act as another user.

@@ -10,7 +10,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use ring::hmac;
 
-use super::SaslError;
+use super::decoy::{CredentialShape, DecoyKey};
 use super::scram::{MIN_ITERATIONS, ScramCredential, ScramMechanism};
 
 /// The key that all nodes share.
@@ -38,18 +38,14 @@ impl TokenKey {
 
     /// The credential with which a client logs in by a token. It costs as much as checking a
     /// password, so it should be asked for tokens only that exist.
-    ///
-    /// # Errors
-    /// When the system gives no random bytes for the salt.
-    pub fn credential(
-        &self,
-        mechanism: ScramMechanism,
-        token_id: &str,
-    ) -> Result<ScramCredential, SaslError> {
-        let salt = super::nonce()?.into_bytes();
+    #[must_use]
+    pub fn credential(&self, mechanism: ScramMechanism, token_id: &str) -> ScramCredential {
+        // A salt that changed with each attempt would reveal that the token exists.
+        let decoys = DecoyKey::new(&self.secret_of(token_id));
+        let salt = decoys.credential(mechanism, token_id, CredentialShape::default()).salt;
         let password = BASE64.encode(self.secret_of(token_id));
         let salted = mechanism.salted_password(&password, &salt, MIN_ITERATIONS);
-        Ok(ScramCredential::of_salted_password(mechanism, &salted, &salt, MIN_ITERATIONS))
+        ScramCredential::of_salted_password(mechanism, &salted, &salt, MIN_ITERATIONS)
     }
 }
 
@@ -61,6 +57,7 @@ impl fmt::Debug for TokenKey {
 
 #[cfg(test)]
 mod tests {
+    use super::super::SaslError;
     use super::super::scram::{ClientFirst, ScramClient, ScramServer};
     use super::*;
 
@@ -88,9 +85,9 @@ mod tests {
                     ScramClient::begin_by_token(mechanism, ID, password, "here");
                 let first = ClientFirst::read(&first)?;
                 assert!(first.is_token && first.user == ID);
-                let credential = key.credential(mechanism, ID)?;
+                let credential = key.credential(mechanism, ID);
                 let (server, challenge) =
-                    ScramServer::challenge(mechanism, &first, Some(credential), "there", b"decoy");
+                    ScramServer::challenge(mechanism, &first, credential, "there");
                 let proof = client.prove(&challenge)?;
                 client.finish(&server.finish(&proof)?)
             };

@@ -5,6 +5,7 @@ pub mod broker_liveness;
 pub mod certificates;
 pub mod client_metrics;
 pub mod coordinators;
+pub mod decoy_secret;
 pub mod directory_moves;
 pub mod failure_detection;
 pub mod left_letters;

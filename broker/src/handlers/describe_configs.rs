@@ -19,6 +19,7 @@ use milena_protocol::ids::NodeId;
 
 use super::broker_loggers::{self, BROKER_LOGGER};
 use super::incremental_alter_configs::check_config_right;
+use super::visible_observations;
 use crate::broker::Broker;
 use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource};
@@ -155,6 +156,8 @@ fn observed(
         let denied = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
         return Some(Err((denied, denied.text().unwrap_or_default().into())));
     }
+    let mut view = broker.visibility(&context.peer.requester);
+    let value = visible_observations::filter(&mut view, key, value)?;
     let config = |part: &str| DescribeConfigsConfig {
         name: key.clone(),
         value: Some(part.into()),

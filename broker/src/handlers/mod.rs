@@ -90,5 +90,6 @@ pub mod transactions;
 pub mod txn_offset_commit;
 pub mod unregister_controller;
 pub mod update_features;
+pub mod visible_observations;
 pub mod voters;
 pub mod write_txn_markers;

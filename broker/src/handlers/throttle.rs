@@ -49,6 +49,12 @@ impl HandlingTime {
         Self { spent: None, is_costly: false }
     }
 
+    /// The time so far in the unit of `request_percentage`: one second is 100.
+    #[must_use]
+    pub fn percent_seconds(&self) -> f64 {
+        self.spent.unwrap_or_default().as_secs_f64() * 100.0
+    }
+
     /// Adds the time of a piece of work.
     pub fn run<T>(&mut self, work: impl FnOnce() -> T) -> T {
         let is_costly = self.is_costly;

@@ -11,7 +11,9 @@ use milena_cluster::configs::{ConfigResolver, HostLimit, broker_keys};
 
 use super::connection_quotas::{ConnectionCap, ConnectionLimits, ConnectionQuotas};
 use super::quota_meters::QuotaMeters;
+use super::response_budget::ResponseBudget;
 use crate::request::ConnectionPeer;
+use crate::security::password_throttle::PasswordThrottle;
 use crate::system::descriptors::DescriptorAllocation;
 
 /// The limits in force.
@@ -22,6 +24,8 @@ pub struct ClientLimits {
     listeners: Vec<String>,
     connections: Arc<ConnectionQuotas>,
     quotas: Arc<QuotaMeters>,
+    passwords: PasswordThrottle,
+    responses: Arc<ResponseBudget>,
     /// Counts changes, so that host names that were resolved for an older change are dropped.
     changes: Arc<AtomicU64>,
 }
@@ -37,12 +41,16 @@ impl ClientLimits {
     ) -> Self {
         let allowed = allowed(resolver, &listeners, DescriptorAllocation::with_logs(0));
         let connections = ConnectionQuotas::new(allowed);
+        let delay = resolver.broker(broker_keys::CONNECTION_FAILED_AUTHENTICATION_DELAY_MS);
+        let response_bytes = resolver.broker(broker_keys::MILENA_QUEUED_MAX_RESPONSE_BYTES);
         Self {
             max_request_bytes,
             idle_timeout,
             listeners,
             connections,
             quotas: Arc::new(QuotaMeters::new(resolver)),
+            passwords: PasswordThrottle::new(delay),
+            responses: Arc::new(ResponseBudget::new(response_bytes)),
             changes: Arc::default(),
         }
     }
@@ -89,6 +97,18 @@ impl ClientLimits {
     #[must_use]
     pub fn connections(&self) -> &Arc<ConnectionQuotas> {
         &self.connections
+    }
+
+    /// The throttle for wrong passwords.
+    #[must_use]
+    pub fn passwords(&self) -> &PasswordThrottle {
+        &self.passwords
+    }
+
+    /// The memory for responses that clients have not read.
+    #[must_use]
+    pub fn responses(&self) -> &Arc<ResponseBudget> {
+        &self.responses
     }
 
     /// The quotas of clients.

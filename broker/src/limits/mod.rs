@@ -7,5 +7,6 @@ mod connection_rate;
 pub mod log_suppressor;
 pub mod memory_budget;
 pub mod quota_meters;
+pub mod response_budget;
 
 pub use client_limits::ClientLimits;

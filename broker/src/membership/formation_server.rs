@@ -37,7 +37,10 @@ use crate::peers::PeerPurpose;
 use crate::request::{
     ConnectionPeer, IncomingRequest, ListenerScope, RequestContext, ResponseAction,
 };
-use crate::security::{AclOperation, AclResource, AuditLog, Authorizer, RequestOrigin};
+use crate::security::password_throttle::PasswordThrottle;
+use crate::security::{
+    AclOperation, AclResource, AuditLog, AuthenticationGuard, Authorizer, RequestOrigin,
+};
 
 /// The largest request.
 const MAX_REQUEST_BYTES: usize = 1024;
@@ -63,6 +66,8 @@ pub(super) struct FormationDesk {
     said: watch::Receiver<AnnouncedVote>,
     login_budget: MemoryBudget,
     authorizer: Authorizer,
+    audit: AuditLog,
+    throttle: PasswordThrottle,
     refusals: Mutex<LogSuppressor>,
 }
 
@@ -70,10 +75,16 @@ impl FormationDesk {
     /// Tells the node's current vote to those that the configuration allows.
     pub(super) fn new(config: &Config, said: watch::Receiver<AnnouncedVote>) -> Self {
         let no_metadata = Arc::new(MetadataCache::new(Arc::default()));
-        let authorizer =
-            Authorizer::new(config.authorizer_rules(), &no_metadata, &AuditLog::default());
-        let login_budget = MemoryBudget::new(LOGIN_BUDGET_BYTES);
-        Self { config: config.clone(), said, login_budget, authorizer, refusals: Mutex::default() }
+        let audit = AuditLog::default();
+        Self {
+            config: config.clone(),
+            said,
+            login_budget: MemoryBudget::new(LOGIN_BUDGET_BYTES),
+            authorizer: Authorizer::new(config.authorizer_rules(), &no_metadata, &audit),
+            audit,
+            throttle: PasswordThrottle::new(admission::pause_after_failure(config)),
+            refusals: Mutex::default(),
+        }
     }
 
     /// Whether the client may learn the vote. A refusal is logged once while it goes on.
@@ -101,6 +112,11 @@ impl LoginHost for Arc<FormationDesk> {
     /// There are no users but those in the configuration.
     fn image(&self) -> Arc<MetadataImage> {
         Arc::default()
+    }
+
+    fn guard_for<'a>(&'a self, peer: &'a ConnectionPeer) -> AuthenticationGuard<'a> {
+        let (listener, address) = (&*peer.listener, peer.remote.ip());
+        AuthenticationGuard { audit: &self.audit, throttle: &self.throttle, listener, address }
     }
 
     async fn answer_versions(

@@ -28,7 +28,7 @@ use crate::limits::memory_budget::{MemoryBudget, MemoryReservation};
 use crate::request::{
     ConnectionPeer, IncomingRequest, RequestRejection, ResponseAction, StartedRequest,
 };
-use crate::security::{Credential, Principal, sasl::AuthenticatedUser};
+use crate::security::{AuthenticationGuard, Credential, Principal, sasl::AuthenticatedUser};
 
 /// How long a client may take for its TLS handshake and its login together.
 const TIME_LIMIT: Duration = Duration::from_secs(10);
@@ -110,6 +110,25 @@ impl fmt::Display for AdmissionError {
     }
 }
 
+impl AdmissionError {
+    /// Records a failed TLS authentication. Failures of SASL are recorded when they happen.
+    pub fn audit(&self, guard: AuthenticationGuard<'_>) {
+        match self {
+            // Health checks of load balancers connect and close.
+            Self::Tls(error) if is_disconnect(error) => {}
+            Self::Tls(_) => guard.failed("TLS", None, self),
+            Self::NoPrincipal(subject) => guard.failed("TLS", Some(subject), self),
+            _ => {}
+        }
+    }
+}
+
+/// Whether a TLS handshake failed only because the client went away.
+#[must_use]
+pub fn is_disconnect(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset)
+}
+
 fn is_without_tls(error: &io::Error) -> bool {
     let error = error.get_ref().and_then(|error| error.downcast_ref::<TlsError>());
     matches!(error, Some(TlsError::InvalidMessage(InvalidMessage::InvalidContentType)))
@@ -122,6 +141,9 @@ pub trait LoginHost: Sync {
 
     /// The metadata, which has users.
     fn image(&self) -> Arc<MetadataImage>;
+
+    /// Throttles and audits the authentication of a client.
+    fn guard_for<'a>(&'a self, peer: &'a ConnectionPeer) -> AuthenticationGuard<'a>;
 
     /// Answers ApiVersions.
     ///
@@ -140,6 +162,10 @@ impl LoginHost for Arc<Broker> {
 
     fn image(&self) -> Arc<MetadataImage> {
         self.metadata.image_owned()
+    }
+
+    fn guard_for<'a>(&'a self, peer: &'a ConnectionPeer) -> AuthenticationGuard<'a> {
+        self.guard(&peer.listener, peer.remote.ip())
     }
 
     async fn answer_versions(
@@ -296,12 +322,14 @@ impl<H: LoginHost> Admission<'_, H> {
     ) -> Result<AuthenticatedUser, AdmissionError> {
         let max_bytes = self.host.config().get(broker_keys::SASL_SERVER_MAX_RECEIVE_SIZE);
         let max_bytes = usize::try_from(max_bytes).unwrap_or(usize::MAX);
+        let guard = self.host.guard_for(peer);
         let mut has_asked_versions = false;
         loop {
             let frame = client.read_frame(max_bytes).await?;
             let image = self.host.image();
             let step = if login.expects_bare() {
-                login.take_bare(&image, &frame).await.map_err(AdmissionError::Login)?
+                let step = login.take_bare(guard, &image, &frame).await;
+                step.unwrap_or_else(|error| LoginStep::Failed(ResponseAction::Nothing, error))
             } else {
                 let request =
                     dispatch::read_header(peer, frame).map_err(AdmissionError::BadRequest)?;
@@ -310,7 +338,7 @@ impl<H: LoginHost> Admission<'_, H> {
                     client.write(self.host.answer_versions(request).await?).await?;
                     continue;
                 }
-                login.take(&image, request).await.map_err(AdmissionError::BadRequest)?
+                login.take(guard, &image, request).await.map_err(AdmissionError::BadRequest)?
             };
             match step {
                 LoginStep::Continue(answer) => client.write(answer).await?,

@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use milena_protocol::api::ApiKey;
+use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
 use super::admission::{self, AdmittedConnection};
@@ -27,6 +28,7 @@ use crate::broker::Broker;
 use crate::handlers::dispatch;
 use crate::limits::connection_quotas::{ConnectionPermit, ConnectionPriority};
 use crate::limits::memory_budget::MemoryReservation;
+use crate::limits::response_budget::{EVICTED, HeldResponse, MIN_COUNTED_BYTES};
 use crate::request::{
     ConnectionPeer, IncomingRequest, ListenerScope, RequestRejection, ResponseAction,
     StartedRequest,
@@ -78,6 +80,8 @@ pub enum DisconnectReason {
     BadLogin(LoginError),
     /// The memory for requests is used up.
     NoRoom,
+    /// The client did not read a response, and others needed its memory.
+    Evicted,
     /// The socket failed.
     Failed(io::Error),
 }
@@ -137,6 +141,7 @@ fn log_closed(
         DisconnectReason::BadFrame(frame) if frame.is_tls() => {
             refused.log(address, listener, frame);
         }
+        DisconnectReason::Evicted => refused.log(address, listener, &EVICTED),
         DisconnectReason::BadLogin(error) => refused.log(address, listener, error),
         DisconnectReason::BadRequest(error @ RequestRejection::TooLarge(_)) => {
             refused.log(address, listener, error);
@@ -188,6 +193,8 @@ struct ClientConnection<'a> {
     /// Answers that are finished and not sent yet.
     ready: Vec<Bytes>,
     ready_bytes: usize,
+    /// Whether the latest request is for records, which are views of the logs and take no memory.
+    is_fetching: bool,
     /// The spans of requests whose answers are among them.
     traced: Vec<OpenSpan>,
     /// When the current frame began to arrive.
@@ -218,6 +225,7 @@ impl<'a> ClientConnection<'a> {
             pending: VecDeque::new(),
             ready: Vec::new(),
             ready_bytes: 0,
+            is_fetching: false,
             traced: Vec::new(),
             frame_began_at: None,
             activity: broker.requests.connected(),
@@ -305,6 +313,8 @@ impl<'a> ClientConnection<'a> {
             return Err(DisconnectReason::SessionEnded(end));
         }
         let ends_with_session = !request.may_revoke_sender();
+        self.is_fetching =
+            matches!(request.key, ApiKey::Fetch | ApiKey::ShareFetch | ApiKey::FetchSnapshot);
         let mark = self.broker.requests.begin(&self.activity, &request.context);
         self.latest = Some(mark);
         let begun = dispatch::start(self.broker, request);
@@ -335,7 +345,8 @@ impl<'a> ClientConnection<'a> {
     async fn renew_login(&mut self, request: IncomingRequest) -> Result<(), DisconnectReason> {
         let Some(session) = &mut self.session else { return Ok(()) };
         let image = self.broker.metadata.image_owned();
-        match session.renew(&image, request).await.map_err(DisconnectReason::BadRequest)? {
+        let guard = self.broker.guard(&self.peer.listener, self.peer.remote.ip());
+        match session.renew(guard, &image, request).await.map_err(DisconnectReason::BadRequest)? {
             LoginStep::Continue(answer) | LoginStep::Done(answer, _) => self.take(answer),
             LoginStep::Failed(answer, error) => {
                 self.send().await?;
@@ -528,7 +539,9 @@ impl<'a> ClientConnection<'a> {
             return Ok(());
         }
         let mut chunks: VecDeque<Bytes> = std::mem::take(&mut self.ready).into();
-        self.ready_bytes = 0;
+        let bytes = std::mem::take(&mut self.ready_bytes);
+        let is_counted = bytes >= MIN_COUNTED_BYTES && !self.is_fetching;
+        let mut held: Option<(HeldResponse, Arc<Notify>)> = None;
         let (began_at, mut sent_bytes) = (Instant::now(), 0);
         while !chunks.is_empty() {
             let slices: Vec<io::IoSlice<'_>> =
@@ -538,6 +551,18 @@ impl<'a> ClientConnection<'a> {
                 Ok(sent) => {
                     sent_bytes += sent;
                     drop_sent(&mut chunks, sent);
+                }
+                Err(error) if is_counted && is_temporary(&error) => {
+                    let (_, evicted) = held.get_or_insert_with(|| {
+                        let evicted = Arc::new(Notify::new());
+                        (self.broker.limits.responses().hold(bytes, &evicted), evicted)
+                    });
+                    let time_left = left_of(ANSWER_TIMEOUT, began_at, sent_bytes);
+                    tokio::select! {
+                        biased;
+                        () = evicted.notified() => return Err(DisconnectReason::Evicted),
+                        writable = self.wait_writable(time_left) => writable?,
+                    }
                 }
                 Err(error) if is_temporary(&error) => {
                     self.wait_writable(left_of(ANSWER_TIMEOUT, began_at, sent_bytes)).await?;

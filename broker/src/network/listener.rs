@@ -236,7 +236,10 @@ async fn start(
         match admitted.await {
             Ok(admitted) => connection::serve(broker, admitted, place, &context.refused).await,
             Err(AdmissionError::Closed) => {}
-            Err(error) => context.refused.log(remote, &context.name, &error),
+            Err(error) => {
+                error.audit(broker.guard(&context.name, remote.ip()));
+                context.refused.log(remote, &context.name, &error);
+            }
         }
     });
 }

@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use milena_auth::sasl::SaslError;
+use milena_auth::sasl::plain::PlainLogin;
+use milena_auth::sasl::scram::ClientFirst;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::api::ApiKey;
 use milena_protocol::api::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
@@ -17,7 +19,10 @@ use milena_protocol::error_code::ErrorCode;
 use tokio::time::Instant;
 
 use crate::request::{IncomingRequest, RequestRejection, ResponseAction};
-use crate::security::sasl::{AuthenticatedUser, SaslExchange, SaslReply, SaslSettings};
+use crate::security::authentication_guard::{AuthenticationGuard, THROTTLED, UNKNOWN_MECHANISM};
+use crate::security::sasl::{
+    AuthenticatedUser, SaslExchange, SaslMechanism, SaslReply, SaslSettings,
+};
 
 /// The shortest time between two logins of a connection.
 const MIN_RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
@@ -41,6 +46,8 @@ pub enum LoginError {
     Exchange(SaslError),
     /// A renewal is for another user or in another mechanism than the first login.
     OtherUser,
+    /// The password was not checked, because the client's address has tried too many.
+    Throttled,
 }
 
 impl std::fmt::Display for LoginError {
@@ -49,6 +56,7 @@ impl std::fmt::Display for LoginError {
             Self::Mechanism => f.write_str("the mechanism is not in sasl.enabled.mechanisms"),
             Self::Exchange(error) => error.fmt(f),
             Self::OtherUser => f.write_str("a connection cannot change its user or mechanism"),
+            Self::Throttled => f.write_str(THROTTLED),
         }
     }
 }
@@ -59,13 +67,15 @@ pub struct SaslLogin {
     exchange: Option<SaslExchange>,
     /// Whether messages come without a header, because the handshake was in version 0.
     is_bare: bool,
+    /// The user in the client's first message of PLAIN or SCRAM.
+    claimed_user: Option<String>,
 }
 
 impl SaslLogin {
     /// A login that has not begun.
     #[must_use]
     pub fn new(settings: Arc<SaslSettings>) -> Self {
-        Self { settings, exchange: None, is_bare: false }
+        Self { settings, exchange: None, is_bare: false, claimed_user: None }
     }
 
     /// Whether the next frame is a message without a header.
@@ -80,10 +90,11 @@ impl SaslLogin {
     /// When the login fails: this form has no answer for that.
     pub async fn take_bare(
         &mut self,
+        guard: AuthenticationGuard<'_>,
         image: &MetadataImage,
         message: &[u8],
     ) -> Result<LoginStep, LoginError> {
-        let reply = self.reply(image, message).await.map_err(LoginError::Exchange)?;
+        let reply = self.reply(guard, image, message).await?;
         let answer = bare_frame(&reply.message);
         Ok(match reply.user {
             Some(user) => LoginStep::Done(answer, user),
@@ -97,6 +108,7 @@ impl SaslLogin {
     /// When the connection has to close without an answer.
     pub async fn take(
         &mut self,
+        guard: AuthenticationGuard<'_>,
         image: &MetadataImage,
         request: IncomingRequest,
     ) -> Result<LoginStep, RequestRejection> {
@@ -110,12 +122,13 @@ impl SaslLogin {
                     self.is_bare = context.version == 0;
                     return Ok(LoginStep::Continue(answer));
                 }
+                guard.failed(UNKNOWN_MECHANISM, None, &LoginError::Mechanism);
                 Ok(LoginStep::Failed(answer, LoginError::Mechanism))
             }
             ApiKey::SaslAuthenticate => {
                 let request = context.decode::<SaslAuthenticateRequest>(body)?;
                 let mechanism = self.exchange.as_ref().map_or("", |one| one.mechanism().name());
-                let reply = self.reply(image, &request.auth_bytes).await;
+                let reply = self.reply(guard, image, &request.auth_bytes).await;
                 let answer = |response| context.answer::<SaslAuthenticateRequest>(&response);
                 Ok(match reply {
                     Ok(SaslReply { message, user }) => {
@@ -125,10 +138,12 @@ impl SaslLogin {
                             None => LoginStep::Continue(answer(response)),
                         }
                     }
-                    Err(error) => {
+                    Err(LoginError::Exchange(error)) => {
                         let response = failed(error.for_client(mechanism));
                         LoginStep::Failed(answer(response), LoginError::Exchange(error))
                     }
+                    // Clients retry after a disconnect, and give up after an authentication error.
+                    Err(error) => LoginStep::Failed(ResponseAction::Nothing, error),
                 })
             }
             key => Err(RequestRejection::NotLoggedIn(key)),
@@ -151,12 +166,45 @@ impl SaslLogin {
 
     async fn reply(
         &mut self,
+        guard: AuthenticationGuard<'_>,
         image: &MetadataImage,
         message: &[u8],
-    ) -> Result<SaslReply, SaslError> {
-        let exchange = self.exchange.as_mut();
-        let exchange = exchange.ok_or(SaslError::Malformed("no handshake before it"))?;
-        exchange.reply(image, message).await
+    ) -> Result<SaslReply, LoginError> {
+        let Some(exchange) = self.exchange.as_mut() else {
+            let error = SaslError::Malformed("no handshake before it");
+            guard.failed(UNKNOWN_MECHANISM, None, &error);
+            return Err(LoginError::Exchange(error));
+        };
+        let mechanism = exchange.mechanism();
+        // SCRAM names the user in its first message, and proves the password in its second.
+        let has_password = mechanism == SaslMechanism::Plain || self.claimed_user.is_some();
+        if self.claimed_user.is_none() {
+            self.claimed_user = claimed_user(mechanism, message);
+        }
+        let (mechanism, user) = (mechanism.name(), self.claimed_user.as_deref());
+        let permit = match user.filter(|_| has_password) {
+            Some(user) => Some(guard.permit(mechanism, user).await.ok_or(LoginError::Throttled)?),
+            None => None,
+        };
+        // A rejected token is recorded at once, because the client need not acknowledge it.
+        let is_recorded = exchange.rejected_token().is_some();
+        let reply = exchange.reply(image, message).await;
+        match (&reply, exchange.rejected_token(), permit) {
+            (Err(error), ..) if !is_recorded => guard.failed(mechanism, user, error),
+            (Ok(_), Some(error), _) => guard.failed(mechanism, user, error),
+            (Ok(_), None, Some(permit)) => permit.succeeded(),
+            _ => {}
+        }
+        reply.map_err(LoginError::Exchange)
+    }
+}
+
+/// The user in the first message of a mechanism with passwords.
+fn claimed_user(mechanism: SaslMechanism, message: &[u8]) -> Option<String> {
+    match mechanism {
+        SaslMechanism::Plain => Some(PlainLogin::read(message).ok()?.user.to_owned()),
+        SaslMechanism::Scram(_) => Some(ClientFirst::read(message).ok()?.user),
+        SaslMechanism::OAuthBearer => None,
     }
 }
 
@@ -195,15 +243,17 @@ impl SaslSession {
     /// When the connection has to close without an answer.
     pub async fn renew(
         &mut self,
+        guard: AuthenticationGuard<'_>,
         image: &MetadataImage,
         request: IncomingRequest,
     ) -> Result<LoginStep, RequestRejection> {
         let context = request.context.clone();
         let renewal = self.renewal.get_or_insert_with(|| SaslLogin::new(self.settings.clone()));
-        let step = renewal.take(image, request).await?;
+        let step = renewal.take(guard, image, request).await?;
         let LoginStep::Done(answer, user) = step else { return Ok(step) };
         self.renewal = None;
         if (&user.principal, user.mechanism) != (&self.user.principal, self.user.mechanism) {
+            guard.failed(user.mechanism.name(), Some(&user.principal.name), &LoginError::OtherUser);
             let response = failed(
                 "Cannot change principals during re-authentication: log in as the same user, with \
                  the same mechanism"

@@ -87,7 +87,11 @@ pub(super) fn new_broker(
         controller: Arc::new(to_controller()),
     };
     let has_topic = config.get(broker_keys::MILENA_AUDIT_TOPIC).is_some();
-    let audit = if has_topic { AuditLog::with_queue(metrics.clone()) } else { AuditLog::default() };
+    let audit = if has_topic {
+        AuditLog::with_queue(metrics.clone())
+    } else {
+        AuditLog::new(metrics.clone())
+    };
     let authorizer = Authorizer::new(config.authorizer_rules(), &metadata, &audit);
     let sessions = config.get(broker_keys::MAX_INCREMENTAL_FETCH_SESSION_CACHE_SLOTS);
     let share_coordinators = Arc::new(share_coordinators(config, coordinators.clone()));

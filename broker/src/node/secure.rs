@@ -6,13 +6,15 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use milena_auth::authority::NODE_PRINCIPAL;
+use milena_auth::jaas::JaasConfig;
 use milena_auth::join_token::JoinToken;
-use milena_auth::sasl;
-use milena_auth::sasl::scram::ScramMechanism;
+use milena_auth::sasl::scram::{ScramCredential, ScramMechanism};
+use milena_auth::{properties, sasl};
 use milena_protocol::api::Request;
 use milena_protocol::api::alter_user_scram_credentials::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsUpsertion,
 };
+use milena_protocol::error_code::ErrorCode;
 use milena_protocol::message::Message;
 
 use super::startup_banner::LoginOptions;
@@ -28,6 +30,8 @@ use crate::network::advertised_address::advertised_address;
 use crate::network::listener::BoundListener;
 use crate::request::{ConnectionPeer, ListenerScope, RequestContext};
 use crate::security::Principal;
+use crate::security::sasl::scram_credential;
+use crate::system::private_file;
 
 /// How often the password of the administrator is hashed.
 const ITERATIONS: u32 = 8192;
@@ -154,34 +158,76 @@ pub(super) fn note_addresses(
 /// tries again.
 pub(super) async fn add_administrator(broker: &Arc<Broker>, files: &SecureFiles) {
     let Some(new) = NewAdministrator::find(files) else { return };
-    let Ok(salt) = sasl::nonce() else {
-        tracing::error!("the administrator is not added: the system gives no random bytes");
+    for mechanism in ScramMechanism::ALL {
+        if let Err(error) = set_password(broker, mechanism, new.password.reveal()).await {
+            tracing::error!(%error, "the administrator is not added; restart this node to retry");
+            return;
+        }
+    }
+    if let Err(error) = NewAdministrator::is_added(files) {
+        tracing::warn!(%error, "the administrator is added again at the next start");
+    }
+}
+
+/// Adds the SCRAM-SHA-512 credential that the administrator of an older release lacks, if this node
+/// still has the client properties with the current password. It does so once, so that an operator
+/// can remove the credential.
+pub(super) async fn complete_administrator(broker: Arc<Broker>) {
+    let Some(files) = &broker.config.secure else { return };
+    let marker = files.directory().join("administrator-has-sha-512");
+    let Ok(properties) = std::fs::read(files.administrator()) else { return };
+    if marker.exists() {
         return;
-    };
-    let mechanism = ScramMechanism::Sha256;
-    let password = mechanism.salted_password(new.password.reveal(), salt.as_bytes(), ITERATIONS);
+    }
+    let credential =
+        |mechanism| scram_credential(&broker.metadata.image(), mechanism, ADMINISTRATOR);
+    let Some(known) = credential(ScramMechanism::Sha256) else { return };
+    if credential(ScramMechanism::Sha512).is_none() {
+        let is_current = |password: &String| {
+            let (mechanism, salt) = (ScramMechanism::Sha256, &known.salt);
+            let salted = mechanism.salted_password(password, salt, known.iterations);
+            ScramCredential::of_salted_password(mechanism, &salted, salt, known.iterations) == known
+        };
+        let Some(password) = password_in(&properties).filter(is_current) else { return };
+        if let Err(error) = set_password(&broker, ScramMechanism::Sha512, &password).await {
+            tracing::warn!(%error, "the administrator gets SCRAM-SHA-512 at the next start");
+            return;
+        }
+    }
+    if let Err(error) = private_file::replace(&marker, "") {
+        tracing::warn!(%error, path = %marker.display(), "cannot write the file");
+    }
+}
+
+/// The password in a file of client properties.
+fn password_in(file: &[u8]) -> Option<String> {
+    let entries = properties::parse(file).ok()?;
+    let entry = entries.iter().rfind(|entry| entry.key == "sasl.jaas.config")?;
+    Some(JaasConfig::read(&entry.value).ok()?.login()?.1.to_owned())
+}
+
+/// Sets one credential of the administrator. A request may change only one for each user.
+async fn set_password(
+    broker: &Arc<Broker>,
+    mechanism: ScramMechanism,
+    password: &str,
+) -> Result<(), ErrorCode> {
+    let salt = sasl::nonce().map_err(|_| ErrorCode::UNKNOWN_SERVER_ERROR)?.into_bytes();
     let credential = AlterUserScramCredentialsUpsertion {
         name: ADMINISTRATOR.into(),
         mechanism: mechanism.id(),
         iterations: i32::try_from(ITERATIONS).unwrap_or(i32::MAX),
-        salt: salt.into_bytes().into(),
-        salted_password: password.into(),
+        salted_password: mechanism.salted_password(password, &salt, ITERATIONS).into(),
+        salt: salt.into(),
     };
     let request = AlterUserScramCredentialsRequest {
         upsertions: vec![credential],
         ..AlterUserScramCredentialsRequest::default()
     };
     let context = context_of_node::<AlterUserScramCredentialsRequest>();
-    let answer = alter_user_scram_credentials::handle(broker.clone(), context, request).await;
-    let refused = answer.results.into_iter().find(|result| !result.error_code.is_none());
-    if let Some(refused) = refused {
-        let error = refused.error_code;
-        tracing::error!(%error, "the administrator is not added; restart this node to try again");
-        return;
-    }
-    if let Err(error) = NewAdministrator::is_added(files) {
-        tracing::warn!(%error, "the administrator is added again at the next start");
-    }
+    let response = alter_user_scram_credentials::handle(broker.clone(), context, request).await;
+    let failed = response.results.iter().find(|result| !result.error_code.is_none());
+    failed.map_or(Ok(()), |result| Err(result.error_code))
 }
 
 /// The context of a request that this node makes to itself.

@@ -19,9 +19,9 @@ use super::secure;
 use super::start::Node;
 use super::startup_banner::{StartupBanner, StartupMode};
 use crate::background::{
-    audit_topic, broker_liveness, certificates, client_metrics, coordinators, directory_moves,
-    failure_detection, left_letters, log_cleaner, log_directories, log_repair, orphaned_tokens,
-    reachability, retention, scrubber, stall_watch, truststores,
+    audit_topic, broker_liveness, certificates, client_metrics, coordinators, decoy_secret,
+    directory_moves, failure_detection, left_letters, log_cleaner, log_directories, log_repair,
+    orphaned_tokens, reachability, retention, scrubber, stall_watch, truststores,
 };
 use crate::broker::Broker;
 use crate::debug;
@@ -106,6 +106,9 @@ impl Node {
         for bound in for_clients {
             tokio::spawn(listener::accept(broker.clone(), bound));
         }
+        tokio::spawn(decoy_secret::keep_decoy_secret(broker.clone()));
+        tokio::spawn(secure::complete_administrator(broker.clone()));
+        tokio::spawn(broker.audit.clone().summarize_suppressed());
         broker.tasks.spawn("audit topic", audit_topic::write_events(broker.clone()));
         broker
             .tasks

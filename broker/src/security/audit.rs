@@ -1,29 +1,37 @@
-//! The audit log: who was refused what, and who changed what. One line for each event, of level
-//! info; what is allowed is a line of level debug. With `milena.audit.topic` the same events go to
-//! a topic, too.
+//! The audit log: who failed to authenticate, who was denied what, and who changed what. Each event
+//! is a log line of level info; what is allowed is a line of level debug. With `milena.audit.topic`
+//! the same events also go to a topic.
 
 mod changes;
-mod denials;
 mod event;
+mod limiter;
 
+use std::hash::{DefaultHasher, Hash, Hasher as _};
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
+use std::time::Duration;
 
 use milena_cluster::authorization::{AclRequest, Decision};
 use parking_lot::Mutex;
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 use tokio::time::Instant;
 
 pub use changes::changes_in;
-pub use event::{AuditEvent, AuditedChange, resource};
+pub use event::{AuditEvent, AuditedChange, AuthenticationFailure, resource};
 
-use super::origin::RequestOrigin;
+use super::origin::{RequestOrigin, network_of};
+use super::principal::Principal;
 use crate::system::clock::WallClock;
 use crate::telemetry::metrics::Metrics;
-use denials::{MAX_DENIALS, Notice, RecentDenials};
 use event::{AuditedDeed, shortened};
+use limiter::{EventLimiter, EventSource, Summary, Verdict};
 
 /// The most events that wait for the topic. Further ones are only in the log.
 const MAX_WAITING: usize = 10_000;
+/// The part of the queue that only changes may use, so that a flood of denials displaces none.
+const RESERVED_FOR_CHANGES: usize = 2_000;
+/// How often suppressed events are summarized.
+const SUMMARY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The audit log. Clones share it.
 #[derive(Clone, Debug, Default)]
@@ -31,28 +39,38 @@ pub struct AuditLog(Arc<AuditJournal>);
 
 #[derive(Debug, Default)]
 struct AuditJournal {
-    denials: Mutex<RecentDenials>,
+    authenticated: Mutex<EventLimiter>,
+    /// Separate, so that clients with many addresses cannot displace principals.
+    unauthenticated: Mutex<EventLimiter>,
+    /// Wakes the task that writes summaries.
+    limited: Notify,
     /// None if the events go to no topic.
     queue: Option<AuditQueue>,
+    /// None before the node has metrics.
+    metrics: Option<Metrics>,
 }
 
-/// The way of the events to the task that writes the topic.
+/// The queue to the task that writes the topic.
 #[derive(Debug)]
 struct AuditQueue {
     sender: mpsc::Sender<AuditEvent>,
     /// None once the task has it.
     receiver: Mutex<Option<mpsc::Receiver<AuditEvent>>>,
-    metrics: Metrics,
 }
 
 impl AuditLog {
-    /// A log whose events are also kept for [`AuditLog::take_events`]. `metrics` counts those that
-    /// are lost on the way.
+    /// A log without a topic.
+    #[must_use]
+    pub fn new(metrics: Metrics) -> Self {
+        Self(Arc::new(AuditJournal { metrics: Some(metrics), ..Default::default() }))
+    }
+
+    /// A log whose events are also kept for [`AuditLog::take_events`].
     #[must_use]
     pub fn with_queue(metrics: Metrics) -> Self {
         let (sender, receiver) = mpsc::channel(MAX_WAITING);
-        let queue = AuditQueue { sender, receiver: Mutex::new(Some(receiver)), metrics };
-        Self(Arc::new(AuditJournal { queue: Some(queue), ..Default::default() }))
+        let queue = Some(AuditQueue { sender, receiver: Mutex::new(Some(receiver)) });
+        Self(Arc::new(AuditJournal { queue, metrics: Some(metrics), ..Default::default() }))
     }
 
     /// The events for the topic. None if there is no topic, or another caller has them.
@@ -61,14 +79,15 @@ impl AuditLog {
         self.0.queue.as_ref()?.receiver.lock().take()
     }
 
-    /// Tells what a requester wanted to do, and the decision on it.
+    /// Records an authorization decision.
     pub(super) fn decided(
         &self,
         origin: RequestOrigin<'_>,
         request: &AclRequest<'_>,
         decision: &Decision<'_>,
     ) {
-        let (principal, host) = (origin.requester.principal.to_string(), origin.requester.address);
+        let principal = shortened(origin.requester.principal.to_string());
+        let host = origin.requester.address;
         let (operation, resource) = (request.operation, shortened(request.resource()));
         // Names come from clients: `?` escapes them.
         let rule = shortened(decision.reason.to_string());
@@ -77,37 +96,102 @@ impl AuditLog {
             tracing::debug!(?principal, %host, %api, %operation, ?resource, ?rule, "allowed");
             return;
         }
-        let denial = (principal.clone(), format!("{operation} {resource}"));
-        let notice = self.0.denials.lock().note(denial, Instant::now());
-        match notice {
-            Notice::Denied { repeated } => {
-                tracing::info!(
-                    ?principal, %host, %api, %operation, ?resource, ?rule, repeated, "denied"
-                );
-                self.keep(origin, AuditedDeed::Denied { operation, resource, rule, repeated });
-            }
-            Notice::TooMany => tracing::warn!(
-                "more than {MAX_DENIALS} different requests were denied within a minute; the \
-                 others are not logged"
-            ),
-            Notice::None => {}
-        }
+        let source = if origin.requester.principal == Principal::anonymous() {
+            EventSource::Network(network_of(host))
+        } else {
+            EventSource::Principal(principal.clone())
+        };
+        let Some(repeated) = self.admit(source, host, (operation.code(), &resource)) else {
+            return;
+        };
+        tracing::info!(?principal, %host, %api, %operation, ?resource, ?rule, repeated, "denied");
+        let denied = AuditedDeed::Denied { operation, resource, rule, repeated };
+        self.enqueue(AuditEvent::new(WallClock.now(), origin, denied));
     }
 
-    /// Tells that a requester changed something.
+    /// Records that a requester changed something. Changes are never suppressed.
     pub fn changed(&self, origin: RequestOrigin<'_>, changed: AuditedChange) {
         let (principal, host) = (origin.requester.principal.to_string(), origin.requester.address);
         let (api, AuditedChange { resource, change }) = (origin.api, &changed);
         tracing::info!(?principal, %host, %api, ?resource, ?change, "changed");
-        self.keep(origin, AuditedDeed::Changed(changed));
+        self.enqueue(AuditEvent::new(WallClock.now(), origin, AuditedDeed::Changed(changed)));
     }
 
-    /// Hands an event to the topic, without ever waiting for it.
-    fn keep(&self, origin: RequestOrigin<'_>, deed: AuditedDeed) {
-        let Some(queue) = &self.0.queue else { return };
-        let event = AuditEvent::new(WallClock.now(), origin, deed);
-        if queue.sender.try_send(event).is_err() {
-            queue.metrics.audit_events_lost(1);
+    /// Records a failed authentication.
+    pub fn authentication_failed(&self, failure: &AuthenticationFailure<'_>) {
+        let AuthenticationFailure { address: host, listener, mechanism, .. } = *failure;
+        if let Some(metrics) = &self.0.metrics {
+            metrics.security.failed_authentications.add(1);
+        }
+        let (principal, reason) = (failure.principal(), shortened(failure.reason.to_string()));
+        // Times and lengths in the reason differ with each attempt.
+        let cause = reason.replace(|letter: char| letter.is_ascii_digit(), "");
+        let source = EventSource::Network(network_of(host));
+        let event = (listener, mechanism, &principal, cause);
+        let Some(repeated) = self.admit(source, host, event) else { return };
+        tracing::info!(
+            ?principal, %host, listener, mechanism, ?reason, repeated, "authentication failed"
+        );
+        let listener = listener.to_owned();
+        let deed = AuditedDeed::AuthenticationFailed { listener, mechanism, reason, repeated };
+        self.enqueue(AuditEvent::without_request(WallClock.now(), principal, host, deed));
+    }
+
+    /// Reports how many events of each source were suppressed, until the runtime ends. It sleeps
+    /// while there are none.
+    pub async fn summarize_suppressed(self) {
+        let limiters = [&self.0.authenticated, &self.0.unauthenticated];
+        loop {
+            if limiters.iter().all(|limiter| limiter.lock().is_empty()) {
+                self.0.limited.notified().await;
+            }
+            tokio::time::sleep(SUMMARY_INTERVAL).await;
+            for limiter in limiters {
+                let summaries = limiter.lock().sweep(Instant::now());
+                summaries.into_iter().for_each(|summary| self.summarize(summary));
+            }
+        }
+    }
+
+    fn summarize(&self, Summary { source, count }: Summary) {
+        let (principal, host) = match source {
+            Some((EventSource::Principal(principal), host)) => (principal, host),
+            Some((EventSource::Network(_), host)) => (Principal::anonymous().to_string(), host),
+            None => ("*".to_owned(), Ipv4Addr::UNSPECIFIED.into()),
+        };
+        tracing::warn!(?principal, %host, count, "suppressed");
+        let deed = AuditedDeed::Suppressed { count };
+        self.enqueue(AuditEvent::without_request(WallClock.now(), principal, host, deed));
+    }
+
+    /// If the event is to be logged, returns how often it was suppressed since the last time.
+    fn admit(&self, source: EventSource, host: IpAddr, event: impl Hash) -> Option<u64> {
+        let mut hasher = DefaultHasher::new();
+        (host, event).hash(&mut hasher);
+        let limiter = match source {
+            EventSource::Principal(_) => &self.0.authenticated,
+            EventSource::Network(_) => &self.0.unauthenticated,
+        };
+        let verdict = limiter.lock().admit(source, host, hasher.finish(), Instant::now());
+        match (verdict, &self.0.metrics) {
+            (Verdict::Log { repeated }, _) => {
+                self.0.limited.notify_one();
+                return Some(repeated);
+            }
+            (Verdict::Repeated, Some(metrics)) => metrics.security.audit_events_suppressed.add(1),
+            (Verdict::OverLimit, Some(metrics)) => metrics.audit_events_lost(1),
+            (_, None) => {}
+        }
+        None
+    }
+
+    /// Queues an event for the topic, without ever waiting.
+    fn enqueue(&self, event: AuditEvent) {
+        let (Some(queue), Some(metrics)) = (&self.0.queue, &self.0.metrics) else { return };
+        let is_change = matches!(event.deed, AuditedDeed::Changed(_));
+        let has_capacity = is_change || queue.sender.capacity() > RESERVED_FOR_CHANGES;
+        if !has_capacity || queue.sender.try_send(event).is_err() {
+            metrics.audit_events_lost(1);
         }
     }
 }

@@ -1,22 +1,28 @@
 //! Principals, and the authorizer that decides what they may do.
 
 pub mod audit;
+pub mod authentication_guard;
 mod authorizer;
 mod credential;
+pub mod decoys;
 pub mod initial_users;
 pub mod key_set_source;
 mod origin;
+pub mod password_throttle;
 mod principal;
 pub mod sasl;
 mod session_state;
 pub mod sessions;
 pub mod token_verifier;
 pub mod tokens;
+mod visibility;
 
 pub use audit::AuditLog;
+pub use authentication_guard::AuthenticationGuard;
 pub use authorizer::{AclOperation, AclResource, AclResourceType, Authorizer, NO_AUTHORIZER};
 pub use credential::{Credential, CredentialCheck, CredentialKind};
 pub use origin::{RequestOrigin, RequestedApi};
 pub use principal::{Principal, Requester};
 pub use session_state::{SessionEnd, SessionWatch};
 pub use sessions::{Session, Sessions};
+pub use visibility::Visibility;

@@ -1,6 +1,7 @@
-//! Where a request comes from, as the audit log tells it.
+//! Where a request comes from, as the audit log reports it.
 
 use std::fmt;
+use std::net::{IpAddr, Ipv6Addr};
 
 use milena_protocol::api::ApiKey;
 
@@ -37,4 +38,13 @@ pub struct RequestOrigin<'a> {
     pub requester: &'a Requester,
     /// What was asked for.
     pub api: RequestedApi,
+}
+
+/// The unit to which limits by address apply: an IPv4 address, or the /64 prefix of an IPv6
+/// address, because one host can use all addresses in it.
+pub(super) fn network_of(address: IpAddr) -> IpAddr {
+    match address.to_canonical() {
+        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
+        address => address,
+    }
 }

@@ -15,6 +15,7 @@ use milena_cluster::configs::Secret;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::ids::Timestamp;
 
+use super::decoys::{token_decoy, user_decoy};
 use super::token_verifier::TokenVerifier;
 use super::tokens::token_login;
 use super::{Credential, Principal};
@@ -128,6 +129,15 @@ impl SaslExchange {
         self.served.mechanism
     }
 
+    /// Why the client's bearer token was rejected, until the client has acknowledged that.
+    #[must_use]
+    pub fn rejected_token(&self) -> Option<&TokenError> {
+        match &self.stage {
+            ExchangeStage::TokenRefused(error) => Some(error),
+            _ => None,
+        }
+    }
+
     /// Answers a message of the client.
     ///
     /// # Errors
@@ -146,10 +156,11 @@ impl SaslExchange {
             }
             (ExchangeStage::Begun, SaslMechanism::Scram(mechanism)) => {
                 let first = ClientFirst::read(message)?;
-                let (credential, user) = self.scram_user(image, mechanism, &first)?;
-                let nonce = sasl::nonce()?;
+                let (credential, user) = self.scram_user(image, mechanism, &first);
+                let decoy = if first.is_token { token_decoy } else { user_decoy };
+                let credential = credential.unwrap_or(decoy(image, mechanism, &first.user)?);
                 let (server, message) =
-                    ScramServer::challenge(mechanism, &first, credential, &nonce, decoy_secret()?);
+                    ScramServer::challenge(mechanism, &first, credential, &sasl::nonce()?);
                 self.stage = ExchangeStage::Challenged(Box::new(server), user);
                 Ok(SaslReply { message, user: None })
             }
@@ -189,22 +200,22 @@ impl SaslExchange {
         image: &MetadataImage,
         mechanism: ScramMechanism,
         first: &ClientFirst,
-    ) -> Result<(Option<ScramCredential>, AuthenticatedUser), SaslError> {
+    ) -> (Option<ScramCredential>, AuthenticatedUser) {
         let user = self.user(Principal::user(&first.user));
         if !first.is_token {
             let stored = scram_credential(image, mechanism, &first.user);
             let password = |it: &ScramCredential| Credential::password(&first.user, &it.stored_key);
             let credential = stored.as_ref().map(password);
-            return Ok((stored, AuthenticatedUser { credential, ..user }));
+            return (stored, AuthenticatedUser { credential, ..user });
         }
-        let Some(key) = &self.settings.token_key else { return Ok((None, user)) };
-        let token = token_login(image, key, mechanism, &first.user, WallClock.now())?;
+        let Some(key) = &self.settings.token_key else { return (None, user) };
+        let token = token_login(image, key, mechanism, &first.user, WallClock.now());
         let Some(token) = token else {
-            return Ok((None, user));
+            return (None, user);
         };
         let user = self.until(self.user(token.principal), token.expires_at);
         let credential = Some(Credential::DelegationToken { id: first.user.as_str().into() });
-        Ok((Some(token.credential), AuthenticatedUser { credential, ..user }))
+        (Some(token.credential), AuthenticatedUser { credential, ..user })
     }
 
     /// Ends the login of a user when the token ends with which the user logs in.
@@ -244,14 +255,4 @@ pub fn scram_credential(
         server_key: record.server_key.to_vec(),
         iterations: u32::try_from(record.iterations).ok()?,
     })
-}
-
-/// Makes salts for users that do not exist, so that they look like the others.
-fn decoy_secret() -> Result<&'static [u8], SaslError> {
-    static SECRET: std::sync::OnceLock<String> = std::sync::OnceLock::new();
-    if let Some(secret) = SECRET.get() {
-        return Ok(secret.as_bytes());
-    }
-    let secret = sasl::nonce()?;
-    Ok(SECRET.get_or_init(|| secret).as_bytes())
 }

@@ -1,6 +1,5 @@
 //! Log-in by a delegation token (KIP-48).
 
-use milena_auth::sasl::SaslError;
 use milena_auth::sasl::scram::{ScramCredential, ScramMechanism};
 use milena_auth::sasl::token::TokenKey;
 use milena_cluster::configs::Secret;
@@ -30,23 +29,18 @@ pub struct TokenLogin {
 
 /// Finds the token that a client names in a SCRAM log-in with `tokenauth=true`. None if there is no
 /// such token or it has expired.
-///
-/// # Errors
-/// When the system gives no random bytes.
+#[must_use]
 pub fn token_login(
     image: &MetadataImage,
     key: &TokenKey,
     mechanism: ScramMechanism,
     token_id: &str,
     now: Timestamp,
-) -> Result<Option<TokenLogin>, SaslError> {
-    let Some(token) = image.token(token_id).filter(|token| !is_expired(token, now)) else {
-        return Ok(None);
-    };
-    let Some(principal) = Principal::parse(&token.owner) else { return Ok(None) };
-    Ok(Some(TokenLogin {
-        credential: key.credential(mechanism, token_id)?,
-        principal: principal.by_token(),
+) -> Option<TokenLogin> {
+    let token = image.token(token_id).filter(|token| !is_expired(token, now))?;
+    Some(TokenLogin {
+        principal: Principal::parse(&token.owner)?.by_token(),
+        credential: key.credential(mechanism, token_id),
         expires_at: token.expiration_timestamp.min(token.max_timestamp),
-    }))
+    })
 }

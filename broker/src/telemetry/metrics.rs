@@ -36,7 +36,7 @@ pub const DURATION_BOUNDS_US: [u64; 14] = [
 pub struct MonotonicCounter(AtomicU64);
 
 impl MonotonicCounter {
-    fn add(&self, count: u64) {
+    pub(crate) fn add(&self, count: u64) {
         self.0.fetch_add(count, Ordering::Relaxed);
     }
 
@@ -139,6 +139,15 @@ impl std::ops::Deref for Metrics {
     }
 }
 
+/// The counters of authentication and the audit log.
+#[derive(Debug, Default)]
+pub struct SecurityCounts {
+    /// Failed authentications over SASL, TLS and HTTP.
+    pub failed_authentications: MonotonicCounter,
+    /// Audit events that were not logged because they repeated a recent one.
+    pub audit_events_suppressed: MonotonicCounter,
+}
+
 /// The counters of a node.
 #[derive(Debug)]
 pub struct NodeCounters {
@@ -149,6 +158,8 @@ pub struct NodeCounters {
     other_topics: Arc<TopicCounts>,
     /// Compaction.
     pub compaction: CompactionCounts,
+    /// Authentication and the audit log.
+    pub security: SecurityCounts,
     connections: AtomicUsize,
     connections_opened: MonotonicCounter,
     connections_refused: MonotonicCounter,
@@ -181,6 +192,7 @@ impl Default for NodeCounters {
             topics: RwLock::default(),
             other_topics: Arc::default(),
             compaction: CompactionCounts::default(),
+            security: SecurityCounts::default(),
             connections: AtomicUsize::new(0),
             connections_opened: MonotonicCounter::default(),
             connections_refused: MonotonicCounter::default(),
@@ -305,12 +317,12 @@ impl NodeCounters {
         self.connections_displaced.add(1);
     }
 
-    /// Counts events that are not in the audit topic.
+    /// Counts audit events that were dropped by a limit, or did not reach the audit topic.
     pub fn audit_events_lost(&self, events: u64) {
         self.audit_events_lost.add(events);
     }
 
-    /// Events since the start that are not in the audit topic.
+    /// The lost audit events since the start.
     #[must_use]
     pub fn lost_audit_events(&self) -> u64 {
         self.audit_events_lost.now()

@@ -26,6 +26,13 @@ pub const CLIENTS_KEY: &str = "milena.clients";
 /// The setting with all metrics of a client, whose client id or instance id follows.
 pub const CLIENT_KEY: &str = "milena.client:";
 
+/// Whether a key is one of the above, and so no configuration.
+#[must_use]
+pub fn is_observation(key: &str) -> bool {
+    [OBSERVATIONS_KEY, TOPIC_RATES_KEY, CLIENTS_KEY].contains(&key)
+        || [TOPIC_HISTORY_KEY, CLIENT_KEY].iter().any(|prefix| key.starts_with(prefix))
+}
+
 /// What was observed last.
 #[derive(Debug, Default)]
 pub struct Observed {

@@ -214,8 +214,18 @@ impl MetricsCollector {
         )?;
         page.counter(
             "milena_audit_events_lost",
-            "Events that did not get into the audit topic",
+            "Audit events that were dropped by a limit, or did not reach the audit topic",
             metrics.lost_audit_events(),
+        )?;
+        page.counter(
+            "milena_audit_events_suppressed",
+            "Audit events that were only counted because they repeated a recent one",
+            metrics.security.audit_events_suppressed.now(),
+        )?;
+        page.counter(
+            "kafka_server_socket_server_metrics_failed_authentication",
+            "Failed authentications over SASL, TLS and HTTP",
+            metrics.security.failed_authentications.now(),
         )?;
         let idle_help = "Part of the processors' time that this process does not use, 0 to 1";
         for name in [

@@ -39,7 +39,11 @@ pub(super) async fn create_topic(client: &Client) -> Result<(), ClientError> {
 }
 
 /// Reads the notes on a topic. Its id tells it from an earlier one of the same name.
-pub(super) async fn read(client: &Client, topic: Uuid) -> Result<Sent, ClientError> {
+pub(super) async fn read(
+    client: &Client,
+    options: &ConsumerOptions,
+    topic: Uuid,
+) -> Result<Sent, ClientError> {
     let mut sent = Sent::new();
     let notes = match client.topic(NOTES_TOPIC, false).await {
         Err(error) if error.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => {
@@ -48,7 +52,7 @@ pub(super) async fn read(client: &Client, topic: Uuid) -> Result<Sent, ClientErr
         notes => notes?,
     };
     let partitions = notes.partitions.iter().map(|one| (one.index, Start::Beginning));
-    read_to_end(client, NOTES_TOPIC, partitions, |record| {
+    read_to_end(client, options, NOTES_TOPIC, partitions, |record| {
         let key = record.key.as_deref().and_then(|key| std::str::from_utf8(key).ok());
         let value = record.value.as_deref().and_then(|value| std::str::from_utf8(value).ok());
         let place = key.and_then(|key| key.rsplit_once(' '));
@@ -69,20 +73,25 @@ pub(super) fn note(topic: Uuid, partition: PartitionIndex, sent: &SentRanges) ->
     NewRecord::new(NOTES_TOPIC).key(format!("{topic} {partition}")).value(sent.to_text())
 }
 
-/// Passes the committed records of a topic to `take`, until it returns false or the end is reached.
-pub(super) async fn read_to_end(
-    client: &Client,
-    topic: &str,
-    partitions: impl Iterator<Item = (PartitionIndex, Start)>,
-    mut take: impl FnMut(ConsumedRecord) -> bool,
-) -> Result<(), ClientError> {
-    let options = ConsumerOptions {
+/// The options for reading notes and dead letters.
+pub(super) fn consumer_options() -> ConsumerOptions {
+    ConsumerOptions {
         isolation: Isolation::ReadCommitted,
         reset: Reset::Beginning,
         max_wait: POLL,
         ..ConsumerOptions::default()
-    };
-    let mut consumer = Consumer::new(client, options);
+    }
+}
+
+/// Passes the committed records of a topic to `take`, until it returns false or the end is reached.
+pub(super) async fn read_to_end(
+    client: &Client,
+    options: &ConsumerOptions,
+    topic: &str,
+    partitions: impl Iterator<Item = (PartitionIndex, Start)>,
+    mut take: impl FnMut(ConsumedRecord) -> bool,
+) -> Result<(), ClientError> {
+    let mut consumer = Consumer::new(client, options.clone());
     for (partition, start) in partitions {
         consumer.assign(topic, partition, start);
     }

@@ -7,10 +7,11 @@ use std::ops::RangeInclusive;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::metadata_record::{
-    MetadataRecord, RemoveUserScramCredentialRecord, UserScramCredentialRecord,
+    ConfigRecord, MetadataRecord, RemoveUserScramCredentialRecord, UserScramCredentialRecord,
 };
 
 use super::machine::{Controller, ControllerDecision, ControllerError};
+use crate::metadata::image::{ConfigResource, MetadataImage};
 
 /// The numbers of SCRAM-SHA-256 and SCRAM-SHA-512.
 const MECHANISMS: RangeInclusive<i8> = 1..=2;
@@ -18,6 +19,23 @@ const MECHANISMS: RangeInclusive<i8> = 1..=2;
 const ITERATIONS: RangeInclusive<i32> = 4096..=16384;
 /// 3.5-IV2 added the records of credentials.
 const MINIMUM_METADATA_VERSION: i16 = 11;
+
+/// The decoy secret is stored as a setting of a broker that cannot exist. No request describes such
+/// a setting, and older releases and Apache Kafka keep it without reading it.
+const DECOY_RESOURCE: &str = "-1";
+const DECOY_KEY: &str = "milena.scram.decoy.secret";
+
+/// The secret from which all nodes derive the salts of unknown users, once the cluster has one.
+#[must_use]
+pub fn decoy_secret(image: &MetadataImage) -> Option<&str> {
+    image.config_entry(ConfigResource::BROKER, DECOY_RESOURCE, DECOY_KEY)
+}
+
+/// Whether the cluster has user names to hide, and no [`decoy_secret`] yet.
+#[must_use]
+pub fn needs_decoy_secret(image: &MetadataImage) -> bool {
+    image.credentials().next().is_some() && decoy_secret(image).is_none()
+}
 
 /// A change of one credential.
 #[derive(Clone, Debug)]
@@ -91,6 +109,19 @@ impl Controller {
         let CredentialChange::Set(new) = change else { return true };
         let old = self.image.credential(new.mechanism, &new.name);
         old.is_some_and(|old| old.stored_key != new.stored_key)
+    }
+
+    /// Stores `random` as the [`decoy_secret`] if one is needed. An existing secret never changes.
+    #[must_use]
+    pub fn create_decoy_secret(&self, random: Text) -> ControllerDecision<()> {
+        let record = ConfigRecord {
+            resource_type: ConfigResource::BROKER,
+            resource_name: DECOY_RESOURCE.into(),
+            name: DECOY_KEY.into(),
+            value: Some(random),
+        };
+        let record = needs_decoy_secret(&self.image).then(|| MetadataRecord::from(record));
+        ControllerDecision { records: record.into_iter().collect(), answer: () }
     }
 
     fn check_credential(

@@ -16,6 +16,7 @@ use crate::request_context::HttpRequestContext;
 use crate::resource::{List, ResourceMetadata};
 use milena_broker::handlers::describe_configs;
 use milena_broker::security::{AclOperation, AclResource};
+use milena_broker::telemetry::observations::is_observation;
 
 /// A configuration: the effective value and its source.
 #[derive(Debug, Serialize, ToSchema)]
@@ -162,6 +163,10 @@ impl HttpRequestContext {
 
     /// One configuration of a resource.
     pub(super) async fn config(&self, owner: &ConfigTarget, name: &str) -> Result<Config, Failure> {
+        // Another broker would return its observations as this node may see them.
+        if is_observation(name) {
+            return Err(config_not_found(owner, name));
+        }
         let found = self.describe(owner, Some(name)).await?.into_iter().next();
         let config = found.ok_or_else(|| config_not_found(owner, name))?;
         Ok(Config::of(self, owner, config))

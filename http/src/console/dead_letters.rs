@@ -1,28 +1,49 @@
 //! Records that programs could not process: which ones wait, and a button that sends them back.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use maud::{Markup, html};
-use milena_broker::peers::{BrokerConnector, PeerPurpose};
-use milena_broker::security::{AclOperation, AclResource};
-use milena_client::ClientError;
-use milena_client::dead_letters::{DeadLetter, DeadLetterTopic};
+use milena_broker::peers::PeerPurpose;
+use milena_broker::security::{AclOperation, AclResource, RequestedApi};
+use milena_broker::text::counts::counted;
+use milena_client::dead_letters::{
+    DeadLetter, DeadLetterLimits, DeadLetterTopic, NOTES_TOPIC, SentBack,
+};
+use milena_cluster::quota::QuotaKind;
 use milena_protocol::api::ApiKey;
 use serde::Deserialize;
+use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use super::command;
 use super::fields::{ConsoleQuery, NameInPath};
 use super::form::ConsoleForm;
 use super::frame::{PageFrame, PageResult, cell, number, path_of, text_field};
+use super::moves::failed;
 use crate::error::Failure;
 use crate::request_context::HttpRequestContext;
+use crate::request_limits;
 
 /// The most records on the page.
 const ROWS: usize = 100;
 /// How long the page reads.
 const TIME_LIMIT: Duration = Duration::from_secs(2);
+/// What one request may hold and send back.
+const LIMITS: DeadLetterLimits = DeadLetterLimits {
+    records: 10_000,
+    bytes: 16 << 20,
+    batch_bytes: 4 << 20,
+    search_time: Duration::from_secs(10),
+};
+/// How long sending back may take in all.
+const SEND_TIMEOUT: Duration = Duration::from_secs(60);
+/// The most denied topics that the result names.
+const MAX_DENIED_TOPICS: usize = 20;
+/// The longest name of a topic.
+const MAX_TOPIC_BYTES: usize = 249;
+/// Requests that may read dead letters at the same time.
+static READERS: Semaphore = Semaphore::const_new(2);
 
 /// Which records to show or to send back.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -42,19 +63,17 @@ impl DeadLetterQuery {
     }
 }
 
-fn failed(error: &ClientError) -> Failure {
-    let message = error.to_string().as_str().into();
-    let code = error.code().unwrap_or(milena_protocol::error_code::ErrorCode::BROKER_NOT_AVAILABLE);
-    Failure::from_error_code(code, Some(&message))
+/// Checks the permissions that `milena topic dead-letters` needs to read a topic.
+fn check_read(at: &HttpRequestContext, topic: &str) -> Result<(), Failure> {
+    at.check(ApiKey::Fetch, (AclOperation::Read, AclResource::Topic(topic)))?;
+    at.check(ApiKey::Fetch, (AclOperation::Read, AclResource::Topic(NOTES_TOPIC)))
 }
 
-/// The topic, read and written with the rights of this node. The user's are checked here.
+/// Opens the topic for a caller whose permissions are checked. Records are read and written as this
+/// node; the topic of the notes is created as the caller.
 async fn open(at: &HttpRequestContext, topic: &str) -> Result<DeadLetterTopic, Failure> {
-    at.check(ApiKey::Fetch, (AclOperation::Read, AclResource::Topic(topic)))?;
-    let (config, metadata) = (&at.broker.config, at.broker.metadata.clone());
-    let network = BrokerConnector::new(PeerPurpose::HttpProduce, config, metadata);
-    let client = network.client().await.map_err(|error| failed(&error))?;
-    Ok(DeadLetterTopic::new(&client, topic))
+    let client = at.client(PeerPurpose::HttpProduce).await.map_err(|error| failed(at, &error))?;
+    Ok(DeadLetterTopic::new(&client, topic).with_limits(LIMITS))
 }
 
 /// The command that shows the same records, or sends them back.
@@ -82,9 +101,16 @@ pub async fn show(
     NameInPath(name): NameInPath,
     ConsoleQuery(query): ConsoleQuery<DeadLetterQuery>,
 ) -> PageResult {
+    check_read(&at, &name)?;
+    let quota = at.within_quota(QuotaKind::Fetch).await;
+    let _permit = request_limits::acquire(&READERS, "requests for dead letters").await?;
+    let is_chosen = |letter: &DeadLetter| {
+        quota.iter().for_each(|quota| quota.charge_ahead(letter.size_bytes() as f64));
+        query.chooses(letter)
+    };
     let read = async {
         let topic = open(&at, &name).await?;
-        topic.waiting(ROWS, |letter| query.chooses(letter)).await.map_err(|error| failed(&error))
+        topic.waiting(ROWS, is_chosen).await.map_err(|error| failed(&at, &error))
     };
     let letters = timeout(TIME_LIMIT, read).await.map_err(|_| {
         Failure::not_ready(format!(
@@ -94,6 +120,7 @@ pub async fn show(
             command(&name, &query, "")
         ))
     })??;
+    let bytes: usize = letters.iter().map(DeadLetter::size_bytes).sum();
     Ok(page(
         &name,
         &query,
@@ -110,11 +137,11 @@ pub async fn show(
                 form method="post" {
                     input type="hidden" name="origin" value=(query.origin);
                     input type="hidden" name="search" value=(query.search);
-                    @if letters.len() < ROWS {
+                    @if letters.len() < ROWS && bytes < LIMITS.bytes {
                         button { "Send back these " (letters.len()) " records" }
                     } @else {
                         button { "Send back all that match" }
-                        p.quiet { "The page shows the first " (ROWS) "." }
+                        p.quiet { "The page shows the first " (letters.len()) "." }
                     }
                     p { "The same on the command line: "
                         (command::shown(&command(&name, &query, " --send-back"))) }
@@ -156,32 +183,74 @@ fn table(letters: &[DeadLetter]) -> Markup {
     }
 }
 
-/// Sends the chosen records back to the topics that the user may write to.
+/// Sends records back and audits it. Also returns the topics that the caller may not write to.
+async fn send(
+    at: HttpRequestContext,
+    name: String,
+    query: DeadLetterQuery,
+) -> Result<(SentBack, Vec<String>), Failure> {
+    let read_quota = at.within_quota(QuotaKind::Fetch).await;
+    let write_quota = at.within_quota(QuotaKind::Produce).await;
+    let _permit = request_limits::acquire(&READERS, "requests for dead letters").await?;
+    let (mut chosen_topics, mut denied) = (BTreeSet::new(), BTreeSet::new());
+    let is_chosen = |letter: &DeadLetter| {
+        let (origin, bytes) = (&letter.origin.topic, letter.size_bytes() as f64);
+        read_quota.iter().for_each(|quota| quota.charge_ahead(bytes));
+        if !query.chooses(letter) || origin.len() > MAX_TOPIC_BYTES || denied.contains(origin) {
+            return false;
+        }
+        if at.check(ApiKey::Produce, (AclOperation::Write, AclResource::Topic(origin))).is_err() {
+            if denied.len() < MAX_DENIED_TOPICS {
+                denied.insert(origin.clone());
+            }
+            return false;
+        }
+        if letter.has_copy() {
+            write_quota.iter().for_each(|quota| quota.charge_ahead(bytes));
+            chosen_topics.insert(origin.clone());
+        }
+        true
+    };
+    let topic = open(&at, &name).await?;
+    let sent = match timeout(SEND_TIMEOUT, topic.send_back(is_chosen)).await {
+        Ok(sent) => sent.map_err(|error| failed(&at, &error)),
+        Err(_) => Err(Failure::not_ready("sending back took too long; retry to send the rest")),
+    };
+    if !chosen_topics.is_empty() {
+        let what = match &sent {
+            Ok(sent) => format!("{} sent back", counted(sent.sent, "record")),
+            Err(_) => "records may have been sent back before an error".to_owned(),
+        };
+        let change = format!("{what}, to {}", Vec::from_iter(chosen_topics).join(", "));
+        let api = RequestedApi::Http("/console/topics/{topic}/dead-letters");
+        at.audit(api, AclResource::Topic(&name), change);
+    }
+    Ok((sent?, Vec::from_iter(denied)))
+}
+
+/// Sends the chosen records back to the topics that the caller may write to.
 pub async fn send_back(
     at: HttpRequestContext,
     NameInPath(name): NameInPath,
     ConsoleForm(query): ConsoleForm<DeadLetterQuery>,
 ) -> PageResult {
-    let topic = open(&at, &name).await?;
-    let mut refused: BTreeMap<String, Option<Failure>> = BTreeMap::new();
-    let sent = topic.send_back(|letter| {
-        let origin = &letter.origin.topic;
-        let is_allowed = |refused: &mut BTreeMap<_, Option<Failure>>| {
-            let checked = refused.entry(origin.clone()).or_insert_with(|| {
-                at.check(ApiKey::Produce, (AclOperation::Write, AclResource::Topic(origin))).err()
-            });
-            checked.is_none()
-        };
-        query.chooses(letter) && is_allowed(&mut refused)
-    });
-    let sent = sent.await.map_err(|error| failed(&error))?;
-    let refused: Vec<String> =
-        refused.into_iter().filter_map(|(topic, failure)| failure.map(|_| topic)).collect();
+    check_read(&at, &name)?;
+    at.check(ApiKey::Produce, (AclOperation::Write, AclResource::Topic(NOTES_TOPIC)))?;
+    let id = DeadLetterTopic::transactional_id(&name);
+    at.check(ApiKey::InitProducerId, (AclOperation::Write, AclResource::TransactionalId(&id)))?;
+    // In its own task, so that the audit log has it even if the client disconnects.
+    let sent = tokio::spawn(send(at, name.clone(), query.clone())).await;
+    let (sent, refused) = sent.map_err(|_| Failure::not_ready("the node is stopping"))??;
     Ok(page(
         &name,
         &query,
         &html! {
             p.good role="status" { (number(sent.sent)) " records were sent back." }
+            @if sent.is_incomplete {
+                p.problem role="alert" { "This reached the limit of one request. Send back again "
+                    "for the rest, or run "
+                    (command::shown(&command(&name, &query, " --send-back"))) }
+            }
             @if sent.without_copy > 0 {
                 p.problem role="alert" { (number(sent.without_copy)) " were not: their share group "
                     "did not copy key and value. It does with its setting "

@@ -30,6 +30,8 @@ use crate::request_context::HttpRequestContext;
 const PAGE_SIZE: usize = 100;
 /// The partitions that a cancelled request names at once.
 const CANCELLED_AT_ONCE: usize = 500;
+/// The most brokers in the form that starts a move.
+const MAX_BROKERS: usize = 1000;
 
 /// A position in the list, and what to put into the form.
 #[derive(Debug, Default, Deserialize)]
@@ -62,7 +64,7 @@ pub async fn show(
         is_live: true,
     };
     Ok(frame.with(&html! {
-        @for migration in history.migrations.all() { (migration_box(&migration)) }
+        @for migration in history.migrations.all() { (migration_box(&at, &migration)) }
         @if count == 0 {
             p { "No partition moves. " code { "milena cluster disks" }
                 " shows moves between the disks of a broker." }
@@ -141,16 +143,18 @@ fn copied_text(copied: &CopiedBytes) -> Markup {
 }
 
 /// What a migration that a page has started is doing, and how to end it or take it back.
-pub fn migration_box(migration: &Migration) -> Markup {
+pub fn migration_box(at: &HttpRequestContext, migration: &Migration) -> Markup {
+    let mut view = at.visibility();
     let MigrationProgress { line, warnings, outcome, .. } = &migration.progress();
     let begun = migration.progress().begun();
     let number_field = html! { input type="hidden" name="number" value=(migration.number); };
     html! {
         section.finding.unusual {
-            h3 { (migration.title) }
+            h3 { (view.redact(&migration.title)) }
             @match outcome {
                 None => {
-                    p role="status" { @if line.is_empty() { "It begins." } @else { (line) }
+                    p role="status" { @if line.is_empty() { "It begins." }
+                        @else { (view.redact(line)) }
                         ", since " (shown_duration(migration.began_at.elapsed())) }
                     form method="post" action="/console/migrations/stop" {
                         (number_field)
@@ -162,7 +166,9 @@ pub fn migration_box(migration: &Migration) -> Markup {
                         Ok(moved) => p.good {
                             "Done: " (number(*moved as i64)) " partitions moved"
                         },
-                        Err(why) => p.problem role="alert" { "Ended early: " (why) },
+                        Err(why) => p.problem role="alert" {
+                            "Ended early: " (view.redact(why))
+                        },
                     }
                     @if begun > 0 && !migration.is_way_back {
                         form method="post" action="/console/migrations/undo" {
@@ -172,7 +178,7 @@ pub fn migration_box(migration: &Migration) -> Markup {
                     }
                 }
             }
-            @for warning in warnings { p.problem { (warning) } }
+            @for warning in warnings { p.problem { (view.redact(warning)) } }
         }
     }
 }
@@ -232,9 +238,9 @@ fn start_form(topic: &str) -> Markup {
 }
 
 /// The failure of a request that this node made for a page.
-pub fn failed(error: &ClientError) -> Failure {
+pub fn failed(at: &HttpRequestContext, error: &ClientError) -> Failure {
     let code = error.code().unwrap_or(ErrorCode::BROKER_NOT_AVAILABLE);
-    Failure::from_error_code(code, Some(&error.to_string().into()))
+    Failure::from_error_code(code, Some(&at.visibility().redact(&error.to_string()).into()))
 }
 
 /// A limit in bytes per second; none if the field is empty.
@@ -302,7 +308,7 @@ pub async fn start(
         is_way_back: false,
         limit,
     };
-    history.migrations.start(&at.broker, new).map_err(Failure::unprocessable)?;
+    history.migrations.start(&at, new).map_err(Failure::unprocessable)?;
     Ok(back())
 }
 
@@ -310,7 +316,10 @@ pub async fn start(
 fn read_nodes(text: &str) -> Result<Vec<NodeId>, Failure> {
     let words = text.split([',', ' ']).filter(|word| !word.is_empty());
     let mut nodes: Vec<NodeId> = Vec::new();
-    for word in words {
+    for (index, word) in words.enumerate() {
+        if index == MAX_BROKERS {
+            return Err(Failure::bad_request(format!("name at most {MAX_BROKERS} brokers")));
+        }
         let message = || format!("{word:?} is not the number of a broker; write them as 1,2,3");
         let id = word.parse().map_err(|_| Failure::bad_request(message()))?;
         if !nodes.contains(&NodeId(id)) {
@@ -344,7 +353,11 @@ pub async fn cancel(
         moving.into_iter().map(|one| (one.topic, one.partition)).collect()
     } else {
         let place = (fields.topic, PartitionIndex(fields.partition));
-        history.migrations.give_up(&place);
+        // Migrations remember the partition, so it must not be any text.
+        let image = at.broker.metadata.image_owned();
+        if image.topic(&place.0).is_some_and(|topic| topic.partition(place.1).is_some()) {
+            history.migrations.give_up(&place);
+        }
         vec![place]
     };
     for chosen in chosen.chunks(CANCELLED_AT_ONCE) {
@@ -369,12 +382,12 @@ pub async fn change_limit(
 ) -> PageResult {
     at.check(ApiKey::IncrementalAlterConfigs, ALTER_CONFIGS)?;
     let changed = match read_rate(&fields.rate) {
-        _ if fields.remove.is_some() => history.migrations.remove_limit(&at.broker).await,
-        Ok(Some(rate)) => history.migrations.set_limit(&at.broker, rate).await,
+        _ if fields.remove.is_some() => history.migrations.remove_limit(&at).await,
+        Ok(Some(rate)) => history.migrations.set_limit(&at, rate).await,
         Ok(None) => return Err(Failure::bad_request("type a number of bytes per second").into()),
         Err(failure) => return Err(failure.into()),
     };
-    changed.map_err(|error| failed(&error))?;
+    changed.map_err(|error| failed(&at, &error))?;
     Ok(back())
 }
 
@@ -391,7 +404,10 @@ pub async fn stop(
     ConsoleForm(MigrationFields { number }): ConsoleForm<MigrationFields>,
 ) -> PageResult {
     at.check(ApiKey::AlterPartitionReassignments, ALTER)?;
-    history.migrations.stop(number);
+    if let Some(title) = history.migrations.stop(number) {
+        let api = RequestedApi::Http("/console/migrations/stop");
+        at.audit(api, AclResource::Cluster, format!("reassignment stopped: {title}"));
+    }
     Ok(back())
 }
 
@@ -404,6 +420,6 @@ pub async fn undo(
     at.check(ApiKey::AlterPartitionReassignments, ALTER)?;
     let missing = || Failure::not_found("this node does not know this migration, or it still runs");
     let new = history.migrations.way_back(number).ok_or_else(missing)?;
-    history.migrations.start(&at.broker, new).map_err(Failure::unprocessable)?;
+    history.migrations.start(&at, new).map_err(Failure::unprocessable)?;
     Ok(back())
 }

@@ -58,7 +58,7 @@ pub async fn show(
             div { dt { "Leads" } dd { (number(load.leads as i64)) } }
         }
         @for migration in history.migrations.all().iter().filter(|one| one.drained == Some(node)) {
-            (migration_box(migration))
+            (migration_box(&at, migration))
         }
         (leadership(load.led_by_others, Some(node)))
         h2 { "Disks" }
@@ -101,7 +101,7 @@ pub async fn preview(
     let seen = ClusterSnapshot::of(&at.broker.metadata.image_owned());
     let migration = fields.migration(node);
     let plan = seen.plan(&migration.goal, |_| false);
-    let checked = migration.check(&seen, &plan);
+    let checked = migration.check(&seen, &plan).map_err(|why| at.visibility().redact(&why));
     let steps: Vec<&PlannedMove> = plan.moves.iter().chain(&plan.shrinking).collect();
     let mut gains: BTreeMap<NodeId, usize> = BTreeMap::new();
     for step in &steps {
@@ -190,9 +190,10 @@ pub async fn drain(
     let wanted = fields.migration(node);
     let seen = ClusterSnapshot::of(&at.broker.metadata.image_owned());
     let plan = seen.plan(&wanted.goal, |_| false);
-    wanted.check(&seen, &plan).map_err(Failure::unprocessable)?;
+    let checked = wanted.check(&seen, &plan);
+    checked.map_err(|why| Failure::unprocessable(at.visibility().redact(&why)))?;
     let title = format!("Empty node {node}");
     let new = NewMigration { title, drained: Some(node), wanted, is_way_back: false, limit };
-    history.migrations.start(&at.broker, new).map_err(Failure::unprocessable)?;
+    history.migrations.start(&at, new).map_err(Failure::unprocessable)?;
     Ok(Redirect::to(&node_path(node)).into_response())
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::Extension;
 use maud::{Markup, html};
 use milena_broker::diagnosis::{Diagnosis, Finding};
+use milena_broker::security::AclResource;
 use milena_protocol::ids::NodeId;
 
 use super::frame::{PageFrame, PageResult, chart, number, path_of};
@@ -45,7 +46,7 @@ pub async fn show(
         (summary(&diagnosis))
         @for finding in &diagnosis.findings { (shown(finding, "problem")) }
         @for warning in &diagnosis.warnings { (shown(warning, "problem")) }
-        (unusual(&history))
+        (unusual(&at, &history))
         dl.figures {
             @for (name, figure, path) in &figures {
                 div { dt { (name) } dd { a href=(path) { (figure) } } }
@@ -68,11 +69,12 @@ pub async fn show(
 }
 
 /// What is far from its own past, each in a sentence.
-fn unusual(history: &History) -> Markup {
+fn unusual(at: &HttpRequestContext, history: &History) -> Markup {
     let said = |now: f64, usual: f64| {
         format!("{} now, usually {}", number(now.round() as i64), number(usual.round() as i64))
     };
-    let (figures, groups) = (history.unusual(), history.unusual_groups());
+    let (figures, mut groups) = (history.unusual(), history.unusual_groups());
+    groups.retain(|(group, _)| at.may_see(AclResource::Group(group)));
     html! {
         @if !figures.is_empty() || !groups.is_empty() {
             section.finding.unusual {

@@ -45,18 +45,22 @@ async fn of_coordinator(at: HttpRequestContext, node: NodeId) -> Option<Coordina
         duration_filter: -1,
         ..Default::default()
     });
-    let listed = at.ask_broker(node, asked, list_transactions::handle).await.ok()?;
-    let count = listed.transaction_states.len();
+    let listed = at.query_unfiltered(node, asked, list_transactions::handle).await.ok()?;
     let mut known = listed.transaction_states;
     known.sort_by_key(|one| !is_open(&one.transaction_state));
-    let transactional_ids = known.into_iter().take(SHOWN).map(|one| one.transactional_id).collect();
+    let ids: Vec<_> = known.into_iter().map(|one| one.transactional_id).collect();
+    let transactional_ids = ids.iter().take(SHOWN).cloned().collect();
     let asked = VersionedRequest::newest(DescribeTransactionsRequest { transactional_ids });
-    let described = at.ask_broker(node, asked, describe_transactions::handle).await.ok()?;
-    Some(CoordinatedTransactions { described: described.transaction_states, count })
+    let described = at.query_unfiltered(node, asked, describe_transactions::handle).await.ok()?;
+    Some(CoordinatedTransactions { described: described.transaction_states, ids })
 }
 
-fn partitions_of(transaction: &DescribeTransactionsTransaction) -> usize {
-    transaction.topics.iter().map(|topic| topic.partitions.len()).sum()
+fn partitions_of(at: &HttpRequestContext, transaction: &DescribeTransactionsTransaction) -> usize {
+    let topics = transaction.topics.iter();
+    topics
+        .filter(|topic| at.may_see(AclResource::Topic(&topic.topic)))
+        .map(|topic| topic.partitions.len())
+        .sum()
 }
 
 /// The transactional id whose transaction is to be aborted.
@@ -84,12 +88,12 @@ pub async fn abort(
     if answer.error_code != ErrorCode::CONCURRENT_TRANSACTIONS {
         at.check_answer(answer.error_code, None, right)?;
     }
+    at.audit(ApiKey::InitProducerId, right.1, "transaction aborted, producer fenced".to_owned());
     Ok(Redirect::to("/console/transactions").into_response())
 }
 
 /// Shows the transactions.
 pub async fn show(at: HttpRequestContext) -> PageResult {
-    // Other nodes answer as if the caller had all rights.
     at.check(ApiKey::ListTransactions, (AclOperation::Describe, AclResource::Cluster))?;
     let nodes: Vec<NodeId> = at.cluster().await?.brokers.iter().map(|one| one.broker_id).collect();
     let answers = join_all(nodes.iter().map(|node| {
@@ -110,8 +114,11 @@ pub async fn show(at: HttpRequestContext) -> PageResult {
     });
     let silent: Vec<String> = silent.collect();
     let known = || answers.iter().filter_map(|last| last.answer.as_deref());
-    let count: usize = known().map(|one| one.count).sum();
+    // Other coordinators have responded to this node, not to the caller.
+    let is_visible = |id: &str| at.may_see(AclResource::TransactionalId(id));
+    let count = known().flat_map(|one| &one.ids).filter(|id| is_visible(id)).count();
     let mut shown: Vec<_> = known().flat_map(|one| &one.described).collect();
+    shown.retain(|one| is_visible(&one.transactional_id));
     let began = |one: &DescribeTransactionsTransaction| match is_open(&one.transaction_state) {
         true => one.transaction_start_time_ms,
         false => Timestamp::NONE,
@@ -146,7 +153,7 @@ pub async fn show(at: HttpRequestContext) -> PageResult {
                         td { (cell(&one.transactional_id)) }
                         td { (one.transaction_state) }
                         td.number { (age(open_for(one))) }
-                        td.number { (partitions_of(one)) }
+                        td.number { (partitions_of(&at, one)) }
                         td.number { (one.producer_id) }
                         td.number { (one.producer_epoch) }
                         td { @if *one.transaction_state == *"Ongoing" {

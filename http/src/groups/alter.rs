@@ -22,6 +22,7 @@ use crate::request_context::HttpRequestContext;
 use crate::resource::{List, ResourceMetadata, check_repeated_ids, encode_path_segment};
 use milena_broker::handlers::offset_commit;
 use milena_broker::security::{AclOperation, AclResource};
+use milena_broker::text::counts::counted;
 use milena_broker::text::timestamp;
 
 /// The highest version of OffsetCommit that names topics.
@@ -247,6 +248,7 @@ impl HttpRequestContext {
 
     async fn commit(&self, id: &str, topic: &str, to: &BTreeMap<i32, i64>) -> Result<(), Failure> {
         self.check(ApiKey::OffsetCommit, (AclOperation::Read, AclResource::Topic(topic)))?;
+        let change = format!("offsets of {topic} reset in {}", counted(to.len(), "partition"));
         let partitions = to.iter().map(|(index, offset)| OffsetCommitRequestPartition {
             partition_index: PartitionIndex(*index),
             committed_offset: Offset(*offset),
@@ -271,6 +273,7 @@ impl HttpRequestContext {
                 }
             }
         }
+        self.audit(ApiKey::OffsetCommit, AclResource::Group(id), change);
         Ok(())
     }
 }

@@ -116,7 +116,8 @@ impl HttpRequestContext {
         let may_see_all = self.may_see(AclResource::Cluster);
         let answers = join_all(self.coordinators().into_iter().map(async |coordinator| {
             let asked = VersionedRequest::newest(ListGroupsRequest::default());
-            let answer = timeout(limit, self.ask_broker(coordinator, asked, list_groups::handle));
+            let answer =
+                timeout(limit, self.query_unfiltered(coordinator, asked, list_groups::handle));
             (coordinator, answer.await.ok().and_then(Result::ok))
         }));
         for (coordinator, answer) in answers.await {

@@ -19,6 +19,7 @@ use utoipa::ToSchema;
 use super::new_record::{Format, NewRecord, RecordPayload};
 use super::partitioner::Partitioner;
 use crate::error::Failure;
+use crate::node_identity::NodeAccess;
 use crate::request_context::HttpRequestContext;
 use milena_broker::handlers::produce::{self as here, ProduceOutcome};
 use milena_broker::security::{AclOperation, AclResource};
@@ -147,8 +148,8 @@ impl TopicProducer {
             key: key_size,
             value: value_size,
         };
-        // Another leader sees this node as the caller.
-        self.call.check(ApiKey::Produce, (AclOperation::Write, AclResource::Topic(&self.topic)))?;
+        let write = (AclOperation::Write, AclResource::Topic(&self.topic));
+        let node = self.call.as_node(ApiKey::Produce, write)?;
         // Counted before it is written: a caller that gives up waiting has written nothing.
         if let Some(quota) = self.call.within_quota(QuotaKind::Produce).await {
             quota.charge_ahead(content.size_bytes() as f64);
@@ -157,7 +158,7 @@ impl TopicProducer {
         let way = if leader == self.call.broker.node_id {
             AppendRoute::Local(Box::new(self.append_locally(index, &content)?))
         } else {
-            AppendRoute::Forwarded(leader, self.forward(leader, index, content).await?)
+            AppendRoute::Forwarded(leader, self.forward(&node, leader, index, content).await?)
         };
         Ok(PendingDelivery { way, delivery })
     }
@@ -194,6 +195,7 @@ impl TopicProducer {
     /// Sends a record to the leader of its partition.
     async fn forward(
         &self,
+        node: &NodeAccess<'_>,
         leader: NodeId,
         index: i32,
         content: RecordContent,
@@ -207,7 +209,7 @@ impl TopicProducer {
             headers,
             ..ForwardedRecord::new(self.topic.as_str())
         };
-        let sent = self.call.broker.broker_clients.forwarder.send(record).await;
+        let sent = node.produce(record).await;
         sent.map_err(|error| delivery_failure(leader, &self.topic, index, &error))
     }
 }

@@ -15,7 +15,6 @@ use milena_protocol::api::fetch::{
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
-use milena_protocol::message::Message;
 use milena_protocol::record::Batch;
 use milena_protocol::record::run::Batches;
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -25,9 +24,9 @@ use super::batch_reader::{BatchRecordReader, SizedRecord};
 use super::shown_record::ShownRecord;
 use crate::error::Failure;
 use crate::forwarding::no_response;
+use crate::node_identity::FetchConnections;
 use crate::request_context::HttpRequestContext;
 use milena_broker::handlers::fetch;
-use milena_broker::inter_broker::BrokerConnectionPool;
 use milena_broker::limits::memory_budget::WAIT_FOR_ROOM;
 use milena_broker::security::{AclOperation, AclResource};
 use milena_broker::system::blocking;
@@ -79,7 +78,7 @@ pub struct ReadRequest {
     /// How long to wait if there are none, in milliseconds.
     pub max_wait_ms: i32,
     /// Connections to the leaders. Requests that wait need a pool of their own.
-    pub leaders: BrokerConnectionPool,
+    pub leaders: FetchConnections,
 }
 
 impl ReadRequest {
@@ -140,15 +139,15 @@ impl HttpRequestContext {
             offset: 0,
             limit: MAX_LIMIT,
             max_wait_ms: 0,
-            leaders: self.broker.broker_clients.records.clone(),
+            leaders: FetchConnections::shared(&self.broker),
         })
     }
 
     /// Fetches records from the partition's leader. If it does not answer, tries a local replica,
     /// and waits for a new leader.
     async fn fetch(&self, wanted: &ReadRequest) -> Result<FetchPartitionResponse, Failure> {
-        // Another leader sees this node as the caller.
-        self.check(ApiKey::Fetch, (AclOperation::Read, AclResource::Topic(&wanted.topic)))?;
+        let read = (AclOperation::Read, AclResource::Topic(&wanted.topic));
+        let node = self.as_node(ApiKey::Fetch, read)?;
         let deadline = Instant::now() + LEADER_CHANGE_TIMEOUT;
         loop {
             let leader = match self.leader(&wanted.topic, wanted.index) {
@@ -157,8 +156,7 @@ impl HttpRequestContext {
                 _ => return self.fetch_here(wanted).await,
             };
             let quota = self.within_quota(QuotaKind::Fetch).await;
-            let (request, version) = (wanted.request(), FetchRequest::VERSIONS.max);
-            let answer = wanted.leaders.ask(leader, &request, version).await;
+            let answer = node.fetch(&wanted.leaders, leader, &wanted.request()).await;
             if let Some(wait) = answer.as_ref().and_then(throttled) {
                 tokio::time::sleep(wait).await;
                 continue;

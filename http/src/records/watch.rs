@@ -12,6 +12,7 @@ use axum::extract::rejection::QueryRejection;
 use axum::http::HeaderMap;
 use axum::response::sse::{Event, KeepAlive, Sse};
 use futures_util::Stream;
+use milena_broker::limits::response_budget::HeldResponse;
 use milena_broker::security::{AclOperation, AclResource};
 use milena_protocol::api::ApiKey;
 use serde::{Deserialize, Serialize};
@@ -69,6 +70,8 @@ struct RecordSubscription {
     decodes: bool,
     /// The memory reserved for a large record.
     _room: Option<SemaphorePermit<'static>>,
+    /// Counts the records in `ready`.
+    _held: Option<HeldResponse>,
     has_failed: bool,
 }
 
@@ -114,6 +117,7 @@ pub async fn watch(
         wanted,
         filter,
         characters,
+        _held: hold(&at, &first.records),
         ready: first.records.into(),
         decodes: decode,
         _room: first.room,
@@ -172,10 +176,11 @@ impl RecordSubscription {
                 };
                 return Some(event("record", &record).id(id));
             }
-            self._room = None;
+            (self._room, self._held) = (None, None);
             match self.call.read(&self.wanted).await {
                 Ok(shown) => {
                     self.wanted.offset = shown.next_offset;
+                    self._held = hold(&self.call, &shown.records);
                     self.ready = shown.records.into();
                     self._room = shown.room;
                 }
@@ -186,6 +191,10 @@ impl RecordSubscription {
             }
         }
     }
+}
+
+fn hold(call: &HttpRequestContext, records: &[ShownRecord]) -> Option<HeldResponse> {
+    call.hold_response(records.iter().map(ShownRecord::bytes).sum())
 }
 
 fn event(name: &str, data: &impl Serialize) -> Event {

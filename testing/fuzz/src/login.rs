@@ -2,6 +2,7 @@
 
 use milena_auth::http::HttpAnswer;
 use milena_auth::jaas::JaasConfig;
+use milena_auth::sasl::decoy::DecoyKey;
 use milena_auth::sasl::oauthbearer::{self, OAuthBearerLogin};
 use milena_auth::sasl::plain::{self, PlainLogin};
 use milena_auth::sasl::scram::{
@@ -76,8 +77,7 @@ impl LoginState {
 
     fn challenge(&self) -> Result<(ScramServer, Vec<u8>), String> {
         let first = ClientFirst::read(SCRAM_FIRST).map_err(|error| error.to_string())?;
-        let credential = Some(self.credential.clone());
-        Ok(ScramServer::challenge(MECHANISM, &first, credential, "server", b"secret"))
+        Ok(ScramServer::challenge(MECHANISM, &first, self.credential.clone(), "server"))
     }
 
     /// Valid messages.
@@ -127,7 +127,8 @@ fn plain_login(_: &LoginState, message: &[u8]) -> Result<bool, String> {
 
 fn scram_first(state: &LoginState, message: &[u8]) -> Result<bool, String> {
     let Ok(first) = ClientFirst::read(message) else { return Ok(false) };
-    let (_, challenge) = ScramServer::challenge(MECHANISM, &first, None, "server", b"secret");
+    let decoy = DecoyKey::new(b"secret").credential(MECHANISM, &first.user, Default::default());
+    let (_, challenge) = ScramServer::challenge(MECHANISM, &first, decoy, "server");
     if challenge.len() > message.len() + state.proof.len() {
         return Err("the answer is much longer than the message".into());
     }

@@ -1,6 +1,6 @@
 //! An event of the audit log, and its form as a JSON object.
 
-use std::fmt::Write as _;
+use std::fmt::{Display, Write as _};
 use std::net::IpAddr;
 
 use milena_protocol::acl::{AclOperation, AclPatternType, AclResourceType, CLUSTER_NAME};
@@ -8,10 +8,13 @@ use milena_protocol::ids::{NodeId, Timestamp};
 use serde::Serialize;
 
 use crate::security::origin::RequestOrigin;
+use crate::security::principal::Principal;
 use crate::text::timestamp;
 
 /// Longer names and values are cut: clients choose them.
 const MAX_TEXT_BYTES: usize = 1024;
+/// The same for a user name that nothing has verified.
+const MAX_CLAIMED_NAME_BYTES: usize = 256;
 
 /// An event of the audit log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,8 +25,8 @@ pub struct AuditEvent {
     pub principal: String,
     /// The user's address.
     pub host: IpAddr,
-    /// What the user asked for.
-    pub api: String,
+    /// The request, if the event is about one.
+    pub api: Option<String>,
     /// What happened.
     pub deed: AuditedDeed,
 }
@@ -31,7 +34,7 @@ pub struct AuditEvent {
 /// What happened.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AuditedDeed {
-    /// The user was refused something.
+    /// The user was denied something.
     Denied {
         /// What the user wanted to do to the resource.
         operation: AclOperation,
@@ -44,6 +47,45 @@ pub enum AuditedDeed {
     },
     /// The user changed something.
     Changed(AuditedChange),
+    /// A client failed to authenticate, as the user if it named one.
+    AuthenticationFailed {
+        /// The listener's name.
+        listener: String,
+        /// As in [`AuthenticationFailure`].
+        mechanism: &'static str,
+        /// Why it failed.
+        reason: String,
+        /// How often the same failed since the last event about it.
+        repeated: u64,
+    },
+    /// Denials or failed authentications were not logged individually.
+    Suppressed {
+        /// Their number.
+        count: u64,
+    },
+}
+
+/// A failed authentication. None of the fields may contain a password or a token.
+#[derive(Clone, Copy)]
+pub struct AuthenticationFailure<'a> {
+    /// The client's address.
+    pub address: IpAddr,
+    /// The listener's name.
+    pub listener: &'a str,
+    /// A SASL mechanism, an HTTP scheme or `TLS`; `unknown` if the client chose none that is valid.
+    pub mechanism: &'static str,
+    /// The user that the client claimed to be, if it named one.
+    pub user: Option<&'a str>,
+    /// Why it failed.
+    pub reason: &'a dyn Display,
+}
+
+impl AuthenticationFailure<'_> {
+    pub(super) fn principal(&self) -> String {
+        let Some(user) = self.user else { return Principal::anonymous().to_string() };
+        let (kept, rest) = user.split_at(user.floor_char_boundary(MAX_CLAIMED_NAME_BYTES));
+        format!("{}{}", Principal::user(kept), if rest.is_empty() { "" } else { "…" })
+    }
 }
 
 /// A change of a resource. It has no secrets.
@@ -93,40 +135,57 @@ struct EventFields<'a> {
     event: &'static str,
     principal: &'a str,
     host: IpAddr,
-    api: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
-    operation: Option<&'static str>,
-    resource: &'a str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    rule: Option<&'a str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    change: Option<&'a str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    repeated: Option<u64>,
+    api: Option<&'a str>,
+    #[serde(flatten)]
+    details: EventDetails<'a>,
+}
+
+#[derive(Serialize)]
+#[serde(untagged)]
+enum EventDetails<'a> {
+    Denied { operation: &'static str, resource: &'a str, rule: &'a str, repeated: u64 },
+    Changed { resource: &'a str, change: &'a str },
+    Failed { listener: &'a str, mechanism: &'static str, reason: &'a str, repeated: u64 },
+    Suppressed { count: u64 },
 }
 
 impl AuditEvent {
-    /// An event that happens now.
+    /// An event about a request.
     #[must_use]
     pub fn new(at: Timestamp, origin: RequestOrigin<'_>, deed: AuditedDeed) -> Self {
-        Self {
-            at,
-            principal: shortened(origin.requester.principal.to_string()),
-            host: origin.requester.address.to_canonical(),
-            api: origin.api.to_string(),
-            deed,
-        }
+        let principal = shortened(origin.requester.principal.to_string());
+        let event = Self::without_request(at, principal, origin.requester.address, deed);
+        Self { api: Some(origin.api.to_string()), ..event }
+    }
+
+    pub(super) fn without_request(
+        at: Timestamp,
+        principal: String,
+        host: IpAddr,
+        deed: AuditedDeed,
+    ) -> Self {
+        Self { at, principal, host: host.to_canonical(), api: None, deed }
     }
 
     /// The event as a JSON object in one line.
     #[must_use]
     pub fn to_json(&self, node: NodeId) -> String {
-        let (event, operation, resource, rule, change, repeated) = match &self.deed {
+        let (event, details) = match &self.deed {
             AuditedDeed::Denied { operation, resource, rule, repeated } => {
-                ("denied", Some(operation.name()), resource, Some(&**rule), None, Some(*repeated))
+                let (operation, repeated) = (operation.name(), *repeated);
+                ("denied", EventDetails::Denied { operation, resource, rule, repeated })
             }
             AuditedDeed::Changed(AuditedChange { resource, change }) => {
-                ("changed", None, resource, None, Some(&**change), None)
+                ("changed", EventDetails::Changed { resource, change })
+            }
+            AuditedDeed::AuthenticationFailed { listener, mechanism, reason, repeated } => {
+                let repeated = *repeated;
+                let details = EventDetails::Failed { listener, mechanism, reason, repeated };
+                ("authentication_failed", details)
+            }
+            AuditedDeed::Suppressed { count } => {
+                ("suppressed", EventDetails::Suppressed { count: *count })
             }
         };
         let fields = EventFields {
@@ -135,12 +194,8 @@ impl AuditEvent {
             event,
             principal: &self.principal,
             host: self.host,
-            api: &self.api,
-            operation,
-            resource,
-            rule,
-            change,
-            repeated,
+            api: self.api.as_deref(),
+            details,
         };
         printable(&serde_json::to_string(&fields).unwrap_or_default())
     }

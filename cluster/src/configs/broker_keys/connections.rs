@@ -69,6 +69,10 @@ keys! { CONNECTIONS_KEYS =>
         int("producer.purgatory.purge.interval.requests").default("1000").without_effect(PURGATORY);
     /// Memory for requests that are under way; -1 leaves the limit to Milena.
     QUEUED_MAX_REQUEST_BYTES: i64 = long("queued.max.request.bytes").default("-1");
+    /// Memory for large responses that clients have not read yet, over Kafka's protocol and HTTP.
+    /// Above it, the connections that have waited longest are closed.
+    MILENA_QUEUED_MAX_RESPONSE_BYTES: usize = int("milena.queued.max.response.bytes")
+        .default("536870912").at_least(1).unlisted();
     /// Requests that may wait until no more are read.
     QUEUED_MAX_REQUESTS: i32 = int("queued.max.requests").default("500").at_least(1)
         .without_effect(UNUSED);

@@ -17,7 +17,8 @@ const SERVER_CALLBACK_HANDLERS: &[&str] = &[
 ];
 
 keys! { SASL_KEYS =>
-    /// How long a connection stays open after a failed authentication.
+    /// The delay before the response to a failed authentication. It also sets the rate at which an
+    /// address may try wrong passwords; 0 turns both off.
     CONNECTION_FAILED_AUTHENTICATION_DELAY_MS: Duration =
         int("connection.failed.authentication.delay.ms").default("100").at_least(0);
     /// The longest SASL session until a client has to authenticate again.

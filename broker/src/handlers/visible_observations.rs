@@ -1,0 +1,107 @@
+//! Removes from a node's observations the topics, groups and transactional ids that the requester
+//! may not describe. Problems keep their entries, so that health checks still fail.
+
+use std::collections::BTreeMap;
+use std::mem::take;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::diagnosis::NodeObservations;
+use crate::security::{AclResource, Visibility};
+use crate::telemetry::client_metrics::{ClientDetails, ClientSummary};
+use crate::telemetry::observations::{
+    CLIENT_KEY, CLIENTS_KEY, OBSERVATIONS_KEY, TOPIC_HISTORY_KEY, TOPIC_RATES_KEY,
+};
+use crate::telemetry::topic_rates::TopicRate;
+use crate::text::names::{Name, NameKind, rewrite_names};
+
+/// Filters the JSON value of an observation. A key without a filter here yields nothing.
+pub(super) fn filter(view: &mut Visibility<'_>, key: &str, json: String) -> Option<String> {
+    if view.sees_all() {
+        return Some(json);
+    }
+    match key {
+        OBSERVATIONS_KEY => edit(&json, |problems| hide_in_problems(view, problems)),
+        TOPIC_RATES_KEY => edit(&json, |rates: &mut BTreeMap<String, TopicRate>| {
+            rates.retain(|topic, _| view.sees(AclResource::Topic(topic)));
+        }),
+        CLIENTS_KEY => edit(&json, |clients: &mut Vec<ClientSummary>| {
+            clients.iter_mut().for_each(|client| hide_in_client(view, client));
+        }),
+        _ if key.starts_with(CLIENT_KEY) => edit(&json, |clients: &mut Vec<ClientDetails>| {
+            clients.iter_mut().for_each(|client| hide_in_client_details(view, client));
+        }),
+        _ => {
+            let topic = AclResource::Topic(key.strip_prefix(TOPIC_HISTORY_KEY)?);
+            Some(if view.sees(topic) { json } else { "[]".to_owned() })
+        }
+    }
+}
+
+fn edit<T: Serialize + DeserializeOwned>(
+    json: &str,
+    change: impl FnOnce(&mut T),
+) -> Option<String> {
+    let mut value = serde_json::from_str(json).ok()?;
+    change(&mut value);
+    serde_json::to_string(&value).ok()
+}
+
+/// Removes a client's group and transactional id, unless they are visible.
+pub fn hide_in_client(view: &Visibility<'_>, client: &mut ClientSummary) {
+    client.group_id.take_if(|id| !view.sees(AclResource::Group(id)));
+    client.transactional_id.take_if(|id| !view.sees(AclResource::TransactionalId(id)));
+}
+
+/// As [`hide_in_client`], and removes the metrics about hidden resources.
+pub fn hide_in_client_details(view: &Visibility<'_>, client: &mut ClientDetails) {
+    hide_in_client(view, &mut client.summary);
+    client.attributes.retain(|name, value| view.sees_label(name, value));
+    client.metrics.retain(|metric| {
+        metric.attributes.iter().all(|(name, value)| view.sees_label(name, value))
+    });
+}
+
+fn hide_in_problems(view: &mut Visibility<'_>, problems: &mut NodeObservations) {
+    let (losses, offline) = (&mut problems.replica_losses, &mut problems.offline_storage);
+    rename_keys(&mut problems.restless_groups, |group| view.name(AclResource::Group(group)));
+    rename_keys(&mut problems.held_letters, |group| view.name(AclResource::Group(group)));
+    rename_keys(&mut problems.held_readers, |partition| partition_name(view, partition));
+    rename_keys(&mut losses.lost, |partition| partition_name(view, partition));
+    rename_keys(&mut losses.waiting, |partition| partition_name(view, partition));
+    rename_keys(&mut offline.logs, |path| view.redact(path));
+    for report in &mut problems.damaged_ranges {
+        report.topic = view.name(AclResource::Topic(&report.topic));
+    }
+    let damage = problems.damaged_ranges.iter_mut();
+    let messages = damage
+        .flat_map(|report| [&mut report.cause, &mut report.obstacle])
+        .chain(problems.held_letters.values_mut().map(|held| &mut held.why))
+        .chain(losses.lost.values_mut())
+        .chain(offline.logs.values_mut())
+        .chain(offline.directories.values_mut());
+    for message in messages {
+        *message = view.redact(message);
+    }
+    for stall in &mut problems.stalls {
+        *stall = rewrite_names(stall, |kind, name| {
+            let name = match kind {
+                NameKind::Topic => view.name(AclResource::Topic(name)),
+                NameKind::Group => view.name(AclResource::Group(name)),
+                _ => view.redact(name),
+            };
+            Name(kind, &name).to_string()
+        });
+    }
+}
+
+fn rename_keys<T>(map: &mut BTreeMap<String, T>, mut rename: impl FnMut(&str) -> String) {
+    *map = take(map).into_iter().map(|(key, value)| (rename(&key), value)).collect();
+}
+
+/// Hides the topic in `orders-0`.
+fn partition_name(view: &mut Visibility<'_>, partition: &str) -> String {
+    let (topic, index) = partition.rsplit_once('-').unwrap_or((partition, ""));
+    format!("{}-{index}", view.name(AclResource::Topic(topic)))
+}

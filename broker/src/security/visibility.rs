@@ -1,0 +1,91 @@
+//! Which names a requester may see in data that the node has collected with its own identity:
+//! health, metrics, statistics of clients and progress messages.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use milena_cluster::metadata::image::MetadataImage;
+
+use super::authorizer::{AclOperation, AclResource, Authorizer};
+use super::principal::Requester;
+
+/// The view of one requester.
+#[derive(Debug)]
+pub struct Visibility<'a> {
+    authorizer: &'a Authorizer,
+    requester: &'a Requester,
+    image: Arc<MetadataImage>,
+    sees_all: bool,
+    /// The number of each hidden name, so that different names stay different.
+    placeholders: BTreeMap<String, usize>,
+}
+
+impl<'a> Visibility<'a> {
+    /// The view of a requester on the topics in `image`.
+    #[must_use]
+    pub fn new(
+        authorizer: &'a Authorizer,
+        requester: &'a Requester,
+        image: Arc<MetadataImage>,
+    ) -> Self {
+        // That permission allows reading the metadata log and all internal topics.
+        let sees_all =
+            authorizer.sees(requester, AclOperation::ClusterAction, AclResource::Cluster);
+        Self { authorizer, requester, image, sees_all, placeholders: BTreeMap::new() }
+    }
+
+    /// Whether nothing needs to be hidden.
+    #[must_use]
+    pub fn sees_all(&self) -> bool {
+        self.sees_all
+    }
+
+    /// Whether the requester may describe a resource.
+    #[must_use]
+    pub fn sees(&self, resource: AclResource<'_>) -> bool {
+        self.sees_all || self.authorizer.sees(self.requester, AclOperation::Describe, resource)
+    }
+
+    /// Whether the requester may see a metric with this label.
+    #[must_use]
+    pub fn sees_label(&self, name: &str, value: &str) -> bool {
+        match name.strip_prefix("redpanda_").unwrap_or(name) {
+            "topic" => self.sees(AclResource::Topic(value)),
+            "group" | "group_id" | "consumergroup" => self.sees(AclResource::Group(value)),
+            "transactional_id" => self.sees(AclResource::TransactionalId(value)),
+            _ => true,
+        }
+    }
+
+    /// The name of a resource, or a placeholder such as `(hidden 1)`.
+    pub fn name(&mut self, resource: AclResource<'_>) -> String {
+        if self.sees(resource) {
+            return resource.name().to_owned();
+        }
+        let next = self.placeholders.len() + 1;
+        format!("(hidden {})", self.placeholders.entry(resource.name().to_owned()).or_insert(next))
+    }
+
+    /// Replaces hidden topics in a message or a path, where they stand alone or as in `orders-0`.
+    pub fn redact(&mut self, text: &str) -> String {
+        if self.sees_all {
+            return text.to_owned();
+        }
+        let ends_word = |letter: char| !letter.is_ascii_alphanumeric() && !"._-".contains(letter);
+        let mut redacted = String::with_capacity(text.len());
+        for piece in text.split_inclusive(ends_word) {
+            let word = piece.trim_end_matches(ends_word);
+            let ends = word.rmatch_indices(['-', '.']).map(|(end, _)| end);
+            let mut prefixes =
+                std::iter::once(word.len()).chain(ends).map(|end| piece.split_at(end));
+            match prefixes.find(|(name, _)| self.image.topic(name).is_some()) {
+                Some((topic, rest)) => {
+                    redacted.push_str(&self.name(AclResource::Topic(topic)));
+                    redacted.push_str(rest);
+                }
+                None => redacted.push_str(piece),
+            }
+        }
+        redacted
+    }
+}
