@@ -7,6 +7,8 @@ use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair as 
 
 use super::*;
 
+mod key_sets;
+
 /// A key set, and tokens signed by jose4j, the library of Apache Kafka. They were issued at 1000 s
 /// and end at 2000 s.
 const JOSE4J: &str = include_str!("../../tests/fixtures/jose4j-tokens.txt");

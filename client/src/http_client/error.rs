@@ -1,7 +1,10 @@
 //! Why a request has no response.
 
-use std::error::Error as _;
+use std::error::Error;
+use std::io;
 use std::time::Duration;
+
+use milena_auth::rustls;
 
 /// Why a request has no response. The message names neither the server nor a secret.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -10,7 +13,10 @@ pub enum RequestError {
     /// The truststore or a proxy variable cannot be used.
     #[error("{0}")]
     Configuration(String),
-    /// The server is unreachable or not trusted, or the connection failed.
+    /// TLS failed, usually because one side does not trust the other's certificate.
+    #[error("TLS failed: {0}")]
+    Tls(String),
+    /// The server is unreachable, or the connection failed.
     #[error("{0}")]
     Transport(String),
     /// The response was not complete within this time.
@@ -29,8 +35,19 @@ impl RequestError {
     pub(super) fn transport(error: reqwest::Error) -> Self {
         let error = error.without_url();
         let causes = std::iter::successors(error.source(), |&cause| cause.source());
+        if let Some(tls) = causes.clone().find_map(tls_error) {
+            return Self::Tls(tls.to_string());
+        }
         let mut causes: Vec<String> = causes.map(ToString::to_string).collect();
         causes.dedup();
         Self::Transport(if causes.is_empty() { error.to_string() } else { causes.join(": ") })
     }
+}
+
+/// The error of rustls in a cause. `io::Error::source` skips the error that it wraps.
+fn tls_error<'a>(mut cause: &'a (dyn Error + 'static)) -> Option<&'a rustls::Error> {
+    while let Some(wrapper) = cause.downcast_ref::<io::Error>() {
+        cause = wrapper.get_ref()?;
+    }
+    cause.downcast_ref()
 }

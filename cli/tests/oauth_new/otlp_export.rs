@@ -1,0 +1,150 @@
+//! How a broker exports to an OpenTelemetry collector.
+
+use std::fs;
+use std::io::Read as _;
+use std::process::{Child, Command, Stdio};
+use std::sync::mpsc;
+use std::time::{Duration, Instant};
+
+use flate2::read::GzDecoder;
+use milena_auth::tls::ClientAuth;
+use milena_harness::process::Process;
+use milena_harness::process::broker::until;
+use milena_protocol::api::metadata::MetadataRequest;
+use milena_protocol::otlp::read_points;
+
+use super::mock_server::{Certificates, MockServer, milena, response};
+
+/// A broker whose log is kept, with warnings. It is killed on drop.
+struct LoggingBroker {
+    child: Child,
+    directory: tempfile::TempDir,
+}
+
+impl LoggingBroker {
+    fn start(mut command: Command, settings: &[&str]) -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        let log_dirs = format!("log.dirs={}", directory.path().join("data").display());
+        let common = [log_dirs.as_str(), "listeners=PLAINTEXT://127.0.0.1:0", "http.listeners="];
+        command.arg("serve");
+        for setting in common.iter().chain(settings) {
+            command.args(["--set", setting]);
+        }
+        let log = fs::File::create(directory.path().join("log")).unwrap();
+        Self { child: command.stdout(Stdio::null()).stderr(log).spawn().unwrap(), directory }
+    }
+
+    /// Waits until the log contains `text`, and returns the log.
+    fn await_log(&self, text: &str) -> String {
+        let log = || fs::read_to_string(self.directory.path().join("log")).unwrap();
+        until(text, || log().contains(text));
+        log()
+    }
+}
+
+impl Drop for LoggingBroker {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+fn endpoint_setting(collector: &MockServer) -> String {
+    format!("milena.otlp.endpoint={}", collector.url(""))
+}
+
+fn contains(bytes: &[u8], text: &str) -> bool {
+    String::from_utf8_lossy(bytes).contains(text)
+}
+
+#[test]
+fn variables_alone_configure_an_export_with_mutual_tls() {
+    let certificates = Certificates::generate();
+    let tls = certificates.server(ClientAuth::Required);
+    let collector = MockServer::start(Some(tls), |_, _| response(200, &[], ""));
+    let mut command = milena();
+    command
+        .env("OTEL_EXPORTER_OTLP_ENDPOINT", collector.url("/otlp"))
+        .env("OTEL_EXPORTER_OTLP_CERTIFICATE", certificates.path("ca.pem"))
+        .env("OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE", certificates.path("leaf.pem"))
+        .env("OTEL_EXPORTER_OTLP_CLIENT_KEY", certificates.path("leaf.key"))
+        .env("OTEL_EXPORTER_OTLP_HEADERS", "Authorization=Bearer%20abc")
+        .env("OTEL_EXPORTER_OTLP_COMPRESSION", "gzip")
+        .env("OTEL_SERVICE_NAME", "orders-broker")
+        .env("OTEL_METRIC_EXPORT_INTERVAL", "200");
+    let _broker = LoggingBroker::start(command, &[]);
+    let second = collector.await_requests(2).remove(1);
+    assert_eq!(second.target(), "/otlp/v1/metrics");
+    assert_eq!(second.header("authorization"), "Bearer abc");
+    assert_eq!(second.header("content-type"), "application/x-protobuf");
+    assert_eq!(second.header("content-encoding"), "gzip");
+    let mut body = Vec::new();
+    GzDecoder::new(&second.body[..]).read_to_end(&mut body).unwrap();
+    let mut point_count = 0;
+    read_points(&body, |_| point_count += 1).unwrap();
+    assert!(point_count > 0 && contains(&body, "orders-broker"));
+}
+
+#[test]
+fn traces_go_to_their_own_endpoint_with_the_sampler_of_the_environment() {
+    let collector = MockServer::start(None, |_, _| response(200, &[], ""));
+    let mut command = milena();
+    command.env("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", collector.url("/spans"));
+    command.env("OTEL_TRACES_SAMPLER", "always_on");
+    let directory = tempfile::tempdir().unwrap();
+    let broker = Process::launch(command, directory.path(), &[]);
+    broker.connect().ask(&MetadataRequest::default(), 12);
+    until("the span arrives", || {
+        collector.requests().iter().any(|request| contains(&request.body, "Metadata"))
+    });
+    assert!(collector.requests().iter().all(|request| request.target() == "/spans"));
+}
+
+#[test]
+fn an_export_is_repeated_no_sooner_than_retry_after() {
+    let (arrivals, arrived) = mpsc::channel();
+    let collector = MockServer::start(None, move |_, earlier_count| {
+        let _ = arrivals.send(Instant::now());
+        match earlier_count {
+            0 => response(429, &["Retry-After: 2"], ""),
+            1 => response(503, &[], ""),
+            _ => response(200, &[], "{}"),
+        }
+    });
+    let _broker = LoggingBroker::start(milena(), &[&endpoint_setting(&collector)]);
+    let requests = collector.await_requests(3);
+    assert!(requests.iter().all(|request| request.body == requests[0].body));
+    let (first, second) = (arrived.recv().unwrap(), arrived.recv().unwrap());
+    assert!(second - first >= Duration::from_secs(2));
+}
+
+#[test]
+fn partial_success_is_logged() {
+    let body = r#"{"partialSuccess":{"rejectedDataPoints":"3","errorMessage":"too old"}}"#;
+    let collector = MockServer::start(None, move |_, _| response(200, &[], body));
+    let broker = LoggingBroker::start(milena(), &[&endpoint_setting(&collector)]);
+    let log = broker.await_log("too old");
+    assert!(log.contains("partial success"), "{log}");
+}
+
+#[test]
+fn a_rejection_is_logged_without_the_header_that_it_quotes() {
+    let collector = MockServer::start(None, |_, _| response(401, &[], "unknown key hunter2"));
+    let mut command = milena();
+    command.env("OTEL_EXPORTER_OTLP_HEADERS", "Authorization=Bearer%20hunter2");
+    let broker = LoggingBroker::start(command, &[&endpoint_setting(&collector)]);
+    let log = broker.await_log("unknown key");
+    assert!(!log.contains("hunter2"), "{log}");
+}
+
+#[test]
+fn a_collector_with_an_untrusted_certificate_gets_nothing() {
+    let (own, other) = (Certificates::generate(), Certificates::generate());
+    let tls = other.server(ClientAuth::None);
+    let collector = MockServer::start(Some(tls), |_, _| response(200, &[], ""));
+    let mut command = milena();
+    command.env("OTEL_EXPORTER_OTLP_CERTIFICATE", own.path("ca.pem"));
+    let broker = LoggingBroker::start(command, &[&endpoint_setting(&collector)]);
+    broker.await_log("TLS failed: invalid peer certificate");
+    assert!(collector.requests().is_empty());
+}
