@@ -5,6 +5,8 @@
 //! number of entries. Every tenth is a prefix and every hundredth denies. Each user has ten
 //! entries, and each is for another topic.
 
+#![expect(clippy::disallowed_types, reason = "a benchmark measures real time")]
+
 use std::hint::black_box;
 use std::time::{Duration, Instant};
 

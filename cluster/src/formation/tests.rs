@@ -2,6 +2,8 @@
 //! reachable state has two clusters, and once all nodes run and reach each other, all belong to one
 //! cluster.
 
+#![expect(clippy::disallowed_types, reason = "the order of visited states does not matter")]
+
 use std::collections::HashSet;
 
 use milena_protocol::ids::Uuid;

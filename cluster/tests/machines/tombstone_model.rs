@@ -2,6 +2,8 @@
 //! log with one deleted key. A transaction's records and marker behave like the value and its
 //! tombstone. `delete.retention.ms` is 0.
 
+#![expect(clippy::disallowed_types, reason = "the order of visited states does not matter")]
+
 use std::collections::HashSet;
 
 use milena_cluster::replica::tombstones::{
