@@ -34,6 +34,23 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 const RELEASE_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// A broker and controller that runs on threads of this process. It stops when it is dropped.
+///
+/// # Examples
+///
+/// ```no_run
+/// use milena_broker::embedded::EmbeddedNode;
+/// use milena_client::client::{Client, ClientOptions};
+/// use milena_client::producer::{NewRecord, Producer, ProducerOptions};
+///
+/// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+/// let node = EmbeddedNode::start(std::env::temp_dir().join("milena-test"), &[])?;
+/// let client = Client::connect(ClientOptions::new(node.bootstrap_servers())).await?;
+/// let producer = Producer::new(client, ProducerOptions::default());
+/// producer.send(NewRecord::new("greetings").value("hello")).await?.wait().await?;
+/// node.stop()?;
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug)]
 pub struct EmbeddedNode {
     bootstrap_servers: String,

@@ -82,6 +82,19 @@ pub struct Leader {
 }
 
 /// A handle to a cluster.
+///
+/// # Examples
+///
+/// ```no_run
+/// use milena_client::client::{Client, ClientOptions};
+///
+/// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+/// let client = Client::connect(ClientOptions::new("kafka1:9092,kafka2:9092")).await?;
+/// let topic = client.topic("orders", false).await?;
+/// println!("{} has {} partitions", topic.name, topic.partitions.len());
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Clone, Debug)]
 pub struct Client(Arc<ClientInner>);
 

@@ -12,6 +12,24 @@ use crate::error::{ClientError, Refused};
 pub type Each<T> = Vec<(String, Result<T, Refused>)>;
 
 /// Sends administrative requests to brokers and controllers.
+///
+/// # Examples
+///
+/// ```no_run
+/// # use milena_client::client::Client;
+/// use milena_client::admin::{Admin, NewTopic};
+///
+/// # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
+/// let admin = Admin::new(client);
+/// let topic = NewTopic::new("orders").partitions(6).config("retention.ms", "86400000");
+/// // Each topic has its own result.
+/// for (name, result) in admin.create_topics(&[topic], false).await? {
+///     result?;
+///     println!("created {name}");
+/// }
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Clone, Debug)]
 pub struct Admin {
     pub(super) client: Client,

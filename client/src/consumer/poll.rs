@@ -21,6 +21,23 @@ use crate::metadata::Metadata;
 use crate::offsets::{Isolation, OffsetSpec, ask_offset};
 
 /// Reads the partitions that the caller assigns. Uses connections of its own.
+///
+/// # Examples
+///
+/// ```no_run
+/// # use milena_client::client::Client;
+/// use milena_client::consumer::{Consumer, ConsumerOptions, Start};
+/// use std::time::Duration;
+///
+/// # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
+/// let mut consumer = Consumer::new(&client, ConsumerOptions::default());
+/// consumer.assign("orders", 0.into(), Start::Beginning);
+/// for record in consumer.poll(Duration::from_secs(1)).await? {
+///     println!("{}: {:?}", record.offset, record.value);
+/// }
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug)]
 pub struct Consumer {
     client: Client,

@@ -54,6 +54,30 @@ pub struct GroupMetadata {
 /// It joins on creation; a background task keeps the membership alive. Records returned by one poll
 /// count as processed at the next one, which commits them if commits are automatic. Dropping the
 /// consumer leaves the group without a commit; [`GroupConsumer::close`] commits first and waits.
+///
+/// # Examples
+///
+/// ```no_run
+/// # use milena_client::client::Client;
+/// use milena_client::consumer::ConsumerOptions;
+/// use milena_client::group::{GroupConsumer, GroupEvent, GroupOptions, Subscription};
+/// use std::time::Duration;
+///
+/// # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
+/// let topics = Subscription::topics(["orders"]);
+/// let group = GroupOptions::new("billing");
+/// let mut consumer = GroupConsumer::join(&client, topics, group, ConsumerOptions::default());
+/// for _ in 0..60 {
+///     match consumer.poll(Duration::from_secs(1)).await? {
+///         GroupEvent::Records(records) => println!("received {} records", records.len()),
+///         GroupEvent::Revoking(partitions) => println!("giving up {partitions:?}"),
+///         GroupEvent::Assigned(_) | GroupEvent::Lost(_) | GroupEvent::Nothing => {}
+///     }
+/// }
+/// consumer.close().await?;
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug)]
 pub struct GroupConsumer {
     consumer: Consumer,

@@ -17,6 +17,30 @@ use crate::error::ClientError;
 
 /// Writes records. Dropping it discards records that are not acknowledged yet; [`Producer::close`]
 /// waits for them.
+///
+/// # Examples
+///
+/// ```no_run
+/// # use milena_client::client::Client;
+/// use milena_client::producer::{NewRecord, Producer, ProducerOptions};
+///
+/// # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
+/// let producer = Producer::new(client.clone(), ProducerOptions::default());
+/// let delivery = producer.send(NewRecord::new("orders").key("ann").value("tea")).await?;
+/// println!("written at offset {}", delivery.wait().await?.offset);
+///
+/// // With a transactional id, a producer can write to several topics atomically.
+/// let transactional_id = Some("checkout-1".to_owned());
+/// let options = ProducerOptions { transactional_id, ..ProducerOptions::default() };
+/// let producer = Producer::new(client, options);
+/// producer.init_transactions().await?;
+/// producer.begin_transaction()?;
+/// producer.send(NewRecord::new("orders").value("tea")).await?;
+/// producer.send(NewRecord::new("payments").value("2.50")).await?;
+/// producer.commit_transaction().await?;
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug)]
 pub struct Producer {
     pub(super) shared: Arc<ProducerShared>,

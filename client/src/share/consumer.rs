@@ -27,6 +27,24 @@ use crate::metadata::Metadata;
 
 /// Takes records from a share group. Uses connections of its own: when they break, its records are
 /// free for other members.
+///
+/// # Examples
+///
+/// ```no_run
+/// # use milena_client::client::Client;
+/// use milena_client::share::{Acknowledgement, ShareConsumer, ShareOptions};
+/// use std::time::Duration;
+///
+/// # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
+/// let mut consumer = ShareConsumer::join(&client, ["jobs"], ShareOptions::new("workers"));
+/// for record in consumer.poll(Duration::from_secs(1)).await? {
+///     println!("attempt {}: {:?}", record.delivery_count, record.value);
+///     consumer.acknowledge(&record, Acknowledgement::Accept);
+/// }
+/// consumer.close().await?;
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug)]
 pub struct ShareConsumer {
     client: Client,

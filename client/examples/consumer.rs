@@ -1,0 +1,30 @@
+//! Consumes ten records from the topic `greetings` as a member of a consumer group.
+//!
+//! `cargo run -p milena-client --example consumer -- [HOST:PORT]`
+
+use std::time::Duration;
+
+use milena_client::client::{Client, ClientOptions};
+use milena_client::consumer::{ConsumerOptions, Reset};
+use milena_client::group::{GroupConsumer, GroupEvent, GroupOptions, Subscription};
+
+#[tokio::main]
+async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    let bootstrap = std::env::args().nth(1).unwrap_or_else(|| "127.0.0.1:9092".to_owned());
+    let client = Client::connect(ClientOptions::new(&bootstrap)).await?;
+    let topics = Subscription::topics(["greetings"]);
+    let options = ConsumerOptions { reset: Reset::Beginning, ..ConsumerOptions::default() };
+    let mut consumer = GroupConsumer::join(&client, topics, GroupOptions::new("greeters"), options);
+
+    let mut count = 0;
+    while count < 10 {
+        if let GroupEvent::Records(records) = consumer.poll(Duration::from_secs(1)).await? {
+            count += records.len();
+            for record in records {
+                println!("{}", String::from_utf8_lossy(&record.value.unwrap_or_default()));
+            }
+        }
+    }
+    // Closing commits the offsets and leaves the group.
+    Ok(consumer.close().await?)
+}
