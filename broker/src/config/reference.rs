@@ -11,28 +11,30 @@ use milena_cluster::configs::{
 const HEAD: &str = "\
 # Configuration
 
-This page is generated from the declarations in the code; `UPDATE=1 cargo test -p milena-broker \
-configuration_page` writes it anew.
+This page is generated from the declarations in the code. To regenerate it, run `UPDATE=1 cargo \
+test -p milena-broker configuration_page`.
 
-A node needs no configuration. What it is told comes from four places; a later one wins:
+A node needs no configuration. It reads settings from four sources, each of which overrides the \
+ones before it:
 
-1. the defaults below,
-2. a file in Java's properties format: `milena serve --config server.properties`,
-3. the environment: `KAFKA_LOG_DIRS` and `KAFKA_CFG_LOG_DIRS` mean `log.dirs` (`_` for `.`, `__` \
-for `_`, `___` for `-`); `CLUSTER_ID` means `cluster.id`,
-4. `--set key=value`, as often as needed; of one key the last counts.
+1. The defaults below.
+2. A Java properties file: `milena serve --config server.properties`.
+3. Environment variables. `KAFKA_LOG_DIRS` and `KAFKA_CFG_LOG_DIRS` both set `log.dirs` (write `_` \
+for `.`, `__` for `_` and `___` for `-`), and `CLUSTER_ID` sets `cluster.id`.
+4. `--set key=value`, which you can repeat. The last value for a key wins.
 
-Unknown keys, and keys that Kafka 4 removed, are named in a warning and ignored. A wrong value is \
-an error that names key, value, source and legal values. `milena config explain [KEY]` prints \
-what holds and where it comes from; passwords are never shown, neither there nor in logs.
+Unknown keys, and keys that Kafka 4 removed, are ignored with a warning. An invalid value is an \
+error that names the key, the value, its source and the valid values. `milena config explain \
+[KEY]` prints the effective value and its source. Passwords never appear in its output or in logs.
 
-Blanks and quotes around a value do not belong to it, and `TRUE` means `true`, wherever a value is \
-set. A setting that promises a protection that Milena does not have stops the start, such as a \
-policy that is a Java class, or a misspelt `ssl.` or `sasl.` key.
+In broker, topic and group settings, whitespace and one pair of quotes around a value are ignored, \
+and `TRUE` means `true`. Passwords and other secrets are the exception: their quotes are part of \
+the value. A node does not start with a security setting that it cannot enforce, such as a policy \
+that is a Java class, or a misspelt `ssl.` or `sasl.` key.
 
-Secrets need not stand in the file. With `config.providers=file,env`, and for each name its class, \
-`${file:/etc/milena/secrets.properties:password}` and `${env:PASSWORD}` are replaced at start by \
-what they name, which is never shown:
+To keep secrets out of the file, use config providers. With the following settings, \
+`${file:/etc/milena/secrets.properties:password}` and `${env:PASSWORD}` are resolved at startup, \
+and their values are never displayed:
 
 ```
 config.providers=file,env
@@ -40,15 +42,15 @@ config.providers.file.class=org.apache.kafka.common.config.provider.FileConfigPr
 config.providers.env.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider
 ```
 
-`DirectoryConfigProvider` reads a file for each value: `${directory:/run/secrets:password}`. The \
-parameters `allowed.paths` and `allowlist.pattern` are Kafka's.
+`DirectoryConfigProvider` reads one file per value: `${directory:/run/secrets:password}`. The \
+parameters `allowed.paths` and `allowlist.pattern` work as in Kafka.
 
-Data lies in `$XDG_DATA_HOME/milena`, else in `~/.local/share/milena`, so that the same broker is \
-found again from wherever it is started; where there is no home, in `./milena-data`. `log.dirs` \
-says otherwise.
+Unless you set `log.dirs`, data is stored in `$XDG_DATA_HOME/milena` or `~/.local/share/milena`, \
+so it does not depend on the working directory. Without a home directory, it is stored in \
+`./milena-data`.
 
-`listener.name.<listener>.` before a key sets it for one listener. That works for keys of TLS and \
-SASL, `max.connections` and `max.connection.creation.rate`. Others have no effect with it.
+The prefix `listener.name.<listener>.` applies a setting to one listener. It works for TLS and \
+SASL settings, `max.connections` and `max.connection.creation.rate`, and has no effect on others.
 ";
 
 /// The page.

@@ -75,7 +75,7 @@ impl OfflineStorageCheck {
             "offline data directories",
             directories.collect(),
             "fix the cause or replace the disk, then restart the node: see \"A failed disk\" in \
-             docs/operations.md",
+             docs/disk-failures.md",
         );
         let logs = Finding::of(
             "offline logs",

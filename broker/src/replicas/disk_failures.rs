@@ -47,15 +47,14 @@ pub(super) fn log_failure(failure: &StorageFailure) {
             operation,
             cause,
             "a data directory is offline, and other replicas take over its partitions; fix the \
-             cause or replace the disk, then restart the node (docs/operations.md, \"A failed \
-             disk\")"
+             cause or replace the disk, then restart the node (docs/disk-failures.md)"
         ),
         FailureScope::Log => tracing::error!(
             %path,
             operation,
             cause,
             "a log is offline, and another replica takes over its partition; fix the cause, then \
-             restart the node (docs/operations.md, \"A failed disk\")"
+             restart the node (docs/disk-failures.md)"
         ),
     }
 }

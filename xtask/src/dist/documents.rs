@@ -26,7 +26,8 @@ pub fn add(tree: &mut FileTree, product: &ReleaseBuild, folder: &str) -> TaskRes
 
 /// The paths of the documents in the sources, which are also their paths in the package.
 fn names(root: &Path) -> TaskResult<Vec<String>> {
-    let mut names = ["LICENSE", "README.md", "CHANGELOG.md"].map(str::to_owned).to_vec();
+    let mut names =
+        ["LICENSE", "README.md", "CHANGELOG.md", "SECURITY.md"].map(str::to_owned).to_vec();
     let entries =
         fs::read_dir(root.join("docs")).map_err(TaskError::context("cannot list docs"))?;
     for entry in entries.filter_map(Result::ok) {
@@ -46,7 +47,8 @@ fn without_links(document: &str, text: &str, is_missing: impl Fn(&str) -> bool) 
         let end = after.find(')').unwrap_or(after.len());
         match before.rfind('[') {
             Some(start) if is_missing(&linked_file(document, &after[..end])) => {
-                written.push_str(&before[..start]);
+                // An image becomes its description.
+                written.push_str(before[..start].trim_end_matches('!'));
                 written.push_str(&before[start + 1..]);
                 rest = after.get(end + 1..).unwrap_or_default();
             }
@@ -89,5 +91,11 @@ mod tests {
         let expected = "figures, why, [here](#disk), [pages](compaction.md#pages), \
                         [web](https://example.org/)";
         assert_eq!(without_links("docs/sizing.md", text, is_missing), expected);
+    }
+
+    #[test]
+    fn a_missing_image_becomes_its_description() {
+        let text = "![The console.](docs/console.png)";
+        assert_eq!(without_links("README.md", text, |_| true), "The console.");
     }
 }

@@ -96,7 +96,7 @@ fn check_documentation(
             .map_err(TaskError::context(format!("cannot read {}", path.display())))
     };
     let document = read(&place.root.join("docs/clients.md"))?;
-    let table = document.split("## Log in").nth(1).unwrap_or_default();
+    let table = document.split("## TLS and authentication").nth(1).unwrap_or_default();
     let python = read(&place.sources("python").join("logins.py"))?;
     let go = read(&place.sources("go").join("logins/main.go"))?;
     let node = read(&place.sources("node").join("logins.js"))?;
