@@ -2,7 +2,6 @@
 
 mod basics;
 mod dead_letters;
-mod documents;
 mod profiles;
 mod start;
 mod transactions;

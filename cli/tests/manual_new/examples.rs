@@ -1,0 +1,55 @@
+//! The `console` blocks of these pages succeed and print what the page shows.
+
+use super::markdown::Page;
+use super::session::Session;
+
+#[test]
+fn the_quick_start_works() {
+    Session::single_node(&[]).follow(&Page::read("docs/quick-start.md"));
+}
+
+#[test]
+fn the_command_line_examples_work() {
+    Session::single_node(&[]).follow(&Page::read("docs/command-line.md"));
+}
+
+#[test]
+fn the_group_and_transaction_examples_work() {
+    let session = Session::single_node(&[]);
+    session.follow(&Page::read("docs/groups.md"));
+    session.follow(&Page::read("docs/transactions.md"));
+}
+
+#[test]
+fn the_acl_and_quota_examples_work() {
+    let session = Session::single_node(&[
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "super.users=User:ANONYMOUS",
+    ]);
+    session.follow(&Page::read("docs/security.md"));
+}
+
+#[test]
+fn the_operations_examples_work_on_the_three_node_cluster() {
+    let session = Session::three_nodes();
+    for page in [
+        "docs/rolling-restart.md",
+        "docs/monitoring.md",
+        "docs/durability.md",
+        "docs/dynamic-configuration.md",
+        "docs/disk-failures.md",
+        "docs/reassignment.md",
+        "docs/upgrade.md",
+    ] {
+        session.run_successfully("until milena cluster health; do sleep 0.1; done");
+        session.follow(&Page::read(page));
+    }
+}
+
+#[test]
+fn the_decommission_example_works() {
+    let mut session = Session::three_nodes();
+    session.add_node();
+    session.run_successfully("until milena cluster health --brokers 4; do sleep 0.1; done");
+    session.follow(&Page::read("docs/decommission.md"));
+}

@@ -1,0 +1,7 @@
+//! The manual is correct: its examples run, its commands exist and its links resolve.
+
+mod examples;
+mod markdown;
+mod references;
+mod session;
+mod syntax;

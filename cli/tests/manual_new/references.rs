@@ -1,0 +1,95 @@
+//! Links, page names and quoted messages refer to things that exist.
+
+use std::path::Path;
+
+use super::markdown::{Page, code_spans, root};
+
+/// The anchors that GitHub generates for a page's headings.
+fn anchors(page: &Page) -> Vec<String> {
+    let prose = page.prose();
+    let headings = prose.lines().filter(|line| line.starts_with('#'));
+    headings
+        .map(|heading| {
+            let title = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
+            title.chars().filter(|c| c.is_alphanumeric() || "-_".contains(*c)).collect()
+        })
+        .collect()
+}
+
+/// The source code of the product, with the line continuations in string literals joined.
+fn product_source() -> String {
+    fn append(folder: &Path, source: &mut String) {
+        for entry in std::fs::read_dir(folder).unwrap() {
+            let path = entry.unwrap().path();
+            if path.is_dir() {
+                append(&path, source);
+            } else if path.extension().is_some_and(|extension| extension == "rs") {
+                let text = std::fs::read_to_string(path).unwrap();
+                source.extend(text.split("\\\n").map(str::trim_start));
+            }
+        }
+    }
+    let mut source = String::new();
+    for name in ["auth", "broker", "cli", "client", "cluster", "http", "protocol", "storage"] {
+        append(&root().join(name).join("src"), &mut source);
+    }
+    source
+}
+
+#[test]
+fn every_relative_link_resolves() {
+    let mut broken = Vec::new();
+    for page in Page::all() {
+        let prose = page.prose();
+        let without_code: String = prose.split('`').step_by(2).collect();
+        let links = without_code.split("](").skip(1).filter_map(|rest| rest.split(')').next());
+        for link in links.filter(|link| !link.contains("://")) {
+            let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
+            let target =
+                if file.is_empty() { page.path.clone() } else { page.path.with_file_name(file) };
+            let resolves = root().join(&target).exists()
+                && (anchor.is_empty() || anchors(&Page::read(target)).iter().any(|a| a == anchor));
+            if !resolves {
+                broken.push(format!("{}: {link}", page.path.display()));
+            }
+        }
+    }
+    assert!(broken.is_empty(), "{}", broken.join("\n"));
+}
+
+#[test]
+fn the_readme_links_to_every_page() {
+    let readme = Page::read("README.md").text;
+    let mut paths: Vec<_> = Page::all().into_iter().map(|page| page.path).collect();
+    paths.retain(|path| path.parent() == Some(Path::new("docs")));
+    paths.retain(|path| !readme.contains(&format!("]({})", path.display())));
+    assert!(paths.is_empty(), "README.md omits {paths:?}");
+}
+
+#[test]
+fn pages_named_in_the_source_code_exist() {
+    let source = product_source();
+    let is_path = |c: char| c.is_ascii_alphanumeric() || "-/.".contains(c);
+    let mut names: Vec<&str> = source
+        .split("docs/")
+        .skip(1)
+        .filter_map(|rest| rest.split(|c| !is_path(c)).next())
+        .map(|name| name.trim_end_matches('.'))
+        .filter(|name| Path::new(name).extension().is_some_and(|extension| extension == "md"))
+        .collect();
+    assert!(!names.is_empty());
+    names.retain(|name| !root().join("docs").join(name).exists());
+    assert!(names.is_empty(), "docs/ lacks {names:?}");
+}
+
+#[test]
+fn troubleshooting_quotes_messages_that_the_product_prints() {
+    let source = product_source();
+    let page = Page::read("docs/troubleshooting.md");
+    let rows = page.text.lines().filter(|line| line.starts_with("| `"));
+    let mut messages: Vec<&str> =
+        rows.filter_map(|row| row.split(" | ").next()).flat_map(code_spans).collect();
+    assert!(messages.len() > 30, "found only {messages:?}");
+    messages.retain(|message| !source.contains(message));
+    assert!(messages.is_empty(), "the product does not print {messages:?}");
+}

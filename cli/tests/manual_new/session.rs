@@ -1,0 +1,138 @@
+//! Runs a page's commands against real nodes. The nodes listen on free ports, which replace the
+//! ports in the page.
+
+use std::path::Path;
+use std::process::{Command, Output};
+
+use milena_harness::milena;
+use milena_harness::process::Process;
+
+use super::markdown::{Page, shell_words};
+
+/// Nodes and the shell environment of a reader who follows the manual.
+pub struct Session {
+    nodes: Vec<Process>,
+    /// Each address in the manual, with the actual address of that node.
+    addresses: Vec<(String, String)>,
+    bootstrap: String,
+    directory: tempfile::TempDir,
+}
+
+impl Session {
+    fn empty() -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        Self { nodes: Vec::new(), addresses: Vec::new(), bootstrap: String::new(), directory }
+    }
+
+    pub fn single_node(settings: &[&str]) -> Self {
+        let mut session = Self::empty();
+        session.bootstrap = session.start_node(&[], settings);
+        session
+    }
+
+    /// Follows "Run three nodes on one machine", including the examples that create its topic.
+    pub fn three_nodes() -> Self {
+        let page = Page::read("docs/cluster-setup.md");
+        let blocks = page.blocks();
+        let recipe = blocks.iter().find(|block| block.text.contains("--voters 3")).unwrap();
+        let mut session = Self::empty();
+        for line in recipe.text.lines() {
+            if let Some(options) = line.strip_prefix("milena serve") {
+                let options = shell_words(&session.translate(options.trim_end_matches('&')));
+                let documented =
+                    options.iter().find_map(|word| word.strip_prefix("listeners=PLAINTEXT://"));
+                let actual = session.start_node(&options, &[]);
+                session.addresses.push((documented.unwrap().to_owned(), actual));
+            } else if let Some(addresses) = line.strip_prefix("export MILENA_BOOTSTRAP=") {
+                session.bootstrap = session.translate(addresses);
+            } else {
+                session.run_successfully(line);
+            }
+        }
+        session.follow(&page);
+        session
+    }
+
+    /// Joins another broker to the cluster.
+    pub fn add_node(&mut self) {
+        let options = ["--join".to_owned(), self.nodes[0].address.clone()];
+        self.start_node(&options, &[]);
+    }
+
+    /// Starts a node and returns its address. The harness appends a directory and port 0, which
+    /// override those in `options`.
+    fn start_node(&mut self, options: &[String], settings: &[&str]) -> String {
+        let directory = self.directory.path().join((self.nodes.len() + 1).to_string());
+        let mut command = Command::new(milena());
+        command.args(options);
+        let node = Process::launch(command, &directory, settings);
+        let address = node.address.clone();
+        self.nodes.push(node);
+        address
+    }
+
+    fn translate(&self, text: &str) -> String {
+        let addresses = self.addresses.iter();
+        addresses
+            .fold(text.to_owned(), |text, (documented, actual)| text.replace(documented, actual))
+    }
+
+    fn run(&self, script: &str) -> Output {
+        let binaries = Path::new(milena()).parent().unwrap();
+        let path = format!("{}:{}", binaries.display(), std::env::var("PATH").unwrap());
+        // Some examples loop until the cluster is healthy.
+        Command::new("timeout")
+            .args(["120", "sh", "-c", &self.translate(script)])
+            .env("PATH", path)
+            .env("MILENA_BOOTSTRAP", &self.bootstrap)
+            .env("XDG_CONFIG_HOME", self.directory.path())
+            .env("DATA", self.directory.path().join("1"))
+            .current_dir(self.directory.path())
+            .output()
+            .unwrap()
+    }
+
+    /// Runs a shell script that must succeed, and returns its standard output.
+    pub fn run_successfully(&self, script: &str) -> String {
+        let output = self.run(script);
+        let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "`{script}` failed:\n{stdout}{stderr}");
+        stdout
+    }
+
+    /// Runs the page's `console` blocks in order, and compares their output.
+    pub fn follow(&self, page: &Page) {
+        let (path, examples) = (page.path.display(), page.examples());
+        assert!(!examples.is_empty(), "{path} has no examples");
+        let mut mismatches = Vec::new();
+        for example in examples {
+            let stdout = self.run_successfully(&example.command);
+            let lines: Vec<&str> = stdout.lines().collect();
+            if !matches_output(&example.output, &lines) {
+                mismatches.push(format!("$ {}\n{stdout}", example.command));
+            }
+        }
+        assert!(mismatches.is_empty(), "{path} shows other output than:\n{}", mismatches.concat());
+    }
+}
+
+/// `…` matches any text within a line. On a line of its own, it matches any number of lines.
+fn matches_output(expected: &[String], actual: &[&str]) -> bool {
+    let Some((pattern, expected_rest)) = expected.split_first() else {
+        return actual.is_empty();
+    };
+    if pattern == "…" {
+        return (0..=actual.len()).any(|skip| matches_output(expected_rest, &actual[skip..]));
+    }
+    let Some((line, actual_rest)) = actual.split_first() else {
+        return false;
+    };
+    let matches_line = match pattern.split_once('…') {
+        Some((start, end)) => {
+            line.starts_with(start.trim_end()) && line.ends_with(end.trim_start())
+        }
+        None => pattern == line.trim_end(),
+    };
+    matches_line && matches_output(expected_rest, actual_rest)
+}

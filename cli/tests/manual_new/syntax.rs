@@ -1,0 +1,116 @@
+//! The manual uses only commands and options that exist, and lists every command.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::process::{Command, Output};
+
+use milena_harness::milena;
+
+use super::markdown::{Page, code_spans, shell_words};
+
+/// Parses the arguments without running the command. The parser stops at an unknown command, an
+/// unknown option or an invalid value before it reaches `--help`, which is repeated because a
+/// trailing option can take the first one as its value.
+fn parse(arguments: &[String]) -> Output {
+    Command::new(milena()).args(arguments).args(["--help", "--help"]).output().unwrap()
+}
+
+/// The arguments of each invocation of `milena` in a line of shell code.
+fn invocations(line: &str) -> Vec<Vec<String>> {
+    let words = shell_words(line);
+    let is_separator =
+        |word: &String| ["|", ";", "&", "&&", "||", "--", ">", ">>", "<"].contains(&word.as_str());
+    let mut invocations = Vec::new();
+    for command in words.split(is_separator) {
+        let is_prefix = |word: &&String| {
+            ["$", "until", "do", "sudo"].contains(&word.as_str())
+                || (word.contains('=') && !word.contains("$("))
+        };
+        let mut words = command.iter().skip_while(is_prefix);
+        let is_milena = |word: &String| {
+            word == "milena" || word.ends_with("/milena") || word.ends_with("$(milena")
+        };
+        if words.next().is_some_and(is_milena) {
+            invocations.push(words.map(|word| fill_placeholder(word)).collect());
+        }
+    }
+    invocations
+}
+
+/// Replaces a placeholder such as `NODE` or `HOST:PORT` with a value that is valid in its place.
+fn fill_placeholder(word: &str) -> String {
+    let word = word.trim_end_matches('…');
+    let is_placeholder =
+        word.chars().all(|character| character.is_ascii_uppercase() || "_:=".contains(character));
+    match word {
+        _ if !is_placeholder || word == ":" => word,
+        _ if word.contains('=') => "key=1",
+        _ if word.contains(':') => "host:1",
+        _ => "1",
+    }
+    .to_owned()
+}
+
+/// Expands the notation of the reference tables, `milena cluster voters [add\|remove]`.
+fn expand_alternatives(span: &str) -> Vec<String> {
+    let span = span.replace(['[', ']'], "").replace("\\|", "|");
+    match span.split_whitespace().find(|word| word.len() > 1 && word.contains('|')) {
+        Some(choices) => choices.split('|').map(|choice| span.replace(choices, choice)).collect(),
+        None => vec![span],
+    }
+}
+
+fn documented_invocations(page: &Page) -> BTreeSet<Vec<String>> {
+    let mut lines: Vec<String> = code_spans(&page.prose()).flat_map(expand_alternatives).collect();
+    for block in page.blocks() {
+        let is_command = |line: &&str| block.language == "sh" || line.starts_with("$ ");
+        lines.extend(block.text.lines().filter(is_command).map(str::to_owned));
+    }
+    lines.iter().flat_map(|line| invocations(line)).collect()
+}
+
+/// All runnable commands under a command, according to its help.
+fn commands_under(command: &[String]) -> Vec<Vec<String>> {
+    let help = String::from_utf8(parse(command).stdout).unwrap();
+    let list = help.lines().skip_while(|line| *line != "Commands:").skip(1);
+    let names = list
+        .take_while(|line| !line.is_empty())
+        .filter(|line| !line.starts_with("   "))
+        .filter_map(|line| line.split_whitespace().next())
+        .filter(|name| *name != "help");
+    let commands: Vec<_> =
+        names.flat_map(|name| commands_under(&[command, &[name.to_owned()]].concat())).collect();
+    if commands.is_empty() { vec![command.to_vec()] } else { commands }
+}
+
+#[test]
+fn every_command_line_in_the_manual_parses() {
+    let mut pages_by_invocation = BTreeMap::new();
+    for page in Page::all() {
+        for arguments in documented_invocations(&page) {
+            pages_by_invocation.insert(arguments, page.path.clone());
+        }
+    }
+    assert!(pages_by_invocation.len() > 200, "found only {}", pages_by_invocation.len());
+    let mut errors = Vec::new();
+    for (arguments, path) in pages_by_invocation {
+        let output = parse(&arguments);
+        let error = String::from_utf8_lossy(&output.stderr);
+        // A sentence can mention an option without its value.
+        let lacks_last_value = error.contains("a value is required")
+            && arguments.last().is_some_and(|option| error.contains(&format!("{option} <")));
+        if !output.status.success() && !lacks_last_value {
+            let reason = error.lines().next().unwrap_or_default();
+            errors.push(format!("{}: milena {}: {reason}", path.display(), arguments.join(" ")));
+        }
+    }
+    assert!(errors.is_empty(), "{}", errors.join("\n"));
+}
+
+#[test]
+fn the_command_line_page_lists_every_command() {
+    let documented = documented_invocations(&Page::read("docs/command-line.md"));
+    let mut commands = commands_under(&[]);
+    assert!(commands.len() > 50, "found only {commands:?}");
+    commands.retain(|command| !documented.contains(command));
+    assert!(commands.is_empty(), "docs/command-line.md omits {commands:?}");
+}
