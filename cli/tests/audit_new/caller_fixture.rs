@@ -1,0 +1,174 @@
+//! Nodes with ACLs and an audit topic. Anonymous clients are super users; `alice` and `bob`
+//! authenticate with [`PASSWORD`], over HTTP and SASL.
+
+use std::io::Write as _;
+use std::net::TcpStream;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use milena_auth::sasl::plain;
+use milena_harness::milena;
+use milena_harness::process::broker::until;
+use milena_harness::process::{Connection, Process};
+use milena_harness::rest_client::Answer;
+use milena_protocol::api::sasl_authenticate::SaslAuthenticateRequest;
+use milena_protocol::api::sasl_handshake::SaslHandshakeRequest;
+use serde_json::{Value, json};
+
+pub const PASSWORD: &str = "canary-password";
+/// The user name that sends no credentials.
+pub const ADMIN: &str = "";
+
+const SETTINGS: [&str; 10] = [
+    "listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0",
+    "http.listeners=http://127.0.0.1:0",
+    "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512",
+    "listener.name.sasl_plaintext.plain.sasl.jaas.config=\
+     org.apache.kafka.common.security.plain.PlainLoginModule required \
+     user_alice=\"canary-password\" user_bob=\"canary-password\";",
+    "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    "super.users=User:ANONYMOUS",
+    "milena.audit.topic=audit",
+    "offsets.topic.num.partitions=2",
+    "transaction.state.log.num.partitions=2",
+    "share.coordinator.state.topic.num.partitions=1",
+];
+
+pub struct AuditedNode {
+    pub process: Process,
+    pub directory: tempfile::TempDir,
+    /// `/v3/clusters/ID`.
+    pub base: String,
+}
+
+impl AuditedNode {
+    pub fn start(settings: &[&str]) -> Self {
+        Self::launch(Command::new(milena()), tempfile::tempdir().unwrap(), settings)
+    }
+
+    /// Starts another node of this cluster.
+    pub fn grow(&self) -> Self {
+        let mut command = Command::new(milena());
+        command.env("MILENA_JOIN", &self.process.address);
+        Self::launch(command, tempfile::tempdir().unwrap(), &[])
+    }
+
+    pub fn restart(self) -> Self {
+        self.process.kill();
+        Self::launch(Command::new(milena()), self.directory, &[])
+    }
+
+    fn launch(command: Command, directory: tempfile::TempDir, settings: &[&str]) -> Self {
+        let process = Process::launch(command, directory.path(), &[&SETTINGS, settings].concat());
+        let mut node = Self { process, directory, base: String::new() };
+        let clusters = node.call(ADMIN, "GET", "/v3/clusters", "").json();
+        node.base = format!("/v3/clusters/{}", clusters["data"][0]["cluster_id"].as_str().unwrap());
+        node
+    }
+
+    /// Sends a request without reading the response. Console paths get a form, others JSON.
+    pub fn send(&self, login: (&str, &str), method: &str, path: &str, body: &str) -> TcpStream {
+        let address = self.process.http.as_ref().unwrap();
+        let mut stream = TcpStream::connect(address).unwrap();
+        stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+        let authorization = match login {
+            (ADMIN, _) => String::new(),
+            (user, password) => {
+                format!("Authorization: Basic {}\r\n", BASE64.encode(format!("{user}:{password}")))
+            }
+        };
+        let media = if path.starts_with("/console") { "x-www-form-urlencoded" } else { "json" };
+        let request = format!(
+            "{method} {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n{authorization}\
+             Sec-Fetch-Site: same-origin\r\nContent-Type: application/{media}\r\n\
+             Content-Length: {}\r\n\r\n{body}",
+            body.len()
+        );
+        stream.write_all(request.as_bytes()).unwrap();
+        stream
+    }
+
+    pub fn call(&self, user: &str, method: &str, path: &str, body: &str) -> Answer {
+        Answer::read(self.send((user, PASSWORD), method, path, body))
+    }
+
+    /// Repeats a request of the super user, below the cluster's path, until it succeeds.
+    pub fn administer(&self, path: &str, body: &Value) {
+        let path = format!("{}{path}", self.base);
+        until(&path, || self.call(ADMIN, "POST", &path, &body.to_string()).status < 300);
+    }
+
+    pub fn create(&self, topic: &str) {
+        let new = json!({"topic_name": topic, "partitions_count": 1, "replication_factor": 1});
+        self.administer("/topics", &new);
+    }
+
+    /// Adds an ACL, and waits until this node applies it.
+    pub fn allow(&self, user: &str, operation: &str, kind: &str, name: &str) {
+        let acl = json!({
+            "resource_type": kind, "resource_name": name, "pattern_type": "LITERAL", "host": "*",
+            "principal": format!("User:{user}"), "operation": operation, "permission": "ALLOW",
+        });
+        self.administer("/acls", &acl);
+        self.until_acl(user, operation, name);
+    }
+
+    pub fn until_acl(&self, user: &str, operation: &str, name: &str) {
+        let query = format!("principal=User:{user}&operation={operation}&resource_name={name}");
+        let path = format!("{}/acls?{query}", self.base);
+        until("the ACL", || self.call(ADMIN, "GET", &path, "").json()["data"][0].is_object());
+    }
+
+    /// The first thousand records of a topic's first partition.
+    pub fn records(&self, topic: &str) -> Vec<Value> {
+        let path = format!("{}/topics/{topic}/partitions/0/records?limit=1000", self.base);
+        self.call(ADMIN, "GET", &path, "").json()["data"].as_array().cloned().unwrap_or_default()
+    }
+
+    pub fn events(&self) -> Vec<Value> {
+        self.records("audit").iter().map(|record| record["value"]["data"].clone()).collect()
+    }
+
+    /// Waits for an audit event with these fields.
+    pub fn until_event(&self, fields: &Value) -> Value {
+        let mut found = None;
+        until(&fields.to_string(), || {
+            let fields = fields.as_object().unwrap();
+            let matches = |event: &Value| fields.iter().all(|(name, value)| event[name] == *value);
+            found = self.events().into_iter().find(matches);
+            found.is_some()
+        });
+        found.unwrap()
+    }
+
+    pub fn metric(&self, series: &str) -> u64 {
+        let page = self.call(ADMIN, "GET", "/metrics", "").body;
+        page.lines().find_map(|line| line.strip_prefix(series)?.trim().parse().ok()).unwrap_or(0)
+    }
+
+    /// Runs a command as the super user, and returns its output.
+    pub fn run(&self, line: &str) -> String {
+        let mut command = Command::new(milena());
+        command.args(line.split(' ')).args(["--bootstrap", &self.process.address]);
+        let output = command.stdin(Stdio::null()).output().unwrap();
+        assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    /// Sends the first message of a SASL mechanism, without reading the response.
+    pub fn begin_sasl(&self, mechanism: &str, message: Vec<u8>) -> Connection {
+        let mut connection = self.process.connect_by("SASL_PLAINTEXT");
+        let handshake = SaslHandshakeRequest { mechanism: mechanism.into() };
+        assert!(connection.ask(&handshake, 1).error_code.is_none());
+        connection.send(&SaslAuthenticateRequest { auth_bytes: message.into() }, 2);
+        connection
+    }
+
+    pub fn connect_as(&self, user: &str) -> Connection {
+        let mut connection = self.begin_sasl("PLAIN", plain::login(user, PASSWORD));
+        assert!(connection.receive::<SaslAuthenticateRequest>(2).error_code.is_none());
+        connection
+    }
+}

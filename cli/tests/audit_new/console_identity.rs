@@ -1,0 +1,141 @@
+//! Console actions and health run as their caller: permissions, quotas and audit events.
+
+use std::os::unix::fs::FileExt as _;
+
+use milena_client::dead_letters::NOTES_TOPIC;
+use milena_harness::process::broker::{create, large, produce, until};
+use milena_harness::process::cluster::topic;
+use milena_protocol::api::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
+use milena_protocol::ids::Timestamp;
+use milena_protocol::record::{BatchBuilder, BatchOptions};
+use serde_json::json;
+
+use super::caller_fixture::{ADMIN, AuditedNode, PASSWORD};
+
+pub const DEAD_LETTERS: &str = "/console/topics/dlq/dead-letters";
+
+/// A node whose topic `dlq` has dead letters from `orders`, one in each batch.
+pub fn with_dead_letters(count: usize, value_bytes: usize) -> AuditedNode {
+    let node = AuditedNode::start(&[]);
+    node.create("orders");
+    node.create("dlq");
+    let (mut connection, value) = (node.process.connect(), vec![b'x'; value_bytes]);
+    for _ in 0..count {
+        let mut batch = BatchBuilder::new(BatchOptions::default());
+        let headers = [("__connect.errors.topic", Some(&b"orders"[..]))];
+        batch.append(Timestamp(1), None, Some(&value), &headers);
+        assert!(produce(&mut connection, "dlq", batch.build().unwrap(), -1).error_code.is_none());
+    }
+    node
+}
+
+/// What sending back needs, in the order in which it is checked.
+const PERMISSIONS: [(&str, &str, &str); 6] = [
+    ("READ", "TOPIC", "dlq"),
+    ("READ", "TOPIC", NOTES_TOPIC),
+    ("WRITE", "TOPIC", NOTES_TOPIC),
+    ("WRITE", "TRANSACTIONAL_ID", "milena-dead-letters-dlq"),
+    ("CREATE", "TOPIC", NOTES_TOPIC),
+    ("WRITE", "TOPIC", "orders"),
+];
+
+#[test]
+fn sending_back_needs_each_permission_and_is_audited_as_the_caller() {
+    let node = with_dead_letters(1, 10);
+    let notes = format!("{}/topics/{NOTES_TOPIC}", node.base);
+    for (operation, kind, name) in &PERMISSIONS[..5] {
+        let page = node.call("alice", "POST", DEAD_LETTERS, "");
+        assert_eq!(page.status, 403, "without {operation} on {name}: {}", page.body);
+        assert_eq!(node.call(ADMIN, "GET", &notes, "").status, 404);
+        node.allow("alice", operation, kind, name);
+    }
+    assert!(node.call("alice", "POST", DEAD_LETTERS, "").body.contains("may not write to orders"));
+    node.allow("alice", "WRITE", "TOPIC", "orders");
+    assert!(node.call("alice", "POST", DEAD_LETTERS, "").body.contains("1 records were sent"));
+    let resource = format!("TOPIC:LITERAL:{NOTES_TOPIC}");
+    node.until_event(&json!({"principal": "User:alice", "event": "changed", "resource": resource}));
+    let change = "1 record sent back, to orders";
+    node.until_event(&json!({"principal": "User:alice", "change": change}));
+}
+
+#[test]
+fn records_that_are_sent_back_count_towards_the_callers_quota() {
+    let node = with_dead_letters(1, 500_000);
+    node.run("quota set --user alice producer_byte_rate=1024");
+    for (operation, kind, name) in PERMISSIONS {
+        node.allow("alice", operation, kind, name);
+    }
+    assert_eq!(node.call("alice", "POST", DEAD_LETTERS, "").status, 200);
+    let path = format!("{}/topics/orders/records", node.base);
+    let _waiting = node.send(("alice", PASSWORD), "POST", &path, "{}");
+    until("a wait", || node.metric(r#"milena_throttled_requests_total{resource="Produce"}"#) > 0);
+}
+
+#[test]
+fn http_requests_count_towards_the_request_quota() {
+    let node = AuditedNode::start(&[]);
+    node.run("quota set --user alice request_percentage=0.001");
+    until("a wait", || {
+        assert_eq!(node.call("alice", "GET", "/console/topics", "").status, 200);
+        node.metric(r#"milena_throttled_requests_total{resource="Request"}"#) > 0
+    });
+}
+
+#[test]
+fn a_reassignment_and_its_throttle_run_as_the_caller() {
+    let first = AuditedNode::start(&[]);
+    first.create("orders");
+    let from = topic(&mut first.process.connect(), "orders").partitions[0].leader_id.0;
+    // Not the active controller, so that the caller has to be forwarded.
+    let node = first.grow();
+    node.allow("alice", "ALTER", "CLUSTER", "kafka-cluster");
+    node.allow("alice", "ALTER_CONFIGS", "CLUSTER", "kafka-cluster");
+    node.allow("alice", "DESCRIBE", "TOPIC", "orders");
+    let start = |rate: &str| {
+        let form = format!("topic=orders&partition=&nodes={}&rate={rate}", from + 1);
+        assert_eq!(node.call("alice", "POST", "/console/moves", &form).status, 303);
+    };
+    let orders = "TOPIC:LITERAL:orders";
+    start("1000000");
+    let denied =
+        json!({"principal": "User:alice", "operation": "ALTER_CONFIGS", "resource": orders});
+    node.until_event(&denied);
+    until("the throttle is gone", || {
+        node.call("alice", "POST", "/console/moves/limit", "rate=&remove=yes");
+        node.call("alice", "GET", "/console/moves", "").body.contains("may use the whole network")
+    });
+    start("");
+    let api = "AlterPartitionReassignments";
+    node.until_event(&json!({"principal": "User:alice", "api": api, "resource": orders}));
+
+    node.allow("bob", "DESCRIBE", "CLUSTER", "kafka-cluster");
+    let page = node.call("bob", "GET", "/console/moves", "").body;
+    assert!(page.contains("Move (hidden 1) to") && !page.contains("Move orders"), "{page}");
+}
+
+#[test]
+fn health_reports_damage_without_naming_topics_that_the_caller_may_not_describe() {
+    let scrub =
+        ["milena.log.scrub.bytes.per.second=1000000000", "milena.log.scrub.interval.ms=300"];
+    let node = AuditedNode::start(&scrub);
+    node.allow("alice", "DESCRIBE", "CLUSTER", "kafka-cluster");
+    let mut admin = node.process.connect();
+    create(&mut admin, "secret", 1, &[("segment.bytes", "1048576"), ("retention.ms", "-1")]);
+    for _ in 0..3 {
+        until("a write", || produce(&mut admin, "secret", large(700_000), -1).error_code.is_none());
+    }
+    let segment = node.directory.path().join("secret-0/00000000000000000000.log");
+    std::fs::File::options().write(true).open(segment).unwrap().write_all_at(b"x", 999).unwrap();
+    let id = topic(&mut admin, "secret").partitions[0].leader_id;
+    let resource = DescribeConfigsResource {
+        resource_type: 4,
+        resource_name: id.to_string().into(),
+        configuration_keys: Some(vec!["milena.observations".into()]),
+    };
+    let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
+    until("the damage is found", || format!("{:?}", admin.ask(&request, 4)).contains("secret"));
+    let observations = format!("{:?}", node.connect_as("alice").ask(&request, 4));
+    let health = node.call("alice", "GET", &format!("{}/health", node.base), "").body;
+    assert!(!observations.contains("secret") && !health.contains("secret"), "{observations}");
+    assert!(observations.contains("start_offset") && health.contains("damaged"), "{health}");
+}

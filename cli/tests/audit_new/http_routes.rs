@@ -1,0 +1,155 @@
+//! Walks every REST route and console page as a user who may only describe the cluster, on both
+//! nodes of a cluster. A new route is part of the walk as soon as it exists.
+
+use std::fs;
+use std::path::Path;
+
+use milena_harness::process::broker::until;
+use serde_json::{Value, json};
+
+use super::caller_fixture::{ADMIN, AuditedNode};
+
+/// The name of a topic, two groups, and the start of transactional ids that the user may not see.
+const SECRET: &str = "classified";
+const CONSOLE_ROUTES: &str = include_str!("../../../http/src/console/mod.rs");
+/// The fields of all forms.
+const FORM: &str = "name=classified&partitions=&replicas=&value=1000&count=3&partition=0&key=k\
+                    &topic=classified&to=EARLIEST&confirmed=yes&id=classified-0&node=&rate=1000\
+                    &nodes=1&number=0";
+
+/// The method and the path template of each route.
+fn routes(node: &AuditedNode) -> Vec<(String, String)> {
+    let mut routes = Vec::new();
+    let document = node.call(ADMIN, "GET", "/openapi.json", "").json();
+    for (path, methods) in document["paths"].as_object().unwrap() {
+        let methods = methods.as_object().unwrap().keys();
+        routes.extend(methods.map(|method| (method.to_uppercase(), path.clone())));
+    }
+    for route in CONSOLE_ROUTES.split(".route(").skip(1) {
+        let path = route.split('"').nth(1).unwrap();
+        let methods = ["get", "post"].into_iter().filter(|it| route.contains(&format!("{it}(")));
+        routes.extend(methods.map(|method| (method.to_uppercase(), path.to_owned())));
+    }
+    routes
+}
+
+/// Fills in the parameters of a path template.
+fn path_of(node: &AuditedNode, template: &str, broker: &str) -> String {
+    let template = template.replace("/v3/clusters/{cluster_id}", &node.base);
+    let segments = template.split('/').map(|segment| match segment {
+        "{share_group_id}" => "classified-queue",
+        "{topic_name}" | "{topic}" | "{consumer_group_id}" | "{group}" => SECRET,
+        "{broker_id}" | "{id}" | "{node_id}" | "{voter_id}" => broker,
+        "{partition_id}" => "0",
+        "{name}" if template.contains("/topics/") => "retention.ms",
+        "{name}" => "log.retention.ms",
+        _ if segment.starts_with('{') => "unknown",
+        _ => segment,
+    });
+    segments.collect::<Vec<_>>().join("/")
+}
+
+/// A valid body for a route that changes something.
+fn body_of(template: &str) -> String {
+    let acl = json!({
+        "resource_type": "TOPIC", "resource_name": "*", "pattern_type": "LITERAL", "host": "*",
+        "principal": "User:alice", "operation": "ALL", "permission": "ALLOW",
+    });
+    let setting = if template.contains("/topics/") { "retention.ms" } else { "log.retention.ms" };
+    let body = match template.rsplit('/').next().unwrap() {
+        _ if template.starts_with("/console") => return FORM.to_owned(),
+        "acls" => acl,
+        "acls:batch" => json!({"data": [acl]}),
+        "topics" => json!({"topic_name": "new"}),
+        "{topic_name}" => json!({"partitions_count": 5}),
+        "{name}" => json!({"value": "1000"}),
+        "configs:alter" | "broker-configs:alter" => {
+            json!({"data": [{"name": setting, "value": "1000"}]})
+        }
+        "reassignment" => json!({"replicas": [1, 2]}),
+        "records:batch" => json!({"entries": [{"id": "a"}]}),
+        "offsets:alter" => json!({"topic_name": SECRET, "to": {"type": "LATEST"}}),
+        "voters" => json!({"node_id": 2}),
+        _ => json!({}),
+    };
+    body.to_string()
+}
+
+/// Creates the resources that the user may not see, with coordinators on both nodes.
+fn create_secrets(node: &AuditedNode) {
+    node.create(SECRET);
+    let record = json!({"value": {"type": "STRING", "data": "classified-value"}});
+    node.administer("/topics/classified/records", &record);
+    let reset = json!({"topic_name": SECRET, "to": {"type": "EARLIEST"}});
+    node.administer("/consumer-groups/classified/offsets:alter", &reset);
+    node.administer("/share-groups/classified-queue/offsets:alter", &reset);
+    // Sending back creates the topic of the transaction coordinators.
+    let path = "/console/topics/classified/dead-letters";
+    until("a transactional id", || node.call(ADMIN, "POST", path, "").status == 200);
+    for id in 0..2 {
+        let form = format!("id=classified-{id}");
+        until(&form, || node.call(ADMIN, "POST", "/console/transactions", &form).status == 303);
+    }
+}
+
+/// Why a response is wrong for a user who may only describe the cluster.
+fn violation(method: &str, path: &str, status: u16, body: &str) -> Option<&'static str> {
+    // Removing a broker that runs is rejected before the controller checks permissions.
+    let is_denied = status == 403 || status == 400 && body.contains("is running");
+    if method != "GET" || path.contains(SECRET) {
+        return (!is_denied).then_some("is not denied");
+    }
+    body.contains(SECRET).then_some("reveals a hidden name")
+}
+
+#[test]
+fn no_route_reveals_or_changes_more_than_the_caller_may() {
+    let first = AuditedNode::start(&[]);
+    let second = first.grow();
+    create_secrets(&first);
+    first.allow("alice", "DESCRIBE", "CLUSTER", "kafka-cluster");
+    second.until_acl("alice", "DESCRIBE", "kafka-cluster");
+    let routes = routes(&first);
+    assert!(routes.len() > 100, "{routes:?}");
+    let mut violations = Vec::new();
+    for (node, other) in [(&first, "2"), (&second, "1")] {
+        for (method, template) in &routes {
+            let mut path = path_of(node, template, other);
+            if method == "GET" && !path.contains(SECRET) {
+                // Fills the caches that callers share.
+                node.call(ADMIN, method, &path, "");
+            } else if method == "DELETE" && path.ends_with("/acls") {
+                path.push_str("?resource_type=ANY&pattern_type=ANY&operation=ANY&permission=ANY");
+            }
+            let body = if method == "GET" { String::new() } else { body_of(template) };
+            let response = node.call("alice", method, &path, &body);
+            if let Some(why) = violation(method, &path, response.status, &response.body) {
+                let start: String = response.body.chars().take(150).collect();
+                violations.push(format!("{method} {template} {why}: {} {start}", response.status));
+            }
+        }
+    }
+    assert!(violations.is_empty(), "{}", violations.join("\n"));
+    let is_change =
+        |event: &Value| event["event"] == "changed" && event["principal"] == "User:alice";
+    assert!(!first.events().iter().any(is_change));
+}
+
+#[test]
+fn only_one_module_of_the_http_crate_uses_the_identity_of_the_node() {
+    let mut directories = vec![Path::new(env!("CARGO_MANIFEST_DIR")).join("../http/src")];
+    let mut users = Vec::new();
+    while let Some(directory) = directories.pop() {
+        for path in fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()) {
+            let Ok(source) = fs::read_to_string(&path) else {
+                directories.push(path);
+                continue;
+            };
+            let ways = ["broker_clients", "BrokerConnector", "NodeDialer", ".active_controller"];
+            if ways.iter().any(|way| source.contains(way)) {
+                users.push(path.file_name().unwrap().to_owned());
+            }
+        }
+    }
+    assert_eq!(users, ["node_identity.rs"]);
+}

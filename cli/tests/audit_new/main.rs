@@ -1,0 +1,8 @@
+//! The identity of HTTP requests, the audit log, failed authentication, and limits on responses.
+
+mod audit_events;
+mod caller_fixture;
+mod console_identity;
+mod http_routes;
+mod response_limits;
+mod scram_users;

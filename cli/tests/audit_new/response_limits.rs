@@ -1,0 +1,99 @@
+//! Limits on the memory of unread responses, and on the work of console requests.
+
+use std::io::Read as _;
+
+use milena_harness::process::Connection;
+use milena_harness::process::broker::{create, large, produce, until};
+use milena_protocol::api::metadata::{MetadataRequest, MetadataRequestTopic};
+use serde_json::json;
+
+use super::caller_fixture::{ADMIN, AuditedNode};
+use super::console_identity::{DEAD_LETTERS, with_dead_letters};
+
+const SMALL_BUDGET: &str = "milena.queued.max.response.bytes=20000000";
+
+/// A connection that has begun to receive a response of 16 MB, more than sockets buffer.
+fn with_unread_response(node: &AuditedNode) -> Connection {
+    let topic = |index| MetadataRequestTopic {
+        name: Some(format!("{index:0240}").into()),
+        ..Default::default()
+    };
+    let topics = Some((0..60_000).map(topic).collect());
+    let request =
+        MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() };
+    let mut connection = node.process.connect();
+    connection.send(&request, 12);
+    until("the response begins", || !connection.is_silent());
+    connection
+}
+
+#[test]
+fn the_oldest_unread_kafka_response_is_evicted() {
+    let node = AuditedNode::start(&[SMALL_BUDGET]);
+    let [mut older, mut newer] = [(); 2].map(|()| with_unread_response(&node));
+    assert!(newer.frame().is_some());
+    assert!(older.frame().is_none());
+}
+
+#[test]
+fn an_unread_http_response_is_evicted() {
+    let node = AuditedNode::start(&[SMALL_BUDGET]);
+    let mut admin = node.process.connect();
+    create(&mut admin, "t", 1, &[("max.message.bytes", "16000000")]);
+    until("a write", || produce(&mut admin, "t", large(12_000_000), -1).error_code.is_none());
+    let path = format!("{}/topics/t/partitions/0/records", node.base);
+    let mut older = node.send((ADMIN, ""), "GET", &path, "");
+    older.peek(&mut [0]).unwrap();
+    assert!(with_unread_response(&node).frame().is_some());
+    let mut received = Vec::new();
+    // The connection may end with a reset.
+    let _ = older.read_to_end(&mut received);
+    assert!(received.starts_with(b"HTTP/1.1 200") && received.len() < 12_000_000);
+}
+
+#[test]
+fn one_request_sends_back_a_limited_amount_and_the_next_continues() {
+    let node = with_dead_letters(20, 1_000_000);
+    let is_complete =
+        || !node.call(ADMIN, "POST", DEAD_LETTERS, "").body.contains("limit of one request");
+    assert!(!is_complete());
+    until("the rest is sent", is_complete);
+    let page = node.call(ADMIN, "GET", DEAD_LETTERS, "").body;
+    assert!(page.contains("No record waits"), "{page}");
+}
+
+#[test]
+fn dead_letters_in_a_batch_above_the_limit_are_not_decompressed() {
+    use milena_protocol::ids::Timestamp;
+    use milena_protocol::record::{BatchBuilder, BatchOptions, Compression};
+
+    let node = with_dead_letters(0, 0);
+    let options = BatchOptions { compression: Compression::Zstd, ..Default::default() };
+    let mut batch = BatchBuilder::new(options);
+    batch.append(Timestamp(1), None, Some(&vec![0; 5 << 20]), &[]);
+    let produced = produce(&mut node.process.connect(), "dlq", batch.build().unwrap(), -1);
+    assert!(produced.error_code.is_none());
+    let page = node.call(ADMIN, "POST", DEAD_LETTERS, "");
+    assert!(page.status >= 400 && page.body.contains("the batch at offset 0"), "{}", page.body);
+}
+
+#[test]
+fn a_reassignment_form_with_very_many_brokers_is_rejected() {
+    let node = AuditedNode::start(&[]);
+    node.create("t");
+    let brokers: Vec<_> = (0..5000).map(|id| id.to_string()).collect();
+    let form = format!("topic=t&partition=&rate=&nodes={}", brokers.join("+"));
+    assert!(node.call(ADMIN, "POST", "/console/moves", &form).body.contains("at most 1000"));
+}
+
+#[test]
+fn lists_of_all_partitions_and_replicas_are_streamed() {
+    let node = AuditedNode::start(&[]);
+    node.administer("/topics", &json!({"topic_name": "t", "partitions_count": 3}));
+    for list in ["topics/-/partitions", "brokers/1/partition-replicas"] {
+        let response = node.call(ADMIN, "GET", &format!("{}/{list}", node.base), "");
+        assert_eq!(response.header("transfer-encoding"), Some("chunked"));
+        let rows = response.json()["data"].as_array().unwrap().clone();
+        assert_eq!(rows.iter().filter(|row| row["topic_name"] == "t").count(), 3);
+    }
+}
