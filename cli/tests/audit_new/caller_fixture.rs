@@ -21,7 +21,8 @@ pub const PASSWORD: &str = "canary-password";
 /// The user name that sends no credentials.
 pub const ADMIN: &str = "";
 
-const SETTINGS: [&str; 10] = [
+const SETTINGS: [&str; 11] = [
+    "http.authentication=optional",
     "listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0",
     "http.listeners=http://127.0.0.1:0",
     "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512",
