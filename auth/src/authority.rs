@@ -1,34 +1,36 @@
-//! The authority of a cluster that makes its own certificates. It signs the certificates of the
-//! nodes, and clients trust what it signs.
+//! The certificate authority (CA) of a cluster that runs with `--secure`. It signs the certificates
+//! of the nodes, and clients trust it.
 
 use std::fmt;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use openssl::nid::Nid;
+use openssl::x509::{X509, X509Req};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
-    Issuer, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SanType,
+    Issuer, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData, SanType, SerialNumber,
+    SignatureAlgorithm,
 };
+use ring::rand::{SecureRandom as _, SystemRandom};
 use ring::{digest, hmac};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 use time::OffsetDateTime;
 
 pub use crate::fingerprint::Fingerprint;
-use crate::tls::subject;
+use crate::node_certificate::{CLOCK_TOLERANCE, NODE_NAME, is_certifiable, key_fingerprint, pem};
 
-/// The common name in the certificates of nodes. All nodes have the same rights.
-const NODE_NAME: &str = "milena-node";
-/// The principal that the certificates of nodes stand for.
+/// The principal of every node. All nodes have the same permissions.
 pub const NODE_PRINCIPAL: &str = "User:CN=milena-node";
 
-/// How long an authority is valid. Clients keep its certificate.
-const AUTHORITY_VALIDITY: Duration = Duration::from_secs(20 * 365 * 24 * 3600);
-/// Certificates begin earlier than now, because clocks of other machines may be behind.
-const CLOCK_TOLERANCE: Duration = Duration::from_secs(24 * 3600);
+/// How long a CA is valid. Clients keep its certificate.
+const CA_VALIDITY: Duration = Duration::from_secs(20 * 365 * 24 * 3600);
+/// The length of an uncompressed point on P-256.
+const POINT_BYTES: usize = 65;
 
-/// The authority's certificate and private key.
+/// A CA's certificate and private key.
 pub struct Authority {
     certificate: CertificateDer<'static>,
     issuer: Issuer<'static, KeyPair>,
@@ -42,31 +44,22 @@ impl fmt::Debug for Authority {
     }
 }
 
-/// Why there is no authority or no certificate.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// Why a CA cannot be read, or cannot issue a certificate.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AuthorityError {
-    /// The text is no certificate in PEM.
+    /// The text is not a certificate in PEM.
+    #[error("it has no certificate (BEGIN CERTIFICATE)")]
     NoCertificate,
-    /// The text is no private key of an authority that [`Authority::create`] made.
+    /// The text has no private key of the type that [`Authority::create`] generates.
+    #[error("it has no private key of a CA (BEGIN PRIVATE KEY)")]
     NoKey,
     /// The private key belongs to another certificate.
+    #[error("the key and the certificate belong to different CAs")]
     OtherKey,
-    /// A certificate cannot be made.
+    /// Signing failed.
+    #[error("cannot issue a certificate: {0}")]
     Signing(String),
 }
-
-impl fmt::Display for AuthorityError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NoCertificate => f.write_str("it has no certificate (BEGIN CERTIFICATE)"),
-            Self::NoKey => f.write_str("it has no private key of an authority (BEGIN PRIVATE KEY)"),
-            Self::OtherKey => f.write_str("key and certificate are of two authorities"),
-            Self::Signing(why) => write!(f, "a certificate cannot be made: {why}"),
-        }
-    }
-}
-
-impl std::error::Error for AuthorityError {}
 
 impl From<rcgen::Error> for AuthorityError {
     fn from(error: rcgen::Error) -> Self {
@@ -74,34 +67,75 @@ impl From<rcgen::Error> for AuthorityError {
     }
 }
 
+/// The public key in a certificate signing request whose signature is valid.
+#[derive(Clone, Debug)]
+pub struct RequestedKey {
+    point: Vec<u8>,
+}
+
+impl RequestedKey {
+    /// Reads a request in PEM; `None` unless it is signed with its own key, which is on P-256. Its
+    /// subject and extensions are ignored.
+    #[must_use]
+    pub fn from_request(text: &str) -> Option<Self> {
+        let request = X509Req::from_pem(text.as_bytes()).ok()?;
+        let key = request.public_key().ok()?;
+        let is_p256 = key.ec_key().ok()?.group().curve_name() == Some(Nid::X9_62_PRIME256V1);
+        let encoded = key.public_key_to_der().ok()?;
+        let requested = Self { point: encoded.last_chunk::<POINT_BYTES>()?.to_vec() };
+        // One key has one fingerprint, so other encodings are rejected.
+        let is_canonical = requested.subject_public_key_info() == encoded;
+        (is_p256 && is_canonical && request.verify(&key).ok()?).then_some(requested)
+    }
+
+    /// The key's fingerprint.
+    #[must_use]
+    pub fn fingerprint(&self) -> Fingerprint {
+        Fingerprint::of(&self.subject_public_key_info())
+    }
+}
+
+impl PublicKeyData for RequestedKey {
+    fn der_bytes(&self) -> &[u8] {
+        &self.point
+    }
+
+    fn algorithm(&self) -> &'static SignatureAlgorithm {
+        &PKCS_ECDSA_P256_SHA256
+    }
+}
+
 impl Authority {
-    /// Makes a new authority.
+    /// Creates a CA.
     ///
     /// # Errors
-    /// When the system gives no random bytes.
+    /// When the system provides no random bytes.
     pub fn create(now: SystemTime) -> Result<Self, AuthorityError> {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
-        let mut parameters = parameters_of_authority(&key);
-        (parameters.not_before, parameters.not_after) = validity(now, AUTHORITY_VALIDITY);
+        let mut parameters = ca_parameters(&key);
+        (parameters.not_before, parameters.not_after) = validity(now, CA_VALIDITY);
         let certificate = parameters.self_signed(&key)?.der().clone();
         Ok(Self { certificate, issuer: Issuer::new(parameters, key) })
     }
 
-    /// Reads an authority from its certificate and its private key, both in PEM.
+    /// Reads a CA from its certificate and a text with one or more private keys, both in PEM.
     ///
     /// # Errors
-    /// When one of them is missing, or they do not belong together.
-    pub fn read(certificate: &str, key: &str) -> Result<Self, AuthorityError> {
+    /// When one of them is missing, or no key belongs to the certificate.
+    pub fn read(certificate: &str, keys: &str) -> Result<Self, AuthorityError> {
+        let public_key = ca_key_fingerprint(certificate).ok_or(AuthorityError::NoCertificate)?;
         let certificate = CertificateDer::from_pem_slice(certificate.as_bytes())
             .map_err(|_| AuthorityError::NoCertificate)?;
-        let key = PrivatePkcs8KeyDer::from_pem_slice(key.as_bytes())
-            .map_err(|_| AuthorityError::NoKey)?;
-        let key = KeyPair::from_pkcs8_der_and_sign_algo(&key, &PKCS_ECDSA_P256_SHA256)
-            .map_err(|_| AuthorityError::NoKey)?;
-        if subject(&certificate) != Some(format!("CN={}", name_of_authority(&key))) {
-            return Err(AuthorityError::OtherKey);
-        }
-        Ok(Self { certificate, issuer: Issuer::new(parameters_of_authority(&key), key) })
+        let keys: Vec<KeyPair> = PrivatePkcs8KeyDer::pem_slice_iter(keys.as_bytes())
+            .map_while(Result::ok)
+            .filter_map(|key| {
+                KeyPair::from_pkcs8_der_and_sign_algo(&key, &PKCS_ECDSA_P256_SHA256).ok()
+            })
+            .collect();
+        let error = if keys.is_empty() { AuthorityError::NoKey } else { AuthorityError::OtherKey };
+        let is_own = |key: &KeyPair| Fingerprint::of(&key.subject_public_key_info()) == public_key;
+        let key = keys.into_iter().find(is_own).ok_or(error)?;
+        Ok(Self { certificate, issuer: Issuer::new(ca_parameters(&key), key) })
     }
 
     /// The certificate in PEM, for clients and nodes.
@@ -110,7 +144,7 @@ impl Authority {
         pem("CERTIFICATE", &self.certificate)
     }
 
-    /// The private key in PEM. Only nodes may have it.
+    /// The private key in PEM.
     #[must_use]
     pub fn key_pem(&self) -> String {
         pem("PRIVATE KEY", self.issuer.key().serialized_der())
@@ -122,11 +156,17 @@ impl Authority {
         Fingerprint::of(&self.certificate)
     }
 
-    /// Makes a private key and a certificate for a node that clients reach under these names and
-    /// addresses. The result is a key store in PEM: the key, its certificate, and the authority's.
+    /// The fingerprint of the public key, which cross certificates share.
+    #[must_use]
+    pub fn key_fingerprint(&self) -> Fingerprint {
+        Fingerprint::of(&self.issuer.key().subject_public_key_info())
+    }
+
+    /// Generates a key and a certificate with the identity that all nodes share below level 2 of
+    /// `milena.version`. Returns a keystore in PEM: the key, its certificate, and the CA's.
     ///
     /// # Errors
-    /// When the system gives no random bytes.
+    /// When the system provides no random bytes.
     pub fn certify_node(
         &self,
         hosts: &[String],
@@ -134,50 +174,105 @@ impl Authority {
         lifetime: Duration,
     ) -> Result<String, AuthorityError> {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
-        let mut parameters = CertificateParams::default();
-        parameters.distinguished_name = common_name(NODE_NAME);
-        (parameters.not_before, parameters.not_after) = validity(now, lifetime);
-        parameters.subject_alt_names =
-            hosts.iter().filter_map(|host| alternative_name(host)).collect();
-        parameters.is_ca = IsCa::ExplicitNoCa;
-        parameters.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        parameters.extended_key_usages =
-            vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-        parameters.use_authority_key_identifier_extension = true;
-        let certificate = parameters.signed_by(&key, &self.issuer)?;
-        let key = pem("PRIVATE KEY", key.serialized_der());
-        Ok(key + &pem("CERTIFICATE", certificate.der()) + &self.certificate_pem())
+        let certificate = self.sign(&key, node_parameters(NODE_NAME, hosts), now, lifetime)?;
+        Ok(pem("PRIVATE KEY", key.serialized_der()) + &certificate + &self.certificate_pem())
     }
 
-    /// A code for a message that only this authority can compute.
+    /// Issues the certificate of one node, in PEM, for these host names and addresses.
+    ///
+    /// # Errors
+    /// When the system provides no random bytes.
+    pub fn certify_key(
+        &self,
+        (node_id, key): (i32, &RequestedKey),
+        hosts: &[String],
+        now: SystemTime,
+        lifetime: Duration,
+    ) -> Result<String, AuthorityError> {
+        self.sign(key, node_parameters(&format!("{NODE_NAME}-{node_id}"), hosts), now, lifetime)
+    }
+
+    /// Issues a certificate for the CA that replaces this one, in PEM. With it in the chain,
+    /// clients that trust only this CA accept what the successor signs.
+    ///
+    /// # Errors
+    /// When the system provides no random bytes.
+    pub fn cross_sign(&self, successor: &Self, now: SystemTime) -> Result<String, AuthorityError> {
+        let key = successor.issuer.key();
+        self.sign(key, ca_parameters(key), now, CA_VALIDITY)
+    }
+
+    /// Whether clients accept its cross certificates. The CAs of release 48073fed have a path
+    /// length constraint that forbids them.
+    #[must_use]
+    pub fn allows_cross_signing(&self) -> bool {
+        X509::from_der(&self.certificate).is_ok_and(|certificate| certificate.pathlen().is_none())
+    }
+
+    fn sign(
+        &self,
+        key: &impl PublicKeyData,
+        mut parameters: CertificateParams,
+        now: SystemTime,
+        lifetime: Duration,
+    ) -> Result<String, AuthorityError> {
+        // By default the serial number follows from the key, which is the same after a renewal.
+        let mut serial = [0; 16];
+        let filled = SystemRandom::new().fill(&mut serial);
+        filled.map_err(|_| AuthorityError::Signing("no random bytes".to_owned()))?;
+        parameters.serial_number = Some(SerialNumber::from_slice(&serial));
+        (parameters.not_before, parameters.not_after) = validity(now, lifetime);
+        parameters.use_authority_key_identifier_extension = true;
+        Ok(pem("CERTIFICATE", parameters.signed_by(key, &self.issuer)?.der()))
+    }
+
+    /// A message authentication code that only holders of this CA's key can compute.
     pub(crate) fn authenticate(&self, message: &[u8]) -> hmac::Tag {
         let key = hmac::Key::new(hmac::HMAC_SHA256, self.issuer.key().serialized_der());
         hmac::sign(&key, message)
     }
 }
 
-/// A secret that all nodes with the authority's private key have in common, for one purpose.
+/// The fingerprint of the public key of a certificate in PEM.
+#[must_use]
+pub fn ca_key_fingerprint(certificate: &str) -> Option<Fingerprint> {
+    key_fingerprint(&X509::from_pem(certificate.as_bytes()).ok()?)
+}
+
+/// The fingerprint of a certificate in PEM.
+#[must_use]
+pub fn ca_fingerprint(certificate: &str) -> Option<Fingerprint> {
+    Some(Fingerprint::of(&CertificateDer::from_pem_slice(certificate.as_bytes()).ok()?))
+}
+
+/// Derives a secret for one purpose from a CA's private key.
 #[must_use]
 pub fn common_secret(key_pem: &str, purpose: &str) -> String {
     let key = hmac::Key::new(hmac::HMAC_SHA256, key_pem.trim().as_bytes());
     BASE64.encode(hmac::sign(&key, purpose.as_bytes()))
 }
 
-/// Name and purpose follow from the key, so that an authority is read without taking its
-/// certificate apart.
-fn parameters_of_authority(key: &KeyPair) -> CertificateParams {
+/// The name follows from the key, so that no other cluster's CA has it.
+fn ca_parameters(key: &KeyPair) -> CertificateParams {
+    let hash = digest::digest(&digest::SHA256, key.public_key_raw());
+    let hash: String = hash.as_ref().iter().take(4).map(|byte| format!("{byte:02x}")).collect();
     let mut parameters = CertificateParams::default();
-    parameters.distinguished_name = common_name(&name_of_authority(key));
-    parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    parameters.distinguished_name = common_name(&format!("Milena authority {hash}"));
+    parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     parameters
 }
 
-/// A name that no other cluster's authority has.
-fn name_of_authority(key: &KeyPair) -> String {
-    let hash = digest::digest(&digest::SHA256, key.public_key_raw());
-    let hash: String = hash.as_ref().iter().take(4).map(|byte| format!("{byte:02x}")).collect();
-    format!("Milena authority {hash}")
+fn node_parameters(name: &str, hosts: &[String]) -> CertificateParams {
+    let mut parameters = CertificateParams::default();
+    parameters.distinguished_name = common_name(name);
+    let hosts = hosts.iter().filter(|host| is_certifiable(host));
+    parameters.subject_alt_names = hosts.filter_map(|host| alternative_name(host)).collect();
+    parameters.is_ca = IsCa::ExplicitNoCa;
+    parameters.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+    parameters.extended_key_usages =
+        vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+    parameters
 }
 
 fn common_name(name: &str) -> DistinguishedName {
@@ -186,7 +281,6 @@ fn common_name(name: &str) -> DistinguishedName {
     names
 }
 
-/// The name as certificates have it; none if it is neither an address nor a host name.
 fn alternative_name(host: &str) -> Option<SanType> {
     match host.parse() {
         Ok(address) => Some(SanType::IpAddress(address)),
@@ -194,7 +288,7 @@ fn alternative_name(host: &str) -> Option<SanType> {
     }
 }
 
-/// The first and the last moment of a certificate that is made now.
+/// The first and the last moment of a certificate that is issued now.
 fn validity(now: SystemTime, lifetime: Duration) -> (OffsetDateTime, OffsetDateTime) {
     let seconds = now.duration_since(UNIX_EPOCH).unwrap_or_default();
     let at = |seconds: Duration| {
@@ -202,20 +296,6 @@ fn validity(now: SystemTime, lifetime: Duration) -> (OffsetDateTime, OffsetDateT
         OffsetDateTime::from_unix_timestamp(seconds).unwrap_or(OffsetDateTime::UNIX_EPOCH)
     };
     (at(seconds.saturating_sub(CLOCK_TOLERANCE)), at(seconds.saturating_add(lifetime)))
-}
-
-/// Bytes as a block of PEM (RFC 7468).
-fn pem(label: &str, bytes: &[u8]) -> String {
-    let text = BASE64.encode(bytes);
-    let mut out = format!("-----BEGIN {label}-----\n");
-    let mut rest = text.as_str();
-    while !rest.is_empty() {
-        let (line, behind) = rest.split_at(rest.len().min(64));
-        out.push_str(line);
-        out.push('\n');
-        rest = behind;
-    }
-    out + &format!("-----END {label}-----\n")
 }
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
-//! The text with which a new node joins a cluster that has an authority of its own: where a node of
-//! the cluster listens, which authority it has, and a secret that ends.
+//! The text with which a new node joins a cluster that has its own CA: the address of a node, the
+//! CA's fingerprint, and a secret that expires.
 //!
-//! The secret is a code that only the authority can compute, so no node has to remember the tokens
-//! that it has given out. It is valid at one node.
+//! The cluster stores the hash of each secret. Below level 2 of `milena.version` the secret is
+//! instead a code that the CA's key computes, and is valid at one node.
 
 use std::fmt;
 use std::str::FromStr;
@@ -17,24 +17,27 @@ use subtle::ConstantTimeEq as _;
 use crate::authority::{Authority, Fingerprint};
 use crate::sasl::SaslError;
 
-/// How tokens begin, so that they are told from addresses.
+/// How tokens begin, so that they are not mistaken for addresses.
 const PREFIX: &str = "milena-join-";
 /// The bytes of a checksum, which finds a token that was not copied whole.
 const CHECKSUM_BYTES: usize = 4;
 
+/// The longest lifetime of a token.
+pub const MAX_LIFETIME: Duration = Duration::from_secs(7 * 24 * 3600);
+
 /// The secret part of a token, which a new node sends.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct JoinSecret {
-    /// When it ends, in seconds since 1970.
-    pub ends_at: u64,
-    /// Tells it from others.
+    /// When it expires, in seconds since 1970.
+    pub expires_at: u64,
+    /// Distinguishes it from others.
     pub id: [u8; 8],
     code: [u8; 16],
 }
 
 impl fmt::Debug for JoinSecret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("JoinSecret").field("ends_at", &self.ends_at).finish_non_exhaustive()
+        f.debug_struct("JoinSecret").field("expires_at", &self.expires_at).finish_non_exhaustive()
     }
 }
 
@@ -54,26 +57,43 @@ impl JoinSecret {
     ) -> Result<Self, SaslError> {
         let mut id = [0; 8];
         SystemRandom::new().fill(&mut id).map_err(|_| SaslError::NoEntropy)?;
-        let ends_at = seconds(now).saturating_add(lifetime.as_secs());
-        Ok(Self { ends_at, id, code: code(authority, node, ends_at, id) })
+        let expires_at = seconds(now).saturating_add(lifetime.as_secs());
+        Ok(Self { expires_at, id, code: code(authority, node, expires_at, id) })
     }
 
-    /// Checks a secret that a new node has sent.
+    /// A random secret, which is valid once the cluster has stored its [hash](Self::hash).
     ///
     /// # Errors
-    /// When it is not for this node and authority, or has ended.
+    /// When the system provides no random bytes.
+    pub fn random(now: SystemTime, lifetime: Duration) -> Result<Self, SaslError> {
+        let (mut id, mut code) = ([0; 8], [0; 16]);
+        let random = SystemRandom::new();
+        random.fill(&mut id).and(random.fill(&mut code)).map_err(|_| SaslError::NoEntropy)?;
+        Ok(Self { expires_at: seconds(now).saturating_add(lifetime.as_secs()), id, code })
+    }
+
+    /// The SHA-256 of the secret, in hexadecimal. It identifies the token and is not secret.
+    #[must_use]
+    pub fn hash(&self) -> String {
+        Fingerprint::of(&self.to_bytes()).to_hex()
+    }
+
+    /// Checks a secret of [`Self::new`].
+    ///
+    /// # Errors
+    /// When it is not for this node and CA, or has expired.
     pub fn check(
         &self,
         authority: &Authority,
         node: &str,
         now: SystemTime,
     ) -> Result<(), InvalidSecret> {
-        let expected = code(authority, node, self.ends_at, self.id);
+        let expected = code(authority, node, self.expires_at, self.id);
         if !bool::from(expected.ct_eq(&self.code)) {
             return Err(InvalidSecret::Unknown);
         }
-        if seconds(now) >= self.ends_at {
-            return Err(InvalidSecret::Ended);
+        if seconds(now) >= self.expires_at {
+            return Err(InvalidSecret::Expired);
         }
         Ok(())
     }
@@ -82,7 +102,7 @@ impl JoinSecret {
     #[must_use]
     pub fn to_bytes(&self) -> [u8; SECRET_BYTES] {
         let mut bytes = [0; SECRET_BYTES];
-        let parts = self.ends_at.to_be_bytes().into_iter().chain(self.id).chain(self.code);
+        let parts = self.expires_at.to_be_bytes().into_iter().chain(self.id).chain(self.code);
         bytes.iter_mut().zip(parts).for_each(|(byte, part)| *byte = part);
         bytes
     }
@@ -90,28 +110,28 @@ impl JoinSecret {
     /// The secret in bytes that were sent; none if there are too few or too many.
     #[must_use]
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
-        let (ends_at, rest) = bytes.split_first_chunk::<8>()?;
+        let (expires_at, rest) = bytes.split_first_chunk::<8>()?;
         let (id, rest) = rest.split_first_chunk::<8>()?;
         let code = rest.try_into().ok()?;
-        Some(Self { ends_at: u64::from_be_bytes(*ends_at), id: *id, code })
+        Some(Self { expires_at: u64::from_be_bytes(*expires_at), id: *id, code })
     }
 }
 
 /// Why a secret is not accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InvalidSecret {
-    /// It is of another node or authority, or was changed.
+    /// It is of another node or CA, or was changed.
     Unknown,
-    /// Its time is over.
-    Ended,
+    /// It has expired.
+    Expired,
 }
 
 fn seconds(time: SystemTime) -> u64 {
     time.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs())
 }
 
-fn code(authority: &Authority, node: &str, ends_at: u64, id: [u8; 8]) -> [u8; 16] {
-    let message = [b"join ", node.as_bytes(), &ends_at.to_be_bytes(), &id].concat();
+fn code(authority: &Authority, node: &str, expires_at: u64, id: [u8; 8]) -> [u8; 16] {
+    let message = [b"join ", node.as_bytes(), &expires_at.to_be_bytes(), &id].concat();
     let tag = authority.authenticate(&message);
     let mut code = [0; 16];
     code.iter_mut().zip(tag.as_ref()).for_each(|(byte, part)| *byte = *part);
@@ -123,7 +143,7 @@ fn code(authority: &Authority, node: &str, ends_at: u64, id: [u8; 8]) -> [u8; 16
 pub struct JoinToken {
     /// `HOST:PORT` of the node at which it is valid.
     pub address: String,
-    /// The certificate of the cluster's authority.
+    /// The fingerprint of the certificate or the key of the cluster's CA.
     pub authority: Fingerprint,
     /// What the new node has to send.
     pub secret: JoinSecret,
@@ -222,8 +242,8 @@ mod tests {
         assert_eq!(secret.check(&ours, "node", now), Ok(()));
         assert_eq!(secret.check(&ours, "other", now), Err(InvalidSecret::Unknown));
         assert_eq!(secret.check(&foreign, "node", now), Err(InvalidSecret::Unknown));
-        assert_eq!(secret.check(&ours, "node", now + HOUR), Err(InvalidSecret::Ended));
-        let longer = JoinSecret { ends_at: secret.ends_at + 1, ..secret };
+        assert_eq!(secret.check(&ours, "node", now + HOUR), Err(InvalidSecret::Expired));
+        let longer = JoinSecret { expires_at: secret.expires_at + 1, ..secret };
         assert_eq!(longer.check(&ours, "node", now), Err(InvalidSecret::Unknown));
         assert_eq!(JoinSecret::from_bytes(&[0; SECRET_BYTES + 1]), None);
     }

@@ -15,6 +15,7 @@ pub mod http;
 pub mod jaas;
 mod java_regex;
 pub mod join_token;
+pub mod node_certificate;
 pub mod properties;
 pub mod redact;
 pub mod sasl;

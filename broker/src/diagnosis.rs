@@ -167,6 +167,8 @@ pub struct ClusterHealthCheck {
     restless_groups: AffectedItems,
     held_letters: AffectedItems,
     certificates: AffectedItems,
+    /// All nodes report the same ones.
+    ca_warnings: std::collections::BTreeSet<String>,
     troubled_nodes: AffectedItems,
     hanging_nodes: AffectedItems,
     losses: replica_losses::ClusterLosses,
@@ -251,6 +253,7 @@ impl ClusterHealthCheck {
             self.slow_followers.insert((NodeId(*follower), node), *slow);
         }
         self.clocks.extend(noticed.clock_ahead_ms.map(|ahead| (node, ahead)));
+        self.ca_warnings.extend(noticed.ca_warnings.iter().cloned());
         for (file, validity) in &noticed.certificates {
             self.certificates.add(Some(format!("{file} of node {node}, valid {validity}")));
         }
@@ -386,6 +389,11 @@ impl ClusterHealthCheck {
                 "they get records more slowly than producers write them: look at the network \
                  between the two, then at the follower's disk and processor. Writes with acks=all \
                  wait for it until it has been behind for replica.lag.time.max.ms",
+            ),
+            Finding::of(
+                "warnings about the CA",
+                self.ca_warnings.into_iter().collect(),
+                "`milena cluster ca status` shows the CAs and the certificate of each node",
             ),
             self.certificates.finding(
                 "certificates that others refuse or soon will",

@@ -8,6 +8,7 @@
 pub mod authority;
 pub mod background;
 pub mod broker;
+pub mod ca;
 pub mod config;
 pub mod debug;
 pub mod diagnosis;

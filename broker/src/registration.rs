@@ -192,7 +192,7 @@ impl BrokerLifecycle {
 
     /// Writes the notice that keeps the node out of the cluster. Once an operator deletes it, the
     /// node registers as a new broker.
-    fn write_removal_notice(&self) -> EndOfLife {
+    pub(crate) fn write_removal_notice(&self) -> EndOfLife {
         let written = RemovalNotice::write(&self.metadata_directory, self.registration.id);
         let notice = match written {
             Ok(notice) => notice,

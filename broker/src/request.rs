@@ -39,6 +39,9 @@ pub struct ConnectionPeer {
     pub session: Option<Arc<Session>>,
     /// The APIs that the listener serves.
     pub scope: ListenerScope,
+    /// The node of a secure cluster that the client's certificate names. For a forwarded request it
+    /// is the forwarding node.
+    pub node: Option<NodeId>,
     /// Whether another node forwards the client's requests.
     pub is_forwarded: bool,
     /// The broker that sends its heartbeats over this connection.
@@ -103,6 +106,7 @@ impl ConnectionPeer {
             requester,
             session: None,
             scope,
+            node: None,
             is_forwarded: false,
             heartbeats_for: OnceLock::new(),
             share_sessions: OnceLock::new(),
@@ -110,6 +114,13 @@ impl ConnectionPeer {
             muted: Arc::default(),
             refused_batches: RefusedBatches::default(),
         }
+    }
+
+    /// Whether the client may send requests in the name of this node: a node's certificate is
+    /// valid only for that node.
+    #[must_use]
+    pub fn may_act_as(&self, node: NodeId) -> bool {
+        self.node.is_none_or(|own| own == node)
     }
 
     /// The client's library; its name and version are `unknown` if it has not named it, as in
@@ -211,6 +222,7 @@ impl IncomingRequest {
         matches!(
             self.key,
             ApiKey::AlterUserScramCredentials
+                | ApiKey::Envelope
                 | ApiKey::UnregisterBroker
                 | ApiKey::UnregisterController
                 | ApiKey::RemoveRaftVoter

@@ -75,6 +75,11 @@ impl From<SettingsError> for CliError {
 }
 
 impl Connect {
+    /// Options that name only this file of client properties.
+    pub fn with_file(file: PathBuf) -> Self {
+        Self { bootstrap: None, timeout: None, command_config: Some(file), profile: None }
+    }
+
     /// Whether an option names the cluster.
     pub fn is_named(&self) -> bool {
         self.bootstrap.is_some() || self.command_config.is_some() || self.profile.is_some()
@@ -92,7 +97,12 @@ impl Connect {
     /// is active.
     pub async fn client(&self) -> Result<Client, CliError> {
         let settings = self.settings()?;
-        let transport = Transport { security: settings.security()?, ..Transport::default() };
+        let mut security = settings.security()?;
+        // Only a node's `local.properties` has this key, and the node replaces the files in it.
+        if settings.properties.contains_key("clients.bootstrap.servers") {
+            security = security.following_files();
+        }
+        let transport = Transport { security, ..Transport::default() };
         if let Some(file) = &settings.file {
             // A second connection of the command has the same one.
             let _ = USED_FILE.set(file.clone());

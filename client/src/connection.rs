@@ -95,6 +95,7 @@ pub struct Connection {
     features: Vec<Feature>,
     /// When the login is about to end.
     renew_at: Option<Instant>,
+    certificate: Option<Vec<u8>>,
     /// The broker that the peer has confirmed to be.
     pub(crate) verified_broker: OnceLock<NodeId>,
     pub(crate) interceptor: Option<SharedInterceptor>,
@@ -131,7 +132,7 @@ impl Connection {
         stream.set_nodelay(true).map_err(|error| unreachable(error.to_string()))?;
         size_receive_buffer(&stream, transport.receive_buffer_bytes);
         let secured = transport.security.encrypt(address, stream);
-        let (read, write) = match timeout(options.connect_timeout, secured).await {
+        let (read, write, certificate) = match timeout(options.connect_timeout, secured).await {
             Ok(secured) => secured.map_err(unreachable)?,
             Err(_) => return Err(unreachable("no TLS handshake in time".to_owned())),
         };
@@ -143,6 +144,7 @@ impl Connection {
             versions: BTreeMap::new(),
             features: Vec::new(),
             renew_at: None,
+            certificate,
             verified_broker: OnceLock::new(),
             interceptor: None,
         };
@@ -184,6 +186,12 @@ impl Connection {
         }
         let lifetime_ms = u64::try_from(lifetime_ms).ok().filter(|lifetime| *lifetime > 0);
         Ok(lifetime_ms.map(Duration::from_millis))
+    }
+
+    /// The server's certificate in DER; `None` without TLS.
+    #[must_use]
+    pub fn server_certificate(&self) -> Option<&[u8]> {
+        self.certificate.as_deref()
     }
 
     /// The address that was dialled.

@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use milena_auth::redact;
 use milena_auth::tls::{
-    CertificateStore, HostCheck, Identity, KeyStoreFile, LiveIdentity, LiveTruststore,
-    StorePasswords, TlsError, TlsVersions, TruststoreFiles, live_client_config,
+    AllowedChanges, CertificateStore, HostCheck, Identity, KeyStoreFile, LiveIdentity,
+    LiveTruststore, StorePasswords, TlsError, TlsVersions, TruststoreFiles, live_client_config,
 };
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::ClientConfig;
@@ -27,6 +27,7 @@ pub struct Security {
     identity: Option<Arc<LiveIdentity>>,
     truststore: Option<Arc<LiveTruststore>>,
     login: Option<Arc<Login>>,
+    follows_files: bool,
 }
 
 impl fmt::Debug for Security {
@@ -102,16 +103,36 @@ impl Security {
         self.truststore.as_ref()
     }
 
-    /// Encrypts a new connection to `HOST:PORT`, if that is wanted.
+    /// Rereads the keystore and the truststore before each connection, for files that are replaced
+    /// while the client runs. A file that cannot be used leaves its previous content in use.
+    #[must_use]
+    pub fn following_files(self) -> Self {
+        Self { follows_files: true, ..self }
+    }
+
+    fn reload_files(&self) {
+        if let Some(truststore) = &self.truststore {
+            let _ = truststore.reload();
+        }
+        if let Some(identity) = &self.identity {
+            let _ = identity.reload(AllowedChanges { subject: true, alternative_names: true });
+        }
+    }
+
+    /// Encrypts a new connection to `HOST:PORT`, if that is wanted. Also returns the server's
+    /// certificate.
     pub(crate) async fn encrypt(
         &self,
         address: &str,
         stream: TcpStream,
-    ) -> Result<(ReadHalf, WriteHalf), String> {
+    ) -> Result<(ReadHalf, WriteHalf, Option<Vec<u8>>), String> {
         let (read, write) = stream.into_split();
         let Some(config) = &self.tls else {
-            return Ok((ReadHalf::Plain(read), WriteHalf::Plain(write)));
+            return Ok((ReadHalf::Plain(read), WriteHalf::Plain(write), None));
         };
+        if self.follows_files {
+            self.reload_files();
+        }
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
         let host = host.trim_start_matches('[').trim_end_matches(']');
         let name = ServerName::try_from(host.to_owned())
@@ -126,8 +147,10 @@ impl Security {
             }
             _ => format!("the TLS handshake failed: {error}"),
         })?;
+        let chain = stream.get_ref().1.peer_certificates();
+        let certificate = chain.and_then(|chain| chain.first()).map(|leaf| leaf.to_vec());
         let (read, write) = tokio::io::split(stream);
-        Ok((ReadHalf::Tls(read), WriteHalf::Tls(write)))
+        Ok((ReadHalf::Tls(read), WriteHalf::Tls(write), certificate))
     }
 
     /// The login that the broker expects, if there is one.

@@ -37,4 +37,5 @@ pub mod share;
 pub mod sorted_map;
 pub mod time;
 pub mod transaction;
+pub mod trust;
 pub mod wire;

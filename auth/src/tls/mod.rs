@@ -41,7 +41,7 @@ pub use handshake::try_handshake;
 pub use live_identity::{KeyStoreFile, LiveIdentity};
 pub use live_truststore::{LiveTruststore, TruststoreFiles};
 pub use no_trust::no_trust_client_config;
-pub use pinned::{pinned_client_config, pinned_server_config};
+pub use pinned::{PinnedCa, pinned_client_config, pinned_server_config, without_resumption};
 pub use principal_rules::{PrincipalRules, RuleError};
 pub use renewal::{AllowedChanges, RenewalError, check_renewal};
 pub use server::{ClientAuth, ServerTls, TlsVersions, live_server_config, server_config};

@@ -1,4 +1,4 @@
-//! Why the files of an authority cannot be used.
+//! Why the files of a secure node cannot be used.
 
 use std::fmt;
 use std::path::{Path, PathBuf};

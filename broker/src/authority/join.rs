@@ -1,181 +1,210 @@
-//! The side of a new node that has a join token: it gets the authority of the cluster, and makes
-//! its own certificate with it. Its private key never leaves it.
+//! A new node exchanges its join token for a certificate. Its private key never leaves it.
 
-use std::fmt;
-use std::io::{self, Read, Write};
-use std::net::{TcpStream, ToSocketAddrs as _};
+use std::io;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use milena_auth::authority::Authority;
 use milena_auth::join_token::JoinToken;
-use milena_auth::rustls::pki_types::ServerName;
-use milena_auth::rustls::{CertificateError, ClientConnection, Error as TlsError, StreamOwned};
-use milena_auth::tls::pinned_client_config;
+use milena_auth::rustls::{CertificateError, Error as TlsError};
+use milena_auth::tls::{PinnedCa, pinned_client_config};
 
-use super::enrolment::{GRANTED, PROTOCOL};
+use super::ca_connection::CaConnection;
 use super::error::AuthorityFileError;
+use super::identity_files::IdentityFiles;
 use super::meta_properties::{self, CLUSTER_ID};
+use super::protocol::{CA_PROTOCOL, CaRequest, CaResponse, CertificateRequest, MAX_HOSTS};
+use super::shared_join::{GRANTED, SHARED_JOIN_PROTOCOL};
 use super::store;
 use crate::config::SecureFiles;
+use crate::system::local_hosts::local_hosts;
 
-/// How long connecting and each answer may take.
+/// How long connecting, and one exchange, may take.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// The longest answer.
-const MAX_ANSWER_BYTES: u32 = 64 << 10;
+/// How long the node retries: longer than an election, or the session of a node that it replaces.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Why a node with a token did not get the authority.
-#[derive(Debug)]
+/// Why a node with a token did not get a certificate.
+#[derive(Debug, thiserror::Error)]
 pub enum TokenJoinError {
     /// The node already belongs to a cluster.
+    #[error(
+        "cannot join: {} has the data of a cluster already; set log.dirs to an empty directory",
+        .0.directory().display()
+    )]
     HasCluster(SecureFiles),
     /// The node belongs to another cluster than the token.
+    #[error(
+        "cannot join: {} belongs to another cluster than the token; set log.dirs to an empty \
+         directory, or leave --join out to continue with that cluster",
+        .0.directory().display()
+    )]
     OtherCluster(SecureFiles),
     /// The node in the token cannot be reached.
+    #[error(
+        "cannot join: no response from {server} ({error}); check that the node runs and that no \
+         firewall blocks this port, or name another address of it with `milena cluster token \
+         --address HOST:PORT`"
+    )]
     Unreachable {
         /// Its address.
         server: String,
         /// The system's error.
         error: io::Error,
     },
-    /// The node at the address has another authority than the token.
+    /// The node at the address has another CA than the token.
+    #[error(
+        "cannot join: the node at {0} does not have the CA that the token names: another cluster \
+         runs there now, or something intercepts the connection; create a new token on that node \
+         with `milena cluster token`"
+    )]
     ForeignServer(String),
     /// By this machine's clock the server's certificate is not valid.
+    #[error(
+        "cannot join: by the clock of this machine the certificate of {0} is not valid; correct \
+         the clocks of both machines (`timedatectl` shows them)"
+    )]
     Clock(String),
-    /// The node refuses the token, for this reason.
-    Refused {
-        /// Its address.
+    /// The cluster rejects the token.
+    #[error("cannot join: {server} rejects this node: {reason}")]
+    Rejected {
+        /// The address in the token.
         server: String,
         /// Why, and what to do.
-        why: String,
+        reason: String,
     },
-    /// A file cannot be written.
-    File(AuthorityFileError),
+    /// A file cannot be used.
+    #[error("cannot join: {0}")]
+    File(#[from] AuthorityFileError),
 }
 
-impl fmt::Display for TokenJoinError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("cannot join: ")?;
-        match self {
-            Self::HasCluster(files) => write!(
-                f,
-                "{} has the data of a cluster already; set log.dirs to an empty directory",
-                files.directory().display()
-            ),
-            Self::OtherCluster(files) => write!(
-                f,
-                "{} belongs to another cluster than the token; set log.dirs to an empty directory, \
-                 or leave --join out to go on with that cluster",
-                files.directory().display()
-            ),
-            Self::Unreachable { server, error } => write!(
-                f,
-                "no answer from {server}, the address in the token ({error}); look whether the \
-                 node runs and a firewall lets this port through, or name another address of it \
-                 with `milena cluster token --address HOST:PORT`"
-            ),
-            Self::ForeignServer(server) => write!(
-                f,
-                "the node at {server} does not have the authority that the token names: another \
-                 cluster runs there now, or something stands between; make a new token on that \
-                 node with `milena cluster token`"
-            ),
-            Self::Clock(server) => write!(
-                f,
-                "by the clock of this machine the certificate of {server} is not valid; set the \
-                 clocks of both machines right (`timedatectl` shows them)"
-            ),
-            Self::Refused { server, why } => write!(f, "{server} refuses: {why}"),
-            Self::File(error) => error.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for TokenJoinError {}
-
-/// Gets the authority of the cluster, and makes this node's certificate. A node that has done so
-/// before goes on with what it has.
+/// Gets this node's certificate and the cluster's CAs. A node that has them keeps them, unless the
+/// cluster has revoked its certificate. `node_id` is the configured `node.id`.
 ///
 /// # Errors
-/// [`TokenJoinError`]. Nothing is kept then, and the token can be used again.
-pub fn join_by_token(files: &SecureFiles, token: &JoinToken) -> Result<(), TokenJoinError> {
-    if files.exist() {
-        let authority = store::read(files).map_err(TokenJoinError::File)?;
-        let is_same = authority.fingerprint() == token.authority;
+/// [`TokenJoinError`]. If the token was used up before the error, only this directory can retry it.
+pub fn join_by_token(
+    files: &SecureFiles,
+    token: &JoinToken,
+    node_id: Option<i32>,
+) -> Result<(), TokenJoinError> {
+    if files.exist() && !files.revocation_notice().exists() {
+        let is_same = match IdentityFiles(files).ca_state()? {
+            Some(ca) => ca.fingerprints.contains(&token.authority.to_hex()),
+            None => {
+                let ca = store::read(files)?;
+                [ca.fingerprint(), ca.key_fingerprint()].contains(&token.authority)
+            }
+        };
         return if is_same { Ok(()) } else { Err(TokenJoinError::OtherCluster(files.clone())) };
     }
-    let own_cluster = meta_properties::value(files, CLUSTER_ID).ok();
-    if own_cluster.is_some() && !files.await_another_authority() {
+    let cluster_id = meta_properties::value(files, CLUSTER_ID).ok();
+    if cluster_id.is_some() && !files.authority_certificate().exists() {
         return Err(TokenJoinError::HasCluster(files.clone()));
     }
-    let server = || token.address.clone();
-    let mut stream = connect(token)?;
-    let answer =
-        ask(&mut stream, &token.secret.to_bytes()).map_err(|error| told(server(), error))?;
-    let text = match answer.split_first() {
-        Some((&GRANTED, text)) => String::from_utf8_lossy(text),
-        Some((_, why)) => {
-            let why = String::from_utf8_lossy(why).into_owned();
-            return Err(TokenJoinError::Refused { server: server(), why });
-        }
-        None => return Err(TokenJoinError::ForeignServer(server())),
-    };
-    if own_cluster.is_some_and(|own| meta_properties::value_in(&text, CLUSTER_ID) != Some(&own)) {
-        return Err(TokenJoinError::OtherCluster(files.clone()));
+    let stored_id = || meta_properties::value(files, "node.id").ok()?.parse().ok();
+    let joiner = Joiner { files, token, cluster_id, node_id: node_id.or_else(stored_id) };
+    let connection = joiner.connect(&token.address)?;
+    match connection.protocol() {
+        Some(CA_PROTOCOL) => joiner.request_certificate(connection),
+        Some(SHARED_JOIN_PROTOCOL) => joiner.request_shared_ca(connection),
+        _ => Err(TokenJoinError::ForeignServer(token.address.clone())),
     }
-    let authority = Authority::read(&text, &text);
-    let authority = authority.map_err(|_| TokenJoinError::ForeignServer(server()))?;
-    store::install(files, &authority).map_err(TokenJoinError::File)?;
-    // Without this the token stays valid until it ends.
-    let _ = send(&mut stream, &[GRANTED]);
-    stream.conn.send_close_notify();
-    let _ = stream.flush();
-    Ok(())
 }
 
-type TlsStream = StreamOwned<ClientConnection, TcpStream>;
+struct Joiner<'a> {
+    files: &'a SecureFiles,
+    token: &'a JoinToken,
+    cluster_id: Option<String>,
+    node_id: Option<i32>,
+}
 
-fn connect(token: &JoinToken) -> Result<TlsStream, TokenJoinError> {
-    let unreachable = |error| TokenJoinError::Unreachable { server: token.address.clone(), error };
-    let mut last = io::Error::from(io::ErrorKind::AddrNotAvailable);
-    for address in token.address.to_socket_addrs().map_err(unreachable)? {
-        match TcpStream::connect_timeout(&address, TIMEOUT) {
-            Ok(stream) => return encrypted(token, stream).map_err(unreachable),
-            Err(error) => last = error,
+impl Joiner<'_> {
+    fn connect(&self, address: &str) -> Result<CaConnection, TokenJoinError> {
+        let tls = pinned_client_config(PinnedCa::Fingerprint(self.token.authority), None);
+        let opened = tls.map_err(io::Error::other).and_then(|mut tls| {
+            tls.alpn_protocols = vec![CA_PROTOCOL.to_vec(), SHARED_JOIN_PROTOCOL.to_vec()];
+            CaConnection::open(address, Arc::new(tls), TIMEOUT)
+        });
+        opened.map_err(|error| explain(address, error))
+    }
+
+    fn rejected(&self, reason: String) -> TokenJoinError {
+        TokenJoinError::Rejected { server: self.token.address.clone(), reason }
+    }
+
+    fn request_certificate(&self, first: CaConnection) -> Result<(), TokenJoinError> {
+        let files = IdentityFiles(self.files);
+        let key = files.next_key()?;
+        let hosts = local_hosts().into_iter().take(MAX_HOSTS).collect();
+        let request = CaRequest::Join {
+            secret: self.token.secret.to_bytes().to_vec(),
+            node_id: self.node_id,
+            cluster_id: self.cluster_id.clone(),
+            certificate: CertificateRequest {
+                csr: key.signing_request().unwrap_or_default(),
+                hosts,
+            },
+        };
+        let deadline = Instant::now() + RETRY_TIMEOUT;
+        let mut first = Some(first);
+        let mut call = |address: &str| {
+            let mut connection = first.take().map_or_else(|| self.connect(address), Ok)?;
+            connection.call(&request).map_err(|error| explain(address, error))
+        };
+        loop {
+            let response = match call(&self.token.address) {
+                Ok(CaResponse::Redirect(controller)) => call(&controller),
+                response => response,
+            };
+            let error = match response {
+                Ok(CaResponse::Certificate { chain, ca, token_secret: Some(secret) }) => {
+                    files.store_token_secret(&secret)?;
+                    files.install(&key, &chain)?;
+                    // The CA state marks the node as secure, so it comes after the others.
+                    files.adopt(&ca)?;
+                    files.set_revoked(false)?;
+                    return Ok(files.forget_next_key(&key)?);
+                }
+                Ok(CaResponse::Rejected(reason)) => return Err(self.rejected(reason)),
+                Ok(CaResponse::Retry(reason)) => self.rejected(reason),
+                Ok(_) => self.rejected("no controller is active".to_owned()),
+                Err(error) => error,
+            };
+            if Instant::now() >= deadline {
+                return Err(error);
+            }
+            std::thread::sleep(RETRY_INTERVAL);
         }
     }
-    Err(unreachable(last))
-}
 
-fn encrypted(token: &JoinToken, stream: TcpStream) -> io::Result<TlsStream> {
-    stream.set_read_timeout(Some(TIMEOUT))?;
-    stream.set_write_timeout(Some(TIMEOUT))?;
-    let mut config = pinned_client_config(token.authority).map_err(io::Error::other)?;
-    config.alpn_protocols = vec![PROTOCOL.to_vec()];
-    // The fingerprint tells who the server is, so its address is not compared.
-    let name = ServerName::IpAddress(stream.peer_addr()?.ip().into());
-    let connection = ClientConnection::new(Arc::new(config), name).map_err(io::Error::other)?;
-    Ok(StreamOwned::new(connection, stream))
-}
-
-fn send(stream: &mut TlsStream, message: &[u8]) -> io::Result<()> {
-    let length = u32::try_from(message.len()).map_err(io::Error::other)?;
-    stream.write_all(&[&length.to_be_bytes(), message].concat())?;
-    stream.flush()
-}
-
-fn ask(stream: &mut TlsStream, message: &[u8]) -> io::Result<Vec<u8>> {
-    send(stream, message)?;
-    let mut length = [0; 4];
-    stream.read_exact(&mut length)?;
-    let length = u32::from_be_bytes(length).min(MAX_ANSWER_BYTES);
-    let mut answer = Vec::new();
-    stream.take(u64::from(length)).read_to_end(&mut answer)?;
-    Ok(answer)
+    /// Below level 2 of `milena.version` every node needs the CA's key, to be able to roll back.
+    fn request_shared_ca(&self, mut connection: CaConnection) -> Result<(), TokenJoinError> {
+        let address = &self.token.address;
+        let foreign = || TokenJoinError::ForeignServer(address.clone());
+        let sent = connection.send(&self.token.secret.to_bytes());
+        let response = sent.and_then(|()| connection.receive());
+        let response = response.map_err(|error| explain(address, error))?;
+        let (status, text) = response.split_first().ok_or_else(foreign)?;
+        let text = String::from_utf8_lossy(text);
+        if *status != GRANTED {
+            return Err(self.rejected(text.into_owned()));
+        }
+        let theirs = meta_properties::value_in(&text, CLUSTER_ID);
+        if self.cluster_id.as_deref().is_some_and(|ours| theirs != Some(ours)) {
+            return Err(TokenJoinError::OtherCluster(self.files.clone()));
+        }
+        store::install(self.files, &Authority::read(&text, &text).map_err(|_| foreign())?)?;
+        // Release 48073fed uses the token up only after this confirmation.
+        let _ = connection.send(&[GRANTED]);
+        Ok(())
+    }
 }
 
 /// The error of an exchange, in terms of what the user can do.
-fn told(server: String, error: io::Error) -> TokenJoinError {
+fn explain(server: &str, error: io::Error) -> TokenJoinError {
+    let server = server.to_owned();
     let tls = error.get_ref().and_then(|inner| inner.downcast_ref::<TlsError>());
     match tls {
         Some(TlsError::InvalidCertificate(

@@ -1,19 +1,23 @@
-//! A cluster that makes its own certificates: `milena serve --secure` makes its authority, `milena
-//! cluster token` invites another node, and `milena serve --join TOKEN` gets the authority from a
-//! node of the cluster.
-//!
-//! Every node has the authority's key. So each one renews its own certificate and invites others,
-//! and the cluster survives the loss of any node (`docs/decisions/0008`).
+//! The files and the client side of a cluster that issues its own certificates: `milena serve
+//! --secure` creates its CA, `milena cluster token` invites another node, and `milena serve --join
+//! TOKEN` gets that node's certificate (`docs/decisions/0012`). The server side is in `ca`.
 
-mod enrolment;
+mod ca_connection;
 mod error;
+mod identity_files;
 mod join;
 mod meta_properties;
+pub mod protocol;
+mod shared_join;
 mod store;
 mod token;
 
-pub use enrolment::{Enrolment, EnrolmentClaim, PROTOCOL};
+pub use ca_connection::CaConnection;
 pub use error::AuthorityFileError;
+pub use identity_files::IdentityFiles;
 pub use join::{TokenJoinError, join_by_token};
-pub use store::{NewAdministrator, create, read, renew_node_certificate, write_client_files};
-pub use token::{TokenError, issue_token};
+pub use shared_join::{SHARED_JOIN_PROTOCOL, redeem_shared_token, shared_join_response};
+pub use store::{
+    NewAdministrator, certificate_hosts, create, read, renew_shared_certificate, write_client_files,
+};
+pub use token::{IssuedToken, TokenError, issue_token};

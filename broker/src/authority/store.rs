@@ -1,4 +1,5 @@
-//! Makes and reads the files of a node whose cluster makes its own certificates.
+//! The files with which a secure node starts: the CA, a certificate with the shared identity, and
+//! the client properties of the administrator and of local commands.
 
 use std::fmt;
 use std::fs;
@@ -12,6 +13,7 @@ use milena_client::admin::generated_password;
 use milena_cluster::configs::broker_keys;
 
 use super::error::AuthorityFileError;
+use super::protocol::MAX_HOSTS;
 use crate::config::{ADMINISTRATOR, ClientCa, Config, HostPort, Secret, SecureFiles};
 use crate::system::local_hosts::local_hosts;
 use crate::system::private_file;
@@ -19,8 +21,8 @@ use crate::system::private_file;
 /// How long the first certificate of a node is valid, which the node renews when it starts.
 const FIRST_LIFETIME: Duration = Duration::from_secs(24 * 3600);
 
-/// Makes an authority, a certificate for this node, and the password of an administrator whom the
-/// node adds as soon as it has metadata. The authority's key comes last: until it is there, the
+/// Creates a CA, a certificate for this node, and the password of an administrator whom the
+/// node adds as soon as it has metadata. The CA's key comes last: until it is there, the
 /// node counts as not secure, and all of this can be repeated.
 ///
 /// # Errors
@@ -33,7 +35,7 @@ pub fn create(files: &SecureFiles) -> Result<(), AuthorityFileError> {
     install(files, &authority)
 }
 
-/// Writes the files of an authority, the key last.
+/// Writes the files of a CA, the key last.
 pub(super) fn install(
     files: &SecureFiles,
     authority: &Authority,
@@ -43,7 +45,7 @@ pub(super) fn install(
     write(files.authority_key(), &authority.key_pem())
 }
 
-/// Reads the authority of this node's cluster.
+/// Reads the CA of this node's cluster, below level 2 of `milena.version`.
 ///
 /// # Errors
 /// When a file cannot be read, or is not as it was written.
@@ -53,22 +55,31 @@ pub fn read(files: &SecureFiles) -> Result<Authority, AuthorityFileError> {
     Authority::read(&certificate, &text(key.clone())?).map_err(AuthorityFileError::at(&key))
 }
 
-/// Gives this node a new key and certificate, which names all addresses at which clients reach it.
+/// The names under which clients reach this node, the configured ones first.
+#[must_use]
+pub fn certificate_hosts(config: &Config) -> Vec<String> {
+    let advertised = config.advertised_listeners.values().map(|endpoint| endpoint.host.clone());
+    let listeners = config.listeners.iter().map(|listener| listener.host.clone());
+    let mut hosts = Vec::new();
+    for host in advertised.chain(listeners).chain(local_hosts()) {
+        if hosts.len() < MAX_HOSTS && !hosts.contains(&host) {
+            hosts.push(host);
+        }
+    }
+    hosts
+}
+
+/// Gives this node a new key and a certificate with the identity that all nodes share below level 2
+/// of `milena.version`.
 ///
 /// # Errors
 /// When a file cannot be read or written. The old certificate then remains.
-pub fn renew_node_certificate(
+pub fn renew_shared_certificate(
     config: &Config,
     files: &SecureFiles,
 ) -> Result<(), AuthorityFileError> {
-    let listeners = config.listeners.iter().map(|listener| listener.host.clone());
-    let advertised = config.advertised_listeners.values().map(|endpoint| endpoint.host.clone());
-    let mut hosts: Vec<String> =
-        local_hosts().into_iter().chain(listeners).chain(advertised).collect();
-    hosts.sort_unstable();
-    hosts.dedup();
     let lifetime = config.get(broker_keys::MILENA_CERTIFICATE_LIFETIME_MS);
-    certify_node(files, &read(files)?, &hosts, lifetime)
+    certify_node(files, &read(files)?, &certificate_hosts(config), lifetime)
 }
 
 fn certify_node(

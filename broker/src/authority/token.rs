@@ -1,50 +1,51 @@
-//! Makes the tokens with which other nodes join.
+//! Creates the tokens with which other nodes join.
 
-use std::fmt;
 use std::fs;
 use std::time::{Duration, SystemTime};
 
-use milena_auth::join_token::{JoinSecret, JoinToken};
+use milena_auth::authority::ca_key_fingerprint;
+use milena_auth::join_token::{JoinSecret, JoinToken, MAX_LIFETIME};
 
 use super::error::AuthorityFileError;
+use super::identity_files::IdentityFiles;
 use super::meta_properties::{self, DIRECTORY_ID};
 use super::store;
 use crate::config::{HostPort, SecureFiles, parse_properties};
 
 /// Why there is no token.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum TokenError {
     /// The node is not secure, or has never run.
+    #[error(
+        "no node with its own CA has run in {}; run this command on the machine of a node that \
+         was started with `milena serve --secure`, as the same user, and name its data directory \
+         with --log-dir",
+        .0.directory().display()
+    )]
     NotSecure(SecureFiles),
+    /// The lifetime exceeds [`MAX_LIFETIME`].
+    #[error(
+        "a join token may be valid for at most 7 days, because anyone who has it can become a \
+         node; create it shortly before the machine joins"
+    )]
+    TooLong,
     /// A file cannot be used.
-    File(AuthorityFileError),
+    #[error(transparent)]
+    File(#[from] AuthorityFileError),
 }
 
-impl fmt::Display for TokenError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NotSecure(files) => write!(
-                f,
-                "no node with an authority of its own has run in {}; run this command on the \
-                 machine of a node that was started with `milena serve --secure`, as the same \
-                 user, and name its data directory with --log-dir",
-                files.directory().display()
-            ),
-            Self::File(error) => error.fmt(f),
-        }
-    }
+/// A new join token.
+#[derive(Debug)]
+pub struct IssuedToken {
+    /// The token.
+    pub token: JoinToken,
+    /// Whether it is valid only once the cluster has stored its hash. That is so from level 2 of
+    /// `milena.version`.
+    pub needs_registration: bool,
 }
 
-impl std::error::Error for TokenError {}
-
-impl From<AuthorityFileError> for TokenError {
-    fn from(error: AuthorityFileError) -> Self {
-        Self::File(error)
-    }
-}
-
-/// Makes a token for another node. It is valid at the node whose files these are, at the address
-/// that the node has noted, or at another one that leads there.
+/// Creates a token that leads to the node whose files these are: at the address that the node has
+/// recorded, or at `address`.
 ///
 /// # Errors
 /// [`TokenError`].
@@ -52,27 +53,41 @@ pub fn issue_token(
     files: &SecureFiles,
     address: Option<HostPort>,
     lifetime: Duration,
-) -> Result<JoinToken, TokenError> {
+) -> Result<IssuedToken, TokenError> {
+    if lifetime > MAX_LIFETIME {
+        return Err(TokenError::TooLong);
+    }
     if !files.local_client().exists() {
         return Err(TokenError::NotSecure(files.clone()));
     }
-    let authority = store::read(files)?;
     let address = match address {
         Some(address) => address.to_string(),
-        None => noted_address(files)?,
+        None => recorded_address(files)?,
     };
-    let secret = JoinSecret::new(
-        &authority,
-        &meta_properties::value(files, DIRECTORY_ID)?,
-        SystemTime::now(),
-        lifetime,
-    )
-    .map_err(AuthorityFileError::at(&files.authority_key()))?;
-    Ok(JoinToken { address, authority: authority.fingerprint(), secret })
+    let now = SystemTime::now();
+    let state = IdentityFiles(files).ca_state()?;
+    let (authority, secret) = match &state {
+        // During a rotation the chains of all nodes lead to the older CA.
+        Some(state) => {
+            let pin = ca_key_fingerprint(&state.oldest().certificate).ok_or("it is malformed");
+            (
+                pin.map_err(AuthorityFileError::at(&files.ca_state()))?,
+                JoinSecret::random(now, lifetime),
+            )
+        }
+        None => {
+            let ca = store::read(files)?;
+            let directory_id = meta_properties::value(files, DIRECTORY_ID)?;
+            (ca.fingerprint(), JoinSecret::new(&ca, &directory_id, now, lifetime))
+        }
+    };
+    let secret = secret.map_err(AuthorityFileError::at(files.directory()))?;
+    let token = JoinToken { address, authority, secret };
+    Ok(IssuedToken { token, needs_registration: state.is_some() })
 }
 
 /// Where other nodes reach the node.
-fn noted_address(files: &SecureFiles) -> Result<String, AuthorityFileError> {
+fn recorded_address(files: &SecureFiles) -> Result<String, AuthorityFileError> {
     let path = files.local_client();
     let bytes = fs::read(&path).map_err(AuthorityFileError::at(&path))?;
     let entries = parse_properties(&bytes).map_err(AuthorityFileError::at(&path))?;

@@ -8,9 +8,9 @@ use milena_auth::tls::{AllowedChanges, Validity, ValidityProblem};
 use milena_cluster::configs::broker_keys;
 use tokio::time::Instant;
 
-use crate::authority::renew_node_certificate;
+use crate::authority::renew_shared_certificate;
 use crate::broker::Broker;
-use crate::config::Config;
+use crate::config::{Config, SecureFiles};
 use crate::limits::log_suppressor::LogSuppressor;
 use crate::system::blocking::run_blocking_in_place;
 
@@ -19,30 +19,18 @@ const INTERVAL: Duration = Duration::from_secs(10);
 /// How often the log says that a certificate has to be replaced.
 const REMINDER: Duration = Duration::from_secs(24 * 3600);
 
-/// Renews the certificate of a secure node, and watches the files of key stores: new connections
-/// use the key and certificate that a file has now.
+/// Watches the files of keystores: new connections use the key and certificate that a file has now.
 pub async fn keep_certificates(broker: Arc<Broker>) {
     let config = &broker.config;
     if config.identities().next().is_none() {
         return;
     }
-    let lifetime = config.get(broker_keys::MILENA_CERTIFICATE_LIFETIME_MS);
-    let mut renewed_at = SystemTime::now();
     let mut failures = LogSuppressor::default();
     // The start has told these.
-    let (mut told, mut told_at) = (unfit_certificates(config, renewed_at), Instant::now());
+    let (mut told, mut told_at) = (unfit_certificates(config, SystemTime::now()), Instant::now());
     loop {
-        tokio::time::sleep(INTERVAL.min(lifetime / 10)).await;
-        // If the clock was set back, the age is unknown.
-        let is_due = renewed_at.elapsed().map_or(true, |age| age >= lifetime / 3);
-        let kept = run_blocking_in_place(|| {
-            if is_due {
-                renew(config)?;
-                renewed_at = SystemTime::now();
-            }
-            reload(config)
-        });
-        match kept {
+        tokio::time::sleep(INTERVAL).await;
+        match run_blocking_in_place(|| reload(config, None)) {
             Ok(true) => tracing::info!("new connections use a new certificate"),
             Ok(false) => {}
             Err(error) if failures.is_news() => {
@@ -125,20 +113,18 @@ fn is_renewed_here(config: &Config, keystore: Option<&std::path::Path>) -> bool 
     config.secure.as_ref().is_some_and(|files| keystore == Some(files.node_certificate().as_path()))
 }
 
-/// Gives a secure node a new certificate.
-fn renew(config: &Config) -> Result<(), String> {
-    let Some(files) = &config.secure else { return Ok(()) };
-    renew_node_certificate(config, files).map_err(|error| error.to_string())
-}
-
-/// Reads all key stores again. True if one has changed. An error of one leaves the others alone.
-fn reload(config: &Config) -> Result<bool, String> {
+/// Reads the keystores again: the node's own one in `secure`, or else those of the operator. True
+/// if one has changed. An error of one leaves the others alone.
+pub(super) fn reload(config: &Config, secure: Option<&SecureFiles>) -> Result<bool, String> {
     // A new certificate may need a new CA. `watch_truststores` reports errors and ends sessions.
     config.truststores().for_each(|truststore| drop(truststore.reload()));
     let mut outcome = Ok(false);
     for identity in config.identities() {
         // A node that makes its own certificates may move to other addresses.
         let is_free = is_renewed_here(config, identity.file());
+        if is_free != secure.is_some() {
+            continue;
+        }
         let allowed = AllowedChanges {
             subject: is_free || config.get(broker_keys::SSL_ALLOW_DN_CHANGES),
             alternative_names: is_free || config.get(broker_keys::SSL_ALLOW_SAN_CHANGES),
@@ -151,11 +137,13 @@ fn reload(config: &Config) -> Result<bool, String> {
     outcome
 }
 
-/// Gives a secure node a certificate that is new and names all its addresses, before anything
-/// connects. Logs which certificates others refuse: this node may wait for its cluster in vain.
+/// Gives a secure node with the shared identity a new certificate for all its addresses, before
+/// anything connects. Logs which certificates others reject: this node may wait in vain.
 pub fn begin_with_valid_certificates(config: &Config) {
-    if config.secure.is_some()
-        && let Err(error) = renew(config).and_then(|()| reload(config))
+    if let Some(files) = config.secure.as_ref().filter(|files| !files.ca_state().exists())
+        && let Err(error) = renew_shared_certificate(config, files)
+            .map_err(|error| error.to_string())
+            .and_then(|()| reload(config, Some(files)))
     {
         tracing::warn!(error, "this node goes on with its old certificate");
     }

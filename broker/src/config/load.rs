@@ -75,6 +75,16 @@ impl Config {
             problems => Err(ConfigError::without_secrets(problems, &gathered.settings)),
         }
     }
+
+    /// `node.id` or `broker.id`, if the sources set a valid one.
+    #[must_use]
+    pub fn configured_node_id(sources: &ConfigSources) -> Option<i32> {
+        let mut gathered = ConfigLoader::default();
+        gathered.read_sources(sources);
+        let setting =
+            ["node.id", "broker.id"].iter().find_map(|key| gathered.settings.get(*key))?;
+        setting.value.reveal().trim().parse().ok().filter(|id| *id >= 0)
+    }
 }
 
 #[derive(Default)]

@@ -73,10 +73,47 @@ impl SecureFiles {
         self.directory.join("authority.pem")
     }
 
-    /// The private key of the authority. A node with this file is secure.
+    /// The private keys of the trusted CAs. From level 2 of `milena.version` only voters have it.
     #[must_use]
     pub fn authority_key(&self) -> PathBuf {
         self.directory.join("authority.key")
+    }
+
+    /// The trusted CAs and the progress of their rotation, from level 2 of `milena.version`.
+    #[must_use]
+    pub fn ca_state(&self) -> PathBuf {
+        self.directory.join("authority-state.json")
+    }
+
+    /// The default of `delegation.token.secret.key`, from level 2 of `milena.version`.
+    #[must_use]
+    pub fn token_secret_file(&self) -> PathBuf {
+        self.directory.join("delegation-token.key")
+    }
+
+    /// The key for which this node is requesting a certificate.
+    #[must_use]
+    pub fn next_node_key(&self) -> PathBuf {
+        self.directory.join("next-node.key")
+    }
+
+    /// Exists once the cluster has rejected this node's certificate.
+    #[must_use]
+    pub fn revocation_notice(&self) -> PathBuf {
+        self.directory.join("revoked")
+    }
+
+    /// The default of `delegation.token.secret.key`. Empty, which turns delegation tokens off, if
+    /// the node has neither that file nor the CA's key.
+    #[must_use]
+    pub fn token_secret(&self) -> String {
+        let derived = || {
+            let key = std::fs::read_to_string(self.authority_key()).ok();
+            key.filter(|_| !self.ca_state().exists())
+                .map(|it| common_secret(&it, "delegation tokens"))
+        };
+        let stored = std::fs::read_to_string(self.token_secret_file()).ok();
+        stored.or_else(derived).unwrap_or_default()
     }
 
     /// The private key and the certificate of this node.
@@ -100,7 +137,7 @@ impl SecureFiles {
     /// Whether the cluster of this node makes its own certificates.
     #[must_use]
     pub fn exist(&self) -> bool {
-        self.authority_key().exists()
+        self.authority_key().exists() || self.ca_state().exists()
     }
 
     /// Whether the node was secure before an operator removed the authority's key to get another
@@ -134,10 +171,9 @@ impl SecureFiles {
 
     /// The settings that others may replace, without leaving anything open.
     pub(super) fn defaults(&self) -> Vec<(&'static str, String)> {
-        let key = std::fs::read_to_string(self.authority_key()).unwrap_or_default();
         vec![
             ("http.listeners", format!("https://:{HTTP_PORT}")),
-            ("delegation.token.secret.key", common_secret(&key, "delegation tokens")),
+            ("delegation.token.secret.key", self.token_secret()),
         ]
     }
 }

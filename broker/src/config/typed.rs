@@ -28,7 +28,7 @@ use super::reading::ConfigReader;
 use super::secure::{NODE_LISTENER, SecureFiles};
 use super::settings::{ExplicitSettings, Setting, SettingSource, SettingValue, value_in};
 use super::sources::ConfigSources;
-use crate::security::Principal;
+use crate::security::{NodeDirectory, Principal};
 use crate::telemetry::otlp::settings::OtlpSettings;
 
 /// The roles of a node.
@@ -79,6 +79,8 @@ pub struct Config {
     pub peer_security: PeerSecurity,
     /// The files of this node, if its cluster makes its own certificates.
     pub secure: Option<SecureFiles>,
+    /// The nodes of such a cluster. Clones of the configuration share it.
+    pub nodes: Arc<NodeDirectory>,
     /// `advertised.listeners`, by listener name. Without an entry each client gets the address that
     /// it has connected to. Port 0 stands for the bound port, an empty host for this machine.
     pub advertised_listeners: BTreeMap<String, HostPort>,

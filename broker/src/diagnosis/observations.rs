@@ -24,6 +24,8 @@ pub struct NodeObservations {
     pub held_readers: BTreeMap<String, u64>,
     /// Certificates that others refuse or soon will, with the time of their validity.
     pub certificates: BTreeMap<String, String>,
+    /// What an operator has to do about the CA of a secure cluster, in sentences.
+    pub ca_warnings: Vec<String>,
     /// Share groups whose dead letters cannot be written, with how many and why.
     pub held_letters: BTreeMap<String, HeldLetters>,
     /// Ranges of its logs that cannot be read.

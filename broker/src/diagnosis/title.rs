@@ -26,6 +26,7 @@ fn singular(word: &str) -> &str {
         }
         "directories" => "directory",
         "logs" => "log",
+        "warnings" => "warning",
         "are" => "is",
         "have" => "has",
         "do" => "does",

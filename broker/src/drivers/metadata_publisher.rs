@@ -15,7 +15,7 @@ use tokio::sync::mpsc::UnboundedSender;
 use crate::limits::ClientLimits;
 use crate::metadata::{MetadataCache, UncleanElection};
 use crate::replicas::ReplicaManager;
-use crate::security::Sessions;
+use crate::security::{CredentialKind, Sessions};
 use crate::system::descriptors::DescriptorAllocation;
 use crate::telemetry::metrics::Metrics;
 
@@ -87,6 +87,11 @@ impl MetadataPublisher {
             self.update(image, &changes);
             replicas.quarantine_stray_logs(image);
         }
+    }
+
+    /// Ends the sessions of nodes whose certificates are no longer accepted.
+    pub fn recheck_nodes(&self) {
+        self.targets.users.recheck(CredentialKind::Node);
     }
 
     /// Keeps the broker's epoch on the disk before any partition gets a role. Without it the next

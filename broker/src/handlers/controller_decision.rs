@@ -10,12 +10,41 @@ use milena_protocol::api::broker_registration::{
     BrokerRegistrationRequest, BrokerRegistrationResponse,
 };
 use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::NodeId;
 
 use super::{client_change, forward};
 use crate::broker::Broker;
 use crate::drivers::controller::DecisionContext;
 use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource};
+
+/// A request that a node sends in its own name.
+pub trait NodeRequest {
+    /// The node that claims to send it.
+    fn sender(&self) -> NodeId;
+}
+
+macro_rules! node_requests {
+    ($($module:ident::$request:ident.$field:ident),*) => {$(
+        impl NodeRequest for milena_protocol::api::$module::$request {
+            fn sender(&self) -> NodeId {
+                self.$field
+            }
+        }
+    )*};
+}
+node_requests!(
+    allocate_producer_ids::AllocateProducerIdsRequest.broker_id,
+    alter_partition::AlterPartitionRequest.broker_id,
+    assign_replicas_to_dirs::AssignReplicasToDirsRequest.broker_id,
+    broker_heartbeat::BrokerHeartbeatRequest.broker_id,
+    broker_registration::BrokerRegistrationRequest.broker_id,
+    controller_registration::ControllerRegistrationRequest.controller_id
+);
+
+fn is_from_its_node(broker: &Broker, context: &RequestContext, request: &impl NodeRequest) -> bool {
+    may(broker, context, AclOperation::ClusterAction) && context.peer.may_act_as(request.sender())
+}
 
 /// Answers a broker or another controller.
 pub async fn handle_node_request<R>(
@@ -24,10 +53,10 @@ pub async fn handle_node_request<R>(
     request: R,
 ) -> R::Response
 where
-    R: ControllerApi + Send + 'static,
+    R: ControllerApi + NodeRequest + Send + 'static,
     R::Response: Send,
 {
-    if !may(&broker, &context, AclOperation::ClusterAction) {
+    if !is_from_its_node(&broker, &context, &request) {
         return request.refuse(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
     }
     decide_for_node(&broker, request).await
@@ -40,7 +69,7 @@ pub async fn heartbeat(
     context: RequestContext,
     request: BrokerHeartbeatRequest,
 ) -> BrokerHeartbeatResponse {
-    if !may(&broker, &context, AclOperation::ClusterAction) {
+    if !is_from_its_node(&broker, &context, &request) {
         return request.refuse(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
     }
     context.peer.heartbeats_for.get_or_init(|| (request.broker_id, request.broker_epoch));
@@ -53,7 +82,7 @@ pub async fn registration(
     context: RequestContext,
     request: BrokerRegistrationRequest,
 ) -> BrokerRegistrationResponse {
-    if !may(&broker, &context, AclOperation::ClusterAction) {
+    if !is_from_its_node(&broker, &context, &request) {
         return request.refuse(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
     }
     if request.cluster_id != broker.cluster_id {

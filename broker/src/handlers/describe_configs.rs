@@ -21,6 +21,7 @@ use super::broker_loggers::{self, BROKER_LOGGER};
 use super::incremental_alter_configs::check_config_right;
 use super::visible_observations;
 use crate::broker::Broker;
+use crate::ca::{CA_STATUS_KEY, CaStatus};
 use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource};
 use crate::telemetry::observations;
@@ -171,6 +172,9 @@ fn observed(
 /// key is another one.
 #[must_use]
 pub fn observation(broker: &Broker, key: &str) -> Option<String> {
+    if key == CA_STATUS_KEY && broker.config.secure.is_some() {
+        return serde_json::to_string(&CaStatus::of(&broker.config.nodes.view())).ok();
+    }
     if key == observations::CLIENTS_KEY {
         let clients = broker.clients.with_metrics(broker.metrics.observed.clients.list());
         return serde_json::to_string(&clients).ok();

@@ -373,8 +373,9 @@ impl FetchOperation {
     /// not acknowledged, and move the high watermark.
     fn is_impostor(&self) -> bool {
         let (operation, resource) = (AclOperation::ClusterAction, AclResource::Cluster);
-        matches!(self.fetcher, FetcherKind::Follower(..))
-            && !self.broker.authorizer.allows(self.context.origin(), operation, resource)
+        let FetcherKind::Follower(follower, _) = self.fetcher else { return false };
+        !self.context.peer.may_act_as(follower)
+            || !self.broker.authorizer.allows(self.context.origin(), operation, resource)
     }
 
     /// Whether it is a tool's fetch of no bytes, as the log cleaner of another replica sends it.

@@ -18,7 +18,7 @@ use milena_protocol::api::incremental_alter_configs::{
 use milena_protocol::error_code::ErrorCode;
 
 use super::broker_loggers::{self, BROKER_LOGGER};
-use super::{client_change, forward, skip_damaged};
+use super::{ca_command, client_change, forward, skip_damaged};
 use crate::broker::Broker;
 use crate::config::{ConfigWarning, unknown_cordoned_dirs};
 use crate::request::RequestContext;
@@ -31,6 +31,9 @@ pub async fn handle(
     context: RequestContext,
     request: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {
+    if ca_command::command_in(&request).is_some() {
+        return forward::forward_to_controller(broker, context, request, ca_command::decide).await;
+    }
     let (loggers, mut resources): (Vec<_>, Vec<_>) =
         request.resources.into_iter().partition(|it| it.resource_type == BROKER_LOGGER);
     let validate_only = request.validate_only;

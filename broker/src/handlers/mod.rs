@@ -12,6 +12,7 @@ pub mod api_table;
 pub mod api_versions;
 pub mod auto_create;
 pub mod broker_loggers;
+mod ca_command;
 pub mod change_delegation_token;
 pub mod client_change;
 pub mod consumer_group_describe;

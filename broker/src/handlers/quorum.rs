@@ -79,10 +79,14 @@ pub async fn relay<M: WireMessage>(
         return M::error_response(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
     }
     let message = match M::from_api_request(carrier, &broker.quorum_link) {
-        Ok(message) => message,
+        Ok(message) => to_request(message),
         Err(code) => return M::error_response(code),
     };
-    match broker.controller.ask(to_request(message)).await {
+    // A reader of the metadata log without a replica id is nobody.
+    if message.sender().is_some_and(|node| node.0 >= 0 && !context.peer.may_act_as(node)) {
+        return M::error_response(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
+    }
+    match broker.controller.ask(message).await {
         Ok(response) => M::to_api_response(&response, &broker.quorum_link),
         Err(code) => M::error_response(code),
     }

@@ -7,6 +7,7 @@ use std::mem::take;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::ca::CA_STATUS_KEY;
 use crate::diagnosis::NodeObservations;
 use crate::security::{AclResource, Visibility};
 use crate::telemetry::client_metrics::{ClientDetails, ClientSummary};
@@ -22,6 +23,8 @@ pub(super) fn filter(view: &mut Visibility<'_>, key: &str, json: String) -> Opti
         return Some(json);
     }
     match key {
+        // It names only nodes.
+        CA_STATUS_KEY => Some(json),
         OBSERVATIONS_KEY => edit(&json, |problems| hide_in_problems(view, problems)),
         TOPIC_RATES_KEY => edit(&json, |rates: &mut BTreeMap<String, TopicRate>| {
             rates.retain(|topic, _| view.sees(AclResource::Topic(topic)));

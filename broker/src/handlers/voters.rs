@@ -20,11 +20,12 @@ use milena_protocol::api::add_raft_voter::{AddRaftVoterRequest, AddRaftVoterResp
 use milena_protocol::api::remove_raft_voter::{RemoveRaftVoterRequest, RemoveRaftVoterResponse};
 use milena_protocol::api::{ApiKey, Request};
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::Uuid;
+use milena_protocol::ids::{NodeId, Uuid};
 use tokio::time::{Instant, sleep};
 
 use super::{client_change, forward};
 use crate::broker::Broker;
+use crate::ca;
 use crate::config::HostPort;
 use crate::peers::{NodeDialer, PeerIdentity, PeerPurpose, identify_controller};
 use crate::request::RequestContext;
@@ -125,11 +126,22 @@ async fn change<M: WireMessage>(
         Ok(message) => to_request(message),
         Err(code) => return M::error_response(code),
     };
+    // A node that gives up its own vote, because too many were added at once, stays a member.
+    let is_own_step = |node: NodeId| {
+        !context.peer.is_forwarded && *context.client_id == *PeerPurpose::controller_client_id(node)
+    };
+    let removed = match &request {
+        quorum::QuorumRequest::RemoveVoter(it) => Some(it.voter.id).filter(|id| !is_own_step(*id)),
+        _ => None,
+    };
     let answering = broker.clone();
     let changed = client_change::to_its_end(async move {
         let response = ask_quorum(&broker, request).await?;
         if response.error.is_none() {
             broker.audit.changed(context.origin(), AuditedChange::of_cluster(what));
+            if let Some(node) = removed {
+                ca::on_voter_removed(&broker, &context, node).await;
+            }
         }
         Ok(response)
     });

@@ -52,7 +52,7 @@ impl fmt::Display for RemovalNotice {
         write!(
             f,
             "this node was removed from its cluster and stays out of it; to let it join again, \
-             delete {} and start it",
+             delete {} and start it (a secure node with --join and a new token)",
             self.place.display()
         )
     }

@@ -8,18 +8,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use milena_auth::authority::NODE_PRINCIPAL;
+use milena_auth::node_certificate::NodeCertificate;
 use milena_auth::rustls::server::ClientHello;
 use milena_auth::rustls::{Error as TlsError, InvalidMessage};
 use milena_client::tcp::TcpStream;
 use milena_cluster::configs::broker_keys;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::api::ApiKey;
+use milena_protocol::ids::NodeId;
 use tokio::time::{sleep, timeout};
 
 use super::client_stream::{ClientStream, TlsServerStream, is_temporary};
 use super::frame::{BadFrame, FrameBuffer};
 use super::login::{LoginError, LoginStep, SaslLogin, SaslSession, bare_frame};
-use crate::authority::{Enrolment, PROTOCOL};
+use super::node_gate::NodeGate;
+use crate::authority::protocol::MAX_MESSAGE_BYTES;
 use crate::broker::Broker;
 use crate::config::{Config, ListenerSecurity};
 use crate::handlers::dispatch;
@@ -38,9 +42,6 @@ const SLOW_AFTER: Duration = Duration::from_secs(2);
 pub const READING_TIME: Duration = Duration::from_millis(500);
 /// The memory for requests of all clients of a listener that have not logged in, in bytes.
 pub const LOGIN_BUDGET_BYTES: usize = 16 << 20;
-
-/// The longest message of a new node that has a join token.
-const MAX_SECRET_BYTES: usize = 64;
 
 /// A connection whose requests can be served.
 pub struct AdmittedConnection {
@@ -69,8 +70,8 @@ pub enum AdmissionError {
     NoPrincipal(String),
     /// The login failed.
     Login(LoginError),
-    /// A new node has no valid join token.
-    Token,
+    /// The certificate with this subject is not that of a node of the cluster.
+    NotANode(String),
     /// A frame has an impossible length.
     BadFrame(BadFrame),
     /// A request that is not allowed before the login.
@@ -101,7 +102,11 @@ impl fmt::Display for AdmissionError {
                 "no rule of ssl.principal.mapping.rules fits the certificate of {subject:?}"
             ),
             Self::Login(error) => write!(f, "the login failed: {error}"),
-            Self::Token => f.write_str("the join token is not valid"),
+            Self::NotANode(subject) => write!(
+                f,
+                "the certificate of {subject:?} is not registered: its node was removed, or has a \
+                 newer one"
+            ),
             Self::BadFrame(frame) => write!(f, "a request of an impossible length: {frame}"),
             Self::BadRequest(refusal) => refusal.fmt(f),
             Self::NoRoom => f.write_str("too many other clients are logging in"),
@@ -117,7 +122,9 @@ impl AdmissionError {
             // Health checks of load balancers connect and close.
             Self::Tls(error) if is_disconnect(error) => {}
             Self::Tls(_) => guard.failed("TLS", None, self),
-            Self::NoPrincipal(subject) => guard.failed("TLS", Some(subject), self),
+            Self::NoPrincipal(subject) | Self::NotANode(subject) => {
+                guard.failed("TLS", Some(subject), self)
+            }
             _ => {}
         }
     }
@@ -190,7 +197,7 @@ pub async fn admit_to_new_node(
     stream: TcpStream,
     peer: ConnectionPeer,
 ) -> Result<AdmittedConnection, AdmissionError> {
-    Admission { host, security, budget, enrolment: None }.run(stream, peer).await
+    Admission { host, security, budget, gate: None }.run(stream, peer).await
 }
 
 /// Has a new client do what its listener requires.
@@ -201,12 +208,12 @@ pub async fn admit(
     broker: &Arc<Broker>,
     security: &ListenerSecurity,
     budget: &MemoryBudget,
-    enrolment: Option<&Enrolment>,
+    gate: Option<&NodeGate>,
     stream: TcpStream,
     peer: ConnectionPeer,
     permit: &ConnectionPermit,
 ) -> Result<AdmittedConnection, AdmissionError> {
-    let admission = Admission { host: broker, security, budget, enrolment };
+    let admission = Admission { host: broker, security, budget, gate };
     let admitted = admission.run(stream, peer);
     tokio::pin!(admitted);
     if let Ok(admitted) = timeout(SLOW_AFTER, &mut admitted).await {
@@ -227,7 +234,7 @@ struct Admission<'a, H> {
     security: &'a ListenerSecurity,
     budget: &'a MemoryBudget,
     /// On the listener for nodes of a secure cluster.
-    enrolment: Option<&'a Enrolment>,
+    gate: Option<&'a NodeGate>,
 }
 
 impl<H: LoginHost> Admission<'_, H> {
@@ -239,17 +246,13 @@ impl<H: LoginHost> Admission<'_, H> {
         let mut credentials = Vec::new();
         let stream = match &self.security.tls {
             Some(config) => {
-                let for_new_nodes = |hello: &ClientHello<'_>| self.enrolment?.tls_for(hello);
                 let choose = |hello: &ClientHello<'_>| {
-                    for_new_nodes(hello).unwrap_or_else(|| config.clone())
+                    self.gate.map_or_else(|| config.clone(), |gate| gate.tls_for(hello))
                 };
                 let stream = TlsServerStream::accept(stream, choose);
                 let stream = stream.await.map_err(AdmissionError::Tls)?;
-                if let Some(enrolment) = self.enrolment
-                    && stream.protocol() == Some(PROTOCOL)
-                {
-                    let stream = ClientStream::Tls(Box::new(stream));
-                    return Err(self.enrol(enrolment, stream, &peer).await);
+                if let Some(gate) = self.gate {
+                    return self.admit_node(gate, stream, peer).await;
                 }
                 if let Some(subject) = stream.client_subject() {
                     let name = self.security.principal_rules.name(&subject);
@@ -287,31 +290,30 @@ impl<H: LoginHost> Admission<'_, H> {
         })
     }
 
-    /// Gives the authority to a new node that has a token, which is all that its connection is for.
-    async fn enrol(
+    /// Admits a node of a secure cluster, or serves the one request of a client of the CA service.
+    async fn admit_node(
         &self,
-        enrolment: &Enrolment,
-        stream: ClientStream,
-        peer: &ConnectionPeer,
-    ) -> AdmissionError {
-        let mut client = StrangerConnection::new(stream, FrameBuffer::default(), self.budget);
-        let secret = match client.read_frame(MAX_SECRET_BYTES).await {
-            Ok(secret) => secret,
-            Err(error) => return error,
-        };
-        let (answer, granted) = enrolment.answer(&secret);
-        if let Err(error) = client.write(bare_frame(&answer)).await {
-            return error;
+        gate: &NodeGate,
+        stream: TlsServerStream,
+        mut peer: ConnectionPeer,
+    ) -> Result<AdmittedConnection, AdmissionError> {
+        let leaf = stream.client_chain().and_then(|chain| chain.first());
+        let certificate = leaf.and_then(|leaf| NodeCertificate::from_der(leaf));
+        let (subject, protocol) = (stream.client_subject(), stream.protocol().map(<[u8]>::to_vec));
+        let (stream, buffer) = (ClientStream::Tls(Box::new(stream)), FrameBuffer::default());
+        if let Some(protocol) = protocol {
+            let mut client = StrangerConnection::new(stream, buffer, self.budget);
+            let request = client.read_frame(MAX_MESSAGE_BYTES).await?;
+            let response = gate.respond(&protocol, (peer.remote.ip(), certificate), &request).await;
+            client.write(bare_frame(&response)).await?;
+            return Err(AdmissionError::Closed);
         }
-        let Some(claim) = granted else { return AdmissionError::Token };
-        if let Err(error) = client.read_frame(MAX_SECRET_BYTES).await {
-            return error;
-        }
-        if let Err(error) = claim.confirm() {
-            tracing::warn!(%error, "a join token is not marked as used up");
-        }
-        tracing::info!(remote = %peer.remote, "a new node has used a join token");
-        AdmissionError::Closed
+        let rejected = || AdmissionError::NotANode(subject.clone().unwrap_or_default());
+        let certificate = certificate.ok_or_else(rejected)?;
+        peer.node = certificate.node_id.map(NodeId);
+        peer.requester.principal = Principal::parse(NODE_PRINCIPAL).ok_or_else(rejected)?;
+        let credentials = vec![gate.admit(certificate).await.ok_or_else(rejected)?];
+        Ok(AdmittedConnection { stream, peer, buffer, session: None, credentials })
     }
 
     async fn log_in(

@@ -13,8 +13,8 @@ use super::admission::{self, AdmissionError, AdmittedConnection, LOGIN_BUDGET_BY
 use super::client_stream::ClientStream;
 use super::connection;
 use super::frame::FrameBuffer;
+use super::node_gate::NodeGate;
 use super::refused_clients::RefusedClients;
-use crate::authority::Enrolment;
 use crate::broker::Broker;
 use crate::config::{Config, ListenerSecurity, NODE_LISTENER};
 use crate::limits::log_suppressor::LogSuppressor;
@@ -81,8 +81,8 @@ struct ListenerContext {
     security: ListenerSecurity,
     /// The memory for requests before their clients have logged in.
     login_budget: MemoryBudget,
-    /// Takes in new nodes; only on the listener for nodes of a secure cluster.
-    enrolment: Option<Enrolment>,
+    /// Only on the listener for nodes of a secure cluster.
+    gate: Option<NodeGate>,
     /// Clients that were not admitted, by address: one line a minute for each.
     refused: RefusedClients,
 }
@@ -125,8 +125,10 @@ pub fn bind(
 pub async fn accept(broker: Arc<Broker>, mut bound: BoundListener) -> io::Result<()> {
     let listener = bound.listener()?;
     let security = broker.config.listener_security.get(&*bound.name).cloned().unwrap_or_default();
+    let has_gate = broker.config.secure.is_some() && *bound.name == *NODE_LISTENER;
+    let gate = has_gate.then(|| NodeGate::new(broker.clone(), &security));
     let context = ListenerContext {
-        enrolment: enrolment(&broker.config, &bound.name, &security),
+        gate: gate.transpose().map_err(io::Error::other)?,
         is_for_nodes: is_for_nodes(&broker.config, &bound.name),
         send_buffer_bytes: broker.config.socket_buffer_bytes(broker_keys::SOCKET_SEND_BUFFER_BYTES),
         security,
@@ -157,13 +159,6 @@ pub async fn accept(broker: Arc<Broker>, mut bound: BoundListener) -> io::Result
             }
         }
     }
-}
-
-/// What takes in new nodes, on the listener for nodes of a secure cluster.
-fn enrolment(config: &Config, name: &str, security: &ListenerSecurity) -> Option<Enrolment> {
-    let files = config.secure.as_ref().filter(|_| name == NODE_LISTENER)?;
-    let opened = Enrolment::open(files, security.identity.clone()?);
-    opened.inspect_err(|error| tracing::error!(%error, "other nodes cannot join here")).ok()
 }
 
 fn is_for_nodes(config: &Config, name: &str) -> bool {
@@ -230,9 +225,9 @@ async fn start(
     }
     let context = Arc::clone(context);
     tokio::spawn(async move {
-        let ListenerContext { security, login_budget, enrolment, .. } = &*context;
-        let (budget, enrolment) = (login_budget, enrolment.as_ref());
-        let admitted = admission::admit(&broker, security, budget, enrolment, stream, peer, &place);
+        let ListenerContext { security, login_budget, gate, .. } = &*context;
+        let (budget, gate) = (login_budget, gate.as_ref());
+        let admitted = admission::admit(&broker, security, budget, gate, stream, peer, &place);
         match admitted.await {
             Ok(admitted) => connection::serve(broker, admitted, place, &context.refused).await,
             Err(AdmissionError::Closed) => {}

@@ -8,4 +8,5 @@ pub mod connection;
 pub mod frame;
 pub mod listener;
 pub mod login;
+pub mod node_gate;
 pub mod refused_clients;

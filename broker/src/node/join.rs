@@ -6,9 +6,10 @@ use milena_protocol::ids::{NodeId, Uuid};
 use super::error::StartError;
 use super::ports::endpoints;
 use super::resources::known_property;
+use crate::authority::IdentityFiles;
 use crate::config::Config;
 use crate::membership::removal_notice::RemovalNotice;
-use crate::membership::{self, JoinContext};
+use crate::membership::{self, BootstrapRecord, JoinContext};
 use crate::network::listener::BoundListener;
 use crate::request::ListenerScope;
 
@@ -45,6 +46,32 @@ pub(super) fn check_roles(config: &Config) -> Result<(), StartError> {
     Ok(())
 }
 
+/// The id in the certificate of a secure node, which is the only one that its cluster accepts.
+fn certified_node_id(
+    config: &Config,
+    joining: &JoinContext<'_>,
+) -> Result<Option<NodeId>, StartError> {
+    let identity = config.secure.as_ref().and_then(|files| IdentityFiles(files).identity().ok());
+    let Some(id) = identity.and_then(|(_, certificate)| certificate.node_id) else {
+        return Ok(None);
+    };
+    if let Some(other) = config.node_id.or(joining.node_id).filter(|other| other.0 != id) {
+        return Err(StartError::Unsupported(format!(
+            "node.id is {other}, but the certificate in {} is that of node {id}: set node.id={id}, \
+             or join with empty log.dirs and a new token",
+            joining.directory.display()
+        )));
+    }
+    let has_joined = joining.cluster_id.is_some()
+        || BootstrapRecord::read(joining.directory).is_ok_and(|record| record.is_some());
+    if !has_joined && config.join.is_none() {
+        // It would begin a cluster of its own.
+        let advice = "this node has not finished joining: start it with the same --join TOKEN";
+        return Err(StartError::Unsupported(advice.to_owned()));
+    }
+    Ok(Some(NodeId(id)))
+}
+
 /// Learns from the cluster that this node is told to join what it has to know. Returns the
 /// incarnation id of the registration that the cluster made for this node, if it made one.
 pub(super) async fn join_cluster(
@@ -53,13 +80,16 @@ pub(super) async fn join_cluster(
 ) -> Result<Option<Uuid>, StartError> {
     let endpoints = endpoints(config, bound, |scope| scope != ListenerScope::Controllers);
     let directory = config.metadata_log_dir.clone();
-    let joining = JoinContext {
+    let mut joining = JoinContext {
         endpoints: &endpoints,
         bound,
         cluster_id: known_property(config, "cluster.id"),
         node_id: known_property(config, "node.id").and_then(|id| id.parse().ok()).map(NodeId),
         directory: &directory,
     };
+    if let Some(certified) = certified_node_id(config, &joining)? {
+        joining.node_id = Some(certified);
+    }
     let is_new = config.node_id.or(joining.node_id).is_none();
     if config.join.is_some() && is_new && !config.quorum.voters.is_empty() {
         // The cluster would allocate a node id that is not among the configured voters: refuse

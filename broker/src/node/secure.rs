@@ -10,12 +10,15 @@ use milena_auth::jaas::JaasConfig;
 use milena_auth::join_token::JoinToken;
 use milena_auth::sasl::scram::{ScramCredential, ScramMechanism};
 use milena_auth::{properties, sasl};
+use milena_cluster::controller::features::MILENA_VERSION;
+use milena_cluster::trust::NODE_IDENTITY_LEVEL;
 use milena_protocol::api::Request;
 use milena_protocol::api::alter_user_scram_credentials::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsUpsertion,
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::message::Message;
+use milena_protocol::metadata_record::{FeatureLevelRecord, MetadataRecord};
 
 use super::startup_banner::LoginOptions;
 use crate::authority::{self, AuthorityFileError, NewAdministrator, TokenJoinError};
@@ -119,7 +122,15 @@ pub fn check_secure(sources: &ConfigSources) -> Result<(), SecureError> {
 /// [`SecureError`].
 pub fn make_secure_by_token(sources: &ConfigSources, token: &JoinToken) -> Result<(), SecureError> {
     let files = Config::secure_files(sources)?;
-    authority::join_by_token(&files, token).map_err(SecureError::Join)
+    let node_id = Config::configured_node_id(sources);
+    authority::join_by_token(&files, token, node_id).map_err(SecureError::Join)
+}
+
+/// The record with which a new secure cluster gives each node its own identity.
+pub(super) fn node_identity_level() -> MetadataRecord {
+    let level =
+        FeatureLevelRecord { name: MILENA_VERSION.into(), feature_level: NODE_IDENTITY_LEVEL };
+    MetadataRecord::FeatureLevel(level)
 }
 
 /// The options with which commands of `milena` on this machine log in to a secure node. They find
@@ -138,12 +149,8 @@ pub(super) fn login_options(config: &Config) -> Option<LoginOptions> {
     Some(LoginOptions { milena, curl })
 }
 
-/// Writes how clients and commands on this machine reach the node.
-pub(super) fn note_addresses(
-    config: &Config,
-    files: &SecureFiles,
-    bound: &[BoundListener],
-) -> Result<(), AuthorityFileError> {
+/// Returns a function that writes how clients and commands on this machine reach the node.
+pub(super) fn address_writer(config: &Config, bound: &[BoundListener]) -> impl Fn() + use<> {
     let address = |name: &str| {
         let bound = bound.iter().find(|bound| *bound.name == *name);
         bound.map(|bound| advertised_address(config, bound))
@@ -151,7 +158,15 @@ pub(super) fn note_addresses(
     let unknown = || HostPort { host: "localhost".to_owned(), port: 0 };
     let clients = address(CLIENT_LISTENER).unwrap_or_else(unknown);
     let nodes = address(NODE_LISTENER).unwrap_or_else(unknown);
-    authority::write_client_files(files, &clients, &nodes, config.client_ca())
+    let config = config.clone();
+    move || {
+        if let Some(files) = &config.secure
+            && let Err(error) =
+                authority::write_client_files(files, &clients, &nodes, config.client_ca())
+        {
+            tracing::error!(%error, "commands on this machine cannot authenticate");
+        }
+    }
 }
 
 /// Adds the administrator of a new cluster to the metadata. An error is logged; the next start

@@ -21,16 +21,16 @@ use super::startup_banner::{StartupBanner, StartupMode};
 use crate::background::{
     audit_topic, broker_liveness, certificates, client_metrics, coordinators, decoy_secret,
     directory_moves, failure_detection, left_letters, log_cleaner, log_directories, log_repair,
-    orphaned_tokens, reachability, retention, scrubber, stall_watch, truststores,
+    node_identity, orphaned_tokens, reachability, retention, scrubber, stall_watch, truststores,
 };
 use crate::broker::Broker;
 use crate::debug;
 use crate::debug::socket::DebugSocket;
 use crate::drivers::active_controller::ActiveController;
-use crate::membership;
+use crate::membership::{self, removal_notice::RemovalNotice};
 use crate::network::listener::{self, BoundListener};
 use crate::peers::{BrokerConnector, PeerPurpose};
-use crate::registration::BrokerLifecycle;
+use crate::registration::{BrokerLifecycle, EndOfLife};
 use crate::replicas::fetcher::{self, FetchRules};
 use crate::replicas::isr_changes;
 use crate::request::ListenerScope;
@@ -59,11 +59,13 @@ impl Node {
         drop(http_listeners);
         // Before anything that may hang. It closes when the node stops.
         let _debug_socket = open_debug_socket(&broker);
-        if let Some(files) = &broker.config.secure
-            && let Err(error) = secure::note_addresses(&broker.config, files, &bound)
-        {
-            tracing::error!(%error, "commands on this machine cannot log in");
+        let write_addresses = secure::address_writer(&broker.config, &bound);
+        // A new node's certificate is about to be replaced, so commands have to wait for that.
+        if !self.is_new {
+            write_addresses();
         }
+        let lifecycle = lifecycle.map(Arc::new);
+        let mut removal = pin!(removal(&broker, lifecycle.clone()));
         broker.tasks.spawn("session expiry", broker.users.clone().end_expired());
         // Members of the quorum have to reach each other before there is a controller to join.
         let is_for_quorum = |bound: &BoundListener| bound.scope != ListenerScope::Brokers;
@@ -75,9 +77,10 @@ impl Node {
         broker.tasks.spawn("leader contact", reachability::watch_leader_contact(broker.clone()));
         let mut registration = None;
         let mut heartbeats = None;
-        if let Some(lifecycle) = lifecycle.map(Arc::new) {
+        if let Some(lifecycle) = lifecycle {
             let epoch = tokio::select! {
                 joined = lifecycle.join() => joined?,
+                removed = &mut removal => return Err(removed),
                 stopped = stop() => return stopped.map_err(ServeError::System),
             };
             heartbeats =
@@ -100,6 +103,13 @@ impl Node {
         broker.tasks.spawn("certificates", certificates::keep_certificates(broker.clone()));
         broker.tasks.spawn("truststores", truststores::watch_truststores(broker.clone()));
         if let Some(files) = &broker.config.secure {
+            tokio::select! {
+                () = node_identity::await_certificate(&broker, files, self.is_new) => {}
+                removed = &mut removal => return Err(removed),
+            }
+            if self.is_new {
+                write_addresses();
+            }
             secure::add_administrator(&broker, files).await;
         }
         broker.readiness.declare();
@@ -131,6 +141,7 @@ impl Node {
         on_ready(&banner);
         tokio::select! {
             stopped = stop() => stopped.map_err(ServeError::System)?,
+            removed = &mut removal => return Err(removed),
             end = outcome_of(heartbeats) => return Err(end.into()),
             error = outcome_of(candidacy) => return Err(ServeError::Quorum(error)),
         }
@@ -164,6 +175,26 @@ impl Node {
             login: secure::login_options(&broker.config),
             program: std::env::args().next().unwrap_or_else(|| "milena".to_owned()),
         }
+    }
+}
+
+/// Starts the task that keeps the identity of a secure node. The future completes when the node
+/// learns that it was removed: other nodes reject its heartbeats before they could say so.
+fn removal(
+    broker: &Arc<Broker>,
+    lifecycle: Option<Arc<BrokerLifecycle>>,
+) -> impl Future<Output = ServeError> + use<> {
+    let keep = |files| node_identity::keep_identity(broker.clone(), files);
+    let task = broker.config.secure.clone().map(|it| broker.tasks.spawn("node identity", keep(it)));
+    let (directory, node) = (broker.config.metadata_log_dir.clone(), broker.node_id);
+    async move {
+        outcome_of(task).await;
+        let end = match lifecycle {
+            Some(lifecycle) => lifecycle.write_removal_notice(),
+            None => RemovalNotice::write(&directory, node)
+                .map_or_else(|error| EndOfLife::NotNoted(error.to_string()), EndOfLife::Removed),
+        };
+        end.into()
     }
 }
 

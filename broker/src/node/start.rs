@@ -25,6 +25,8 @@ use super::join::{check_not_removed, check_roles, join_cluster};
 use super::ports::{BoundHttpListener, NodePorts, controller_listener};
 use super::quorum_seat::{QuorumSeat, own_voter, restore};
 use super::resources::{NodeResources, check_metadata_directory};
+use super::secure;
+use crate::authority::IdentityFiles;
 use crate::background::certificates::begin_with_valid_certificates;
 use crate::background::log_directories::maintain_directories;
 use crate::broker::Broker;
@@ -117,7 +119,16 @@ impl Node {
         warn_of_open_metadata(&resources, driver.controller().image());
         let is_new = driver.controller().image().offset() == Offset::NONE;
         if is_new && driver.quorum().members.iter().any(|it| it.key.id == resources.node_id) {
-            driver.begin_cluster_with(initial_users(&config)?);
+            let identities = config.secure.as_ref().map(|_| secure::node_identity_level());
+            driver.begin_cluster_with(
+                initial_users(&config)?.into_iter().chain(identities).collect(),
+            );
+        }
+        if let Some(files) = &config.secure {
+            let on_disk = IdentityFiles(files).ca_state();
+            let on_disk = on_disk.map_err(|error| StartError::Unsupported(error.to_string()))?;
+            config.nodes.restore(driver.controller().image(), on_disk);
+            config.nodes.follow(driver.image());
         }
         let roles = config.process_roles;
         let registration = roles.broker.then(|| resources.registration(&config, incarnation_id));
@@ -205,8 +216,15 @@ fn start_controller(
     config: &Config,
     node: NodeId,
 ) -> Result<ControllerHandle, StartError> {
+    let nodes = config.nodes.clone();
     driver
-        .publish_to(Box::new(move |image, changes| publisher.publish(image, changes)))
+        .publish_to(Box::new(move |image, changes| {
+            // Also before this run's registration: the quorum's connections depend on it.
+            if nodes.follow(image) {
+                publisher.recheck_nodes();
+            }
+            publisher.publish(image, changes);
+        }))
         .map_err(StartError::System)?;
     let mut members = QuorumNetwork::new(driver.inbox(), link.clone(), config);
     driver.connect(Box::new(move |outgoing| members.send(outgoing)));

@@ -3,9 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_auth::node_certificate::NodeCertificate;
 use milena_client::connection::{Connection, ConnectionOptions, Transport};
 use milena_client::error::ClientError;
 use milena_cluster::quorum::ReplicaKey;
+use milena_cluster::trust::NodeStanding;
 use milena_cluster::wire::WireContext;
 use milena_protocol::ids::{NodeId, Uuid};
 use parking_lot::Mutex;
@@ -15,6 +17,7 @@ use super::identity::{PeerIdentity, identify_controller};
 use super::purpose::PeerPurpose;
 use crate::config::Config;
 use crate::limits::log_suppressor::LogSuppressor;
+use crate::security::NodeDirectory;
 
 /// Opens connections to other nodes for one purpose. Clones share what they learn about addresses.
 #[derive(Clone, Debug)]
@@ -25,6 +28,8 @@ pub struct NodeDialer {
     /// None until the node knows its cluster.
     cluster_id: Option<Arc<str>>,
     wrong_peers: Arc<Mutex<LogSuppressor>>,
+    /// The nodes of a secure cluster; `None` in other clusters.
+    nodes: Option<Arc<NodeDirectory>>,
 }
 
 impl NodeDialer {
@@ -37,6 +42,7 @@ impl NodeDialer {
             connect_timeouts: Arc::new(ConnectTimeouts::new(config)),
             cluster_id: config.cluster_id.as_deref().map(Arc::from),
             wrong_peers: Arc::default(),
+            nodes: config.secure.as_ref().map(|_| config.nodes.clone()),
         }
     }
 
@@ -71,7 +77,30 @@ impl NodeDialer {
         options.connect_timeout = options.connect_timeout.min(self.connect_timeouts.next(address));
         let opened = Connection::open_over(address, options, &self.transport).await;
         self.connect_timeouts.record(address, opened.is_ok());
-        opened
+        let connection = opened?;
+        let is_revoked = |(nodes, server): (&NodeDirectory, NodeCertificate)| {
+            nodes.view().standing(&server) == NodeStanding::Revoked
+        };
+        if self.server_of(&connection).is_some_and(is_revoked) {
+            let why = "the certificate of the node there is revoked".to_owned();
+            return Err(ClientError::Unreachable { tried: vec![(address.to_owned(), why)] });
+        }
+        Ok(connection)
+    }
+
+    /// Connects to a node. In a secure cluster its certificate must not name another one.
+    async fn dial_node(&self, address: &str, node: NodeId) -> Result<Connection, ClientError> {
+        let connection = self.dial(address).await?;
+        let named = self.server_of(&connection).and_then(|(_, server)| server.node_id);
+        if named.is_some_and(|id| id != node.0) {
+            return Err(self.wrong_peer(address, node));
+        }
+        Ok(connection)
+    }
+
+    fn server_of(&self, connection: &Connection) -> Option<(&NodeDirectory, NodeCertificate)> {
+        let nodes = self.nodes.as_deref()?;
+        Some((nodes, NodeCertificate::from_der(connection.server_certificate()?)?))
     }
 
     /// Connects to a broker of this cluster.
@@ -83,7 +112,7 @@ impl NodeDialer {
         address: &str,
         node: NodeId,
     ) -> Result<Connection, ClientError> {
-        let connection = self.dial(address).await?;
+        let connection = self.dial_node(address, node).await?;
         let Some(cluster_id) = self.cluster_id() else { return Ok(connection) };
         match connection.verify_broker(cluster_id, node).await {
             Ok(()) => Ok(connection),
@@ -102,7 +131,7 @@ impl NodeDialer {
         node: NodeId,
         link: &WireContext,
     ) -> Result<Connection, ClientError> {
-        let connection = self.dial(address).await?;
+        let connection = self.dial_node(address, node).await?;
         let member = ReplicaKey { id: node, directory_id: Uuid::ZERO };
         match identify_controller(&connection, link, member).await? {
             PeerIdentity::Confirmed | PeerIdentity::Unknown => Ok(connection),

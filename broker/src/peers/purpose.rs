@@ -76,6 +76,12 @@ impl PeerPurpose {
     /// The client id with which a broker shows another one that it can be reached.
     pub const REACHABILITY_CLIENT_ID: &str = "milena-reachability";
 
+    /// The client id of a node's own requests to the active controller.
+    #[must_use]
+    pub fn controller_client_id(node: NodeId) -> String {
+        format!("milena-broker-{node}")
+    }
+
     /// Whether a client id is one with which a broker connects to another one.
     #[must_use]
     pub fn is_broker_client_id(client_id: &str) -> bool {
@@ -122,7 +128,7 @@ impl PeerPurpose {
     fn client_id(self, node: NodeId) -> String {
         match self {
             Self::Quorum => "milena-quorum".to_owned(),
-            Self::ActiveController => format!("milena-broker-{node}"),
+            Self::ActiveController => Self::controller_client_id(node),
             Self::ControllerProbe | Self::BrokerProbe => format!("broker-{node}-probe"),
             Self::Replication => format!("broker-{node}-fetcher"),
             Self::LogCleaner => format!("broker-{node}-log-cleaner"),

@@ -14,6 +14,8 @@ pub enum RequestedApi {
     Kafka(ApiKey),
     /// A request over HTTP that Kafka's protocol does not have, by its path.
     Http(&'static str),
+    /// A request of a node to the CA service.
+    Ca,
 }
 
 impl From<ApiKey> for RequestedApi {
@@ -27,6 +29,7 @@ impl fmt::Display for RequestedApi {
         match self {
             Self::Kafka(key) => write!(f, "{key:?}"),
             Self::Http(path) => f.write_str(path),
+            Self::Ca => f.write_str("CaService"),
         }
     }
 }

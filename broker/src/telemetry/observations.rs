@@ -45,6 +45,7 @@ pub struct Observed {
     /// The metrics of clients.
     pub clients: ClientMetrics,
     offline_storage: Mutex<OfflineStorage>,
+    ca_warnings: Mutex<Vec<String>>,
     noticed: Mutex<Arc<NodeObservations>>,
 }
 
@@ -55,6 +56,7 @@ impl Observed {
         let mut noticed = self.noticed.lock().clone();
         let told = Arc::make_mut(&mut noticed);
         told.offline_storage = self.offline_storage.lock().clone();
+        told.ca_warnings = self.ca_warnings.lock().clone();
         told.damaged_ranges = self.damage.reports();
         told.stalls = self.stalls.now();
         told.stalled_seconds = self.stalls.longest().as_secs();
@@ -65,6 +67,11 @@ impl Observed {
     /// Replaces the list of offline data directories and logs.
     pub fn set_offline_storage(&self, offline: OfflineStorage) {
         *self.offline_storage.lock() = offline;
+    }
+
+    /// Replaces the warnings about the CA of a secure cluster.
+    pub fn set_ca_warnings(&self, warnings: Vec<String>) {
+        *self.ca_warnings.lock() = warnings;
     }
 
     /// Replaces what the node has noticed.

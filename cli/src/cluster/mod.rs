@@ -1,6 +1,8 @@
 //! `milena cluster`: state, configuration and members of the cluster.
 
 mod arguments;
+mod ca;
+mod ca_client;
 mod configs;
 mod disks;
 pub(super) mod drain;
@@ -63,6 +65,12 @@ Examples:
   milena cluster token
   milena cluster token --valid-for 10m")]
     Token(token::InviteNode),
+    /// Show or rotate the certificate authority (CA) of a cluster that runs with --secure.
+    #[command(after_help = "\
+Examples:
+  milena cluster ca status
+  milena cluster ca rotate")]
+    Ca(ca::Ca),
     /// Show or change the voters of the metadata quorum.
     #[command(after_help = "Example:\n  milena cluster voters")]
     Voters(voters::Voters),
@@ -84,6 +92,7 @@ pub fn run(command: ClusterCommand, out: &mut impl Write) -> Result<(), CliError
         ClusterCommand::Drain(arguments) => drain::run(&arguments, out),
         ClusterCommand::Remove(arguments) => remove::run(&arguments, out),
         ClusterCommand::Token(arguments) => token::run(&arguments, out),
+        ClusterCommand::Ca(arguments) => ca::run(&arguments, out),
         ClusterCommand::Voters(arguments) => voters::run(&arguments, out),
     }
 }

@@ -9,11 +9,13 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 use serde_json::json;
 
+use super::ca_client;
 use super::drain::{Leaving, ProgressReporter, drain};
 use super::voters::check_changeable;
 use crate::connect::block_on;
 use crate::outage::await_controller;
 use crate::output::{CliError, counted, write_json};
+use milena_broker::ca::CaCommand;
 use milena_broker::diagnosis::LAGGING_VOTER_AFTER;
 use milena_broker::migration::MigrationObserver;
 use milena_broker::text::node_ids::join_ids;
@@ -24,6 +26,8 @@ struct RemovalOutcome {
     moved: usize,
     had_vote: bool,
     was_broker: bool,
+    /// Whether it may have the key of a secure cluster's CA.
+    had_ca_key: bool,
 }
 
 pub fn run(arguments: &Leaving, out: &mut impl Write) -> Result<(), CliError> {
@@ -35,10 +39,15 @@ pub fn run(arguments: &Leaving, out: &mut impl Write) -> Result<(), CliError> {
     })?;
     if arguments.json {
         let told = json!({ "node_id": node.0, "moved": done.moved,
-            "was_voter": done.had_vote, "was_broker": done.was_broker });
+            "was_voter": done.had_vote, "was_broker": done.was_broker,
+            "must_rotate_ca": done.had_ca_key });
         return Ok(write_json(&told, out)?);
     }
-    Ok(writeln!(out, "node {node} is removed; its process ends and cannot rejoin the cluster")?)
+    writeln!(out, "node {node} is removed; its process ends and cannot rejoin the cluster")?;
+    if done.had_ca_key {
+        writeln!(out, "{}", ca_client::rotation_advice(node))?;
+    }
+    Ok(())
 }
 
 async fn remove(
@@ -52,7 +61,10 @@ async fn remove(
     let quorum = await_controller(admin, admin.describe_quorum()).await?;
     done.was_broker = cluster.brokers.iter().any(|broker| broker.node_id == node);
     let vote = quorum.voters.iter().find(|voter| voter.node_id == node);
-    if !done.was_broker && vote.is_none() {
+    let ca = ca_client::status(admin).await?;
+    let has_certificate = ca.as_ref().is_some_and(|ca| ca.nodes.contains_key(&node.0));
+    done.had_ca_key = ca.is_some_and(|status| status.may_have_ca_key(node.0));
+    if !done.was_broker && vote.is_none() && !has_certificate {
         return Err(CliError::Cannot(format!(
             "there is no node {node}; `milena cluster info` shows the nodes"
         )));
@@ -82,6 +94,9 @@ async fn remove(
     if done.was_broker {
         await_controller(admin, admin.unregister_broker(node)).await?;
         progress.tell(&format!("the registration of broker {node} is removed"));
+    } else if has_certificate {
+        // A broker's certificate is revoked together with its registration.
+        ca_client::execute(admin, &CaCommand::Revoke { node_id: node.0 }).await?;
     }
     Ok(done)
 }

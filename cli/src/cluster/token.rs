@@ -5,18 +5,25 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use milena_broker::authority::issue_token;
+use milena_broker::authority::{IssuedToken, issue_token};
+use milena_broker::ca::CaCommand;
 use milena_broker::config::{HostPort, SecureFiles};
+use milena_client::admin::Admin;
 
+use super::ca_client;
 use crate::address::with_port;
+use crate::connect::{Connect, block_on};
 use crate::local_node;
 use crate::output::{CliError, print_stderr};
 use crate::time::{shown, span};
 
+/// Tokens that are valid for longer come with a warning.
+const LONG_LIFETIME: Duration = Duration::from_secs(24 * 3600);
+
 /// The arguments of `milena cluster token`.
 #[derive(Args, Clone, Debug)]
 pub struct InviteNode {
-    /// How long the token is valid.
+    /// How long the token is valid; at most 7 days.
     #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = span)]
     valid_for: Duration,
     /// Where the other machine reaches this node's listener NODES, if not at the address that the
@@ -35,12 +42,27 @@ fn address(text: &str) -> Result<HostPort, String> {
 /// Prints a token for one other node.
 ///
 /// # Errors
-/// When no secure node has run on this machine, or its files cannot be read.
+/// When no secure node has run on this machine, its files cannot be read, or the cluster does
+/// not store the token.
 pub fn run(arguments: &InviteNode, out: &mut impl Write) -> Result<(), CliError> {
     let InviteNode { valid_for, address, log_dir } = arguments;
     let files = log_dir.as_deref().map_or_else(local_node::files, SecureFiles::of);
-    let token = issue_token(&files, address.clone(), *valid_for)
-        .map_err(|error| CliError::Cannot(error.to_string()))?;
+    let IssuedToken { token, needs_registration } =
+        issue_token(&files, address.clone(), *valid_for)
+            .map_err(|error| CliError::Cannot(error.to_string()))?;
+    if needs_registration {
+        let expires_at_ms = token.secret.expires_at.saturating_mul(1000).cast_signed();
+        let command = CaCommand::AddJoinToken { hash: token.secret.hash(), expires_at_ms };
+        block_on(async {
+            let admin = Admin::new(Connect::with_file(files.local_client()).client().await?);
+            ca_client::execute(&admin, &command).await
+        })?;
+    }
+    if *valid_for > LONG_LIFETIME {
+        print_stderr(format_args!(
+            "warning: until it is used or expires, anyone who has this token can become a node"
+        ));
+    }
     writeln!(out, "{token}")?;
     print_stderr(format_args!(
         "for one other machine, within {}: milena serve --join TOKEN",

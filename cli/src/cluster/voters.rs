@@ -3,10 +3,12 @@
 use std::io::Write;
 
 use clap::{Args, Subcommand};
+use milena_broker::ca::CaCommand;
 use milena_client::admin::{Admin, ClusterDescription, Listener, QuorumReplica, QuorumStatus};
 use milena_protocol::ids::NodeId;
 
 use super::arguments::ClusterArguments;
+use super::ca_client;
 use super::quorum;
 use crate::connect::block_on;
 use crate::outage::{self, await_controller};
@@ -61,7 +63,17 @@ pub fn run(arguments: &Voters, out: &mut impl Write) -> Result<(), CliError> {
                 await_controller(&admin, add(&admin, &before, NodeId(*node), address)).await?;
             }
             Change::Remove { node } => {
+                let ca = ca_client::status(&admin).await?;
                 await_controller(&admin, remove(&admin, &before, NodeId(*node))).await?;
+                let is_broker = cluster.brokers.iter().any(|broker| broker.node_id.0 == *node);
+                if let Some(ca) = ca.filter(|ca| !is_broker && ca.nodes.contains_key(node)) {
+                    // A leader that removes its own vote resigns before it can do this.
+                    ca_client::execute(&admin, &CaCommand::Revoke { node_id: *node }).await?;
+                    if ca.may_have_ca_key(*node) {
+                        let advice = ca_client::rotation_advice(NodeId(*node));
+                        crate::output::print_stderr(format_args!("{advice}"));
+                    }
+                }
             }
         }
         // A leader that has removed itself resigns, so an election may be under way.

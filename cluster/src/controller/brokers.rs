@@ -23,6 +23,7 @@ use crate::coordinator::placement::with_placement_flag;
 use crate::metadata::batch::{CONTROLLER_REGISTRATION, DIRECTORIES};
 use crate::metadata::image::{BrokerImage, EndpointImage};
 use crate::time::MonotonicTime;
+use crate::trust::TrustRegistry;
 
 /// The level of the metadata from which on controllers can be unregistered (KIP-1312).
 const UNREGISTER_CONTROLLER_LEVEL: i16 = 33;
@@ -277,7 +278,8 @@ impl Controller {
         ControllerDecision { records: vec![record.into()], answer: Ok(()) }
     }
 
-    /// Unregisters a broker. If it still runs, it has to register again.
+    /// Unregisters a broker. If it still runs, it has to register again. In a secure cluster its
+    /// certificate is revoked too, unless the node is a voter.
     #[must_use]
     pub fn unregister_broker(&self, id: NodeId) -> ControllerDecision<Result<(), ControllerError>> {
         let Some(broker) = self.image.broker(id) else {
@@ -291,6 +293,7 @@ impl Controller {
             broker_id: id,
             broker_epoch: broker.epoch,
         }));
+        records.extend(TrustRegistry::decide(&self.image, |it| it.on_broker_unregistered(id.0)).0);
         ControllerDecision { records, answer: Ok(()) }
     }
 

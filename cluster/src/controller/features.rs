@@ -25,8 +25,8 @@ pub const GROUP_VERSION: &str = "group.version";
 /// The feature that determines which metadata records may be written.
 pub use crate::metadata::image::METADATA_VERSION;
 
-/// The feature for Milena's own formats. A new cluster starts at 0, because a broker of Apache
-/// Kafka cannot register once a feature that it does not know is finalized.
+/// The feature for Milena's own formats. A new cluster without `--secure` starts at 0, because a
+/// broker of Apache Kafka cannot register once a feature that it does not know is finalized.
 pub use crate::metadata::image::MILENA_VERSION;
 
 /// The feature for the protocol of the metadata quorum.
@@ -60,7 +60,7 @@ pub const SUPPORTED: &[FeatureSupport] = &[
     FeatureSupport { name: GROUP_VERSION, min_level: 0, max_level: 1, initial_level: 1 },
     FeatureSupport { name: KRAFT_VERSION, min_level: 0, max_level: 1, initial_level: 0 },
     FeatureSupport { name: METADATA_VERSION, min_level: 7, max_level: 33, initial_level: 33 },
-    FeatureSupport { name: MILENA_VERSION, min_level: 0, max_level: 1, initial_level: 0 },
+    FeatureSupport { name: MILENA_VERSION, min_level: 0, max_level: 2, initial_level: 0 },
     FeatureSupport { name: SHARE_VERSION, min_level: 0, max_level: 2, initial_level: 2 },
     FeatureSupport { name: STREAMS_VERSION, min_level: 0, max_level: 1, initial_level: 1 },
     FeatureSupport { name: "transaction.version", min_level: 0, max_level: 2, initial_level: 2 },

@@ -1,0 +1,230 @@
+//! The files of a node that has its own identity: the trusted CAs, its key and certificate, and on
+//! voters the keys of the CAs. Each is replaced atomically, in an order that survives a crash.
+
+use std::io;
+use std::path::Path;
+
+use milena_auth::authority::Authority;
+use milena_auth::node_certificate::{NodeCertificate, NodeKey};
+use milena_auth::rustls::ClientConfig;
+use milena_auth::tls::{CertificateStore, Identity, PinnedCa, pinned_client_config};
+use milena_auth::{properties, text};
+use milena_cluster::trust::{CaCertificate, CaState};
+use parking_lot::Mutex;
+
+use super::error::AuthorityFileError;
+use super::protocol::CA_PROTOCOL;
+use crate::config::SecureFiles;
+use crate::system::private_file;
+
+/// Keeps an older CA state from overwriting a newer one.
+static ADOPTING: Mutex<()> = Mutex::new(());
+
+/// Reads and writes the identity of a node.
+#[derive(Clone, Copy, Debug)]
+pub struct IdentityFiles<'a>(pub &'a SecureFiles);
+
+impl IdentityFiles<'_> {
+    /// The trusted CAs; `None` while the nodes share one identity.
+    ///
+    /// # Errors
+    /// When the file cannot be read or is malformed.
+    pub fn ca_state(self) -> Result<Option<CaState>, AuthorityFileError> {
+        let path = self.0.ca_state();
+        let state = read_optional(&path)?.map(|text| serde_json::from_str(&text));
+        state.transpose().map_err(AuthorityFileError::at(&path))
+    }
+
+    /// Stores a committed CA state unless the one on disk is as new. Returns the newer one.
+    ///
+    /// # Errors
+    /// When a file cannot be read or written.
+    pub fn adopt(self, state: &CaState) -> Result<CaState, AuthorityFileError> {
+        let _adopting = ADOPTING.lock();
+        if let Some(stored) = self.ca_state()?.filter(|it| it.revision >= state.revision) {
+            return Ok(stored);
+        }
+        if !self.0.token_secret_file().exists() {
+            // It is derived from the CA's key, which is about to be deleted or replaced.
+            self.store_token_secret(&self.0.token_secret())?;
+        }
+        let truststore = state.truststore();
+        if read_optional(&self.0.authority_certificate())?.as_ref() != Some(&truststore) {
+            self.update_administrator(&truststore)?;
+            write(&self.0.authority_certificate(), &truststore)?;
+        }
+        let path = self.0.ca_state();
+        write(&path, &serde_json::to_string(state).map_err(AuthorityFileError::at(&path))?)?;
+        Ok(state.clone())
+    }
+
+    /// Replaces the CAs in `admin.properties`, if the file is still there and lists them.
+    fn update_administrator(self, truststore: &str) -> Result<(), AuthorityFileError> {
+        const KEY: &str = "ssl.truststore.certificates";
+        let path = self.0.administrator();
+        let Ok(Some(mut file)) = read_optional(&path) else { return Ok(()) };
+        let entries = properties::parse(file.as_bytes()).unwrap_or_default();
+        let previous = read_optional(&self.0.authority_certificate())?.unwrap_or_default();
+        // Another value is the operator's: clients may be served with another certificate.
+        let old = entries.iter().find(|it| it.key == KEY && it.value.trim() == previous.trim());
+        let Some(old) = old else { return Ok(()) };
+        let entry = |value: &str| {
+            let mut entry = String::new();
+            // Writing to a string cannot fail.
+            let _ = properties::write_entry(&mut entry, KEY, value.trim_end());
+            entry
+        };
+        file = file.replace(&entry(&old.value), &entry(truststore));
+        write(&path, &file)
+    }
+
+    /// Stores the default of `delegation.token.secret.key`.
+    pub(super) fn store_token_secret(self, secret: &str) -> Result<(), AuthorityFileError> {
+        write(&self.0.token_secret_file(), secret)
+    }
+
+    /// This CA with its key, if the node has it.
+    #[must_use]
+    pub fn authority(self, ca: &CaCertificate) -> Option<Authority> {
+        Authority::read(&ca.certificate, &text::read(self.0.authority_key()).ok()?).ok()
+    }
+
+    /// The keys of trusted CAs that this node has, in PEM.
+    #[must_use]
+    pub fn ca_keys(self, state: &CaState) -> String {
+        state.trusted().filter_map(|ca| self.authority(ca)).map(|ca| ca.key_pem()).collect()
+    }
+
+    /// Keeps the keys of the trusted CAs among the stored and the `received` ones, and no others.
+    ///
+    /// # Errors
+    /// When the file cannot be read or written.
+    pub fn retain_ca_keys(self, state: &CaState, received: &str) -> Result<(), AuthorityFileError> {
+        let stored = read_optional(&self.0.authority_key())?;
+        let all = format!("{received}{}", stored.as_deref().unwrap_or_default());
+        let found = state.trusted().filter_map(|ca| Authority::read(&ca.certificate, &all).ok());
+        match found.map(|ca| ca.key_pem()).collect::<String>() {
+            keys if keys.is_empty() => self.delete_ca_keys(),
+            keys if stored.as_ref() == Some(&keys) => Ok(()),
+            keys => write(&self.0.authority_key(), &keys),
+        }
+    }
+
+    /// Stores the key of a CA that is not trusted yet.
+    ///
+    /// # Errors
+    /// When the file cannot be written.
+    pub fn add_ca_key(self, state: &CaState, new: &Authority) -> Result<(), AuthorityFileError> {
+        write(&self.0.authority_key(), &(new.key_pem() + &self.ca_keys(state)))
+    }
+
+    /// Deletes the keys of all CAs.
+    ///
+    /// # Errors
+    /// When the file cannot be removed.
+    pub fn delete_ca_keys(self) -> Result<(), AuthorityFileError> {
+        remove(&self.0.authority_key())
+    }
+
+    /// This node's key and certificate.
+    ///
+    /// # Errors
+    /// When the file cannot be read or is malformed.
+    pub fn identity(self) -> Result<(NodeKey, NodeCertificate), AuthorityFileError> {
+        let path = self.0.node_certificate();
+        let text = text::read(&path).map_err(AuthorityFileError::at(&path))?;
+        let identity = NodeKey::from_pem(&text).zip(NodeCertificate::from_pem(&text));
+        identity
+            .ok_or("it has no key and certificate of a node")
+            .map_err(AuthorityFileError::at(&path))
+    }
+
+    /// The key for which this node requests its next certificate. It is stored before the request,
+    /// so that the node has it if the cluster registers it and the response is lost.
+    ///
+    /// # Errors
+    /// When the file cannot be read or written.
+    pub fn next_key(self) -> Result<NodeKey, AuthorityFileError> {
+        let path = self.0.next_node_key();
+        if let Some(key) = read_optional(&path)?.and_then(|text| NodeKey::from_pem(&text)) {
+            return Ok(key);
+        }
+        let key = NodeKey::generate().ok_or("the system provides no random bytes");
+        let key = key.map_err(AuthorityFileError::at(&path))?;
+        write(&path, &key.to_pem())?;
+        Ok(key)
+    }
+
+    /// Deletes [`Self::next_key`] if it is this key, which is now in use.
+    ///
+    /// # Errors
+    /// When the file cannot be read or removed.
+    pub fn forget_next_key(self, in_use: &NodeKey) -> Result<(), AuthorityFileError> {
+        let path = self.0.next_node_key();
+        if read_optional(&path)? == Some(in_use.to_pem()) { remove(&path) } else { Ok(()) }
+    }
+
+    /// Replaces this node's key and certificate.
+    ///
+    /// # Errors
+    /// When the certificate is for another key, or the file cannot be written.
+    pub fn install(self, key: &NodeKey, chain: &str) -> Result<(), AuthorityFileError> {
+        let path = self.0.node_certificate();
+        if NodeCertificate::from_pem(chain).is_none_or(|it| it.key != key.fingerprint()) {
+            return Err(AuthorityFileError::at(&path)("the new certificate is for another key"));
+        }
+        write(&path, &(key.to_pem() + chain))
+    }
+
+    /// Records whether the cluster rejects this node's certificate, so that `--join` with a token
+    /// gets a new one.
+    ///
+    /// # Errors
+    /// When the file cannot be written or removed.
+    pub fn set_revoked(self, is_revoked: bool) -> Result<(), AuthorityFileError> {
+        let path = self.0.revocation_notice();
+        match (is_revoked, path.exists()) {
+            (true, false) => {
+                remove(&self.0.next_node_key())?;
+                write(
+                    &path,
+                    "The cluster rejects this node's certificate. Join with a new token.\n",
+                )
+            }
+            (false, true) => remove(&path),
+            _ => Ok(()),
+        }
+    }
+
+    /// The TLS configuration with which this node calls the CA service of another one.
+    ///
+    /// # Errors
+    /// When a file cannot be read or is malformed.
+    pub fn client_tls(self) -> Result<ClientConfig, AuthorityFileError> {
+        let path = self.0.authority_certificate();
+        let trusted = std::fs::read(&path).map_err(AuthorityFileError::at(&path))?;
+        let trusted = CertificateStore::read(&trusted).map_err(AuthorityFileError::at(&path))?;
+        let path = self.0.node_certificate();
+        let own = std::fs::read(&path).map_err(AuthorityFileError::at(&path))?;
+        let own = Identity::read(&own, &own).map_err(AuthorityFileError::at(&path))?;
+        let tls = pinned_client_config(PinnedCa::Certificates(trusted.0), Some(own));
+        let mut tls = tls.map_err(AuthorityFileError::at(&path))?;
+        tls.alpn_protocols = vec![CA_PROTOCOL.to_vec()];
+        Ok(tls)
+    }
+}
+
+fn read_optional(path: &Path) -> Result<Option<String>, AuthorityFileError> {
+    match text::read(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        read => read.map(Some).map_err(AuthorityFileError::at(path)),
+    }
+}
+
+fn write(path: &Path, text: &str) -> Result<(), AuthorityFileError> {
+    private_file::replace(path, text).map_err(AuthorityFileError::at(path))
+}
+
+fn remove(path: &Path) -> Result<(), AuthorityFileError> {
+    private_file::remove(path).map_err(AuthorityFileError::at(path))
+}

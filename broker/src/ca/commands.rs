@@ -1,0 +1,199 @@
+//! What administrators request of the CA. The active controller executes it.
+
+use std::time::SystemTime;
+
+use milena_auth::authority::Authority;
+use milena_auth::join_token::MAX_LIFETIME;
+use milena_cluster::controller::{Controller, ControllerDecision};
+use milena_cluster::trust::{
+    JoinTokenEntry, MAX_JOIN_TOKENS, NewCa, RotationRejection, TrustRegistry,
+};
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::NodeId;
+use serde::{Deserialize, Serialize};
+
+use super::controller::{catch_up, change_registry, cluster_nodes, describe_ca, trusted_cas};
+use crate::authority::IdentityFiles;
+use crate::broker::Broker;
+use crate::config::SecureFiles;
+use crate::request::RequestContext;
+use crate::security::audit::AuditedChange;
+use crate::system::blocking::run_blocking_in_place;
+
+/// Setting this key of all brokers to a [`CaCommand`] in JSON executes it. Nothing is stored there.
+pub const CA_COMMAND_KEY: &str = "milena.ca.command";
+
+/// A command. Each can be repeated.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum CaCommand {
+    /// Makes a join token valid.
+    AddJoinToken {
+        /// The hash of its secret.
+        hash: String,
+        /// When it expires, in milliseconds since 1970.
+        expires_at_ms: i64,
+    },
+    /// Begins to replace a CA, unless that has begun.
+    Rotate {
+        /// The generation of the CA.
+        replaced: u32,
+    },
+    /// Confirms that clients trust the new CA.
+    ConfirmClients {
+        /// The generation of the new CA.
+        generation: u32,
+    },
+    /// Revokes a node that is neither a registered broker nor a voter.
+    Revoke {
+        /// The node.
+        node_id: i32,
+    },
+}
+
+type Failure = (ErrorCode, String);
+
+fn invalid(reason: impl ToString) -> Failure {
+    (ErrorCode::INVALID_REQUEST, reason.to_string())
+}
+
+fn undecided(code: ErrorCode) -> Failure {
+    (code, code.text().unwrap_or_default().to_owned())
+}
+
+/// Executes a command of a caller who is authorized, and audits what it changes.
+///
+/// # Errors
+/// An error code and its message; NOT_CONTROLLER if this node is not the active controller.
+pub async fn execute(
+    broker: &Broker,
+    context: &RequestContext,
+    command: CaCommand,
+) -> Result<(), Failure> {
+    let files = broker.config.secure.as_ref();
+    let files = files.ok_or_else(|| invalid("the cluster does not run with --secure"))?;
+    catch_up(broker).await.map_err(undecided)?;
+    if broker.config.nodes.view().registry.ca.is_none() {
+        return Err(invalid(RotationRejection::NotEnabled));
+    }
+    let change = match command {
+        CaCommand::AddJoinToken { hash, expires_at_ms } => {
+            let created_on = Some(context.peer.node.unwrap_or(broker.node_id).0);
+            let token = JoinTokenEntry { expires_at_ms, created_on, used_for: None };
+            Some(add_token(broker, hash, token).await?)
+        }
+        CaCommand::Rotate { replaced } => rotate(broker, files, replaced).await?,
+        CaCommand::ConfirmClients { generation } => {
+            let confirmed = change_registry(broker, move |registry, _| {
+                let ca = registry.ca.as_ref().filter(|ca| ca.newest.generation == generation);
+                ca.is_some_and(|ca| ca.waits_for_clients).then(|| registry.confirm_clients())
+            });
+            let change = || AuditedChange::of_cluster(format!("clients trust CA {generation}"));
+            confirmed.await.map_err(undecided)?.map(|()| change())
+        }
+        CaCommand::Revoke { node_id } => {
+            let id = NodeId(node_id);
+            let is_voter = broker.controller.quorum().members.iter().any(|it| it.key.id == id);
+            if is_voter || broker.metadata.image().broker(id).is_some() {
+                return Err(invalid(format!("node {id} is a broker or a voter: remove it first")));
+            }
+            revoke_unless_broker(broker, id).await.map_err(undecided)?
+        }
+    };
+    if let Some(change) = change {
+        broker.audit.changed(context.origin(), change);
+    }
+    Ok(())
+}
+
+async fn add_token(
+    broker: &Broker,
+    hash: String,
+    token: JoinTokenEntry,
+) -> Result<AuditedChange, Failure> {
+    if hash.len() != 64 || !hash.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        return Err(invalid("the hash of a join token has 64 hexadecimal digits"));
+    }
+    let seconds = token.expires_at_ms.saturating_sub(broker.clock.now().0).max(0) / 1000;
+    // The clock of the machine that created the token may be ahead.
+    if seconds.unsigned_abs() > MAX_LIFETIME.as_secs() + 3600 {
+        return Err(invalid("a join token may be valid for at most 7 days; check the clocks"));
+    }
+    let resource = format!("JOIN_TOKEN:{}", hash.get(..16).unwrap_or_default());
+    let added = change_registry(broker, move |it, now_ms| it.add_token(hash, token, now_ms));
+    if !added.await.map_err(undecided)? {
+        return Err(invalid(format!(
+            "{MAX_JOIN_TOKENS} join tokens exist; wait until some expire"
+        )));
+    }
+    Ok(AuditedChange::new(resource, format!("created, valid for {seconds} s")))
+}
+
+async fn rotate(
+    broker: &Broker,
+    files: &SecureFiles,
+    replaced: u32,
+) -> Result<Option<AuditedChange>, Failure> {
+    let failed = |error: &dyn ToString| (ErrorCode::UNKNOWN_SERVER_ERROR, error.to_string());
+    // The new key must not be deleted as untrusted before the registry has its CA.
+    let _keys = broker.config.nodes.lock_keys().await;
+    let nodes = cluster_nodes(broker).await.map_err(undecided)?;
+    let view = broker.config.nodes.view();
+    if !view.registry.needs_new_ca(replaced, &nodes).map_err(invalid)? {
+        return Ok(None);
+    }
+    let state = trusted_cas(broker, files).map_err(|error| failed(&error))?;
+    let state = state.ok_or_else(|| invalid(RotationRejection::NotEnabled))?;
+    let (files, now) = (IdentityFiles(files), SystemTime::now());
+    let old = files.authority(state.oldest());
+    if old.is_none() && view.registry.has_live_key(replaced, &nodes) {
+        let message = "the active controller is still fetching the CA's key".to_owned();
+        return Err((ErrorCode::REQUEST_TIMED_OUT, message));
+    }
+    let new = Authority::create(now).map_err(|error| failed(&error))?;
+    let cross_certificate = old.as_ref().map(|old| old.cross_sign(&new, now)).transpose();
+    let described = NewCa {
+        cross_certificate: cross_certificate.map_err(|error| failed(&error))?,
+        is_transparent: old.is_some_and(|old| old.allows_cross_signing()),
+        ..describe_ca(&new)
+    };
+    run_blocking_in_place(|| files.add_ca_key(&state, &new)).map_err(|error| failed(&error))?;
+    let creator = broker.node_id.0;
+    let begun = change_registry(broker, move |registry, _| {
+        let is_needed = registry.needs_new_ca(replaced, &nodes) == Ok(true);
+        is_needed.then(|| registry.begin_rotation(described, creator))
+    });
+    let change = || AuditedChange::of_cluster(format!("CA rotation to {}", new.fingerprint()));
+    Ok(begun.await.map_err(undecided)?.map(|()| change()))
+}
+
+/// Revokes a node whose vote an operator has removed, unless it is a broker.
+pub async fn on_voter_removed(broker: &Broker, context: &RequestContext, node: NodeId) {
+    if broker.config.secure.is_none() {
+        return;
+    }
+    match revoke_unless_broker(broker, node).await {
+        Ok(Some(change)) => broker.audit.changed(context.origin(), change),
+        Ok(None) => {}
+        // A leader that has removed its own vote resigns. The command then asks its successor.
+        Err(error) => tracing::info!(
+            node = node.0,
+            %error,
+            "if this former voter is no broker, `milena cluster remove` revokes its certificate"
+        ),
+    }
+}
+
+async fn revoke_unless_broker(
+    broker: &Broker,
+    node: NodeId,
+) -> Result<Option<AuditedChange>, ErrorCode> {
+    let revoke = move |controller: &Controller, _| {
+        let is_broker = controller.image().broker(node).is_some();
+        let (records, answer) =
+            TrustRegistry::decide(controller.image(), |it| it.on_voter_removed(node.0, is_broker));
+        ControllerDecision { records, answer }
+    };
+    let is_revoked = broker.controller.call(revoke).await?;
+    Ok(is_revoked.then(|| AuditedChange::new(format!("NODE:{node}"), "certificate revoked")))
+}

@@ -1,0 +1,14 @@
+//! The CA of a running secure cluster: the service from which nodes get certificates and keys, and
+//! the commands of administrators. The rules are in `milena_cluster::trust`.
+
+mod commands;
+mod controller;
+mod peers;
+mod service;
+mod status;
+
+pub use commands::{CA_COMMAND_KEY, CaCommand, execute, on_voter_removed};
+pub use controller::{lead, trusted_cas};
+pub use peers::CaPeers;
+pub use service::{CaCaller, handle, handle_shared_join};
+pub use status::{CA_STATUS_KEY, CaStatus};

@@ -1,0 +1,82 @@
+//! The state of the CA as `milena cluster ca` and health checks show it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use milena_cluster::trust::{CaState, NodeEntry, RotationStage};
+use serde::{Deserialize, Serialize};
+
+use crate::security::TrustView;
+
+/// The setting of a broker with its [`CaStatus`] in JSON. Only nodes with `--secure` have it.
+pub const CA_STATUS_KEY: &str = "milena.ca.status";
+
+/// The state of the CA. It has no secrets.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct CaStatus {
+    /// The trusted CAs; `None` while the nodes share one identity.
+    pub ca: Option<CaState>,
+    /// The nodes by id.
+    pub nodes: BTreeMap<i32, NodeEntry>,
+    /// The nodes that have not completed the current step of a migration or rotation.
+    pub pending: BTreeSet<i32>,
+}
+
+impl CaStatus {
+    /// The state in a node's view.
+    #[must_use]
+    pub fn of(view: &TrustView) -> Self {
+        let registry = &view.registry;
+        Self {
+            ca: registry.ca.clone(),
+            nodes: registry.nodes.clone(),
+            pending: registry.pending_nodes(),
+        }
+    }
+
+    /// Whether this node may have the key of a CA that is trusted.
+    #[must_use]
+    pub fn may_have_ca_key(&self, node: i32) -> bool {
+        let Some(ca) = &self.ca else { return true };
+        self.nodes.get(&node).is_some_and(|it| it.granted_generation >= ca.oldest().generation)
+    }
+
+    /// What an operator has to do, in sentences.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<String> {
+        let Some(ca) = &self.ca else {
+            return vec![
+                "all nodes share one identity and have the CA's key, so removing a node does not \
+                 revoke it: once all are upgraded, run `milena cluster features upgrade \
+                 milena.version=2`"
+                    .to_owned(),
+            ];
+        };
+        let exposed = ca.exposed_by.keys().map(|node| {
+            format!("removed node {node} had the CA's key: run `milena cluster ca rotate`")
+        });
+        let unclaimed = self.nodes.iter().filter(|(_, entry)| entry.key.is_none());
+        let unclaimed = unclaimed.map(|(node, _)| {
+            format!("node {node} still has the shared identity: start it, or remove it")
+        });
+        let mut warnings: Vec<String> = exposed.chain(unclaimed).collect();
+        let has_key = |it: &NodeEntry| it.report.ca_key_generation == ca.newest.generation;
+        if ca.waits_for_clients {
+            warnings.push(
+                "a CA rotation waits until clients trust the new CA (`milena cluster ca \
+                 certificate`): then run `milena cluster ca rotate --finish`"
+                    .to_owned(),
+            );
+        } else if ca.stage != RotationStage::Stable {
+            warnings
+                .push("a CA rotation is in progress: run `milena cluster ca rotate`".to_owned());
+        } else if !ca.accepts_shared_identity && !self.nodes.values().any(has_key) {
+            warnings.push(
+                "no node has the CA's key, so no certificate can be renewed: restore \
+                 authority.key on a voter, or run `milena cluster ca rotate`"
+                    .to_owned(),
+            );
+        }
+        warnings
+    }
+}

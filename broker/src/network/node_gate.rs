@@ -1,0 +1,114 @@
+//! The listener for nodes of a secure cluster: it admits the nodes that the registry lists, and
+//! offers the CA service to clients that name its protocol in the TLS handshake.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_auth::node_certificate::NodeCertificate;
+use milena_auth::rustls::ServerConfig;
+use milena_auth::rustls::server::ClientHello;
+use milena_auth::tls::{TlsError, pinned_server_config, without_resumption};
+use milena_cluster::metadata::image::MetadataImage;
+use milena_cluster::trust::NodeStanding;
+use tokio::time::timeout;
+
+use crate::authority::SHARED_JOIN_PROTOCOL;
+use crate::authority::protocol::{CA_PROTOCOL, CaResponse};
+use crate::broker::Broker;
+use crate::ca::{self, CaCaller};
+use crate::config::ListenerSecurity;
+use crate::security::{Credential, TrustView};
+
+/// How long a node waits for the registration of a key that was just certified.
+const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// What the listener for nodes does beyond other listeners.
+pub struct NodeGate {
+    broker: Arc<Broker>,
+    members: Arc<ServerConfig>,
+    ca_service: Arc<ServerConfig>,
+    shared_join: Arc<ServerConfig>,
+}
+
+impl NodeGate {
+    /// The gate of a listener with this security.
+    ///
+    /// # Errors
+    /// When the listener has no TLS.
+    pub fn new(broker: Arc<Broker>, security: &ListenerSecurity) -> Result<Self, TlsError> {
+        let tls = security.tls.clone().zip(security.identity.clone());
+        let (members, identity) = tls.ok_or(TlsError::NoAuthorities)?;
+        let with_protocol = |protocol: &[u8]| -> Result<_, TlsError> {
+            let mut config = pinned_server_config(identity.clone())?;
+            config.alpn_protocols = vec![protocol.to_vec()];
+            Ok(Arc::new(config))
+        };
+        Ok(Self {
+            broker,
+            members: Arc::new(without_resumption(Arc::unwrap_or_clone(members))),
+            ca_service: with_protocol(CA_PROTOCOL)?,
+            shared_join: with_protocol(SHARED_JOIN_PROTOCOL)?,
+        })
+    }
+
+    /// The TLS configuration for a client.
+    #[must_use]
+    pub fn tls_for(&self, hello: &ClientHello<'_>) -> Arc<ServerConfig> {
+        let offers = |protocol: &[u8]| hello.alpn().is_some_and(|mut it| it.any(|p| p == protocol));
+        let offers_shared_join = offers(SHARED_JOIN_PROTOCOL);
+        if offers(CA_PROTOCOL)
+            && (!offers_shared_join || self.broker.config.nodes.view().is_enabled)
+        {
+            self.ca_service.clone()
+        } else if offers_shared_join {
+            self.shared_join.clone()
+        } else {
+            self.members.clone()
+        }
+    }
+
+    /// Handles the one request of a client that has chosen `protocol`. Returns the response.
+    pub async fn respond(
+        &self,
+        protocol: &[u8],
+        (address, certificate): (IpAddr, Option<NodeCertificate>),
+        request: &[u8],
+    ) -> Vec<u8> {
+        if protocol == SHARED_JOIN_PROTOCOL {
+            return ca::handle_shared_join(&self.broker, address, request);
+        }
+        let Ok(request) = serde_json::from_slice(request) else {
+            tracing::debug!(%address, "a malformed request to the CA service");
+            let response = CaResponse::Rejected("the request is malformed".to_owned());
+            return serde_json::to_vec(&response).unwrap_or_default();
+        };
+        let (broker, caller) = (self.broker.clone(), CaCaller { address, certificate });
+        // In a task of its own, so that a token's use is audited even if the connection times out.
+        let response = tokio::spawn(async move { ca::handle(&broker, &caller, request).await });
+        let response = response.await.unwrap_or_else(|error| CaResponse::Retry(error.to_string()));
+        serde_json::to_vec(&response).unwrap_or_default()
+    }
+
+    /// Checks a certificate that a trusted CA has signed. Returns the credential that ends the
+    /// connection when the node is removed; `None` if the node is not admitted.
+    pub async fn admit(&self, certificate: NodeCertificate) -> Option<Credential> {
+        let (nodes, controller) =
+            (self.broker.config.nodes.clone(), self.broker.controller.clone());
+        let is_admitted = move |view: &TrustView| match view.standing(&certificate) {
+            NodeStanding::Member => true,
+            NodeStanding::Revoked => false,
+            // A node that was down may have to vote for a node that it has never heard of.
+            NodeStanding::Unknown => {
+                !view.is_committed || !controller.watch().borrow().has_leader_contact
+            }
+        };
+        let mut views = nodes.watch();
+        let admitted = async { views.wait_for(|view| is_admitted(view)).await.is_ok() };
+        if timeout(REGISTRATION_TIMEOUT, admitted).await != Ok(true) {
+            return None;
+        }
+        let check = Arc::new(move |_: &MetadataImage| is_admitted(&nodes.view()));
+        Some(Credential::Node { check })
+    }
+}

@@ -1,0 +1,195 @@
+//! `milena cluster ca`: shows and rotates the CA of a secure cluster.
+//!
+//! The cluster carries out a rotation by itself. The command begins it and follows its progress, so
+//! it can be interrupted and run again.
+
+use std::io::Write;
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use milena_auth::authority::ca_fingerprint;
+use milena_broker::ca::{CaCommand, CaStatus};
+use milena_client::admin::Admin;
+use milena_cluster::trust::{CaCertificate, CaState, RotationRejection, RotationStage};
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+
+use super::arguments::ClusterArguments;
+use super::ca_client;
+use crate::connect::block_on;
+use crate::output::{CliError, print_stderr, write_json};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// The command gives up once a rotation has not advanced for so long.
+const STALL_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// The arguments of `milena cluster ca`.
+#[derive(Args, Clone, Debug)]
+pub struct Ca {
+    #[command(subcommand)]
+    action: Option<Action>,
+    #[command(flatten)]
+    shared: ClusterArguments,
+}
+
+#[derive(Clone, Debug, Subcommand)]
+enum Action {
+    /// Show the trusted CAs, the progress of a rotation, and each node's certificate.
+    #[command(after_help = "Example:\n  milena cluster ca status")]
+    Status,
+    /// Print the certificates of the trusted CAs in PEM, as a truststore for clients.
+    #[command(after_help = "Example:\n  milena cluster ca certificate > authority.pem")]
+    Certificate,
+    /// Replace the CA and the keys of all nodes while the cluster runs, or resume doing so.
+    #[command(after_help = "\
+Examples:
+  milena cluster ca rotate
+  milena cluster ca rotate --finish")]
+    Rotate {
+        /// Confirms that all clients trust the new CA, if the rotation waits for that.
+        #[arg(long)]
+        finish: bool,
+    },
+}
+
+pub fn run(arguments: &Ca, out: &mut impl Write) -> Result<(), CliError> {
+    let status = block_on(async {
+        let admin = arguments.shared.admin().await?;
+        let status = ca_client::status(&admin).await?.ok_or_else(|| {
+            let reason = "the cluster has no CA of its own: it does not run with --secure, or its \
+                          nodes run an earlier release";
+            CliError::Cannot(reason.to_owned())
+        })?;
+        match arguments.action {
+            Some(Action::Rotate { finish }) => rotate(&admin, status, finish).await,
+            _ => Ok(status),
+        }
+    })?;
+    match arguments.action {
+        Some(Action::Certificate) => Ok(write!(out, "{}", state_of(&status)?.truststore())?),
+        _ if arguments.shared.json => Ok(write_json(&to_json(&status), out)?),
+        _ => write_status(&status, out),
+    }
+}
+
+fn state_of(status: &CaStatus) -> Result<&CaState, CliError> {
+    status.ca.as_ref().ok_or_else(|| CliError::Cannot(RotationRejection::NotEnabled.to_string()))
+}
+
+/// Follows a rotation until it is complete, or waits for the operator.
+async fn rotate(admin: &Admin, mut status: CaStatus, finish: bool) -> Result<CaStatus, CliError> {
+    let ca = state_of(&status)?;
+    if finish && ca.stage == RotationStage::Stable {
+        print_stderr(format_args!("no rotation is in progress"));
+        return Ok(status);
+    }
+    let replaced = ca.oldest().generation;
+    // The operator's confirmation is for the CA that clients were given, not for a later one.
+    let confirmed = (finish && ca.waits_for_clients).then_some(ca.newest.generation);
+    let (mut shown, mut deadline) = (String::new(), Instant::now() + STALL_TIMEOUT);
+    loop {
+        let ca = state_of(&status)?;
+        if ca.oldest().generation > replaced {
+            print_stderr(format_args!(
+                "the CA is rotated. Clients that still trust the previous CA accept whatever its \
+                 key signs: give them the output of `milena cluster ca certificate`"
+            ));
+            return Ok(status);
+        }
+        let generation = ca.newest.generation;
+        let command = if ca.waits_for_clients && confirmed == Some(generation) {
+            CaCommand::ConfirmClients { generation }
+        } else if ca.waits_for_clients && has_distributed(&status) {
+            print_stderr(format_args!(
+                "the previous CA cannot vouch for the new one, so the rotation waits for the \
+                 clients: give all of them the output of `milena cluster ca certificate`, then run \
+                 `milena cluster ca rotate --finish`"
+            ));
+            return Ok(status);
+        } else {
+            CaCommand::Rotate { replaced }
+        };
+        let progress = format!("{}; waiting for nodes {:?}", stage_text(ca), status.pending);
+        if ca.stage != RotationStage::Stable && progress != shown {
+            print_stderr(format_args!("{progress}"));
+            (shown, deadline) = (progress, Instant::now() + STALL_TIMEOUT);
+        }
+        let polled = async {
+            ca_client::execute(admin, &command).await?;
+            sleep(POLL_INTERVAL).await;
+            ca_client::status(admin).await
+        };
+        match polled.await {
+            Ok(Some(newer)) if newer.ca.is_some() => status = newer,
+            Err(CliError::Client(error)) if !ca_client::is_temporary(&error) => {
+                return Err(error.into());
+            }
+            _ => sleep(POLL_INTERVAL).await,
+        }
+        if Instant::now() >= deadline {
+            return Err(CliError::Cannot(format!(
+                "the rotation has not advanced for {} s: check `milena cluster health` and the \
+                 logs of nodes {:?}, then run this command again",
+                STALL_TIMEOUT.as_secs(),
+                status.pending
+            )));
+        }
+    }
+}
+
+/// Whether a majority of the voters has the new CA's key, so that it cannot be lost any more.
+fn has_distributed(status: &CaStatus) -> bool {
+    let voters = || status.nodes.iter().filter(|(_, entry)| entry.is_voter);
+    voters().filter(|(id, _)| status.pending.contains(id)).count() * 2 < voters().count()
+}
+
+fn stage_text(ca: &CaState) -> &'static str {
+    match ca.stage {
+        RotationStage::Stable => "none in progress",
+        RotationStage::Distributing => "step 1 of 2, nodes learn to trust the new CA",
+        RotationStage::Reissuing => "step 2 of 2, nodes replace their keys and certificates",
+    }
+}
+
+fn fingerprint(ca: &CaCertificate) -> String {
+    ca_fingerprint(&ca.certificate).map(|it| it.to_string()).unwrap_or_default()
+}
+
+fn write_status(status: &CaStatus, out: &mut impl Write) -> Result<(), CliError> {
+    if let Some(ca) = &status.ca {
+        for trusted in ca.trusted() {
+            writeln!(out, "CA {:<7}SHA-256 {}", trusted.generation, fingerprint(trusted))?;
+        }
+        writeln!(out, "rotation  {}\n\nNODE  SIGNED-BY  CA-KEY  UP-TO-DATE", stage_text(ca))?;
+        let yes = |holds: bool| if holds { "yes" } else { "no" };
+        for (id, entry) in &status.nodes {
+            let issuer = match entry.report.certificate_generation {
+                0 => "-".to_owned(),
+                generation => format!("CA {generation}"),
+            };
+            let has_key = yes(entry.report.ca_key_generation > 0);
+            writeln!(out, "{id:<6}{issuer:<11}{has_key:<8}{}", yes(!status.pending.contains(id)))?;
+        }
+    }
+    Ok(status.warnings().iter().try_for_each(|warning| writeln!(out, "warning: {warning}"))?)
+}
+
+fn to_json(status: &CaStatus) -> serde_json::Value {
+    let ca = status.ca.as_ref();
+    let trusted = ca.into_iter().flat_map(CaState::trusted);
+    let trusted =
+        trusted.map(|it| json!({ "generation": it.generation, "sha256": fingerprint(it) }));
+    let nodes = status.nodes.iter().map(|(id, entry)| {
+        json!({ "node_id": id, "signed_by": entry.report.certificate_generation,
+            "has_ca_key": entry.report.ca_key_generation > 0,
+            "is_up_to_date": !status.pending.contains(id) })
+    });
+    json!({
+        "trusted": trusted.collect::<Vec<_>>(),
+        "stage": ca.map(|ca| ca.stage),
+        "waits_for_clients": ca.is_some_and(|ca| ca.waits_for_clients),
+        "accepts_shared_identity": ca.is_none_or(|ca| ca.accepts_shared_identity),
+        "nodes": nodes.collect::<Vec<_>>(),
+        "warnings": status.warnings(),
+    })
+}

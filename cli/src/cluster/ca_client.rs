@@ -1,0 +1,74 @@
+//! Requests about the CA of a secure cluster.
+
+use std::time::Duration;
+
+use milena_broker::ca::{CA_COMMAND_KEY, CA_STATUS_KEY, CaCommand, CaStatus};
+use milena_client::ClientError;
+use milena_client::admin::{Admin, ConfigChange, Resource};
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::NodeId;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::output::CliError;
+
+/// How long one broker may take to describe the CA.
+const BROKER_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a command is repeated during an election.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(20);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The state of the CA as the first broker that responds knows it; `None` without `--secure`.
+///
+/// # Errors
+/// When no broker responds.
+pub async fn status(admin: &Admin) -> Result<Option<CaStatus>, CliError> {
+    let mut failure = CliError::Cannot("no broker responds".to_owned());
+    for broker in admin.describe_cluster().await?.brokers.iter().filter(|it| !it.is_fenced) {
+        match timeout(BROKER_TIMEOUT, admin.broker_setting(broker.node_id, CA_STATUS_KEY)).await {
+            Ok(Ok(json)) => return Ok(json.and_then(|json| serde_json::from_str(&json).ok())),
+            Ok(Err(error)) => failure = error.into(),
+            Err(_) => {}
+        }
+    }
+    Err(failure)
+}
+
+/// Has the active controller execute a command. It is repeated after a temporary error.
+///
+/// # Errors
+/// When the command is rejected, or no controller is active.
+pub async fn execute(admin: &Admin, command: &CaCommand) -> Result<(), CliError> {
+    let json = serde_json::to_string(command).unwrap_or_default();
+    let change = [ConfigChange::Set(CA_COMMAND_KEY.to_owned(), json)];
+    let deadline = Instant::now() + RETRY_TIMEOUT;
+    loop {
+        match admin.alter_configs(&Resource::AllBrokers, &change, false).await {
+            Err(error) if is_temporary(&error) && Instant::now() < deadline => {
+                sleep(RETRY_INTERVAL).await;
+                // The broker may be gone. If all are, the next attempt says so.
+                let _ = admin.describe_cluster().await;
+            }
+            result => return Ok(result?),
+        }
+    }
+}
+
+/// Whether a request may succeed if it is repeated.
+pub fn is_temporary(error: &ClientError) -> bool {
+    error.code().is_none_or(|code| {
+        matches!(
+            code,
+            ErrorCode::NOT_CONTROLLER
+                | ErrorCode::REQUEST_TIMED_OUT
+                | ErrorCode::BROKER_NOT_AVAILABLE
+        )
+    })
+}
+
+/// What to do after removing a node that had the CA's key.
+pub fn rotation_advice(node: NodeId) -> String {
+    format!(
+        "node {node} had the key of the cluster's CA, with which it can pose as a broker: run \
+         `milena cluster ca rotate`"
+    )
+}

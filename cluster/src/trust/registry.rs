@@ -1,0 +1,231 @@
+//! The registry's data, and how it is stored in the metadata.
+//!
+//! It is the configuration of one resource of type [`RESOURCE_TYPE`], which no API can read or
+//! change. Values are JSON.
+//!
+//! | key | value |
+//! | --- | --- |
+//! | `ca` | [`CaState`] |
+//! | `node.ID` | [`NodeEntry`] |
+//! | `token.HASH` | [`JoinTokenEntry`] |
+//! | `revoked.KEY` | the id of the node that had the key |
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use milena_protocol::codec::Text;
+use milena_protocol::metadata_record::{ConfigRecord, MetadataRecord};
+use serde::{Deserialize, Serialize};
+
+use crate::metadata::image::{ConfigOverrides, ConfigResource, MetadataImage};
+
+/// The level of `milena.version` from which each node of a secure cluster has its own identity.
+pub const NODE_IDENTITY_LEVEL: i16 = 2;
+/// The configuration resource type that holds the registry. Kafka's types are powers of two.
+pub const RESOURCE_TYPE: i8 = 127;
+
+/// The CA, the nodes and the join tokens of a secure cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TrustRegistry {
+    /// `None` below [`NODE_IDENTITY_LEVEL`], and in clusters without `--secure`.
+    pub ca: Option<CaState>,
+    /// The nodes by id.
+    pub nodes: BTreeMap<i32, NodeEntry>,
+    /// Join tokens by the hash of their secret. Used ones are kept until they expire.
+    pub tokens: BTreeMap<String, JoinTokenEntry>,
+    /// The key fingerprints of removed nodes, with their node ids.
+    pub revoked: BTreeMap<String, i32>,
+}
+
+/// One CA.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CaCertificate {
+    /// 1 for the cluster's first CA; each later one has a higher number.
+    pub generation: u32,
+    /// The self-signed certificate, in PEM.
+    pub certificate: String,
+    /// What follows a node's certificate in a TLS handshake, in PEM: this CA as signed by its
+    /// predecessor, and so on.
+    pub chain: Vec<String>,
+}
+
+/// The progress of a CA rotation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RotationStage {
+    /// One CA is trusted.
+    Stable,
+    /// Nodes learn to trust the new CA, and voters fetch its key. The previous CA signs.
+    Distributing,
+    /// Nodes replace their keys, and the new CA signs. Both CAs are trusted.
+    Reissuing,
+}
+
+/// The CAs that nodes trust.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CaState {
+    /// Increases with every change.
+    pub revision: u64,
+    /// The newest CA.
+    pub newest: CaCertificate,
+    /// The CA that a rotation in progress replaces.
+    pub previous: Option<CaCertificate>,
+    /// The progress of the rotation.
+    pub stage: RotationStage,
+    /// Whether the rotation waits until an operator confirms that clients trust the newest CA.
+    pub waits_for_clients: bool,
+    /// Whether the certificate that all nodes shared below [`NODE_IDENTITY_LEVEL`] is accepted.
+    pub accepts_shared_identity: bool,
+    /// Removed nodes that had the key of a trusted CA, with the newest generation that they had.
+    pub exposed_by: BTreeMap<i32, u32>,
+    /// The fingerprints by which join tokens have named the CAs of this cluster.
+    pub fingerprints: BTreeSet<String>,
+}
+
+impl CaState {
+    /// The CA that signs certificates now.
+    #[must_use]
+    pub fn signer(&self) -> &CaCertificate {
+        if self.stage == RotationStage::Distributing { self.oldest() } else { &self.newest }
+    }
+
+    /// The oldest CA that is trusted.
+    #[must_use]
+    pub fn oldest(&self) -> &CaCertificate {
+        self.previous.as_ref().unwrap_or(&self.newest)
+    }
+
+    /// The trusted CAs, newest first.
+    pub fn trusted(&self) -> impl Iterator<Item = &CaCertificate> {
+        [&self.newest].into_iter().chain(&self.previous)
+    }
+
+    /// The certificates of the trusted CAs, as a truststore in PEM.
+    #[must_use]
+    pub fn truststore(&self) -> String {
+        self.trusted().map(|ca| ca.certificate.as_str()).collect()
+    }
+}
+
+/// A node that may be part of the cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct NodeEntry {
+    /// The fingerprint of its public key; `None` while it still uses the shared identity.
+    pub key: Option<String>,
+    /// The key that it is replacing, which is valid until the node confirms the new one.
+    pub previous_key: Option<String>,
+    /// The generation of the CA that signed when the key was registered.
+    pub key_generation: u32,
+    /// Whether it is a voter of the metadata quorum.
+    pub is_voter: bool,
+    /// The newest generation whose CA key it may have received; 0 if none.
+    pub granted_generation: u32,
+    /// When it joined with a token, in milliseconds since 1970.
+    pub joined_at_ms: i64,
+    /// What it last reported about its files.
+    pub report: NodeReport,
+}
+
+/// What a node has on its disk and in use. Generations are 0 for none.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct NodeReport {
+    /// The newest CA that it trusts.
+    pub trusted_generation: u32,
+    /// The CA that signed its certificate.
+    pub certificate_generation: u32,
+    /// The newest CA whose key it has.
+    pub ca_key_generation: u32,
+    /// The fingerprint of its certificate's key.
+    pub key: String,
+}
+
+/// A join token, without its secret.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct JoinTokenEntry {
+    /// When it expires, in milliseconds since 1970.
+    pub expires_at_ms: i64,
+    /// The node through which it was created. Removing that node invalidates it.
+    pub created_on: Option<i32>,
+    /// The fingerprint of the key that it was used for.
+    pub used_for: Option<String>,
+}
+
+impl TrustRegistry {
+    /// The stored form in an image. Images share it for as long as the registry is unchanged.
+    #[must_use]
+    pub fn stored(image: &MetadataImage) -> Option<&Arc<ConfigOverrides>> {
+        image.config(&ConfigResource { kind: RESOURCE_TYPE, name: Text::default() })
+    }
+
+    /// The registry in an image.
+    #[must_use]
+    pub fn read(image: &MetadataImage) -> Self {
+        let mut registry = Self::default();
+        for (key, value) in Self::stored(image).into_iter().flat_map(|entries| entries.iter()) {
+            // Only `entries` writes these, so a value that does not parse is of a later release.
+            let _ = registry.read_entry(key, value);
+        }
+        registry
+    }
+
+    fn read_entry(&mut self, key: &str, value: &str) -> Option<()> {
+        match key.split_once('.').unwrap_or((key, "")) {
+            ("ca", _) => self.ca = serde_json::from_str(value).ok(),
+            ("node", id) => {
+                self.nodes.insert(id.parse().ok()?, serde_json::from_str(value).ok()?);
+            }
+            ("token", hash) => {
+                self.tokens.insert(hash.to_owned(), serde_json::from_str(value).ok()?);
+            }
+            ("revoked", key) => {
+                self.revoked.insert(key.to_owned(), value.parse().ok()?);
+            }
+            _ => {}
+        }
+        Some(())
+    }
+
+    /// Applies `change` to the registry in an image. Returns the records that store the result, and
+    /// what `change` returned.
+    pub fn decide<A>(
+        image: &MetadataImage,
+        change: impl FnOnce(&mut Self) -> A,
+    ) -> (Vec<MetadataRecord>, A) {
+        let before = Self::read(image);
+        let mut after = before.clone();
+        let outcome = change(&mut after);
+        if after.ca != before.ca
+            && let Some(ca) = &mut after.ca
+        {
+            ca.revision += 1;
+        }
+        let (before, after) = (before.entries(), after.entries());
+        let removed = before.keys().filter(|key| !after.contains_key(*key)).map(|key| (key, None));
+        let changed = after.iter().filter(|(key, value)| before.get(*key) != Some(*value));
+        let changes = removed.chain(changed.map(|(key, value)| (key, Some(value))));
+        let record = |(key, value): (&String, Option<&String>)| {
+            MetadataRecord::Config(ConfigRecord {
+                resource_type: RESOURCE_TYPE,
+                resource_name: Text::default(),
+                name: key.as_str().into(),
+                value: value.map(|value| value.as_str().into()),
+            })
+        };
+        (changes.map(record).collect(), outcome)
+    }
+
+    fn entries(&self) -> BTreeMap<String, String> {
+        let ca = self.ca.iter().map(|ca| ("ca".to_owned(), json(ca)));
+        let nodes = self.nodes.iter().map(|(id, node)| (format!("node.{id}"), json(node)));
+        let tokens = self.tokens.iter().map(|(hash, token)| (format!("token.{hash}"), json(token)));
+        let revoked = self.revoked.iter().map(|(key, id)| (format!("revoked.{key}"), json(id)));
+        ca.chain(nodes).chain(tokens).chain(revoked).collect()
+    }
+}
+
+fn json(value: &impl Serialize) -> String {
+    serde_json::to_string(value).expect("the registry has only strings and integers as map keys")
+}
