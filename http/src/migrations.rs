@@ -2,6 +2,7 @@
 //! stops before, their moves go on, and so does their limit: the page of the moves shows both.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -13,9 +14,13 @@ use milena_broker::migration::{
     RATE_KEYS, REPLICA_LIST_KEYS, ReplicaMigration, ReplicationThrottle, remove_limits, set_rates,
 };
 use milena_broker::peers::PeerPurpose;
+use milena_broker::security::{AclOperation, AclResource};
 use milena_client::ClientError;
 use milena_client::admin::{Admin, Resource};
+use milena_client::error::Refused;
 use milena_cluster::metadata::image::{ConfigResource, MetadataImage};
+use milena_protocol::api::ApiKey;
+use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 use parking_lot::Mutex;
 
@@ -38,10 +43,35 @@ pub struct Migrations {
 }
 
 /// A replication throttle, which is extended and removed as the user who set it.
-#[derive(Debug)]
 struct ConsoleThrottle {
     throttle: ReplicationThrottle,
+    owner: HttpRequestContext,
     admin: Admin,
+}
+
+impl fmt::Debug for ConsoleThrottle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.throttle.fmt(f)
+    }
+}
+
+impl ConsoleThrottle {
+    /// Throttles more partitions.
+    async fn extend(
+        &mut self,
+        steps: &[PlannedMove],
+        seen: &ClusterSnapshot,
+    ) -> Result<(), ClientError> {
+        // A throttle that has recorded a denied topic could never be removed from it.
+        for step in steps {
+            let permission = (AclOperation::AlterConfigs, AclResource::Topic(&step.wanted.topic));
+            self.owner.check(ApiKey::IncrementalAlterConfigs, permission).map_err(|failure| {
+                let message = Some(failure.into_body().message);
+                Refused { code: ErrorCode::TOPIC_AUTHORIZATION_FAILED, message }.of("the throttle")
+            })?;
+        }
+        self.throttle.apply(&self.admin, steps, &seen.brokers).await
+    }
 }
 
 /// A migration that a page has started.
@@ -142,7 +172,7 @@ impl MigrationObserver for PageObserver {
             }
         }
         match &mut *self.migrations.limit.lock().await {
-            Some(limit) => limit.throttle.apply(&limit.admin, steps, &seen.brokers).await,
+            Some(limit) => limit.extend(steps, seen).await,
             None => Ok(()),
         }
     }
@@ -278,13 +308,14 @@ impl Migrations {
             return Ok(());
         }
         let seen = ClusterSnapshot::of(&image);
-        let mut new = ReplicationThrottle::new(rate);
-        if let Err(error) = new.apply(&admin, &seen.steps_under_way(), &seen.brokers).await {
+        let throttle = ReplicationThrottle::new(rate);
+        let mut new = ConsoleThrottle { throttle, owner: caller.clone(), admin };
+        if let Err(error) = new.extend(&seen.steps_under_way(), &seen).await {
             // What was set before the failure would stay.
-            let _ = new.restore(&admin).await;
+            let _ = new.throttle.restore(&new.admin).await;
             return Err(error);
         }
-        *limit = Some(ConsoleThrottle { throttle: new, admin });
+        *limit = Some(new);
         tokio::spawn(self.clone().end_limit(broker.clone()));
         Ok(())
     }

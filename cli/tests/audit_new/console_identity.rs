@@ -100,10 +100,8 @@ fn a_reassignment_and_its_throttle_run_as_the_caller() {
     let denied =
         json!({"principal": "User:alice", "operation": "ALTER_CONFIGS", "resource": orders});
     node.until_event(&denied);
-    until("the throttle is gone", || {
-        node.call("alice", "POST", "/console/moves/limit", "rate=&remove=yes");
-        node.call("alice", "GET", "/console/moves", "").body.contains("may use the whole network")
-    });
+    let removed = node.call("alice", "POST", "/console/moves/limit", "rate=&remove=yes");
+    assert_eq!(removed.status, 303, "{}", removed.body);
     start("");
     let api = "AlterPartitionReassignments";
     node.until_event(&json!({"principal": "User:alice", "api": api, "resource": orders}));

@@ -69,7 +69,7 @@ fn body_of(template: &str) -> String {
         "reassignment" => json!({"replicas": [1, 2]}),
         "records:batch" => json!({"entries": [{"id": "a"}]}),
         "offsets:alter" => json!({"topic_name": SECRET, "to": {"type": "LATEST"}}),
-        "voters" => json!({"node_id": 2}),
+        "voters:add" | "voters:remove" => json!({"node_id": 2}),
         _ => json!({}),
     };
     body.to_string()
@@ -99,7 +99,8 @@ fn violation(method: &str, path: &str, status: u16, body: &str) -> Option<&'stat
     if method != "GET" || path.contains(SECRET) {
         return (!is_denied).then_some("is not denied");
     }
-    body.contains(SECRET).then_some("reveals a hidden name")
+    // As in Kafka, Describe on the cluster allows listing the names of all groups.
+    (body.contains(SECRET) && path != "/console/groups").then_some("reveals a hidden name")
 }
 
 #[test]

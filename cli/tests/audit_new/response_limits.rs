@@ -5,6 +5,8 @@ use std::io::Read as _;
 use milena_harness::process::Connection;
 use milena_harness::process::broker::{create, large, produce, until};
 use milena_protocol::api::metadata::{MetadataRequest, MetadataRequestTopic};
+use milena_protocol::ids::Timestamp;
+use milena_protocol::record::{BatchBuilder, BatchOptions, Compression};
 use serde_json::json;
 
 use super::caller_fixture::{ADMIN, AuditedNode};
@@ -64,9 +66,6 @@ fn one_request_sends_back_a_limited_amount_and_the_next_continues() {
 
 #[test]
 fn dead_letters_in_a_batch_above_the_limit_are_not_decompressed() {
-    use milena_protocol::ids::Timestamp;
-    use milena_protocol::record::{BatchBuilder, BatchOptions, Compression};
-
     let node = with_dead_letters(0, 0);
     let options = BatchOptions { compression: Compression::Zstd, ..Default::default() };
     let mut batch = BatchBuilder::new(options);
