@@ -42,25 +42,7 @@ pub struct SnapshotId {
 pub enum QuorumMessage {
     /// A request.
     Request(QuorumRequest),
-    impl QuorumRequest {
-    /// The node that claims to send the request. `None` for requests of administrators, and for a
-    /// pre-vote in the name of its own recipient, which only probes who that is.
-    #[must_use]
-    pub fn sender(&self) -> Option<NodeId> {
-        match self {
-            Self::Vote(vote) if vote.pre_vote && vote.candidate == vote.voter => None,
-            Self::Vote(vote) => Some(vote.candidate.id),
-            Self::BeginQuorumEpoch(begin) => Some(begin.leader),
-            Self::EndQuorumEpoch(end) => Some(end.leader),
-            Self::Fetch(fetch) => Some(fetch.replica.id),
-            Self::FetchSnapshot(fetch) => Some(fetch.replica.id),
-            Self::UpdateVoter(update) => Some(update.voter.key.id),
-            Self::AddVoter(_) | Self::RemoveVoter(_) | Self::DescribeQuorum => None,
-        }
-    }
-}
-
-/// A response.
+    /// A response.
     Response(QuorumResponse),
 }
 
@@ -85,6 +67,24 @@ pub enum QuorumRequest {
     UpdateVoter(UpdateVoterRequest),
     /// Asks for the progress of all replicas.
     DescribeQuorum,
+}
+
+impl QuorumRequest {
+    /// The node that claims to send the request. `None` for requests of administrators, and for a
+    /// pre-vote in the name of its own recipient, which only probes who that is.
+    #[must_use]
+    pub fn sender(&self) -> Option<NodeId> {
+        match self {
+            Self::Vote(vote) if vote.pre_vote && vote.candidate == vote.voter => None,
+            Self::Vote(vote) => Some(vote.candidate.id),
+            Self::BeginQuorumEpoch(begin) => Some(begin.leader),
+            Self::EndQuorumEpoch(end) => Some(end.leader),
+            Self::Fetch(fetch) => Some(fetch.replica.id),
+            Self::FetchSnapshot(fetch) => Some(fetch.replica.id),
+            Self::UpdateVoter(update) => Some(update.voter.key.id),
+            Self::AddVoter(_) | Self::RemoveVoter(_) | Self::DescribeQuorum => None,
+        }
+    }
 }
 
 /// A response.
