@@ -236,4 +236,15 @@ mod tests {
             assert_eq!(tokens.token().await.unwrap(), token);
         }
     }
+
+    #[tokio::test]
+    async fn a_token_outlives_its_source_until_it_expires() {
+        let tokens = read(&[(ENDPOINT, "file:///missing/token")], "").unwrap();
+        for (expires_in, is_used) in [(3600, true), (0, false)] {
+            let body = format!(r#"{{"access_token":"old","expires_in":{expires_in}}}"#);
+            let token = AccessToken::from_response(200, body.as_bytes(), now_ms()).unwrap();
+            *tokens.current.lock().await = Some(CachedToken { token, renew_at_ms: 0 });
+            assert_eq!(tokens.token().await.is_ok(), is_used);
+        }
+    }
 }

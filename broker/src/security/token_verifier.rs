@@ -214,11 +214,9 @@ mod tests {
     /// A key set and tokens as jose4j writes them.
     const JOSE4J: &str = include_str!("../../../auth/tests/fixtures/jose4j-tokens.txt");
 
-    #[tokio::test]
-    async fn an_authentication_waits_for_the_first_key_set() {
+    /// A verifier whose key set is in `file`, and a token that [`JOSE4J`]'s keys accept.
+    fn verifier_of(file: &tempfile::NamedTempFile) -> (Arc<TokenVerifier>, &'static str) {
         let (keys, tokens) = JOSE4J.split_once('\n').unwrap();
-        let token = tokens.split_whitespace().nth(2).unwrap();
-        let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), keys).unwrap();
         let source = KeySetSource::File(file.path().to_owned());
         let mut rules = TokenRules::new("https://id.example".into(), vec!["kafka".into()]);
@@ -227,11 +225,39 @@ mod tests {
         let seconds = Duration::from_secs;
         let schedule = KeySetSchedule::new(seconds(3600), seconds(1), seconds(10));
         let verifier = Arc::new(TokenVerifier::new(rules, source, schedule));
+        (verifier, tokens.split_whitespace().nth(2).unwrap())
+    }
+
+    #[tokio::test]
+    async fn an_authentication_waits_for_the_first_key_set() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let (verifier, token) = verifier_of(&file);
         let owner = tokio::select! {
             biased;
             owner = verifier.check(token) => owner,
             () = verifier.clone().keep_keys_current() => unreachable!(),
         };
         assert_eq!(owner.unwrap().name, "alice");
+    }
+
+    #[tokio::test]
+    async fn a_token_does_not_wait_for_the_keys_of_another_provider() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let ((other, _), (own, token)) = (verifier_of(&file), verifier_of(&file));
+        own.fetch_keys().await.unwrap();
+        let verifiers = [other, own];
+        let checked = TokenVerifier::check_with_any(&verifiers, token);
+        let checked = futures_util::FutureExt::now_or_never(checked).expect("it does not wait");
+        assert!(Arc::ptr_eq(checked.unwrap().unwrap().0, &verifiers[1]));
+    }
+
+    #[tokio::test]
+    async fn a_fetch_with_the_same_keys_rechecks_no_session() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let (verifier, _) = verifier_of(&file);
+        verifier.fetch_keys().await.unwrap();
+        let keys = verifier.keys.subscribe();
+        verifier.fetch_keys().await.unwrap();
+        assert!(!keys.has_changed().unwrap());
     }
 }
