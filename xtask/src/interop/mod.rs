@@ -25,6 +25,7 @@ pub mod handshakes;
 pub mod holes;
 mod java;
 pub mod kafka;
+mod keystores;
 pub mod logins;
 pub mod migration;
 pub mod milena;

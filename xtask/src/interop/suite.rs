@@ -9,7 +9,7 @@ use super::place::TestEnvironment;
 use super::server::TestedBroker;
 use super::{
     acls, client, clients, configurations, connect, copies, delegation_tokens, disks, files, franz,
-    handshakes, holes, logins, migration, mixed, nodes, operator, rdkafka, tools,
+    handshakes, holes, keystores, logins, migration, mixed, nodes, operator, rdkafka, tools,
 };
 use crate::side;
 
@@ -180,6 +180,13 @@ pub const SUITES: &[InteropSuite] = &[
         runs_on_kafka: false,
         is_on_request: false,
         run: logins::run,
+    },
+    InteropSuite {
+        name: "keystores",
+        about: "Apache Kafka and Milena accept and reject the same certificates and stores",
+        runs_on_kafka: false,
+        is_on_request: false,
+        run: keystores::run,
     },
     InteropSuite {
         name: "configurations",

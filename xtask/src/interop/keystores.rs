@@ -1,0 +1,31 @@
+//! Compares Milena with Apache Kafka on certificates and stores of `openssl` and `keytool`. The
+//! cases are in `testing/interop/keystores/cases.txt`.
+
+use std::time::Duration;
+
+use super::check::{CheckReporter, TaskResult};
+use super::java;
+use super::place::TestEnvironment;
+use super::program::ExternalProgram;
+use super::server::TestedBroker;
+
+/// How long generating the files and running the cases may each take.
+const LIMIT: Duration = Duration::from_secs(600);
+
+/// Generates the files and runs all cases.
+///
+/// # Errors
+/// When Kafka or Milena has another verdict on a case than the table.
+pub fn run(place: &TestEnvironment, _: TestedBroker, checks: &mut CheckReporter) -> TaskResult {
+    let programs = java::programs(place, "keystores")?;
+    let (sources, scratch) = (place.sources("keystores"), place.scratch("keystores")?);
+    ExternalProgram::new(sources.join("generate.sh"), LIMIT)
+        .current_dir(scratch.path())
+        .run_for_stdout()?;
+    programs
+        .program("Keystores", LIMIT)
+        .arg(&place.binary)
+        .arg(sources.join("cases.txt"))
+        .current_dir(scratch.path())
+        .run_checks(checks)
+}
