@@ -20,6 +20,8 @@ mod authority;
 
 /// How long each measurement runs.
 const TIME: Duration = Duration::from_secs(1);
+/// Handshakes take turns with so many certificates that none is found in a cache.
+const IDENTITIES: usize = 12;
 
 fn main() {
     for mechanism in ScramMechanism::ALL {
@@ -27,9 +29,21 @@ fn main() {
     }
     tokens();
     let authority = authority::Authority::new();
-    for (name, key) in [("P-256", authority::P256), ("RSA-2048", "rsa:2048")] {
-        authority.issue(key, "/CN=a", "DNS:a.example");
-        handshakes(name, &authority);
+    let keys = [
+        ("P-256", authority::P256),
+        ("RSA-2048", "rsa:2048"),
+        ("P-521", "ec -pkeyopt ec_paramgen_curve:P-521"),
+    ];
+    for (name, key) in keys {
+        let issue = |_| {
+            let (key, chain) = authority.issue(key, "/CN=a", "DNS:a.example");
+            Identity::read(&key, &chain).expect("a key and its certificate")
+        };
+        let identities: Vec<Identity> = (0..IDENTITIES).map(issue).collect();
+        let trusted = CertificateStore::read(&authority.read("ca.pem")).expect("a certificate");
+        for client_auth in [ClientAuth::None, ClientAuth::Required] {
+            handshakes(name, &identities, &trusted, client_auth);
+        }
     }
 }
 
@@ -91,30 +105,33 @@ fn tokens() {
 }
 
 /// Measures full handshakes.
-fn handshakes(name: &str, authority: &authority::Authority) {
+fn handshakes(name: &str, identities: &[Identity], trusted: &CertificateStore, auth: ClientAuth) {
     for versions in
         [TlsVersions { tls12: false, tls13: true }, TlsVersions { tls12: true, tls13: false }]
     {
-        let server = server_config(&ServerTls {
-            identity: Identity::read(&authority.read("one.key"), &authority.read("one.pem"))
-                .expect("a key and its certificate"),
-            client_auth: ClientAuth::None,
-            authorities: None,
-            versions,
+        let ends = identities.chunks(2).map(|pair| {
+            let authorities = Some(trusted.clone());
+            let server = server_config(&ServerTls {
+                identity: pair[0].clone(),
+                client_auth: auth,
+                authorities: authorities.clone(),
+                versions,
+            });
+            let identity = Some(pair[1].clone());
+            let client = ClientTls { authorities, identity, versions, ..ClientTls::default() };
+            let mut client = Arc::unwrap_or_clone(client_config(&client).expect("a valid client"));
+            client.resumption = Resumption::disabled();
+            (server.expect("a valid server"), Arc::new(client))
         });
-        let server = server.expect("the key fits its certificate");
-        let client = client_config(&ClientTls {
-            authorities: CertificateStore::read(&authority.read("ca.pem")).ok(),
-            versions,
-            ..ClientTls::default()
-        });
-        // Without its memory the client cannot resume a session.
-        let mut client = Arc::unwrap_or_clone(client.expect("the authority is valid"));
-        client.resumption = Resumption::disabled();
-        let client = Arc::new(client);
+        let ends: Vec<_> = ends.collect();
+        let mut turns = ends.iter().cycle();
+        let protocol = if auth == ClientAuth::None { "TLS" } else { "mTLS" };
         let version = if versions.tls13 { "1.3" } else { "1.2" };
-        let name_of = |end| format!("TLS {version}, {name}, {end}");
-        measure(["server", "client"].map(name_of), || handshake(&server, &client));
+        let name_of = |end| format!("{protocol} {version}, {name}, {end}");
+        measure(["server", "client"].map(name_of), || {
+            let (server, client) = turns.next().expect("a cycle has no end");
+            handshake(server, client)
+        });
     }
 }
 

@@ -1,19 +1,22 @@
 use super::*;
 
-#[path = "../../tests/authority/mod.rs"]
+#[path = "../../../tests/authority/mod.rs"]
 mod authority;
+mod certificates;
+mod formats;
+mod revocation;
 
 use authority::{Authority, P256};
 
 // Made by Java 17 with `keytool -storepass changeit`.
 /// `-genkeypair -keyalg EC`. Java leaves out the public key of elliptic curves.
-const JAVA17: &[u8] = include_bytes!("../../tests/fixtures/java17.p12");
+const JAVA17: &[u8] = include_bytes!("../../../tests/fixtures/java17.p12");
 /// `-genkeypair -keyalg RSA -J-Dkeystore.pkcs12.legacy`, with the ciphers of Java 8.
-const JAVA8: &[u8] = include_bytes!("../../tests/fixtures/java8.p12");
+const JAVA8: &[u8] = include_bytes!("../../../tests/fixtures/java8.p12");
 /// A store with the keys `one` and `two`.
-const TWO_KEYS: &[u8] = include_bytes!("../../tests/fixtures/two-keys.p12");
-/// `-importcert` of an authority.
-const TRUST: &[u8] = include_bytes!("../../tests/fixtures/trust.p12");
+const TWO_KEYS: &[u8] = include_bytes!("../../../tests/fixtures/two-keys.p12");
+/// `-importcert` of a CA.
+const TRUST: &[u8] = include_bytes!("../../../tests/fixtures/trust.p12");
 
 fn store(authority: &Authority) -> CertificateStore {
     CertificateStore::read(&authority.read("ca.pem")).unwrap()
@@ -25,7 +28,7 @@ fn identity(authority: &Authority, subject: &str, names: &str) -> Identity {
 }
 
 /// Runs a handshake in memory. Returns the subject of the client's certificate.
-fn shake(server: &ServerTls, client: &ClientTls, host: &str) -> Result<Option<String>, String> {
+fn handshake(server: &ServerTls, client: &ClientTls, host: &str) -> Result<Option<String>, String> {
     let (server, client) = (server_config(server).unwrap(), client_config(client).unwrap());
     let server = try_handshake(&server, &client, host)?;
     let certificate = server.peer_certificates().and_then(|chain| chain.first());
@@ -58,24 +61,24 @@ fn both_ends_check_each_other() {
         versions: TlsVersions::default(),
     };
     let mut client = ClientTls { authorities: Some(store(&ours)), ..ClientTls::default() };
-    assert_eq!(shake(&server, &client, "kafka.example"), Ok(None));
-    assert!(shake(&server, &client, "other.example").unwrap_err().starts_with("client: "));
+    assert_eq!(handshake(&server, &client, "kafka.example"), Ok(None));
+    assert!(handshake(&server, &client, "other.example").unwrap_err().starts_with("client: "));
     client.host_check = HostCheck::Off;
-    assert_eq!(shake(&server, &client, "other.example"), Ok(None));
-    let stranger = ClientTls { authorities: Some(store(&foreign)), ..ClientTls::default() };
-    assert!(shake(&server, &stranger, "kafka.example").is_err());
+    assert_eq!(handshake(&server, &client, "other.example"), Ok(None));
+    let untrusting = ClientTls { authorities: Some(store(&foreign)), ..ClientTls::default() };
+    assert!(handshake(&server, &untrusting, "kafka.example").is_err());
 
     server.client_auth = ClientAuth::Requested;
-    assert_eq!(shake(&server, &client, "kafka.example"), Ok(None));
+    assert_eq!(handshake(&server, &client, "kafka.example"), Ok(None));
     server.client_auth = ClientAuth::Required;
-    assert!(shake(&server, &client, "kafka.example").is_err());
+    assert!(handshake(&server, &client, "kafka.example").is_err());
     client.identity = Some(identity(&foreign, "/CN=mallory", "DNS:m.example"));
-    assert!(shake(&server, &client, "kafka.example").is_err());
+    assert!(handshake(&server, &client, "kafka.example").is_err());
     client.identity = Some(identity(&ours, "/C=DE/O=Acme,Inc/OU=dev/CN=alice", "DNS:a.example"));
     let name = r"CN=alice,OU=dev,O=Acme\,Inc,C=DE".to_owned();
-    assert_eq!(shake(&server, &client, "kafka.example"), Ok(Some(name)));
+    assert_eq!(handshake(&server, &client, "kafka.example"), Ok(Some(name)));
     server.versions.tls13 = false;
-    assert!(shake(&server, &client, "kafka.example").is_ok());
+    assert!(handshake(&server, &client, "kafka.example").is_ok());
     server.authorities = None;
     assert!(matches!(server_config(&server), Err(TlsError::NoAuthorities)));
 }
@@ -128,9 +131,9 @@ fn server_of(identity: Identity) -> Result<(), String> {
     server_config(&settings).map(drop).map_err(|error| error.to_string())
 }
 
-/// Nodes would trust other authorities than with the same trust store in Kafka.
+/// Nodes would trust other CAs than with the same truststore in Kafka.
 #[test]
-fn trust_stores_of_keytool_and_openssl_are_read() {
+fn truststores_of_keytool_and_openssl_are_read() {
     let authority = Authority::new();
     let expected = store(&authority);
     let trusted = CertificateStore::open(TRUST, Some("changeit")).unwrap();
@@ -141,7 +144,7 @@ fn trust_stores_of_keytool_and_openssl_are_read() {
     authority
         .openssl("pkcs12 -export -nokeys -in ca.pem -passout pass:x -certpbe NONE -out ca.p12");
     assert_eq!(CertificateStore::open(&authority.read("ca.p12"), None).as_ref(), Ok(&expected));
-    // The store of a node trusts the node itself, and not all that its authority signs.
+    // The store of a node trusts the node itself, and not all that its CA signs.
     authority.issue(P256, "/CN=a", "DNS:a");
     authority.openssl(
         "pkcs12 -export -inkey one.key -in one.pem -certfile ca.pem -passout pass:x -out one.p12",
@@ -152,15 +155,15 @@ fn trust_stores_of_keytool_and_openssl_are_read() {
     assert_eq!(CertificateStore::open(damaged, None), Err(StoreError::MalformedPkcs12));
 }
 
-/// Users would not learn what is wrong with a key store.
+/// Users would not learn what is wrong with a keystore.
 #[test]
-fn problems_of_key_stores_are_named() {
+fn problems_of_keystores_are_named() {
     let authority = Authority::new();
     let (key, chain) = authority.issue(P256, "/CN=a", "DNS:a");
     let with_password = |key: &[u8], password| {
         Identity::open(key, &chain, StorePasswords { store: None, key: password })
     };
-    let refused = |key: &[u8], password| with_password(key, password).unwrap_err();
+    let rejected = |key: &[u8], password| with_password(key, password).unwrap_err();
     for options in ["", "-v1 PBE-SHA1-3DES", "-v2 des3 -v2prf hmacWithSHA1"] {
         authority.openssl(&format!(
             "pkcs8 -topk8 -in one.key -out locked.key -passout pass:x {options}"
@@ -168,28 +171,28 @@ fn problems_of_key_stores_are_named() {
         let locked = authority.read("locked.key");
         let read = with_password(&locked, Some("x")).unwrap();
         assert_eq!(read.key, Identity::read(&key, &chain).unwrap().key, "{options}");
-        assert_eq!(refused(&locked, None), StoreError::KeyPasswordNeeded);
-        assert_eq!(refused(&locked, Some("y")), StoreError::WrongKeyPassword);
-        assert_eq!(refused(&locked.repeat(2), Some("x")), StoreError::SeveralKeys);
+        assert_eq!(rejected(&locked, None), StoreError::KeyPasswordNeeded);
+        assert_eq!(rejected(&locked, Some("y")), StoreError::WrongKeyPassword);
+        assert_eq!(rejected(&locked.repeat(2), Some("x")), StoreError::SeveralKeys);
     }
     authority.openssl("pkcs8 -topk8 -in one.key -out locked.key -passout pass:x -scrypt");
     let locked = authority.read("locked.key");
     assert!(with_password(&locked, Some("x")).is_ok());
     authority.openssl("ec -aes128 -in one.key -out old.key -passout pass:x");
-    assert_eq!(refused(&authority.read("old.key"), Some("x")), StoreError::OldKeyEncryption);
+    assert_eq!(rejected(&authority.read("old.key"), Some("x")), StoreError::OldKeyEncryption);
 
-    assert_eq!(refused(b"\xFE\xED\xFE\xED\0\0", None), StoreError::Jks);
-    assert_eq!(refused(b"\xCE\xCE\xCE\xCE\0\0", None), StoreError::Jks);
-    assert_eq!(refused(b"0\x82\0\x01\0", None), StoreError::MalformedPkcs12);
-    assert_eq!(refused(&chain, None), StoreError::NoKey);
-    assert_eq!(refused(&key.repeat(2), None), StoreError::SeveralKeys);
+    assert_eq!(rejected(b"\xFE\xED\xFE\xED\0\0", None), StoreError::Jks);
+    assert_eq!(rejected(b"\xCE\xCE\xCE\xCE\0\0", None), StoreError::Jks);
+    assert_eq!(rejected(b"0\x82\0\x01\0", None), StoreError::MalformedPkcs12);
+    assert_eq!(rejected(&chain, None), StoreError::NoKey);
+    assert_eq!(rejected(&key.repeat(2), None), StoreError::SeveralKeys);
     let passwords = StorePasswords { store: Some("changeit"), key: None };
     assert_eq!(server_of(Identity::open(TWO_KEYS, TWO_KEYS, passwords).unwrap()), Ok(()));
     assert_eq!(Identity::open(&key, &chain, passwords).unwrap_err(), StoreError::PasswordForPem);
     assert_eq!(CertificateStore::read(b"text"), Err(StoreError::NoCertificate));
 }
 
-/// A node would take a certificate with which others refuse it, or refuse one that only names more
+/// A node would take a certificate with which others reject it, or reject one that only names more
 /// hosts.
 #[test]
 fn renewed_certificates_keep_their_names() {
@@ -212,7 +215,7 @@ fn renewed_certificates_keep_their_names() {
     assert_eq!(check(&fewer, AllowedChanges { alternative_names: true, ..none }), Ok(()));
 }
 
-/// The owner of a certificate would have another name than in Kafka, and other rights.
+/// The owner of a certificate would have another name than in Kafka, and other permissions.
 #[test]
 fn unusual_subjects_are_written_as_java_writes_them() {
     let authority = Authority::new();

@@ -1,0 +1,154 @@
+//! The broker and the command line use the certificates that Kafka's tutorials produce.
+
+use std::fs;
+use std::process::{Command, Output, Stdio};
+
+use milena_harness::milena;
+use milena_harness::process::Process;
+use milena_harness::process::broker::until;
+
+const NEW_KEY: &str = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes";
+const LISTENERS: &str = "listeners=PLAINTEXT://127.0.0.1:0,SSL://localhost:0";
+
+/// A CA, and a version 1 certificate of it that names `localhost` only in its CN.
+struct Files(tempfile::TempDir);
+
+impl Files {
+    fn new() -> Self {
+        let files = Self(tempfile::tempdir().unwrap());
+        files.openssl(&format!("req -x509 {NEW_KEY} -keyout ca.key -out ca.pem -subj /CN=ca"));
+        files.openssl(&format!("req {NEW_KEY} -keyout own.key -out own.csr -subj /CN=localhost"));
+        files
+            .openssl("x509 -req -in own.csr -CA ca.pem -CAkey ca.key -CAcreateserial -out own.pem");
+        files.openssl("pkcs12 -export -inkey own.key -in own.pem -passout pass: -out own.p12");
+        files
+    }
+
+    fn openssl(&self, line: &str) {
+        let output = Command::new("openssl").args(line.split(' ')).current_dir(&self.0).output();
+        assert!(output.unwrap().status.success(), "{line}");
+    }
+
+    fn path(&self, name: &str) -> String {
+        self.0.path().join(name).display().to_string()
+    }
+
+    fn on_one_line(&self, name: &str) -> String {
+        fs::read_to_string(self.path(name)).unwrap().replace('\n', " ")
+    }
+
+    /// Writes `crl.pem` and returns its setting.
+    fn revocation_list(&self, revoked: Option<&str>) -> String {
+        fs::write(self.path("ca.cnf"), "[ca]\ndefault_ca=own\n[own]\ndatabase=index\n").unwrap();
+        fs::write(self.path("index"), "").unwrap();
+        let command = "ca -config ca.cnf -cert ca.pem -keyfile ca.key -md sha256";
+        revoked.inspect(|file| self.openssl(&format!("{command} -revoke {file}")));
+        self.openssl(&format!("{command} -gencrl -crldays 2 -out crl.pem"));
+        format!("milena.ssl.crl.location={}", self.path("crl.pem"))
+    }
+
+    fn stores(&self) -> Vec<String> {
+        vec![
+            format!("ssl.keystore.location={}", self.path("own.p12")),
+            format!("ssl.truststore.location={}", self.path("ca.pem")),
+        ]
+    }
+
+    /// Starts a broker, and returns it with the address of its TLS listener.
+    fn start(&self, settings: &[String]) -> (Process, String) {
+        let settings = settings.iter().map(String::as_str);
+        let settings: Vec<&str> = settings.chain([LISTENERS]).collect();
+        let broker = Process::start(&self.0.path().join("data"), &settings);
+        let address = broker.listeners["SSL"].replace("127.0.0.1", "localhost");
+        (broker, address)
+    }
+
+    /// What a broker prints that rejects these settings.
+    fn failed_start(&self, settings: &[String]) -> String {
+        let log = fs::File::create(self.path("log")).unwrap();
+        let settings: Vec<&str> = settings.iter().map(String::as_str).chain([LISTENERS]).collect();
+        let mut broker = Process::attempted(&self.0.path().join("data"), &settings, log);
+        until("the start fails", || broker.try_wait().unwrap().is_some());
+        fs::read_to_string(self.path("log")).unwrap()
+    }
+
+    fn list_topics(&self, address: &str, settings: &[String]) -> Command {
+        let text = format!("security.protocol=SSL\n{}\n", settings.join("\n"));
+        fs::write(self.path("client"), text).unwrap();
+        let mut command = Command::new(milena());
+        command.args(["topic", "list", "-b", address, "--command-config", &self.path("client")]);
+        command.stdin(Stdio::null()).env_remove("SSL_CERT_FILE").env_remove("SSL_CERT_DIR");
+        command
+    }
+}
+
+fn errors(output: &Output) -> String {
+    String::from_utf8_lossy(&output.stderr).into_owned()
+}
+
+#[test]
+fn a_key_on_one_line_and_a_version_1_certificate_work_on_both_ends() {
+    let files = Files::new();
+    let (_broker, address) = files.start(&[
+        format!("ssl.keystore.key={}", files.on_one_line("own.key")),
+        format!("ssl.keystore.certificate.chain={}", files.on_one_line("own.pem")),
+        format!("ssl.truststore.certificates={}", files.on_one_line("ca.pem")),
+        "ssl.client.auth=required".to_owned(),
+    ]);
+    let output = files.list_topics(&address, &files.stores()).output().unwrap();
+    assert!(output.status.success(), "{}", errors(&output));
+}
+
+#[test]
+fn a_damaged_key_is_not_printed() {
+    let files = Files::new();
+    let key = files.on_one_line("own.key");
+    let secret = &key.split(' ').nth(4).unwrap()[..12];
+    let decimal = format!("{:?}", secret.as_bytes());
+    let hex: String = secret.bytes().map(|byte| format!("{byte:02x}")).collect();
+    let settings = [
+        format!("ssl.keystore.key={}", key.replace("-----END", "")),
+        format!("ssl.keystore.certificate.chain={}", files.on_one_line("own.pem")),
+    ];
+    let of_client = errors(&files.list_topics("127.0.0.1:0", &settings).output().unwrap());
+    for message in [files.failed_start(&settings), of_client] {
+        for encoded in [secret, decimal.trim_matches(['[', ']']), &hex] {
+            assert!(!message.contains(encoded), "{message}");
+        }
+        assert!(message.contains("ssl.keystore") && message.contains("END line"), "{message}");
+    }
+}
+
+#[test]
+fn a_revocation_list_of_an_untrusted_ca_stops_the_start() {
+    let (files, other) = (Files::new(), Files::new());
+    let settings = [files.stores(), vec![other.revocation_list(None)]].concat();
+    let message = files.failed_start(&settings);
+    assert!(message.contains("CN=ca is not signed by a CA of the truststore"), "{message}");
+}
+
+#[test]
+fn the_command_line_rejects_a_revoked_broker() {
+    let files = Files::new();
+    let (_broker, address) = files.start(&files.stores());
+    let settings = [files.stores(), vec![files.revocation_list(Some("own.pem"))]].concat();
+    let output = files.list_topics(&address, &settings).output().unwrap();
+    assert!(errors(&output).contains("Revoked"), "{}", errors(&output));
+}
+
+#[test]
+fn without_a_truststore_the_variables_of_openssl_name_the_cas() {
+    let files = Files::new();
+    let (_broker, address) = files.start(&files.stores());
+    fs::create_dir(files.path("cas")).unwrap();
+    fs::copy(files.path("ca.pem"), files.path("cas/1a2b3c4d.0")).unwrap();
+    for (variable, path, is_trusted) in [
+        ("SSL_CERT_FILE", "ca.pem", true),
+        ("SSL_CERT_DIR", "cas", true),
+        ("SSL_CERT_FILE", "missing.pem", false),
+    ] {
+        let output = files.list_topics(&address, &[]).env(variable, files.path(path)).output();
+        let output = output.unwrap();
+        assert_eq!(output.status.success(), is_trusted, "{path}: {}", errors(&output));
+    }
+}
