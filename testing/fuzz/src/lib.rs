@@ -18,4 +18,5 @@ pub mod mutate;
 pub mod runner;
 #[path = "../../../protocol/tests/sample/mod.rs"]
 pub mod sample;
+pub mod security;
 pub mod target;

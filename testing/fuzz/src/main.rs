@@ -8,7 +8,7 @@ use std::time::Instant;
 use clap::Parser;
 use milena_fuzz::runner::{self, FuzzFinding, FuzzReport};
 use milena_fuzz::target::TargetKind;
-use milena_fuzz::{corpus, sample::Random};
+use milena_fuzz::{corpus, sample::Random, security};
 
 /// Executions within which a canary must be found.
 const CANARY_EXECUTIONS: u64 = 200_000;
@@ -27,6 +27,11 @@ struct Arguments {
     /// canary-change.
     #[arg(long)]
     target: Option<String>,
+    /// Only the security parsers. --target also takes their names: jks, pkcs12, pkcs12-encrypted,
+    /// pem, subject, jaas, properties, join-token, plain, scram-first, scram-proof, oauthbearer,
+    /// jwt, jwt-signed and jwks.
+    #[arg(long, conflicts_with = "target")]
+    security: bool,
     /// The number of threads; by default one for each processor.
     #[arg(long)]
     threads: Option<usize>,
@@ -67,8 +72,18 @@ fn fuzz(arguments: &Arguments) -> Result<(), String> {
     check_canaries(arguments.seed)?;
     let started = Instant::now();
     let mut total = 0;
-    for kind in TargetKind::DECODERS {
-        total += run(kind, arguments, execution_budget(kind, arguments.execs))?;
+    let mut security_executions = arguments.execs;
+    if !arguments.security {
+        security_executions /= 10;
+        let others = arguments.execs - security_executions;
+        for kind in TargetKind::DECODERS {
+            total += run(kind, arguments, execution_budget(kind, others))?;
+        }
+    }
+    let weights: u64 = security::PARSERS.iter().map(|parser| parser.weight).sum();
+    for parser in &security::PARSERS {
+        let executions = security_executions.saturating_mul(parser.weight).div_ceil(weights);
+        total += run(TargetKind::Security(parser), arguments, executions)?;
     }
     let seconds = started.elapsed().as_secs_f64();
     println!("{total} executions in {seconds:.1} s, seed {}, nothing found", arguments.seed);

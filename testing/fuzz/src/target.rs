@@ -18,6 +18,7 @@ use milena_protocol::{consumer_protocol, control_record, coordinator_record};
 
 use crate::login::{self, LoginState};
 use crate::sample::{self, Random};
+use crate::security::{self, SecurityParser};
 
 /// The memory that a decoder may allocate besides its arrays.
 const FIXED_BYTES: usize = 4 * 1024;
@@ -77,6 +78,8 @@ pub enum TargetKind {
     LoginMessages,
     /// Texts and stores that decide about logins.
     LoginFiles,
+    /// One parser of secrets, credentials or certificates.
+    Security(&'static SecurityParser),
     /// A planted bug: a slice out of bounds.
     CanaryPanic,
     /// A planted bug: memory is allocated for a length that is only declared.
@@ -118,6 +121,7 @@ impl TargetKind {
             Self::LoginFrames => "login-frames",
             Self::LoginMessages => "login-messages",
             Self::LoginFiles => "login-files",
+            Self::Security(parser) => parser.name,
             Self::CanaryPanic => "canary-panic",
             Self::CanaryMemory => "canary-memory",
             Self::CanaryChange => "canary-change",
@@ -127,7 +131,12 @@ impl TargetKind {
     /// The target with this name.
     #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
-        Self::DECODERS.into_iter().chain(Self::CANARIES).find(|kind| kind.name() == name)
+        Self::without_canaries().chain(Self::CANARIES).find(|kind| kind.name() == name)
+    }
+
+    /// The decoders, and the security parsers one by one.
+    pub fn without_canaries() -> impl Iterator<Item = Self> {
+        Self::DECODERS.into_iter().chain(security::PARSERS.iter().map(Self::Security))
     }
 }
 
@@ -162,7 +171,8 @@ impl FuzzTarget {
             (shape.versions.min..=shape.versions.max).map(move |version| (shape, version))
         };
         let messages = shapes.into_iter().flat_map(every_version).collect();
-        let login = (kind == TargetKind::LoginMessages).then(LoginState::new);
+        let login = matches!(kind, TargetKind::LoginMessages | TargetKind::Security(_))
+            .then(LoginState::new);
         Self { kind, messages, scratch: Scratch::default(), accepted_messages: 0, login }
     }
 
@@ -183,6 +193,9 @@ impl FuzzTarget {
                 self.login.as_ref().map(LoginState::messages).unwrap_or_default()
             }
             TargetKind::LoginFiles => login::files(),
+            TargetKind::Security(parser) => {
+                self.login.as_ref().map(parser.seeds).unwrap_or_default()
+            }
             TargetKind::MetadataRecords => metadata_records(&mut random),
             TargetKind::Batches => batches(&mut random).into_iter().map(plain).collect(),
             TargetKind::Codecs => {
@@ -226,6 +239,10 @@ impl FuzzTarget {
                 with_text_allocation_limit(input, || login.read_message(input))?
             }
             TargetKind::LoginFiles => with_text_allocation_limit(input, || login::read_file(input)),
+            TargetKind::Security(parser) => {
+                let Some(login) = &self.login else { return Ok(false) };
+                with_text_allocation_limit(input, || (parser.read)(login, input))?
+            }
             TargetKind::MetadataRecords => metadata_record(&input.bytes),
             TargetKind::Batches => run_of_batches(&input.bytes, &mut self.scratch),
             TargetKind::Codecs => codec(input),

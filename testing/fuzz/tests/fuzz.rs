@@ -38,13 +38,20 @@ fn the_same_seed_does_the_same() {
 /// Mutations would start from invalid inputs, and would not get past the first checks.
 #[test]
 fn valid_inputs_are_accepted() {
-    for kind in TargetKind::DECODERS {
+    for kind in TargetKind::without_canaries() {
         let seeds = milena_fuzz::target::FuzzTarget::new(kind).seeds(1);
         assert!(!seeds.is_empty());
         for input in seeds {
             let accepted = replay(kind, &input).unwrap();
             assert!(accepted, "{}: {}", kind.name(), runner::format_input(&input));
         }
+    }
+}
+
+#[test]
+fn security_parsers_survive_damaged_input() {
+    for parser in &milena_fuzz::security::PARSERS {
+        run(TargetKind::Security(parser), 1, 100 + parser.weight * 10).unwrap();
     }
 }
 
