@@ -110,8 +110,7 @@ impl Login {
         let failed = |error: SaslError| error.to_string();
         match (&self.secret, self.mechanism) {
             (LoginSecret::Tokens(tokens), _) => {
-                // Boxed, or the HTTP client would be inlined into every connection's future.
-                let token = Box::pin(tokens.token()).await?;
+                let token = tokens.token().await?;
                 let message = oauthbearer::login(&token, tokens.extensions()).map_err(failed)?;
                 Ok((LoginExchange::Token, message))
             }

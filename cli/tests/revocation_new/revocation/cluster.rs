@@ -33,6 +33,11 @@ pub struct TestCluster {
 
 impl TestCluster {
     pub fn start() -> Self {
+        Self::start_with_crl(false)
+    }
+
+    /// With `has_crl` the nodes read the revocation list in the file `crl.pem`.
+    pub fn start_with_crl(has_crl: bool) -> Self {
         let issuers = |name| Issuers {
             ca: CertificateAuthority::new(name),
             signing_key: SigningKey::new(name),
@@ -43,6 +48,9 @@ impl TestCluster {
         cluster.write("keystore.pem", &cluster.bob.ca.issue("localhost", tomorrow()));
         cluster.trust(&[&cluster.alice.ca, &cluster.bob.ca]);
         cluster.publish_keys(&[&cluster.alice.signing_key, &cluster.bob.signing_key]);
+        if has_crl {
+            cluster.write("crl.pem", &cluster.alice.ca.revocation_list(false));
+        }
         cluster.add_node();
         cluster.add_node();
         cluster
@@ -70,6 +78,9 @@ impl TestCluster {
             "offsets.topic.num.partitions=1",
             "share.coordinator.state.topic.num.partitions=1",
         ];
+        let crl = format!("milena.ssl.crl.location={}", file("crl.pem"));
+        let crl = self.file("crl.pem").exists().then_some(crl.as_str());
+        let settings: Vec<&str> = settings.iter().copied().chain(crl).collect();
         let mut command = Command::new(milena());
         if let Some(first) = self.nodes.first() {
             command.env("MILENA_JOIN", &first.address);

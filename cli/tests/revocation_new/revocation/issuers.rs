@@ -1,5 +1,8 @@
 //! A certificate authority and an identity provider's signing key.
 
+use std::fs;
+use std::process::Command;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use milena_harness::process::broker::now_ms;
@@ -79,6 +82,25 @@ impl CertificateAuthority {
         draft.append_extension(names).unwrap();
         draft.sign(&self.key, MessageDigest::sha256()).unwrap();
         to_pem(&key, &draft.build())
+    }
+
+    /// A revocation list in PEM, which names either all certificates of this CA or none.
+    pub fn revocation_list(&self, revokes: bool) -> String {
+        let directory = tempfile::tempdir().unwrap();
+        let entry = format!("R\t491231000000Z\t200101000000Z\t{SERIAL:02X}\tunknown\t/CN=any\n");
+        for (name, text) in [
+            ("ca.pem", to_pem(&self.key, &self.certificate)),
+            ("index", if revokes { entry } else { String::new() }),
+            ("number", "01\n".to_owned()),
+            ("config", "[ca]\ndefault_ca=test\n[test]\ndatabase=index\ncrlnumber=number\n".into()),
+        ] {
+            fs::write(directory.path().join(name), text).unwrap();
+        }
+        let line = "ca -gencrl -config config -cert ca.pem -keyfile ca.pem -md sha256 -crldays 2";
+        let output = Command::new("openssl").args(line.split(' ')).current_dir(&directory).output();
+        let output = output.unwrap();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8(output.stdout).unwrap()
     }
 }
 

@@ -34,6 +34,9 @@ enum Ending {
     /// The credential reaches its expiry.
     Expiry,
     KeyWithdrawn,
+    KeySetEmptied,
+    ListedInCrl,
+    CaUntrusted,
     AclDeleted,
     DenyAclAdded,
 }
@@ -56,6 +59,9 @@ matrix! {
     delegation_token_sessions_end_at_its_expiry: DelegationToken, Expiry;
     bearer_token_sessions_end_at_its_expiry: BearerToken, Expiry;
     bearer_token_sessions_end_when_the_signing_key_is_withdrawn: BearerToken, KeyWithdrawn;
+    bearer_token_sessions_end_when_the_key_set_becomes_empty: BearerToken, KeySetEmptied;
+    certificate_sessions_end_when_a_crl_lists_it: Certificate, ListedInCrl;
+    certificate_sessions_end_when_its_ca_leaves_the_truststore: Certificate, CaUntrusted;
     certificate_sessions_end_at_its_expiry: Certificate, Expiry;
     access_ends_when_the_acl_is_deleted: Password, AclDeleted;
     access_ends_when_a_deny_acl_is_added: Certificate, DenyAclAdded;
@@ -74,7 +80,10 @@ fn exists(credential: Credential, ending: Ending, way: Way) -> bool {
 fn assert_access_ends(credential: Credential, ending: Ending) {
     let row = Row::prepare(credential, ending);
     let cluster = &row.cluster;
-    let bob = row.issue("bob", &cluster.bob, tomorrow());
+    let bob = match ending {
+        Ending::KeySetEmptied => cluster.add_user("bob"),
+        _ => row.issue("bob", &cluster.bob, tomorrow()),
+    };
     let bystanders: Vec<Kafka> =
         cluster.nodes.iter().map(|node| Kafka::open(node, &bob).unwrap()).collect();
     let (alice, sessions, expires_at_ms) = row.open_sessions();
@@ -123,7 +132,7 @@ struct Row {
 impl Row {
     /// Starts a cluster with the topics, groups and ACLs that the ways in need.
     fn prepare(credential: Credential, ending: Ending) -> Self {
-        let cluster = TestCluster::start();
+        let cluster = TestCluster::start_with_crl(ending == Ending::ListedInCrl);
         cluster.run("topic create app app-in queue --partitions 1 --replicas 2");
         cluster.run("acl add * read --topic queue");
         cluster.run(&format!("acl add bob {ACLS}"));
@@ -216,6 +225,7 @@ impl Row {
         let token = if let Login::DelegationToken { id, .. } = alice { id.as_str() } else { "" };
         let admin = (!token.is_empty()).then(|| cluster.add_user("admin"));
         let run_as_admin = |line: String| drop(cluster.run_as(admin.as_ref().unwrap(), &line));
+        let crl = (self.ending == Ending::ListedInCrl).then(|| cluster.alice.ca.revocation_list(true));
         let began_at_ms = now_ms();
         match self.ending {
             Ending::UserRemoved => drop(cluster.run("user remove alice")),
@@ -226,6 +236,9 @@ impl Row {
                 return began_at_ms + 1000;
             }
             Ending::KeyWithdrawn => cluster.publish_keys(&[&bob.signing_key]),
+            Ending::KeySetEmptied => cluster.publish_keys(&[]),
+            Ending::ListedInCrl => cluster.write("crl.pem", &crl.unwrap()),
+            Ending::CaUntrusted => cluster.trust(&[&bob.ca]),
             Ending::AclDeleted => drop(cluster.run("acl remove alice")),
             Ending::DenyAclAdded => drop(cluster.run(&format!("acl add alice {ACLS} --deny"))),
         }
