@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use crate::broker::Broker;
-use crate::config::Config;
+use crate::config::{Config, NODE_LISTENER};
 use crate::security::CredentialKind;
 use crate::system::blocking::run_blocking_in_place;
 
 /// How often the files are checked for changes.
 const INTERVAL: Duration = Duration::from_secs(10);
-/// The same with a revocation list, whose changes have to take effect within a second.
-const CRL_INTERVAL: Duration = Duration::from_millis(500);
+/// The same where a change can revoke a client, which has to take effect within a second.
+const REVOCATION_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Watches the files of all truststores. Returns at once on a node without any.
 pub async fn watch_truststores(broker: Arc<Broker>) {
@@ -20,10 +20,10 @@ pub async fn watch_truststores(broker: Arc<Broker>) {
     if config.truststores().next().is_none() {
         return;
     }
-    let has_crl = config.truststores().any(|truststore| truststore.files().crl.is_some());
+    let interval = if can_revoke_clients(config) { REVOCATION_INTERVAL } else { INTERVAL };
     let (mut checked_generation, mut reported) = (0, BTreeSet::new());
     loop {
-        tokio::time::sleep(if has_crl { CRL_INTERVAL } else { INTERVAL }).await;
+        tokio::time::sleep(interval).await;
         run_blocking_in_place(|| {
             let problems = reload(config);
             let generation: u64 = config.truststores().map(|store| store.generation()).sum();
@@ -38,6 +38,15 @@ pub async fn watch_truststores(broker: Arc<Broker>) {
             reported = problems;
         });
     }
+}
+
+/// Whether there is a revocation list, or a truststore file for the certificates of clients.
+fn can_revoke_clients(config: &Config) -> bool {
+    let listeners = config.listener_security.iter().filter(|(name, _)| *name != NODE_LISTENER);
+    let listeners = listeners.map(|(_, security)| security).chain([&config.http_security]);
+    let mut for_clients = listeners.filter_map(|security| security.truststore.as_ref());
+    for_clients.any(|truststore| truststore.files().truststore.is_some())
+        || config.truststores().any(|truststore| truststore.files().crl.is_some())
 }
 
 /// Reads the files that have changed. Returns what is wrong with any of them.

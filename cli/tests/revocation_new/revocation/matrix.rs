@@ -120,7 +120,7 @@ fn assert_access_ends(credential: Credential, ending: Ending) {
 }
 
 /// An open session: its way in, and the number of its node.
-type Cell = (Way, usize, UntilEnded);
+type Cell = (Way, i32, UntilEnded);
 
 struct Row {
     credential: Credential,
@@ -203,20 +203,22 @@ impl Row {
     }
 
     fn open_all(&self, login: &Login) -> Result<Vec<Cell>, String> {
-        let (mut sessions, leader) = (Vec::new(), self.leader_of("queue"));
-        for way in Way::ALL.into_iter().filter(|way| exists(self.credential, self.ending, *way)) {
-            let nodes = match way {
-                Way::WaitingShareFetch => vec![leader],
-                Way::WaitingJoin => vec![self.coordinator],
-                _ => vec![NodeId(1), NodeId(2)],
-            };
-            for id in nodes {
-                let session = way.open(self.node(id), login);
-                let session = session.ok_or(format!("{way:?} has no access on node {}", id.0))?;
-                sessions.push((way, usize::try_from(id.0).unwrap(), session));
-            }
-        }
-        Ok(sessions)
+        let leader = self.leader_of("queue");
+        let ways = Way::ALL.into_iter().filter(|way| exists(self.credential, self.ending, *way));
+        let cells = ways.flat_map(|way| match way {
+            Way::WaitingShareFetch => vec![(way, leader)],
+            Way::WaitingJoin => vec![(way, self.coordinator)],
+            _ => vec![(way, NodeId(1)), (way, NodeId(2))],
+        });
+        let open = &|way: Way, id: NodeId| match way.open(self.node(id), login) {
+            Some(session) => Ok((way, id.0, session)),
+            None => Err(format!("{way:?} has no access on node {}", id.0)),
+        };
+        thread::scope(|scope| {
+            let opening: Vec<_> =
+                cells.map(|(way, id)| scope.spawn(move || open(way, id))).collect();
+            opening.into_iter().map(|thread| thread.join().unwrap()).collect()
+        })
     }
 
     /// Ends the access of alice. Returns when that began, in milliseconds since 1970.
@@ -225,7 +227,8 @@ impl Row {
         let token = if let Login::DelegationToken { id, .. } = alice { id.as_str() } else { "" };
         let admin = (!token.is_empty()).then(|| cluster.add_user("admin"));
         let run_as_admin = |line: String| drop(cluster.run_as(admin.as_ref().unwrap(), &line));
-        let crl = (self.ending == Ending::ListedInCrl).then(|| cluster.alice.ca.revocation_list(true));
+        let crl =
+            (self.ending == Ending::ListedInCrl).then(|| cluster.alice.ca.revocation_list(true));
         let began_at_ms = now_ms();
         match self.ending {
             Ending::UserRemoved => drop(cluster.run("user remove alice")),

@@ -3,6 +3,7 @@
 pub mod cluster;
 mod issuers;
 mod matrix;
+mod node_removal;
 mod reauthentication;
 mod ways;
 pub mod wire;

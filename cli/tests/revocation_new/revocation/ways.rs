@@ -74,7 +74,15 @@ impl Way {
         if self.is_http() {
             return self.open_http(node, Http::open(node, login)?);
         }
-        let mut connection = Kafka::open(node, login)?;
+        let connection = Kafka::open(node, login)?;
+        match self {
+            Self::WaitingShareFetch => wait_in_share_fetch(node, connection),
+            _ => self.open_on(connection),
+        }
+    }
+
+    /// Opens a session on a Kafka connection; not for a share fetch.
+    pub fn open_on(self, mut connection: Kafka) -> Option<UntilEnded> {
         let first = FetchRequest { session_epoch: 0, ..fetch_request("app", 0, 0) };
         let first = connection.call(&first, FETCH_VERSION).filter(is_served)?;
         match self {
@@ -82,8 +90,8 @@ impl Way {
                 assert!(connection.receive::<ApiVersionsRequest>(0).is_none());
             })),
             Self::FetchSession => {
-                let mut next = FetchRequest { session_id: first.session_id, ..Default::default() };
-                next.session_epoch = 0;
+                let session_id = first.session_id;
+                let mut next = FetchRequest { session_id, session_epoch: 0, ..Default::default() };
                 repeat(move || {
                     next.session_epoch += 1;
                     connection.call(&next, FETCH_VERSION).is_some_and(|it| is_served(&it))
@@ -91,8 +99,8 @@ impl Way {
             }
             Self::ForwardedRequest => repeat(move || may_alter_topic(&mut connection)),
             Self::WaitingFetch => wait_in_fetch(connection),
-            Self::WaitingShareFetch => wait_in_share_fetch(node, connection),
-            _ => wait_in_join(connection),
+            Self::WaitingJoin => wait_in_join(connection),
+            _ => panic!("{self:?} needs more than a connection"),
         }
     }
 

@@ -16,7 +16,7 @@ use milena_protocol::api::{Request, request_header_version, response_header_vers
 use milena_protocol::codec::{Reader, Writer};
 use milena_protocol::message::Message;
 use openssl::pkey::PKey;
-use openssl::ssl::{SslConnector, SslMethod, SslVerifyMode};
+use openssl::ssl::{Ssl, SslContext, SslMethod};
 use openssl::x509::X509;
 
 /// After this time a test gives up waiting for the end of access.
@@ -56,14 +56,14 @@ fn connect(address: &str) -> TcpStream {
     stream
 }
 
+/// Does not verify the node's certificate.
 fn connect_with_tls(address: &str, login: &Login) -> Option<Box<dyn Stream>> {
-    let mut tls = SslConnector::builder(SslMethod::tls_client()).unwrap();
-    tls.set_verify(SslVerifyMode::NONE);
+    let mut tls = SslContext::builder(SslMethod::tls_client()).unwrap();
     if let Login::Certificate(pem) = login {
         tls.set_private_key(&PKey::private_key_from_pem(pem.as_bytes()).unwrap()).unwrap();
         tls.set_certificate(&X509::from_pem(pem.as_bytes()).unwrap()).unwrap();
     }
-    Some(Box::new(tls.build().connect("localhost", connect(address)).ok()?))
+    Some(Box::new(Ssl::new(&tls.build()).unwrap().connect(connect(address)).ok()?))
 }
 
 /// A connection in Kafka's protocol. Its methods return `None` once the node has closed it.
