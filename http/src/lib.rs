@@ -15,6 +15,7 @@ mod clusters;
 mod configs;
 mod connection;
 mod console;
+mod erased_handler;
 mod error;
 mod forwarding;
 mod group_lag;

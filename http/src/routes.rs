@@ -1,4 +1,4 @@
-//! All routes. [`routes!`] takes a route and its documentation from the same handler, so that
+//! All routes. `routes!` takes a route and its documentation from the same handler, so that
 //! `/openapi.json` always matches what is served.
 
 use std::sync::Arc;
@@ -8,10 +8,10 @@ use axum::{Extension, Json, Router, middleware};
 use utoipa::openapi::security::{HttpAuthScheme, HttpBuilder, SecurityScheme};
 use utoipa::{Modify, OpenApi};
 use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
 use crate::configs::{all_brokers, broker, topic};
 use crate::console;
+use crate::erased_handler::erased;
 use crate::error::{self, ErrorBody};
 use crate::groups::{alter, assignments, consumers, group, lags, offsets, share};
 use crate::history::History;
@@ -23,6 +23,17 @@ use crate::{
 };
 use milena_broker::broker::Broker;
 use milena_schemas::registry::SchemaRegistry;
+
+/// `utoipa_axum::routes!` with erased handlers, which must all be of one module.
+macro_rules! routes {
+    ($module:ident::$first:ident $(, $same:ident::$other:ident)* $(,)?) => {{
+        // Imports the documentation that `#[utoipa::path]` generates beside each handler.
+        use $module::*;
+        let $first = erased!($module::$first);
+        $(let $other = erased!($same::$other);)*
+        utoipa_axum::routes!($first $(, $other)*)
+    }};
+}
 
 /// The parts of the OpenAPI document that do not come from the routes.
 #[derive(OpenApi)]
@@ -90,7 +101,7 @@ pub async fn document() -> Json<utoipa::openapi::OpenApi> {
 
 fn all() -> OpenApiRouter<Arc<Broker>> {
     OpenApiRouter::with_openapi(OpenApiDocument::openapi())
-        .routes(routes!(document))
+        .routes(utoipa_axum::routes!(document))
         .routes(routes!(health::healthz))
         .routes(routes!(health::readyz))
         .routes(routes!(health::status_ready))

@@ -93,7 +93,7 @@ fn replicas(cluster: &Cluster, name: &str) -> Vec<Vec<i32>> {
 }
 
 /// The command `milena` with these arguments, connected to this address.
-fn milena(line: &str, address: &str) -> Command {
+fn run_milena(line: &str, address: &str) -> Command {
     let mut command = Command::new(milena());
     command.args(line.split_whitespace()).args(["-b", address]);
     command.stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -102,7 +102,7 @@ fn milena(line: &str, address: &str) -> Command {
 
 /// Starts to drain node 3 so slowly that it does not end. Returns once the move has started.
 fn begin(address: &str) -> Child {
-    let child = milena("cluster drain 3 --throttle 1", address).spawn().expect("it runs");
+    let child = run_milena("cluster drain 3 --throttle 1", address).spawn().expect("it runs");
     until("something moves", || is_moving(address));
     child
 }
@@ -116,7 +116,7 @@ fn cut_short(mut child: Child, address: &str) {
 
 /// Runs a command to its end.
 fn run(line: &str, address: &str) -> (bool, String) {
-    end(milena(line, address).spawn().expect("it runs"))
+    end(run_milena(line, address).spawn().expect("it runs"))
 }
 
 fn end(child: Child) -> (bool, String) {
@@ -205,7 +205,7 @@ fn a_drain_names_the_broker_that_it_waits_for_and_finds_another_one() {
     cluster.grow(1, &[]);
     let address = cluster.node(1).address();
     let screen = tempfile::NamedTempFile::new().unwrap();
-    let mut command = milena("cluster drain 3 --throttle 1", &address);
+    let mut command = run_milena("cluster drain 3 --throttle 1", &address);
     let draining = command.stdout(screen.reopen().unwrap()).spawn().expect("it runs");
     until("something moves", || is_moving(&address));
     cluster.node(4).kill();
@@ -419,11 +419,11 @@ fn without_a_majority_each_command_says_so_within_seconds() {
         ("group seek readers --topic two --to end", false, "milena cluster health"),
         ("txn list", false, "does not answer"),
     ];
-    let mut producing = milena("topic produce two", &address);
+    let mut producing = run_milena("topic produce two", &address);
     let mut producing = producing.stdin(Stdio::piped()).spawn().expect("it runs");
     producing.stdin.take().expect("it is piped").write_all(b"one\ntwo\n").expect("it reads");
     // In parallel, because each waits for the same timeout.
-    let children = commands.map(|(line, ..)| milena(line, &address).spawn().expect("it runs"));
+    let children = commands.map(|(line, ..)| run_milena(line, &address).spawn().expect("it runs"));
     for ((line, works, expected), child) in commands.into_iter().zip(children) {
         let (done, said) = end(child);
         assert!(done == works && said.contains(expected), "{line}: {said}");
@@ -455,7 +455,7 @@ fn a_node_that_restarts_without_a_majority_says_so_within_seconds() {
     until("it listens", || std::net::TcpStream::connect(&address).is_ok());
     let began_at = std::time::Instant::now();
     let lines = ["cluster health", "topic list", "topic create new", "topic consume two -e"];
-    let children = lines.map(|line| milena(line, &address).spawn().expect("it runs"));
+    let children = lines.map(|line| run_milena(line, &address).spawn().expect("it runs"));
     let answers = children.map(end);
     let took = began_at.elapsed();
     node.kill().expect("the process is ours");

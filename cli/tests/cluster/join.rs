@@ -538,7 +538,7 @@ fn new_nodes_that_share_an_id_are_told_so() {
     assert!(said.contains("node.id=1 too"), "{said}");
 }
 
-fn milena(arguments: &[&str]) -> (bool, String) {
+fn run_milena(arguments: &[&str]) -> (bool, String) {
     let output = std::process::Command::new(milena()).args(arguments).output().expect("it runs");
     let said = [output.stdout, output.stderr].concat();
     (output.status.success(), String::from_utf8_lossy(&said).into_owned())
@@ -561,28 +561,28 @@ fn a_survivor_recovers_without_a_majority() {
     let place = cluster.node(3).directory().display().to_string();
     let recover = ["quorum", "recover", "--log-dir", &place];
     let accepted = [&recover[..], &["--i-accept-that-metadata-may-be-lost"]].concat();
-    let (done, said) = milena(&accepted);
+    let (done, said) = run_milena(&accepted);
     assert!(!done && said.contains("stop the node first"), "{said}");
 
     for id in [1, 2, 3] {
         cluster.node(id).kill();
     }
-    let (done, said) = milena(&recover);
+    let (done, said) = run_milena(&recover);
     assert!(!done && said.contains("is lost") && said.contains("in a terminal"), "{said}");
-    let (done, said) = milena(&accepted);
+    let (done, said) = run_milena(&accepted);
     assert!(done && said.contains("node 3 is the only voter now"), "{said}");
     cluster.node(3).forget_join_address();
     cluster.node(3).start();
     cluster.until_voters(&[3]);
     assert_eq!(acknowledged(&mut cluster, "kept"), 1, "the earlier record is there");
     let address = cluster.node(3).address();
-    let (done, said) = milena(&["cluster", "remove", "1", "--fewer-replicas", "-b", &address]);
+    let (done, said) = run_milena(&["cluster", "remove", "1", "--fewer-replicas", "-b", &address]);
     assert!(!done && said.contains("milena cluster leaders elect --unclean"), "{said}");
     let elect = ["cluster", "leaders", "elect", "single", "--unclean", "-b", &address];
-    let (done, said) = milena(&elect);
+    let (done, said) = run_milena(&elect);
     assert!(!done && said.contains("all records: no live broker has a replica"), "{said}");
     assert!(said.contains("--i-accept-that-records-may-be-lost"), "{said}");
-    let (done, said) = milena(&[&elect[..], &["--i-accept-that-records-may-be-lost"]].concat());
+    let (done, said) = run_milena(&[&elect[..], &["--i-accept-that-records-may-be-lost"]].concat());
     assert!(done && said.contains("2 partitions"), "{said}");
     until("node 3 has all of it", || {
         let partitions = topic(&mut cluster.connect(), "single").partitions;
@@ -591,10 +591,10 @@ fn a_survivor_recovers_without_a_majority() {
     acknowledged(&mut cluster, "single");
     for node in ["1", "2"] {
         let remove = ["cluster", "remove", node, "--fewer-replicas", "-b", &address];
-        let (done, said) = milena(&remove);
+        let (done, said) = run_milena(&remove);
         assert!(done, "{said}");
     }
-    let (done, said) = milena(&["cluster", "health", "-b", &address]);
+    let (done, said) = run_milena(&["cluster", "health", "-b", &address]);
     assert!(done && said.contains("healthy"), "{said}");
 }
 
@@ -611,7 +611,7 @@ fn a_broker_is_drained_and_removed() {
         until("the topic is known", || topic(&mut node.connect(), "two").error_code.is_none());
     }
     let address = cluster.node(1).address();
-    let (done, said) = milena(&["cluster", "remove", "3", "-b", &address]);
+    let (done, said) = run_milena(&["cluster", "remove", "3", "-b", &address]);
     assert!(done && said.contains("node 3 is removed"), "{said}");
     cluster.node(3).kill();
     let described = topic(&mut connection, "two");
@@ -623,12 +623,12 @@ fn a_broker_is_drained_and_removed() {
     assert!(replicas.collect::<Vec<_>>().iter().all(|ids| *ids == [1, 2]));
     cluster.until_voters(&[1, 2]);
     cluster.until_live(&[1, 2]);
-    let (done, said) = milena(&["cluster", "health", "-b", &address]);
+    let (done, said) = run_milena(&["cluster", "health", "-b", &address]);
     assert!(done, "{said}");
 
     cluster.node(2).kill();
     until("the state is reported", || {
-        let (done, said) = milena(&["cluster", "health", "--timeout", "2", "-b", &address]);
+        let (done, said) = run_milena(&["cluster", "health", "--timeout", "2", "-b", &address]);
         !done && said.contains("NOT healthy")
     });
 }

@@ -110,7 +110,7 @@ fn all_offsets() -> Vec<i64> {
     (0..RECORDS).collect()
 }
 
-fn milena(cluster: &Cluster, arguments: &[&str]) -> Output {
+fn run_milena(cluster: &Cluster, arguments: &[&str]) -> Output {
     let address = &cluster.up().next().unwrap().process().address;
     Command::new(milena()).args(arguments).env("MILENA_BOOTSTRAP", address).output().unwrap()
 }
@@ -118,13 +118,13 @@ fn milena(cluster: &Cluster, arguments: &[&str]) -> Output {
 /// Waits until health fails with this text.
 fn until_reported(cluster: &Cluster, text: &str) {
     until(text, || {
-        let health = milena(cluster, &["cluster", "health"]);
+        let health = run_milena(cluster, &["cluster", "health"]);
         !health.status.success() && String::from_utf8_lossy(&health.stdout).contains(text)
     });
 }
 
 fn until_healthy(cluster: &Cluster) {
-    until("a healthy cluster", || milena(cluster, &["cluster", "health"]).status.success());
+    until("a healthy cluster", || run_milena(cluster, &["cluster", "health"]).status.success());
 }
 
 fn verify(directory: &Path) -> (Option<i32>, Value) {
@@ -213,9 +213,9 @@ fn one_command_skips_offsets_that_no_replica_has() {
         "orders-0 offset 4 on node 2 (checksum mismatch): `milena topic skip-",
     );
     let skip = ["topic", "skip-damaged", TOPIC, "--partition", "0"];
-    assert_eq!(milena(&cluster, &skip).status.code(), Some(1), "it needs a confirmation");
+    assert_eq!(run_milena(&cluster, &skip).status.code(), Some(1), "it needs a confirmation");
     let confirmed = [&skip[..], &["--i-accept-that-records-are-lost", "--json"]].concat();
-    let skipped = milena(&cluster, &confirmed);
+    let skipped = run_milena(&cluster, &confirmed);
     assert!(skipped.status.success(), "{}", String::from_utf8_lossy(&skipped.stderr));
     let skipped: Value = serde_json::from_slice(&skipped.stdout).unwrap();
     assert_eq!(skipped["lost"], serde_json::json!([{ "first_offset": 4, "last_offset": 4 }]));
@@ -280,7 +280,9 @@ const ACLS: [&str; 2] = [
 
 /// Lets everyone describe the topic, and do nothing else with it.
 fn restrict_topic(cluster: &Cluster) {
-    assert!(milena(cluster, &["acl", "add", "*", "describe", "--topic", TOPIC]).status.success());
+    assert!(
+        run_milena(cluster, &["acl", "add", "*", "describe", "--topic", TOPIC]).status.success()
+    );
     for node in cluster.up() {
         let denied = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
         until("the ACL", || fetch(node, &mut 0, &mut Vec::new()) == denied);
@@ -295,7 +297,7 @@ fn a_node_reads_for_a_repair_without_a_permission_on_the_topic() {
     let error = || cluster.connect().ask(&request, 12).responses[0].partitions[0].error_code;
     assert_eq!(error(), ErrorCode::NONE);
     // With an entry for the cluster, the client is no longer allowed to act as a node.
-    assert!(milena(&cluster, &["acl", "add", "*", "describe", "--cluster"]).status.success());
+    assert!(run_milena(&cluster, &["acl", "add", "*", "describe", "--cluster"]).status.success());
     until("the ACL", || error() == ErrorCode::TOPIC_AUTHORIZATION_FAILED);
 }
 
@@ -306,6 +308,6 @@ fn a_skip_needs_the_permission_to_delete_records() {
     flip(&segments(&cluster.nodes[0])[1], 1, 900);
     until_reported(&cluster, "1 damaged range without an intact replica");
     let skip = ["topic", "skip-damaged", TOPIC, "-p", "0", "--i-accept-that-records-are-lost"];
-    let error = String::from_utf8(milena(&cluster, &skip).stderr).unwrap();
+    let error = String::from_utf8(run_milena(&cluster, &skip).stderr).unwrap();
     assert!(error.contains("you may not delete records of orders"), "{error}");
 }

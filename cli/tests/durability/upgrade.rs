@@ -3,9 +3,10 @@
 //! `testing/upgrade/make_fixtures.py` made the archives of five brokers. Release 132bc03 keeps
 //! group `billing` in partition 39 of `__consumer_offsets`, and Kafka in partition 9.
 
-use crate::upgrade_support::Fixture;
 use milena_harness::process::broker::until;
 use milena_protocol::error_code::ErrorCode;
+
+use crate::upgrade_support::Fixture;
 
 /// The 40 groups of the fixtures with their offsets. About half have a negative hash.
 fn groups() -> impl Iterator<Item = (String, i64)> {

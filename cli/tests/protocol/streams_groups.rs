@@ -77,7 +77,7 @@ fn describe(connection: &mut Connection, epoch: i32) -> ErrorCode {
     connection.ask(&request, 0).error_code
 }
 
-fn milena(rest: &Rest, line: &str) -> String {
+fn run_milena(rest: &Rest, line: &str) -> String {
     let words = line.split_whitespace();
     let mut command = Command::new(milena());
     let ran = command.args(words).env("MILENA_BOOTSTRAP", &rest.process.address).output().unwrap();
@@ -107,9 +107,9 @@ fn an_application_is_shown_with_its_tasks_and_its_lag() {
     assert_eq!(describe(&mut connection, 0), ErrorCode::NONE);
     commit(&mut connection, APPLICATION, ("orders", 1, 0), ("member", epoch));
 
-    let listed: Value = serde_json::from_str(&milena(&rest, "group list --json")).unwrap();
+    let listed: Value = serde_json::from_str(&run_milena(&rest, "group list --json")).unwrap();
     assert_eq!(listed[0]["kind"], "streams", "{listed}");
-    let shown = milena(&rest, "group describe counter --json");
+    let shown = run_milena(&rest, "group describe counter --json");
     let shown: Value = serde_json::from_str(&shown).unwrap();
     assert_eq!(shown["kind"], "streams");
     assert_eq!(shown["subtopologies"][0]["sources"], json!(["orders", "rare"]));
@@ -123,7 +123,7 @@ fn an_application_is_shown_with_its_tasks_and_its_lag() {
     );
     let node = &shown["subtopologies"][0]["nodes"][0];
     assert_eq!((&node["name"], &node["successors"]), (&json!("source"), &json!(["sink"])));
-    let table = milena(&rest, "group describe counter");
+    let table = run_milena(&rest, "group describe counter");
     assert!(table.contains("SUBTOPOLOGY") && table.contains("orders, rare"), "{table}");
 
     let (status, group) = rest.get(&rest.at("/consumer-groups/counter"));

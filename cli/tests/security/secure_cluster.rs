@@ -75,7 +75,7 @@ impl SecureNode {
     /// Runs a command with one of the files of this node.
     fn ask(&self, file: &str, arguments: &[&str]) -> Output {
         let file = self.file(file);
-        milena(&[arguments, &["--command-config", file.to_str().unwrap()]].concat())
+        run_milena(&[arguments, &["--command-config", file.to_str().unwrap()]].concat())
     }
 }
 
@@ -91,10 +91,10 @@ impl Drop for SecureNode {
 fn token_of(directory: &Path, more: &[&str]) -> String {
     let directory = directory.to_str().unwrap();
     let arguments = [&["cluster", "token", "--log-dir", directory], more].concat();
-    said(&milena(&arguments)).trim().to_owned()
+    said(&run_milena(&arguments)).trim().to_owned()
 }
 
-fn milena(arguments: &[&str]) -> Output {
+fn run_milena(arguments: &[&str]) -> Output {
     let mut command = Command::new(milena());
     command.args(arguments).stdin(Stdio::null()).output().unwrap()
 }
@@ -136,7 +136,7 @@ fn a_secure_node_serves_only_those_who_log_in() {
     assert_eq!(said(&node.ask("admin.properties", &read)), "hello\n");
 
     let server = format!("127.0.0.1:{}", node.clients);
-    let refused = milena(&["topic", "list", "--timeout", "2", "-b", &server]);
+    let refused = run_milena(&["topic", "list", "--timeout", "2", "-b", &server]);
     assert!(!refused.status.success());
     let text = std::fs::read_to_string(&admin).unwrap();
     let wrong = node.file("wrong.properties");

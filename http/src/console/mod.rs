@@ -30,41 +30,45 @@ use axum::routing::{get, post};
 use milena_broker::broker::Broker;
 
 use self::form::MAX_FORM_BYTES;
+use crate::erased_handler::erased;
 
 /// The pages, at `/console`; `/` leads there.
 pub fn router() -> Router<Arc<Broker>> {
     Router::new()
         .route("/", get(|| async { Redirect::to("/console") }))
-        .route("/console", get(overview::show))
+        .route("/console", get(erased!(overview::show)))
         .route("/console/", get(|| async { Redirect::to("/console") }))
-        .route("/console/topics", get(topic_list::show).post(topic_list::create))
-        .route("/console/topics/{topic}", get(topic::show))
-        .route("/console/topics/{topic}/settings", post(topic::change_setting))
-        .route("/console/topics/{topic}/partitions", post(topic::add_partitions))
-        .route("/console/topics/{topic}/delete", post(topic::delete))
+        .route("/console/topics", get(erased!(topic_list::show)).post(erased!(topic_list::create)))
+        .route("/console/topics/{topic}", get(erased!(topic::show)))
+        .route("/console/topics/{topic}/settings", post(erased!(topic::change_setting)))
+        .route("/console/topics/{topic}/partitions", post(erased!(topic::add_partitions)))
+        .route("/console/topics/{topic}/delete", post(erased!(topic::delete)))
         .route(
             "/console/topics/{topic}/records",
-            get(record_browser::show).post(record_browser::produce),
+            get(erased!(record_browser::show)).post(erased!(record_browser::produce)),
         )
         .route(
             "/console/topics/{topic}/dead-letters",
-            get(dead_letters::show).post(dead_letters::send_back),
+            get(erased!(dead_letters::show)).post(erased!(dead_letters::send_back)),
         )
-        .route("/console/groups", get(group_list::show))
-        .route("/console/groups/{group}", get(group::show))
-        .route("/console/groups/{group}/offsets", post(group::reset_offsets))
-        .route("/console/transactions", get(transactions::show).post(transactions::abort))
-        .route("/console/nodes", get(nodes::show))
-        .route("/console/nodes/{id}", get(node::show))
-        .route("/console/nodes/{id}/drain", get(node::preview).post(node::drain))
-        .route("/console/leaders", post(nodes::take_leadership_back))
-        .route("/console/moves", get(moves::show).post(moves::start))
-        .route("/console/moves/cancel", post(moves::cancel))
-        .route("/console/moves/limit", post(moves::change_limit))
-        .route("/console/migrations/stop", post(moves::stop))
-        .route("/console/migrations/undo", post(moves::undo))
-        .route("/console/clients", get(clients::show))
-        .route("/console/access", get(access::show))
-        .route("/console/assets/{name}", get(assets::serve))
+        .route("/console/groups", get(erased!(group_list::show)))
+        .route("/console/groups/{group}", get(erased!(group::show)))
+        .route("/console/groups/{group}/offsets", post(erased!(group::reset_offsets)))
+        .route(
+            "/console/transactions",
+            get(erased!(transactions::show)).post(erased!(transactions::abort)),
+        )
+        .route("/console/nodes", get(erased!(nodes::show)))
+        .route("/console/nodes/{id}", get(erased!(node::show)))
+        .route("/console/nodes/{id}/drain", get(erased!(node::preview)).post(erased!(node::drain)))
+        .route("/console/leaders", post(erased!(nodes::take_leadership_back)))
+        .route("/console/moves", get(erased!(moves::show)).post(erased!(moves::start)))
+        .route("/console/moves/cancel", post(erased!(moves::cancel)))
+        .route("/console/moves/limit", post(erased!(moves::change_limit)))
+        .route("/console/migrations/stop", post(erased!(moves::stop)))
+        .route("/console/migrations/undo", post(erased!(moves::undo)))
+        .route("/console/clients", get(erased!(clients::show)))
+        .route("/console/access", get(erased!(access::show)))
+        .route("/console/assets/{name}", get(erased!(assets::serve)))
         .layer(DefaultBodyLimit::max(MAX_FORM_BYTES))
 }

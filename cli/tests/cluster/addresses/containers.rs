@@ -1,8 +1,9 @@
 //! What orchestrators and Testcontainers expect of a node.
 
+use milena_harness::process::broker::until;
+
 use super::name::Name;
 use super::node::{Node, start_all, voters_setting};
-use milena_harness::process::broker::until;
 
 /// A new node that waits for two others, which never start.
 fn waiting_node() -> (Node, [Node; 2]) {

@@ -2,8 +2,9 @@
 
 use std::process::Command;
 
-use super::node::{Node, start_all};
 use milena_harness::milena;
+
+use super::node::{Node, start_all};
 
 /// Sessions that outlast the tests: a broker that waited for that of its last run would not start.
 const LONG_SESSIONS: &str = "broker.session.timeout.ms=600000";

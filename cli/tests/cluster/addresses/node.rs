@@ -10,9 +10,8 @@ use std::time::Duration;
 
 use milena_client::connection::{Connection, ConnectionOptions};
 use milena_harness::milena;
-use milena_protocol::api::create_topics::{CreateTopicsRequest, CreateTopicsTopic};
-
 use milena_harness::process::broker::until;
+use milena_protocol::api::create_topics::{CreateTopicsRequest, CreateTopicsTopic};
 
 /// Free ports that no other node of these tests gets. They are below the system's range for port 0
 /// and outgoing connections, so they stay free while a node is down.

@@ -1,8 +1,9 @@
 //! Nodes restart on each other's addresses, and their names follow later.
 
+use milena_harness::process::broker::until;
+
 use super::name::Name;
 use super::node::{Node, start_all, voters_setting};
-use milena_harness::process::broker::until;
 
 #[test]
 fn configured_voters_meet_once_their_swapped_names_follow() {

@@ -4,10 +4,11 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::process::Command;
 
-use super::support::*;
 use milena_harness::milena;
 use milena_harness::process::broker::until;
 use milena_harness::process::cluster::{Cluster, FindBy};
+
+use super::support::*;
 
 #[test]
 fn linked_partitions_and_metadata_keep_their_records() {

@@ -2,12 +2,12 @@
 
 use std::fs;
 
+use milena_harness::process::broker::{alter, batch, produce, until};
+use milena_harness::process::cluster::{Cluster, FindBy};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::record::run::Batches;
 
 use super::support::*;
-use milena_harness::process::broker::{alter, batch, produce, until};
-use milena_harness::process::cluster::{Cluster, FindBy};
 
 const TOPIC_RESOURCE: i8 = 2;
 const UNCLEAN: (&str, &str) = ("unclean.leader.election.enable", "true");

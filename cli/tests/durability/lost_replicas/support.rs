@@ -5,14 +5,13 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use milena_harness::milena;
-use milena_protocol::api::metadata::MetadataPartition;
-use milena_protocol::error_code::ErrorCode;
-use milena_protocol::record::run::Batches;
-
 use milena_harness::process::broker::{
     batch, create_replicated, fetch_request, produce, records_of, until,
 };
 use milena_harness::process::cluster::{Cluster, topic};
+use milena_protocol::api::metadata::MetadataPartition;
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::record::run::Batches;
 
 /// The records in each topic, one in each batch.
 pub const RECORDS: i64 = 20;

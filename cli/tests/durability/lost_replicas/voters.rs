@@ -3,14 +3,14 @@
 use std::fs;
 use std::path::Path;
 
+use milena_harness::process::Connection;
+use milena_harness::process::broker::{create, until};
+use milena_harness::process::cluster::{Cluster, quorum, topic};
 use milena_protocol::api::vote::{VotePartition, VoteRequest, VoteTopic};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset};
 
 use super::support::*;
-use milena_harness::process::Connection;
-use milena_harness::process::broker::{create, until};
-use milena_harness::process::cluster::{Cluster, quorum, topic};
 
 /// Whether voter 2 would vote for voter 3, were that to have two records of this epoch.
 fn grants_pre_vote(address: &str, epoch: LeaderEpoch) -> bool {

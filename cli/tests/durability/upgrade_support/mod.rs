@@ -3,6 +3,9 @@
 use std::process::Command;
 
 use milena_harness::milena;
+use milena_harness::process::broker::until;
+use milena_harness::process::cluster::free_ports;
+use milena_harness::process::{Connection, Process};
 use milena_protocol::api::add_offsets_to_txn::AddOffsetsToTxnRequest;
 use milena_protocol::api::delete_groups::DeleteGroupsRequest;
 use milena_protocol::api::end_txn::EndTxnRequest;
@@ -17,10 +20,6 @@ use milena_protocol::api::txn_offset_commit::{
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex, ProducerEpoch, ProducerId};
-
-use milena_harness::process::broker::until;
-use milena_harness::process::cluster::free_ports;
-use milena_harness::process::{Connection, Process};
 
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;

@@ -3,6 +3,9 @@
 use std::process::Command;
 
 use milena_harness::milena;
+use milena_harness::process::Connection;
+use milena_harness::process::broker::{batch, create, produce, until};
+use milena_harness::rest_client::Rest;
 use milena_protocol::api::Request;
 use milena_protocol::api::find_coordinator::FindCoordinatorRequest;
 use milena_protocol::api::header::ResponseHeader;
@@ -13,10 +16,6 @@ use milena_protocol::codec::{Reader, Text};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::PartitionIndex;
 use milena_protocol::message::Message;
-
-use milena_harness::process::Connection;
-use milena_harness::process::broker::{batch, create, produce, until};
-use milena_harness::rest_client::Rest;
 
 /// The limit on the node's heap and stacks (`RLIMIT_DATA`).
 const CAP_KIB: u64 = 1 << 20;

@@ -1,11 +1,11 @@
 //! Regular expressions that clients send.
 
+use milena_harness::process::broker::{alter, until};
 use milena_protocol::api::consumer_group_heartbeat::*;
 use milena_protocol::api::list_transactions::ListTransactionsRequest;
 use milena_protocol::error_code::ErrorCode;
 
 use super::capped::CappedNode;
-use milena_harness::process::broker::{alter, until};
 
 /// 9 kB whose case the crate `regex` folds for seconds.
 fn wide_classes() -> String {

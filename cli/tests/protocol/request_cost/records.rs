@@ -1,15 +1,15 @@
 //! Produce and Fetch.
 
 use bytes::Bytes;
+use milena_harness::process::broker::{
+    batch_with, fetch_partition, fetch_request, now_ms, produce_request,
+};
 use milena_protocol::api::write_txn_markers::*;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{PartitionIndex, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use milena_protocol::record::{BatchBuilder, BatchOptions, Compression};
 
 use super::capped::{CappedNode, long_name};
-use milena_harness::process::broker::{
-    batch_with, fetch_partition, fetch_request, now_ms, produce_request,
-};
 
 /// A Zstandard batch of equal records.
 pub fn compressed(records: usize, value: &[u8], headers: &[(&str, Option<&[u8]>)]) -> Bytes {

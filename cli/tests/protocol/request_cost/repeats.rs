@@ -1,5 +1,6 @@
 //! What a request names several times is answered once.
 
+use milena_harness::process::broker::{fetch_partition, fetch_request};
 use milena_protocol::api::consumer_group_describe::ConsumerGroupDescribeRequest;
 use milena_protocol::api::describe_groups::DescribeGroupsRequest;
 use milena_protocol::api::describe_quorum::*;
@@ -12,7 +13,6 @@ use milena_protocol::ids::PartitionIndex;
 
 use super::capped::{CappedNode, names};
 use super::groups::commit;
-use milena_harness::process::broker::{fetch_partition, fetch_request};
 
 #[test]
 fn groups_and_transactions_are_described_once() {

@@ -11,6 +11,7 @@ use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
+use broker::until;
 use bytes::Bytes;
 use milena_protocol::api::api_versions::ApiVersionsRequest;
 use milena_protocol::api::header::{RequestHeader, ResponseHeader};
@@ -19,7 +20,6 @@ use milena_protocol::codec::{Reader, Writer};
 use milena_protocol::message::Message;
 
 use crate::binary::milena;
-use broker::until;
 
 /// Time limit for an answer.
 const PATIENCE: Duration = Duration::from_secs(20);
