@@ -5,7 +5,9 @@ use std::time::{Duration, SystemTime};
 use milena_auth::authority::Authority;
 use milena_auth::rustls::pki_types::ServerName;
 use milena_auth::rustls::{ClientConnection, Stream};
-use milena_auth::tls::{Identity, LiveIdentity, pinned_client_config, pinned_server_config};
+use milena_auth::tls::{
+    Identity, LiveIdentity, PinnedCa, pinned_client_config, pinned_server_config,
+};
 use milena_client::tcp::TcpListener;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex, Timestamp, Uuid};
 use milena_protocol::record::{BatchBuilder, BatchOptions};
@@ -26,7 +28,8 @@ async fn connect<T: Send + 'static>(
     let identity = Identity::read(store.as_bytes(), store.as_bytes()).unwrap();
     let server = pinned_server_config(LiveIdentity::new(identity, None).unwrap()).unwrap();
     let server = Arc::new(server);
-    let client = Arc::new(pinned_client_config(authority.fingerprint()).unwrap());
+    let ca = PinnedCa::Fingerprint(authority.fingerprint());
+    let client = Arc::new(pinned_client_config(ca, None).unwrap());
 
     let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     listener.set_nonblocking(true).unwrap();
