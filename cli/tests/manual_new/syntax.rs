@@ -30,7 +30,8 @@ fn invocations(line: &str) -> Vec<Vec<String>> {
             word == "milena" || word.ends_with("/milena") || word.ends_with("$(milena")
         };
         if words.next().is_some_and(is_milena) {
-            invocations.push(words.map(|word| fill_placeholder(word)).collect());
+            let arguments = words.filter(|word| *word != "…");
+            invocations.push(arguments.map(|word| fill_placeholder(word)).collect());
         }
     }
     invocations
@@ -61,6 +62,8 @@ fn expand_alternatives(span: &str) -> Vec<String> {
 
 fn documented_invocations(page: &Page) -> BTreeSet<Vec<String>> {
     let mut lines: Vec<String> = code_spans(&page.prose()).flat_map(expand_alternatives).collect();
+    // This is the header of a checkpoint file, not a command.
+    lines.retain(|line| !line.starts_with("milena 1 "));
     for block in page.blocks() {
         let is_command = |line: &&str| block.language == "sh" || line.starts_with("$ ");
         lines.extend(block.text.lines().filter(is_command).map(str::to_owned));
