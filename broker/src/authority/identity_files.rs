@@ -202,10 +202,11 @@ impl IdentityFiles<'_> {
     /// When a file cannot be read or is malformed.
     pub fn client_tls(self) -> Result<ClientConfig, AuthorityFileError> {
         let path = self.0.authority_certificate();
-        let trusted = std::fs::read(&path).map_err(AuthorityFileError::at(&path))?;
+        let trusted =
+            milena_auth::text::read_bytes(&path).map_err(AuthorityFileError::at(&path))?;
         let trusted = CertificateStore::read(&trusted).map_err(AuthorityFileError::at(&path))?;
         let path = self.0.node_certificate();
-        let own = std::fs::read(&path).map_err(AuthorityFileError::at(&path))?;
+        let own = milena_auth::text::read_bytes(&path).map_err(AuthorityFileError::at(&path))?;
         let own = Identity::read(&own, &own).map_err(AuthorityFileError::at(&path))?;
         let tls = pinned_client_config(PinnedCa::Certificates(trusted.0), Some(own));
         let mut tls = tls.map_err(AuthorityFileError::at(&path))?;

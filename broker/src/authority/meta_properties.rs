@@ -1,7 +1,5 @@
 //! What a data directory says about its node.
 
-use std::fs;
-
 use super::error::AuthorityFileError;
 use crate::config::SecureFiles;
 
@@ -16,7 +14,7 @@ pub(super) const CLUSTER_ID: &str = "cluster.id";
 /// When the file cannot be read, or does not have it.
 pub(super) fn value(files: &SecureFiles, key: &str) -> Result<String, AuthorityFileError> {
     let path = files.directory().join("meta.properties");
-    let text = fs::read_to_string(&path).map_err(AuthorityFileError::at(&path))?;
+    let text = milena_auth::text::read(&path).map_err(AuthorityFileError::at(&path))?;
     let found = value_in(&text, key).map(str::to_owned);
     found.ok_or_else(|| format!("it has no {key}")).map_err(AuthorityFileError::at(&path))
 }

@@ -2,7 +2,6 @@
 //! the client properties of the administrator and of local commands.
 
 use std::fmt;
-use std::fs;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
@@ -113,7 +112,7 @@ impl NewAdministrator {
     /// The administrator whom this node still has to add to the metadata.
     #[must_use]
     pub fn find(files: &SecureFiles) -> Option<Self> {
-        let password = fs::read_to_string(Self::place(files)).ok()?;
+        let password = milena_auth::text::read(Self::place(files)).ok()?;
         Some(Self { password: Secret::new(password) })
     }
 
@@ -183,5 +182,5 @@ fn write(path: PathBuf, text: &str) -> Result<(), AuthorityFileError> {
 }
 
 fn text(path: PathBuf) -> Result<String, AuthorityFileError> {
-    fs::read_to_string(&path).map_err(AuthorityFileError::at(&path))
+    milena_auth::text::read(&path).map_err(AuthorityFileError::at(&path))
 }

@@ -1,6 +1,5 @@
 //! Creates the tokens with which other nodes join.
 
-use std::fs;
 use std::time::{Duration, SystemTime};
 
 use milena_auth::authority::ca_key_fingerprint;
@@ -89,7 +88,7 @@ pub fn issue_token(
 /// Where other nodes reach the node.
 fn recorded_address(files: &SecureFiles) -> Result<String, AuthorityFileError> {
     let path = files.local_client();
-    let bytes = fs::read(&path).map_err(AuthorityFileError::at(&path))?;
+    let bytes = milena_auth::text::read_bytes(&path).map_err(AuthorityFileError::at(&path))?;
     let entries = parse_properties(&bytes).map_err(AuthorityFileError::at(&path))?;
     let address = entries.into_iter().find(|entry| entry.key == "bootstrap.servers");
     let address =

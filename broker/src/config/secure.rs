@@ -108,11 +108,11 @@ impl SecureFiles {
     #[must_use]
     pub fn token_secret(&self) -> String {
         let derived = || {
-            let key = std::fs::read_to_string(self.authority_key()).ok();
+            let key = milena_auth::text::read(self.authority_key()).ok();
             key.filter(|_| !self.ca_state().exists())
                 .map(|it| common_secret(&it, "delegation tokens"))
         };
-        let stored = std::fs::read_to_string(self.token_secret_file()).ok();
+        let stored = milena_auth::text::read(self.token_secret_file()).ok();
         stored.or_else(derived).unwrap_or_default()
     }
 

@@ -190,7 +190,7 @@ pub(super) async fn add_administrator(broker: &Arc<Broker>, files: &SecureFiles)
 pub(super) async fn complete_administrator(broker: Arc<Broker>) {
     let Some(files) = &broker.config.secure else { return };
     let marker = files.directory().join("administrator-has-sha-512");
-    let Ok(properties) = std::fs::read(files.administrator()) else { return };
+    let Ok(properties) = milena_auth::text::read_bytes(files.administrator()) else { return };
     if marker.exists() {
         return;
     }

@@ -147,7 +147,7 @@ fn client_certificates_name_users_and_never_a_node() {
         "ssl.client.auth=required",
     ]);
     for (name, may_create, status) in
-        [("ops", true, "200"), ("milena-node", false, "401"), ("mapped", false, "401")]
+        [("ops", true, "200"), ("milena-node", false, "403"), ("mapped", false, "403")]
     {
         let certificate = ca.issue(name, tomorrow());
         assert_eq!(machine.certificate_may_create(&certificate, "SSL", "company.pem"), may_create);
