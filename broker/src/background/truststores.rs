@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use crate::broker::Broker;
-use crate::config::{Config, NODE_LISTENER};
+use crate::config::{Config, SecureFiles};
 use crate::security::CredentialKind;
 use crate::system::blocking::run_blocking_in_place;
 
@@ -42,10 +42,11 @@ pub async fn watch_truststores(broker: Arc<Broker>) {
 
 /// Whether there is a revocation list, or a truststore file for the certificates of clients.
 fn can_revoke_clients(config: &Config) -> bool {
-    let listeners = config.listener_security.iter().filter(|(name, _)| *name != NODE_LISTENER);
-    let listeners = listeners.map(|(_, security)| security).chain([&config.http_security]);
-    let mut for_clients = listeners.filter_map(|security| security.truststore.as_ref());
-    for_clients.any(|truststore| truststore.files().truststore.is_some())
+    // Nodes are revoked through the metadata.
+    let cluster_ca = config.secure.as_ref().map(SecureFiles::authority_certificate);
+    let listeners = config.listener_security.values().chain([&config.http_security]);
+    let mut files = listeners.filter_map(|it| it.truststore.as_ref()?.files().truststore.as_ref());
+    files.any(|file| Some(file) != cluster_ca.as_ref())
         || config.truststores().any(|truststore| truststore.files().crl.is_some())
 }
 

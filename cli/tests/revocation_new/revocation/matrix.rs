@@ -98,6 +98,7 @@ fn assert_access_ends(credential: Credential, ending: Ending) {
     };
     let mut watchers: Vec<_> = sessions.into_iter().map(watch).collect();
     let began_at_ms = expires_at_ms.unwrap_or_else(|| row.end_access(&alice));
+    let returned_at_ms = now_ms().max(began_at_ms);
     // A fetch that has lost its ACL waits on until there are records, and must not get them.
     let waits_for_records = |way| matches!(way, Way::WaitingFetch | Way::WaitingShareFetch);
     watchers.sort_by_key(|(way, ..)| waits_for_records(*way));
@@ -106,8 +107,12 @@ fn assert_access_ends(credential: Credential, ending: Ending) {
         if waits_for_records(way) && !std::mem::replace(&mut has_produced, true) {
             row.produce_records();
         }
-        let delay_ms = watcher.join().expect(&name) - began_at_ms;
-        println!("revocation delay: {delay_ms:>5} ms  {credential:?}, {ending:?}, {name}");
+        let ended_at_ms = watcher.join().expect(&name);
+        let (delay_ms, after_ms) = (ended_at_ms - began_at_ms, ended_at_ms - returned_at_ms);
+        println!(
+            "revocation delay: {delay_ms:>5} ms ({after_ms:>5} ms after the command returned)  \
+             {credential:?}, {ending:?}, {name}"
+        );
         assert!(delay_ms >= 0, "{name} ended before its access did");
     }
 
@@ -146,6 +151,12 @@ impl Row {
             coordinator = response.node_id;
             response.error_code.is_none()
         });
+        for node in &cluster.nodes {
+            let mut connection = node.connect();
+            until("the node serves the topic", || {
+                is_served(&connection.ask(&fetch_request("app", 0, 0), 12))
+            });
+        }
         let row = Self { credential, ending, cluster, coordinator };
         row.create_share_group();
         row

@@ -164,7 +164,20 @@ fn may_alter_topic(connection: &mut Kafka) -> bool {
         configs: Vec::new(),
     };
     let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: true };
-    connection.call(&request, 1).is_some_and(|it| it.responses[0].error_code.is_none())
+    let deadline = Instant::now() + TIMEOUT;
+    while let Some(response) = connection.call(&request, 1) {
+        match response.responses[0].error_code {
+            ErrorCode::NONE => return true,
+            ErrorCode::TOPIC_AUTHORIZATION_FAILED | ErrorCode::CLUSTER_AUTHORIZATION_FAILED => {
+                break;
+            }
+            // The quorum may be electing a leader.
+            code => println!("retrying after {code}"),
+        }
+        assert!(Instant::now() < deadline, "{response:?}");
+        sleep(POLL_PAUSE);
+    }
+    false
 }
 
 fn wait_in_fetch(mut connection: Kafka) -> Option<UntilEnded> {
