@@ -5,7 +5,6 @@ use std::process::{Command, Output};
 use milena_client::client::{Client, ClientOptions};
 use milena_client::producer::{NewRecord, Producer, ProducerOptions};
 use milena_harness::milena;
-use milena_harness::process;
 use milena_harness::process::Process;
 use serde_json::Value;
 
@@ -13,7 +12,7 @@ struct TransactionShell(Process);
 
 impl TransactionShell {
     fn run(&self, line: &str) -> Output {
-        let mut command = Command::new(process::milena());
+        let mut command = Command::new(milena());
         command.args(line.split_whitespace()).env("MILENA_BOOTSTRAP", &self.0.address);
         command.output().expect("the binary runs")
     }

@@ -5,7 +5,6 @@
 use std::process::Command;
 
 use milena_harness::milena;
-use milena_harness::process;
 use milena_harness::process::Process;
 use milena_harness::process::broker::until;
 use serde_json::{Value, json};
@@ -69,7 +68,7 @@ fn check_transactions(broker: &Process) {
 
 /// The output of a command that must succeed.
 fn ask(broker: &Process, line: &str) -> String {
-    let mut command = Command::new(process::milena());
+    let mut command = Command::new(milena());
     command.args(line.split_whitespace()).env("MILENA_BOOTSTRAP", &broker.address);
     let output = command.output().unwrap();
     assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));

@@ -256,7 +256,7 @@ fn a_follower_that_was_away_serves_no_deleted_or_aborted_record() {
         compact_once(&mut leader, &mut replicas);
         replicas.iter_mut().map(Contents::read).all(|contents| {
             assert_ne!(contents.history("deleted"), [true]);
-            assert_eq!(contents.history("aborted"), []);
+            assert!(contents.history("aborted").is_empty());
             contents.history("deleted").is_empty() && contents.markers == 0
         })
     });

@@ -31,22 +31,20 @@ const BROKER_LOGGER: i8 = 8;
 /// The resource type of a group.
 const GROUP: i8 = 32;
 
-impl Broker {
-    fn unset(&mut self, kind: i8, name: &str, key: &str) -> ErrorCode {
-        let request = IncrementalAlterConfigsRequest {
-            resources: vec![IncrementalAlterConfigsResource {
-                resource_type: kind,
-                resource_name: name.into(),
-                configs: vec![IncrementalAlterConfigsConfig {
-                    name: key.into(),
-                    config_operation: 1,
-                    value: None,
-                }],
+fn unset(broker: &mut Broker, kind: i8, name: &str, key: &str) -> ErrorCode {
+    let request = IncrementalAlterConfigsRequest {
+        resources: vec![IncrementalAlterConfigsResource {
+            resource_type: kind,
+            resource_name: name.into(),
+            configs: vec![IncrementalAlterConfigsConfig {
+                name: key.into(),
+                config_operation: 1,
+                value: None,
             }],
-            validate_only: false,
-        };
-        self.connection.ask(&request, 1).responses[0].error_code
-    }
+        }],
+        validate_only: false,
+    };
+    broker.connection.ask(&request, 1).responses[0].error_code
 }
 
 /// The log levels of the named loggers, or of all loggers if none is named.
@@ -69,7 +67,7 @@ fn loggers(broker: &mut Broker, wanted: &[&str]) -> Vec<(String, String)> {
 fn log_levels_can_be_changed_while_the_broker_runs() {
     let directory = tempfile::tempdir().unwrap();
     let log = directory.path().join("log");
-    let mut command = Command::new(process::milena());
+    let mut command = Command::new(milena());
     command.stderr(File::create(&log).unwrap());
     let process = Process::launch(command, &directory.path().join("data"), &[]);
     let connection = process.connect();
@@ -85,7 +83,7 @@ fn log_levels_can_be_changed_while_the_broker_runs() {
     let said = || std::fs::read_to_string(&log).unwrap();
     until("the broker to tell of connections", || said().contains("connection closed"));
 
-    assert!(broker.unset(BROKER_LOGGER, "1", network).is_none());
+    assert!(unset(&mut broker, BROKER_LOGGER, "1", network).is_none());
     assert_eq!(loggers(&mut broker, &[network]), found(network, "ERROR"));
     let cases = [
         ("1", "no::such::logger", "INFO", ErrorCode::INVALID_CONFIG),
@@ -95,7 +93,7 @@ fn log_levels_can_be_changed_while_the_broker_runs() {
     for (id, logger, level, expected) in cases {
         assert_eq!(broker.alter(BROKER_LOGGER, id, &[(logger, level)]), expected, "{logger}");
     }
-    assert_eq!(broker.unset(BROKER_LOGGER, "1", "root"), ErrorCode::INVALID_REQUEST);
+    assert_eq!(unset(&mut broker, BROKER_LOGGER, "1", "root"), ErrorCode::INVALID_REQUEST);
 }
 
 /// A member that joins at another broker right after the answer would start at the wrong position.
@@ -235,12 +233,12 @@ fn the_largest_batch_follows_topic_broker_and_cluster() {
     assert!(is_taken(&mut broker));
     assert!(broker.alter(TOPIC, "t", &[("max.message.bytes", "1000")]).is_none());
     assert!(!is_taken(&mut broker));
-    assert!(broker.unset(TOPIC, "t", "max.message.bytes").is_none());
+    assert!(unset(&mut broker, TOPIC, "t", "max.message.bytes").is_none());
     assert!(is_taken(&mut broker));
-    assert!(broker.unset(BROKER, "1", "message.max.bytes").is_none());
+    assert!(unset(&mut broker, BROKER, "1", "message.max.bytes").is_none());
     let mut broker = broker.restart(&[]);
     assert!(!is_taken(&mut broker));
-    assert!(broker.unset(BROKER, "", "message.max.bytes").is_none());
+    assert!(unset(&mut broker, BROKER, "", "message.max.bytes").is_none());
     assert!(is_taken(&mut broker));
 }
 

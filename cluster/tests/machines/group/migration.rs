@@ -25,8 +25,8 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex};
 use milena_protocol::message::Message;
 
-use super::topics::{Topics, incarnation};
 use super::world::{CoordinatorFixture, GROUP, JoiningMember, SESSION_MS};
+use crate::consumer_topics::{Topics, incarnation};
 
 const NONE: ErrorCode = ErrorCode::NONE;
 pub const TOPIC: &str = "topic";

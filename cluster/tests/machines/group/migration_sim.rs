@@ -18,10 +18,10 @@ use milena_protocol::ids::PartitionIndex;
 
 use super::bugs::CoordinatorBug;
 use super::migration::{TOPIC, assigned, join, listed, owning, part, partitions, request};
-use super::simulation::rng::Rng;
-use super::simulation::{self, Outcome, Report, quietly};
-use super::topics::incarnation;
 use super::world::{CoordinatorFixture, JoiningMember, SESSION_MS};
+use crate::consumer_topics::incarnation;
+use crate::simulation::rng::Rng;
+use crate::simulation::{self, Outcome, Report, quietly};
 
 const SEEDS: u64 = 60;
 const CLIENTS: usize = 4;

@@ -18,8 +18,8 @@ use milena_protocol::api::txn_offset_commit::{
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex, ProducerEpoch, ProducerId, Uuid};
 
-use super::topics::{Topics, incarnation};
 use super::world::{CoordinatorFixture, GROUP};
+use crate::consumer_topics::{Topics, incarnation};
 
 const NONE: ErrorCode = ErrorCode::NONE;
 const TOPIC: &str = "topic";

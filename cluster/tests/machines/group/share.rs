@@ -25,8 +25,8 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
 
-use super::topics::{Topics, incarnation};
 use super::world::{CoordinatorFixture, GROUP};
+use crate::consumer_topics::{Topics, incarnation};
 
 pub fn share_heartbeat(id: &str, epoch: i32) -> ShareGroupHeartbeatRequest {
     ShareGroupHeartbeatRequest {

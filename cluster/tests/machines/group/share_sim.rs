@@ -17,10 +17,10 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{PartitionIndex, Uuid};
 
 use super::share::{share_heartbeat, share_join, told};
-use super::simulation::rng::Rng;
-use super::simulation::{self, Outcome, Report, quietly};
-use super::topics::Topics;
 use super::world::{CoordinatorFixture, GROUP};
+use crate::consumer_topics::Topics;
+use crate::simulation::rng::Rng;
+use crate::simulation::{self, Outcome, Report, quietly};
 
 const SEEDS: u64 = 100;
 const BAD_STEPS: usize = 150;

@@ -13,9 +13,9 @@ use milena_cluster::group::GroupSettings;
 use milena_protocol::error_code::ErrorCode;
 
 use super::bugs::CoordinatorBug;
-use super::simulation::rng::Rng;
-use super::simulation::{self, Outcome, Report, quietly};
 use super::world::{CoordinatorFixture, JoiningMember, SESSION_MS};
+use crate::simulation::rng::Rng;
+use crate::simulation::{self, Outcome, Report, quietly};
 
 const SEEDS: u64 = 300;
 const MEMBERS: usize = 4;

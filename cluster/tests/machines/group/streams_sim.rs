@@ -16,7 +16,7 @@ use milena_cluster::group::GroupCoordinator;
 
 use self::cluster::StreamsSimulation;
 use self::host::{PlantedGroup, StreamsHost};
-use super::simulation::{self, Outcome, quietly};
+use crate::simulation::{self, Outcome, quietly};
 
 const SEEDS: u64 = 100;
 

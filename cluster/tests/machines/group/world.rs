@@ -30,7 +30,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, Timestamp, Uuid};
 
 use super::bugs::CoordinatorBug;
-use super::topics::Topics;
+use crate::consumer_topics::Topics;
 
 pub const GROUP: &str = "group";
 /// The time at which a test begins.

@@ -4,7 +4,9 @@ use milena_cluster::coordinator::ProducerIdentity;
 use milena_cluster::transaction::TransactionState;
 use milena_protocol::error_code::ErrorCode;
 
-use crate::node::{FIRST, ProducerResult, TransactionFixture, add, end, init, producer};
+use crate::transaction::node::{
+    FIRST, ProducerResult, TransactionFixture, add, end, init, producer,
+};
 
 const DONE_V1: ProducerResult = Ok(ProducerIdentity {
     id: milena_protocol::ids::ProducerId(FIRST),

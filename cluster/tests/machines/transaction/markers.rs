@@ -5,7 +5,7 @@ use std::time::Duration;
 use milena_cluster::transaction::{MarkerOutcome, TransactionState};
 use milena_protocol::error_code::ErrorCode;
 
-use crate::node::{TransactionFixture, add, end, partition};
+use crate::transaction::node::{TransactionFixture, add, end, partition};
 
 /// A node that has just committed a transaction with three partitions.
 fn committed() -> TransactionFixture {

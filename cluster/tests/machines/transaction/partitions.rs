@@ -3,7 +3,9 @@
 use milena_cluster::transaction::TransactionState;
 use milena_protocol::error_code::ErrorCode;
 
-use crate::node::{FIRST, TransactionFixture, add, add_offsets, end, partition, producer, verify};
+use crate::transaction::node::{
+    FIRST, TransactionFixture, add, add_offsets, end, partition, producer, verify,
+};
 
 /// A fenced producer could add partitions to a transaction, or its holder could not.
 #[test]

@@ -6,7 +6,9 @@ use milena_cluster::transaction::{
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::ProducerId;
 
-use crate::node::{FIRST, ID, PATIENCE, TransactionFixture, add, end, init, init_with, producer};
+use crate::transaction::node::{
+    FIRST, ID, PATIENCE, TransactionFixture, add, end, init, init_with, producer,
+};
 
 /// Two producers would share an epoch, or one would never get a producer id.
 #[test]

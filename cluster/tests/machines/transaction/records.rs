@@ -6,7 +6,7 @@ use milena_cluster::transaction::{TransactionSettings, TransactionState, record}
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, ProducerId};
 
-use crate::node::{ID, TransactionFixture, add, end, init, partition, producer};
+use crate::transaction::node::{ID, TransactionFixture, add, end, init, partition, producer};
 
 const KEY: &str = "0000000574786e2d31";
 
@@ -88,7 +88,7 @@ fn a_transaction_leaves_the_records_that_kafka_writes() {
         let settings =
             TransactionSettings { transaction_version: level, ..TransactionSettings::default() };
         let mut node = TransactionFixture::with(Vec::new(), settings);
-        let base = crate::node::BEGIN;
+        let base = crate::transaction::node::BEGIN;
         let at = |node: &mut TransactionFixture, wall: u64| node.now = wall.wrapping_sub(base);
         node.first_producer_id(4711);
         at(&mut node, 1000);
@@ -102,7 +102,7 @@ fn a_transaction_leaves_the_records_that_kafka_writes() {
         at(&mut node, 4000);
         node.write_markers();
         at(&mut node, 5000);
-        node.now_answered(5, crate::node::init_with(None, 30_000)).unwrap();
+        node.now_answered(5, crate::transaction::node::init_with(None, 30_000)).unwrap();
         assert_eq!(node.log, kafkas(&values), "level {level}");
     }
 }

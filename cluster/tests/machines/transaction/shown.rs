@@ -6,7 +6,7 @@ use milena_protocol::api::list_transactions::{ListTransactionsRequest, ListTrans
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::ProducerId;
 
-use crate::node::{BEGIN, FIRST, ID, TIMEOUT_MS, TransactionFixture, add, end};
+use crate::transaction::node::{BEGIN, FIRST, ID, TIMEOUT_MS, TransactionFixture, add, end};
 
 fn describe(node: &mut TransactionFixture, id: &str) -> DescribeTransactionsTransaction {
     let ticket = node.request(TransactionRequest::Describe(id.into()));

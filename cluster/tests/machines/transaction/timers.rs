@@ -10,7 +10,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset};
 use milena_protocol::metadata_record::FeatureLevelRecord;
 
-use crate::node::{FIRST, ID, TransactionFixture, add, end, init, producer};
+use crate::transaction::node::{FIRST, ID, TransactionFixture, add, end, init, producer};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const WEEK: Duration = Duration::from_secs(7 * 24 * 3600);

@@ -5,11 +5,11 @@ use std::time::Duration;
 use milena_cluster::transaction::{MarkerOutcome, TransactionState};
 use milena_protocol::error_code::ErrorCode;
 
-use crate::node::{
+use crate::transaction::node::{
     FIRST, TransactionFixture, add, add_offsets, end, init, partition, producer, verify,
 };
 
-const CONCURRENT: Option<crate::node::ProducerResult> =
+const CONCURRENT: Option<crate::transaction::node::ProducerResult> =
     Some(Err(ErrorCode::CONCURRENT_TRANSACTIONS));
 
 /// Clients would retry after a pause that is longer than the markers take.
