@@ -145,9 +145,10 @@ pub fn write_entry(out: &mut impl fmt::Write, key: &str, value: &str) -> fmt::Re
     out.write_char('\n')
 }
 
-/// Java reads these files as Latin-1, so that all other characters need an escape.
+/// Java reads these files as Latin-1, so that all other characters need an escape. So does NUL,
+/// which a text file cannot contain.
 fn write_escaped(out: &mut impl fmt::Write, next: char) -> fmt::Result {
-    if next.is_ascii() {
+    if next.is_ascii() && next != '\0' {
         return out.write_char(next);
     }
     let mut units = [0; 2];
