@@ -150,9 +150,11 @@ fn lookup(table: &[(&[u8], Nid)], identifier: &Asn1) -> Option<Nid> {
 
 /// Loads OpenSSL's legacy provider, once a store needs it. False if it is not installed.
 fn load_legacy_provider() -> bool {
-    static LEGACY: OnceLock<Option<Provider>> = OnceLock::new();
+    static PROVIDERS: OnceLock<[Option<Provider>; 2]> = OnceLock::new();
     openssl::init();
-    LEGACY.get_or_init(|| Provider::try_load(None, "legacy", true).ok()).is_some()
+    // The legacy provider finds its hashes in the default one only if that is loaded by name.
+    let load = |name| Provider::try_load(None, name, true).ok();
+    PROVIDERS.get_or_init(|| ["default", "legacy"].map(load)).iter().all(Option::is_some)
 }
 
 /// The cipher of a scheme, keyed with each encoding of the password.

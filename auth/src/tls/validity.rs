@@ -9,8 +9,8 @@ use time::OffsetDateTime;
 
 use super::certificate::{parse_cached, system_time};
 
-/// A certificate that expires within this time expires soon, if that is at most a tenth of its lifetime:
-/// short-lived certificates are renewed late.
+/// A certificate that expires within this time expires soon, if that is at most a tenth of its
+/// lifetime: short-lived certificates are renewed late.
 const SOON: Duration = Duration::from_secs(14 * 24 * 3600);
 
 /// The time in which a certificate is valid.

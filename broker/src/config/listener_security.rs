@@ -12,7 +12,7 @@ use milena_auth::rustls::ServerConfig;
 use milena_auth::rustls::pki_types::CertificateDer;
 use milena_auth::tls::{
     CertificateStore, ClientAuth, Identity, KeyStoreFile, LiveIdentity, LiveTruststore,
-    PrincipalRules, StorePasswords, TlsVersions, TruststoreFiles, live_server_config,
+    PrincipalRules, StorePasswords, TlsVersions, TruststoreFiles, Validity, live_server_config,
 };
 use milena_auth::token::{KeySetSchedule, TokenRules};
 use milena_cluster::configs::{ConfigKey, ConfigValue, Secret, broker_keys};
@@ -74,7 +74,14 @@ impl ListenerSecurity {
             truststore
                 .is_some_and(|store| store.still_accepts_client(&presented, SystemTime::now()))
         };
-        Credential::certificate(chain, Arc::new(move |_| is_accepted()))
+        // A client may send an expired cross-certificate that its verified path does not use.
+        let mut current = chain.to_vec();
+        let now = SystemTime::now();
+        current.retain(|certificate| {
+            let validity = Validity::of_chain(std::slice::from_ref(certificate));
+            chain.first() == Some(certificate) || validity.is_some_and(|it| it.ends_at > now)
+        });
+        Credential::certificate(&current, Arc::new(move |_| is_accepted()))
     }
 
     /// Reads the settings that a listener needs for its protocol. Errors are added to the problems.

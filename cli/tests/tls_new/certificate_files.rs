@@ -110,7 +110,9 @@ fn a_damaged_key_is_not_printed() {
         format!("ssl.keystore.key={}", key.replace("-----END", "")),
         format!("ssl.keystore.certificate.chain={}", files.on_one_line("own.pem")),
     ];
-    let of_client = errors(&files.list_topics("127.0.0.1:0", &settings).output().unwrap());
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let of_client = errors(&files.list_topics(&address, &settings).output().unwrap());
     for message in [files.failed_start(&settings), of_client] {
         for encoded in [secret, decimal.trim_matches(['[', ']']), &hex] {
             assert!(!message.contains(encoded), "{message}");

@@ -47,8 +47,8 @@ public final class Keystores {
         boolean differs = !one.milena().isEmpty();
         boolean holds = differs ? milena.verdict().equals(one.milena()) : milena.equals(kafka);
         if (!holds || !kafka.verdict().equals(one.kafka())) {
-            System.err.printf("failed: %s%nKafka:  %s%nMilena: %s%n%s%n", one.title(), kafka, milena,
-                    Files.readString(MilenaEndpoint.LOG));
+            System.err.printf("failed: %s%nKafka:  %s%nMilena: %s%n%s%n",
+                    one.title(), kafka, milena, Files.readString(MilenaEndpoint.LOG));
             return "failed";
         }
         String category = differs
@@ -83,7 +83,8 @@ public final class Keystores {
                             isFile ? Files.readString(Path.of(pair[1].substring(1))) : pair[1]);
                 }
             }
-            return new Case(columns.get(0), columns.get(1), columns.get(2), columns.get(3), options);
+            return new Case(
+                    columns.get(0), columns.get(1), columns.get(2), columns.get(3), options);
         }
 
         String title() {
@@ -114,7 +115,8 @@ public final class Keystores {
             });
             settings.remove("ssl.truststore.location", "");
             String host = options.getOrDefault("host", "localhost");
-            return Outcome.of(endpoint.serve(settings, peer), endpoint.connect(settings, host, peer));
+            String server = endpoint.serve(settings, peer);
+            return Outcome.of(server, endpoint.connect(settings, host, peer));
         }
     }
 

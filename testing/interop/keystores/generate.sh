@@ -34,7 +34,8 @@ keytool() {
 }
 
 # certificate NAME ISSUER [EXTENSION...] writes NAME.key, NAME.crt and NAME.chain. The issuer "self"
-# means self-signed, and no extension means version 1. KEY, SUBJECT, SIGN and DATES override defaults.
+# means self-signed, and no extension means version 1. KEY, SUBJECT, SIGN and DATES override
+# the defaults.
 # shellcheck disable=SC2086
 certificate() {
   local name=$1 issuer=$2 extensions=() signer=(-CA "$2.crt" -CAkey "$2.key")
@@ -113,6 +114,13 @@ leaf of-expired-middle expired-middle "$HOSTS"
 DATES=$PAST root expired-ca "$CA"
 leaf of-expired-ca expired-ca "$HOSTS"
 DATES=$PAST leaf expired-both expired-ca "$HOSTS"
+# A chain that ends with an expired cross-certificate of its trusted CA.
+quiet openssl req -new -key ca.key -subj /CN=ca -out request.csr
+echo "$CA" > extensions.cnf
+# shellcheck disable=SC2086
+quiet openssl ca -batch -notext -in request.csr -cert expired-ca.crt -keyfile expired-ca.key $PAST \
+  -extfile extensions.cnf -out cross.crt
+pkcs12 expired-cross good -certfile cross.crt
 
 # Names.
 SUBJECT=/CN=localhost leaf cn-only ca basicConstraints=CA:FALSE

@@ -85,6 +85,7 @@ fn host_names_match_as_in_java() {
         ("/CN=a.example/CN=b.example", "IP:::1", "b.example", &["a.example"]),
         ("/CN=10.0.0.2", "IP:10.0.0.1", "10.0.0.1", &["10.0.0.2"]),
         ("/CN=x", "DNS:*.a.example", "b.a.example", &["a.example", "c.b.a.example"]),
+        ("/CN=x", "DNS:b*.a.example,DNS:c.example", "c.example", &["b1.a.example"]),
         ("/CN=*.a.example", "IP:::1", "b.a.example", &["a.example"]),
     ] {
         let identity = issue(&ca, P256, subject, &format!("subjectAltName={names}"), "");
