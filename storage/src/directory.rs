@@ -34,6 +34,7 @@ use crate::disk::paths::broken_link;
 use crate::disk::{Disk, DiskSpace, OpenMode, create_data_directory};
 use crate::environment::DirectoryEnvironment;
 use crate::error::{OpenDirectoryError, OpenLogError, StorageError};
+use crate::evidence::ReachedOffset;
 use crate::failure::StorageFailure;
 use crate::health;
 use crate::ledger::{CheckpointFile, CheckpointStore, KernelIdentity, TailMark};
@@ -475,10 +476,11 @@ impl LogDirectory {
             return Err(OpenLogError::Io { path: directory.to_path_buf(), error });
         }
         let marks = environment.checkpoints.marks(&topic, partition);
+        let mut repairs = Vec::new();
         if is_new {
             self.write_topic_id(&directory, topic_id)?;
         } else {
-            self.check_topic_id(&directory, topic_id, marks.tail)?;
+            repairs.extend(self.check_topic_id(&directory, topic_id, marks.tail)?);
         }
         let target = RecoveryTarget {
             topic: Arc::clone(&topic),
@@ -489,6 +491,7 @@ impl LogDirectory {
             marks,
             is_new,
             is_link,
+            repairs,
         };
         let mut log = Log::new(recovery::recover(environment, target)?);
         log.assess(marks)?;
@@ -512,21 +515,27 @@ impl LogDirectory {
         })
     }
 
+    /// Returns a description if `partition.metadata` was damaged and is restored.
     fn check_topic_id(
         &self,
         directory: &Path,
         expected: Uuid,
         mark: Option<TailMark>,
-    ) -> Result<(), OpenLogError> {
+    ) -> Result<Option<String>, OpenLogError> {
         let found = read_topic_id(directory).map_err(|error| {
             let path = directory.join(PARTITION_METADATA);
             let passing = health::transient_error("read partition metadata", &error);
             passing.map_or(OpenLogError::Io { path, error }, OpenLogError::Storage)
         })?;
+        if found == Some(expected) {
+            return Ok(None);
+        }
+        if ReachedOffset::topic_id(directory) == Some(expected) {
+            self.write_topic_id(directory, expected)?;
+            let path = directory.join(PARTITION_METADATA);
+            return Ok(Some(format!("{} had lost the topic id; it is restored", path.display())));
+        }
         if let Some(found) = found {
-            if found == expected {
-                return Ok(());
-            }
             return Err(OpenLogError::TopicIdMismatch { found, expected });
         }
         // The process was killed while it created the log, or the file was lost. Every log has the
@@ -538,7 +547,8 @@ impl LogDirectory {
         if holds_records && !is_told {
             return Err(OpenLogError::TopicIdMissing { expected });
         }
-        Ok(self.write_topic_id(directory, expected)?)
+        self.write_topic_id(directory, expected)?;
+        Ok(None)
     }
 
     fn write_topic_id(&self, directory: &Path, topic_id: Uuid) -> Result<(), StorageError> {
@@ -548,6 +558,16 @@ impl LogDirectory {
             .open(&directory.join(PARTITION_METADATA), OpenMode::Replace)
             .and_then(|file| disk.write_at(&file, text.as_bytes(), 0));
         self.registry.environment.check_io("write partition metadata", written)
+    }
+
+    /// Closes a log that is offline on its own, so that it can be opened again. Its files stay, and
+    /// everyone who still has the log gets [`StorageError::Deleted`]. Blocks.
+    pub fn close_failed_log(&self, topic: &str, partition: PartitionIndex) {
+        let key = (Arc::from(topic), partition);
+        if let Some(state) = self.registry.find(&key).filter(|state| state.has_failed()) {
+            self.registry.remove(&key);
+            state.with_segments_locked(|| state.set_deleted());
+        }
     }
 
     /// Deletes a log because a committed record deleted its topic. Its directory is renamed at once
@@ -587,7 +607,7 @@ impl LogDirectory {
         self.rename_log_directory(topic, partition, "stray", None).map(|_| ())
     }
 
-    /// Removes the log's checkpoints too, unless they belong to the topic `expected_id`.
+    /// Removes the log's checkpoints too, unless they may belong to the topic `expected_id`.
     fn rename_log_directory(
         &self,
         topic: &str,
@@ -611,13 +631,15 @@ impl LogDirectory {
         // File names end at 255 bytes, which a long topic name would exceed.
         let kept = topic.get(..topic.len().min(255 - ending.len())).unwrap_or(topic);
         let path = environment.root.join(format!("{kept}{ending}"));
+        let has_no_id = matches!(read_topic_id(&self.log_path(topic, partition)), Ok(None));
         // A thread that is at work on the log must not find its files gone, or another log's in
         // their place.
         let rename = || environment.disk.rename(&self.log_path(topic, partition), &path);
         let renamed = state.map_or_else(rename, |state| state.with_segments_locked(rename));
         environment.check_io("rename a log", renamed)?;
         let tail = environment.checkpoints.marks(topic, partition).tail;
-        if tail.is_none_or(|mark| Some(mark.topic_id) != expected_id) {
+        let may_be_expected = tail.map_or(has_no_id, |mark| Some(mark.topic_id) == expected_id);
+        if expected_id.is_none() || !may_be_expected {
             environment.checkpoints.remove(topic, partition);
         }
         Ok(Some((path, Duration::from_millis(delay))))

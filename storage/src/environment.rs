@@ -144,7 +144,7 @@ struct MaintenanceRequests {
     /// Logs whose recovery would take long if the process were killed now.
     urgent: HashSet<LogNumber>,
     /// Files that were renamed to `.deleted`, by their logs.
-    discarded: Vec<(LogNumber, PathBuf)>,
+    discarded: Vec<(Option<LogNumber>, PathBuf)>,
     stopping: bool,
 }
 
@@ -195,12 +195,13 @@ impl MaintenanceQueue {
         self.requests.lock().mapped.insert(log);
     }
 
-    pub(crate) fn schedule_unlink(&self, log: LogNumber, file: PathBuf) {
+    /// Has a file unlinked after its log's `file.delete.delay.ms`; without a log, soon.
+    pub(crate) fn schedule_unlink(&self, log: Option<LogNumber>, file: PathBuf) {
         self.requests.lock().discarded.push((log, file));
     }
 
     /// Files that were renamed to `.deleted` since the last call.
-    pub(crate) fn take_discarded(&self) -> Vec<(LogNumber, PathBuf)> {
+    pub(crate) fn take_discarded(&self) -> Vec<(Option<LogNumber>, PathBuf)> {
         std::mem::take(&mut self.requests.lock().discarded)
     }
 

@@ -2,7 +2,7 @@
 //!
 //! | file in the log's directory | content |
 //! |---|---|
-//! | `reached-offset` | an end offset that the log has reached, in decimal; followed by `+` if it was being written to |
+//! | `reached-offset` | an end offset that the log has reached, in decimal; followed by `+` if it was being written to. The second line repeats the topic id |
 //! | `incomplete` | the log may lack records; the end offset that it had, if that is known |
 //! | `lost-records` | one line for each loss of records, until an operator deletes the file |
 //!
@@ -15,7 +15,7 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use milena_protocol::ids::Offset;
+use milena_protocol::ids::{Offset, Uuid};
 use milena_protocol::record::batch::LOG_OVERHEAD_BYTES;
 
 use crate::disk::{DirectoryEntry, Disk, OpenMode};
@@ -137,11 +137,26 @@ pub(crate) enum ReachedOffset {
 impl ReachedOffset {
     pub(crate) fn read(path: &Path) -> Option<Self> {
         let text = std::fs::read_to_string(path).ok()?;
-        let line = text.strip_suffix('\n')?;
+        let (line, _) = text.split_once('\n')?;
         Some(match line.strip_suffix('+') {
             Some(number) => Self::AtLeast(Offset(number.parse().ok()?)),
             None => Self::Exactly(Offset(line.parse().ok()?)),
         })
+    }
+
+    /// Writes the file of the log in `directory`, in place.
+    pub(crate) fn write(
+        self,
+        disk: &dyn Disk,
+        directory: &Path,
+        topic_id: Uuid,
+    ) -> io::Result<File> {
+        write_offset(disk, &directory.join(REACHED_OFFSET), Some(format!("{self}\n{topic_id}")))
+    }
+
+    /// The topic id in the file of the log in `directory`.
+    pub(crate) fn topic_id(directory: &Path) -> Option<Uuid> {
+        Uuid::parse(std::fs::read_to_string(directory.join(REACHED_OFFSET)).ok()?.lines().nth(1)?)
     }
 
     pub(crate) fn offset(self) -> Offset {

@@ -15,7 +15,7 @@ pub enum FailureScope {
     Log,
 }
 
-/// The failure that took a data directory or a log offline until the process restarts.
+/// The failure that took a data directory or a log offline until it is opened again.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StorageFailure {
     /// What is offline.

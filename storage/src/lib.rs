@@ -62,6 +62,7 @@ mod loss_witness;
 mod manifest;
 #[allow(unsafe_code, reason = "mapping files is unsafe; the module's head says why it holds")]
 mod map;
+mod misnamed;
 mod move_mark;
 mod place;
 mod producers;
@@ -114,7 +115,7 @@ pub use producers::{ActiveProducer, ProducerBatch};
 pub use quarantine::QuarantinedRecords;
 pub use reader::{FoundOffset, LogOffsets, LogReader, ReadLimit, ReadSlice};
 pub use relocation::{LogLocation, LogRelocation, MoveError, locate_log};
-pub use repair::{LogRepair, RepairError};
+pub use repair::{LogRepair, RepairError, RepairRules, SafeRepairRules};
 pub use retention::{RemovedSegment, RetentionReason};
 pub use scrub::{SegmentScrub, inspect_damage};
 pub use start::StartHandle;

@@ -181,6 +181,12 @@ impl Log {
         self.state.damage.as_ref()
     }
 
+    /// Damage that was repaired without a loss when the log was opened, one sentence each.
+    #[must_use]
+    pub fn repairs_at_open(&self) -> &[String] {
+        &self.state.repairs
+    }
+
     /// The settings in force.
     #[must_use]
     pub fn config(&self) -> Arc<LogConfig> {

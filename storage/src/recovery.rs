@@ -39,8 +39,9 @@ use crate::growth::{GrowthPace, NextSegment};
 use crate::holes;
 use crate::index::{AbortedTransaction, OffsetIndex, TimeIndex, TransactionIndex};
 use crate::ledger::{LogCheckpoints, TailMark};
-use crate::manifest::{self, SegmentManifest};
+use crate::manifest::SegmentManifest;
 use crate::map::SegmentMap;
+use crate::misnamed::SegmentNames;
 use crate::producers::{ProducerChange, ProducerStateManager, window};
 use crate::segment::{Segment, SegmentFileKind, TimestampOffset};
 use crate::state::{InitialLogState, LogState, LogTail, SavedSnapshots};
@@ -62,6 +63,15 @@ pub(crate) struct RecoveryTarget {
     pub(crate) is_new: bool,
     /// Whether `directory` is a symbolic link.
     pub(crate) is_link: bool,
+    /// What was repaired so far.
+    pub(crate) repairs: Vec<String>,
+}
+
+impl RecoveryTarget {
+    /// Whether compaction may have left gaps.
+    fn is_compacted(&self) -> bool {
+        self.config.cleanup.compact || self.marks.first_dirty.is_some()
+    }
 }
 
 struct LogRecovery<'r> {
@@ -73,6 +83,8 @@ struct LogRecovery<'r> {
     largest: TimestampOffset,
     bytes_since_index: usize,
     is_trimmed: bool,
+    /// The base offsets of the segments whose files were cut, in order.
+    trimmed: Vec<Offset>,
     damage: Option<LogDamage>,
     evidence: RecoveryEvidence,
 }
@@ -86,7 +98,7 @@ pub(crate) fn recover(
     let number = environment.next_log();
     let mut files = LogFiles::default();
     if !target.is_new {
-        files = LogFiles::settled(environment, &directory)
+        files = LogFiles::settled(environment, &mut target)
             .map_err(|error| io_error(&directory, error))?;
         if target.marks.log_start.is_none() && files.has_log_start {
             let name = (&*target.topic, target.partition);
@@ -126,6 +138,7 @@ pub(crate) fn recover(
         largest: TimestampOffset::NONE,
         bytes_since_index: 0,
         is_trimmed: true,
+        trimmed: Vec::new(),
         damage: None,
         evidence: files.evidence,
     };
@@ -149,7 +162,9 @@ pub(crate) fn recover(
     let high_watermark = target.marks.high_watermark.unwrap_or(log_start);
     for segment in segments.iter().rev().skip(1) {
         segment.sealed.store(true, Ordering::Release);
-        segment.finished.store(true, Ordering::Release);
+        // The save thread syncs what was trimmed, before the recovery point may pass it.
+        let is_trimmed = recovery.trimmed.binary_search(&segment.base_offset).is_ok();
+        segment.finished.store(!is_trimmed, Ordering::Release);
     }
     if start.offset <= first
         && target.marks.recovery_point.is_none()
@@ -177,8 +192,7 @@ pub(crate) fn recover(
         evidence.ending = FileEnding::Broken;
     }
     files.note_missing_segments(&segments, log_start, &mut evidence);
-    // Compaction leaves gaps.
-    let is_compacted = target.config.cleanup.compact || target.marks.first_dirty.is_some();
+    let is_compacted = target.is_compacted();
     evidence.gap = evidence.gap.filter(|gap| !is_compacted && (first..log_end).contains(gap));
     // Other programs and earlier releases do not checkpoint the start that retention leaves.
     let known_start = target.marks.log_start.unwrap_or(Offset::ZERO);
@@ -229,6 +243,7 @@ pub(crate) fn recover(
         unsaved_bytes: scanned_bytes,
         damage,
         evidence,
+        repairs: target.repairs,
     };
     let state = LogState::new(Arc::clone(environment), beginning);
     state.suspect_at_open(&files.suspects);
@@ -250,6 +265,7 @@ pub(crate) fn replay_producers(state: &LogState, tail: &mut LogTail) -> Result<(
         largest: TimestampOffset::NONE,
         bytes_since_index: 0,
         is_trimmed: true,
+        trimmed: Vec::new(),
         damage: None,
         evidence: files.evidence,
     };
@@ -334,14 +350,33 @@ impl LogFiles {
     /// Finishes or undoes an interrupted replacement of segments, and lists the files after that.
     /// Only to be used while a log is opened: later, such files may belong to a compaction that
     /// runs.
-    fn settled(environment: &DirectoryEnvironment, directory: &Path) -> io::Result<Self> {
-        let disk = &*environment.disk;
+    fn settled(
+        environment: &DirectoryEnvironment,
+        target: &mut RecoveryTarget,
+    ) -> io::Result<Self> {
+        let (disk, directory) = (&*environment.disk, &*Arc::clone(&target.directory));
         let mut entries = disk.list(directory)?;
         if swap::recover_swaps(disk, directory, &entries)? {
             entries = disk.list(directory)?;
         }
-        let suspects = holes::prepare_directory(disk, directory, &entries)?;
         let manifest = SegmentManifest::open(disk, directory, &entries)?;
+        let names = SegmentNames {
+            directory,
+            entries: &entries,
+            manifest: manifest.entries(),
+            last_saved: target.marks.tail.map(|mark| mark.segment),
+            is_compacted: target.is_compacted(),
+        };
+        let renamed = names.restore(disk)?;
+        if !renamed.is_empty() {
+            entries = disk.list(directory)?;
+            target.repairs.extend(renamed);
+        }
+        let suspects = holes::prepare_directory(disk, directory, &entries)?;
+        // There may be thousands, and each unlink may wait for a busy disk.
+        for entry in entries.iter().filter(|entry| is_discarded(&entry.name)) {
+            environment.maintenance.schedule_unlink(None, directory.join(&entry.name));
+        }
         Ok(Self { suspects, manifest, ..Self::sort(environment, directory, entries)? })
     }
 
@@ -365,7 +400,6 @@ impl LogFiles {
                 Some((offset, SegmentFileKind::TransactionCheck)) => checks.push(offset),
                 Some((offset, SegmentFileKind::TimeIndex)) => files.indexes.push(offset),
                 Some(_) => {}
-                None if entry.name == manifest::GUARD_NAME => {}
                 None => remove_leftover(environment, &directory.join(&entry.name), &entry.name)?,
             }
         }
@@ -407,10 +441,14 @@ impl LogFiles {
     }
 }
 
-/// Finishes what a crash interrupted: files on their way out, and new ones that never got their
-/// name. Everything else that is unknown stays untouched.
+/// Whether this is the name of a removed segment's file that waits to be unlinked.
+fn is_discarded(name: &str) -> bool {
+    name.strip_suffix(".deleted").and_then(SegmentFileKind::parse).is_some()
+}
+
+/// Removes a new file that never got its name because of a crash. Other unknown files stay.
 fn remove_leftover(environment: &DirectoryEnvironment, path: &Path, name: &str) -> io::Result<()> {
-    let is_ours = [".deleted", ".truncated", ".tmp"].iter().any(|suffix| {
+    let is_ours = [".truncated", ".tmp"].iter().any(|suffix| {
         let Some(stem) = name.strip_suffix(suffix) else { return false };
         SegmentFileKind::parse(stem).is_some() || stem == "leader-epoch-checkpoint"
     });
@@ -597,7 +635,7 @@ impl LogRecovery<'_> {
             if follower.is_none() && start.mark.is_some() && self.ends_in_zeros(&segment, end)? {
                 self.is_trimmed = is_clean;
             } else {
-                self.truncate_segment(&segment, end, next_offset, follower.is_some())?;
+                self.truncate_segment(&segment, end, next_offset)?;
                 self.evidence.is_trimmed = !is_clean;
             }
             segment.set_size(end);
@@ -710,7 +748,6 @@ impl LogRecovery<'_> {
         segment: &Segment,
         end: u64,
         next_offset: Offset,
-        is_sealed: bool,
     ) -> Result<(), StorageError> {
         let file_bytes = segment.size();
         if end == file_bytes {
@@ -738,15 +775,11 @@ impl LogRecovery<'_> {
             }
             map.ensure_intact()?;
             drop(map);
-            disk.set_len(&file, end)?;
-            if is_sealed {
-                // Nothing else would make the cut durable before the recovery point passes it.
-                disk.sync_data(&file)?;
-            }
-            Ok(())
+            disk.set_len(&file, end)
         };
         self.environment.check_io("cut a torn log", cut())?;
         self.damage = self.damage.take().or(damage);
+        self.trimmed.push(segment.base_offset);
         Ok(())
     }
 

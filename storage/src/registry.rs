@@ -76,6 +76,11 @@ impl LogRegistry {
         let key = (Arc::clone(&state.topic), state.partition);
         logs.by_key.insert(key, Arc::downgrade(state));
         logs.by_number.insert(state.number, Arc::downgrade(state));
+        drop(logs);
+        if !state.unfinished_segments().is_empty() {
+            self.environment.maintenance.mark_active(state.number);
+            self.environment.maintenance.request_save(state.number);
+        }
     }
 
     pub(crate) fn remove(&self, key: &LogKey) -> Option<Arc<LogState>> {
@@ -276,6 +281,10 @@ impl LogRegistry {
     /// Unlinks what has waited long enough, and on a full disk everything that waits.
     pub(crate) fn unlink_due(&self, now: Instant) {
         for (number, file) in self.environment.maintenance.take_discarded() {
+            let Some(number) = number else {
+                self.unlinks.lock().files.insert(file, now);
+                continue;
+            };
             // The files of a log that was deleted since go with its directory.
             for state in self.by_numbers(&[number]) {
                 let delay = state.config.load().file_delete_delay_ms;

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use milena_protocol::ids::Offset;
+use parking_lot::MutexGuard;
 
 use crate::checkpoint::{self, DurabilityLevel};
 use crate::derived::transaction_check;
@@ -34,6 +35,9 @@ impl LogState {
     /// Saves everything up to the log's end of this moment; the caller writes the ledger's page
     /// afterwards, once for all logs it saved.
     pub(crate) fn save(&self) -> Result<(), StorageError> {
+        for base_offset in self.unfinished_segments() {
+            self.finish_segment(base_offset)?;
+        }
         let mut saving = self.saving.lock();
         self.ensure_available()?;
         let mut captured = self.capture();
@@ -45,38 +49,82 @@ impl LogState {
         saved
     }
 
+    /// The base offsets of the sealed segments whose files are not in their final form.
+    pub(crate) fn unfinished_segments(&self) -> Vec<Offset> {
+        let segments = self.segments.load();
+        let sealed = segments.iter().rev().skip(1).rev();
+        let unfinished = sealed.filter(|segment| !segment.finished.load(Ordering::Acquire));
+        unfinished.map(|segment| segment.base_offset).collect()
+    }
+
+    /// Finishes one sealed segment and writes its snapshot. A truncation waits for `saving` under
+    /// the partition's lock, so it gets its turn after each segment.
+    fn finish_segment(&self, base_offset: Offset) -> Result<(), StorageError> {
+        let saving = self.saving.lock();
+        self.ensure_available()?;
+        let tail = self.tail.lock();
+        let has_transactions = tail.producers.has_transactional_producers();
+        let snapshot = tail.snapshots.first().filter(|(at, _)| *at <= base_offset).cloned();
+        let segments = self.segments.load_full();
+        drop(tail);
+        let found = segments.iter().rev().skip(1).find(|it| it.base_offset == base_offset);
+        if let Some(segment) = found {
+            self.save_segment(segment, has_transactions, None)?;
+        }
+        if let Some((offset, bytes)) = snapshot {
+            self.environment.check_io("save a log", self.write_rolled_snapshot(offset, &bytes))?;
+            self.tail.lock().snapshots.retain(|(at, _)| *at != offset);
+        }
+        MutexGuard::unlock_fair(saving);
+        Ok(())
+    }
+
+    /// Writes the indexes of a segment, and finishes it if it is sealed. `mark` is its end if not.
+    fn save_segment(
+        &self,
+        segment: &Arc<Segment>,
+        has_transactions: bool,
+        mark: Option<TailMark>,
+    ) -> Result<(), StorageError> {
+        if segment.finished.load(Ordering::Acquire) {
+            return Ok(());
+        }
+        let (environment, disk) = (&self.environment, &*self.environment.disk);
+        let is_sealed = segment.sealed.load(Ordering::Acquire);
+        if is_sealed && let Ok(file) = segment.file(environment) {
+            segment.ensure_not_truncated(environment, &file)?;
+        }
+        let saved = segment
+            .persist_indexes(environment)
+            .and_then(|()| match mark.filter(|_| !is_sealed) {
+                _ if !has_transactions => Ok(()),
+                None => transaction_check::write_sealed(disk, segment),
+                Some(mark) => transaction_check::write(disk, segment, mark.position, mark.offset),
+            })
+            .and_then(|()| if is_sealed { self.finalize_segment(segment) } else { Ok(()) });
+        match saved {
+            // Removed by retention since the list was read.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            saved => environment.check_io("write an index", saved),
+        }
+    }
+
+    fn write_rolled_snapshot(&self, offset: Offset, bytes: &[u8]) -> io::Result<()> {
+        let (disk, path) =
+            (&*self.environment.disk, SegmentFileKind::Snapshot.path(&self.directory, offset));
+        checkpoint::replace_atomically(disk, &path, bytes, DurabilityLevel::PowerLoss)
+    }
+
     fn save_captured(
         &self,
         captured: &LogSnapshot,
         saving: &mut SavedSnapshots,
     ) -> Result<(), StorageError> {
-        let environment = &self.environment;
-        let (disk, mark) = (&*environment.disk, captured.mark);
+        let (environment, mark) = (&self.environment, captured.mark);
         let producers = captured.producers.as_ref();
         let has_transactions = producers.is_some_and(|it| it.has_transactional_producers());
         for segment in captured.segments.iter() {
-            if segment.finished.load(Ordering::Acquire) {
-                continue;
-            }
-            let is_sealed = segment.sealed.load(Ordering::Acquire);
-            if is_sealed && let Ok(file) = segment.file(environment) {
-                segment.ensure_not_truncated(environment, &file)?;
-            }
-            let saved = segment
-                .persist_indexes(environment)
-                .and_then(|()| match (has_transactions, is_sealed) {
-                    (false, _) => Ok(()),
-                    (true, true) => transaction_check::write_sealed(disk, segment),
-                    (true, false) => {
-                        transaction_check::write(disk, segment, mark.position, mark.offset)
-                    }
-                })
-                .and_then(|()| if is_sealed { self.finalize_segment(segment) } else { Ok(()) });
-            match saved {
-                // Removed by retention since the list was read.
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                saved => environment.check_io("write an index", saved)?,
-            }
+            self.save_segment(segment, has_transactions, Some(mark))?;
         }
         let written = self.write_captured(captured, saving);
         environment.check_io("save a log", written)?;
@@ -134,8 +182,7 @@ impl LogState {
             self.write_epochs(DurabilityLevel::ProcessCrash)?;
         }
         for (offset, bytes) in &captured.rolled {
-            let path = SegmentFileKind::Snapshot.path(&self.directory, *offset);
-            checkpoint::replace_atomically(disk, &path, bytes, DurabilityLevel::PowerLoss)?;
+            self.write_rolled_snapshot(*offset, bytes)?;
         }
         let offset = captured.mark.offset;
         if let Some(producers) = &captured.producers

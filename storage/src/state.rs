@@ -29,7 +29,7 @@ use crate::disk::OpenMode;
 use crate::environment::{DirectoryEnvironment, LogNumber, SYNC_INTERVAL};
 use crate::epochs::LeaderEpochHistory;
 use crate::error::{ReadError, StorageError};
-use crate::evidence::{self, REACHED_OFFSET, ReachedOffset, RecoveryEvidence};
+use crate::evidence::{ReachedOffset, RecoveryEvidence};
 use crate::growth::{GrowthPace, NextSegment};
 use crate::ledger::LogCheckpoints;
 use crate::manifest::SegmentManifest;
@@ -93,6 +93,8 @@ pub(crate) struct LogState {
     pub(crate) damage: Option<LogDamage>,
     /// What its files showed when it was opened.
     pub(crate) evidence: RecoveryEvidence,
+    /// What was repaired when it was opened.
+    pub(crate) repairs: Vec<String>,
 }
 
 /// What only the writer changes, and the directory's threads read for moments.
@@ -159,6 +161,7 @@ pub(crate) struct InitialLogState {
     pub(crate) unsaved_bytes: u64,
     pub(crate) damage: Option<LogDamage>,
     pub(crate) evidence: RecoveryEvidence,
+    pub(crate) repairs: Vec<String>,
 }
 
 impl LogState {
@@ -172,6 +175,7 @@ impl LogState {
             directory: beginning.directory,
             damage: beginning.damage,
             evidence: beginning.evidence,
+            repairs: beginning.repairs,
             config: ArcSwap::from_pointee(beginning.config),
             segments: ArcSwap::from_pointee(beginning.segments),
             epochs: RwLock::new(beginning.epochs),
@@ -348,9 +352,8 @@ impl LogState {
     /// Leaves an end offset that the log has reached for the next process, which otherwise could
     /// not tell an emptied or cut file from one that ends here.
     pub(crate) fn note_reached_offset(&self, end: ReachedOffset) {
-        let path = self.directory.join(REACHED_OFFSET);
         // Without the file the next process only knows less, and the log itself is unaffected.
-        let _ = evidence::write_offset(&*self.environment.disk, &path, Some(end));
+        let _ = end.write(&*self.environment.disk, &self.directory, self.topic_id);
     }
 
     /// Runs `work` while no other thread changes the log's files. Threads that waited check whether

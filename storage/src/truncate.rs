@@ -22,7 +22,7 @@ use crate::derived::log_start;
 use crate::disk::OpenMode;
 use crate::environment::DirectoryEnvironment;
 use crate::error::{ReadError, StorageError};
-use crate::evidence::{self, REACHED_OFFSET, ReachedOffset};
+use crate::evidence::ReachedOffset;
 use crate::health;
 use crate::index::{OffsetIndex, TimeIndex, TransactionIndex};
 use crate::ledger::CheckpointFile;
@@ -73,7 +73,7 @@ impl LogState {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 renamed => {
                     environment.check_io("remove a segment", renamed)?;
-                    environment.maintenance.schedule_unlink(self.number, removed);
+                    environment.maintenance.schedule_unlink(Some(self.number), removed);
                 }
             }
         }
@@ -83,9 +83,10 @@ impl LogState {
     /// Lowers the offsets in the checkpoints that lie behind `end`.
     fn lower_checkpoints(&self, end: Offset, start: Option<Offset>) -> Result<(), StorageError> {
         let environment = &self.environment;
-        let (disk, reached) = (&*environment.disk, self.directory.join(REACHED_OFFSET));
+        let (disk, reached) = (&*environment.disk, ReachedOffset::Exactly(end.min(self.log_end())));
         environment.with_reserve(|| {
-            let lowered = evidence::write_offset(disk, &reached, Some(end.min(self.log_end())))
+            let lowered = reached
+                .write(disk, &self.directory, self.topic_id)
                 .and_then(|file| disk.sync_data(&file).map_err(health::as_data_loss));
             environment.check_io("lower the reached offset", lowered)
         })?;

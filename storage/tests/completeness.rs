@@ -345,6 +345,7 @@ fn replace_mismatched_log(fixture: &Fixture, topic_id: Uuid) -> Option<Incomplet
 #[test]
 fn a_log_with_a_damaged_topic_id_is_replaced_by_one_that_expects_its_records() {
     let fixture = Fixture::killed(true);
+    fs::remove_file(fixture.log().join("reached-offset")).unwrap();
     let text = format!("version: 0\ntopic_id: {}\n", Uuid::from_u128(7 << 64));
     fs::write(fixture.log().join("partition.metadata"), text).unwrap();
     assert_eq!(replace_mismatched_log(&fixture, TOPIC_ID), expecting(30));
@@ -360,4 +361,27 @@ fn a_recreated_topic_does_not_expect_the_records_of_the_deleted_one() {
         let incomplete = replace_mismatched_log(&fixture, Uuid::from_u128(7 << 64));
         assert_eq!(incomplete.and_then(|it| it.expected_end), None);
     }
+}
+
+#[test]
+fn a_damaged_topic_id_is_restored_after_a_reboot() {
+    for text in [format!("version: 0\ntopic_id: {}\n", Uuid::from_u128(7 << 64)), String::new()] {
+        let fixture = Fixture::killed(true);
+        fs::remove_file(fixture.root().join("milena-tail-checkpoint")).unwrap();
+        fs::write(fixture.log().join("partition.metadata"), text).unwrap();
+        let (directory, log) = fixture.open();
+        assert_eq!((read_all(&log, 1 << 20).len(), log.repairs_at_open().len()), (30, 1));
+        drop((log, directory));
+        assert!(fixture.open().1.repairs_at_open().is_empty());
+    }
+}
+
+#[test]
+fn records_without_any_topic_id_are_expected_back_after_a_reboot() {
+    let fixture = Fixture::killed(true);
+    fs::remove_file(fixture.root().join("milena-tail-checkpoint")).unwrap();
+    for name in ["partition.metadata", "reached-offset"] {
+        fs::remove_file(fixture.log().join(name)).unwrap();
+    }
+    assert_eq!(replace_mismatched_log(&fixture, TOPIC_ID), expecting(30));
 }

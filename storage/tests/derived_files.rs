@@ -8,9 +8,10 @@ use std::sync::Arc;
 
 use milena_protocol::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 use milena_protocol::record::control::{ControlType, end_transaction_marker};
+use milena_protocol::record::run::Batches;
 use milena_storage::{
-    AppendContext, AppendOrigin, CompactionBudget, EpochEntry, FoundOffset, Log, LogConfig,
-    LogDirectory, ReadError, ReadLimit, RealDisk,
+    AppendContext, AppendOrigin, CompactionBudget, FoundOffset, Log, LogConfig, LogDirectory,
+    ReadError, ReadLimit, RealDisk,
 };
 use support::keyed::*;
 use support::*;
@@ -113,7 +114,9 @@ fn build(root: &Path, seed: u64) {
 #[derive(Debug, PartialEq)]
 struct Results {
     range: (Offset, Offset),
-    epochs: Vec<EpochEntry>,
+    /// The epoch of each batch, and where it ends. An end in a gap of compaction counts as the end
+    /// of the batch before: the batches do not show more.
+    epochs: Vec<(LeaderEpoch, Option<Offset>)>,
     producers: Vec<(i64, i16, i32, Option<Offset>)>,
     by_time: Vec<Option<FoundOffset>>,
     /// From several offsets on, the last one first.
@@ -135,10 +138,18 @@ fn results(root: &Path) -> Results {
     });
     let committed = [2, 1, 0].map(|third| consume(&log, Offset(end.0 * third / 3), 400, true));
     let uncommitted = consume(&log, start, 400, false);
+    let stored = batches(&log).concat();
+    let ends: Vec<Offset> = Batches::new(&stored).map(|batch| batch.next_offset()).collect();
+    let epoch_before = |end: &Offset| {
+        let epoch = reader.epoch_at(end.plus(-1));
+        let (_, epoch_end) = reader.end_offset_for_epoch(epoch).unwrap();
+        (epoch, ends.iter().copied().rfind(|end| *end <= epoch_end))
+    };
+    let epochs = ends.iter().map(epoch_before).collect();
     compact(&log, &directory, Timestamp(NOW.0 + 50_000));
     Results {
         range: (start, end),
-        epochs: reader.epochs(),
+        epochs,
         producers: producers.collect(),
         by_time,
         committed: committed.to_vec(),
@@ -256,7 +267,7 @@ fn deleting_whole_kinds_of_derived_files_changes_no_result() {
         &["index", "snapshot", "producers", "txncheck", "checkpoint"],
     ];
     // With seed 25, compaction removes the first batch while the log has one epoch.
-    for seed in seeds(&[0, 1, 2, 3, 25]) {
+    for seed in seeds(&[0, 1, 2, 3, 25, 183]) {
         let original = tempfile::tempdir().unwrap();
         build(original.path(), seed);
         let expected = results(copy_of(original.path()).path());

@@ -196,3 +196,17 @@ fn a_write_without_space_is_a_full_disk_and_leaves_nothing_behind() {
     append(&mut log, &[vec![3]]).unwrap();
     assert_eq!(read_all(&log, 1 << 20), [(Offset(0), vec![1]), (Offset(1), vec![3])]);
 }
+
+#[test]
+fn a_log_that_went_offline_can_be_closed_and_opened_again() {
+    let mut fixture = Fixture::new(9);
+    fixture.seal();
+    fixture.read(0).unwrap();
+    truncate(fixture.root.path(), "log", 0);
+    assert!(fixture.read(0).unwrap_err().is_offline());
+    fixture.directory.close_failed_log(TOPIC, PARTITION);
+    let log = open_log(&fixture.directory, LogConfig::default());
+    assert_eq!((fixture.directory.failures(), log.has_gap()), (vec![], true));
+    let appended = append(&mut fixture.log, &[vec![1]]);
+    assert!(matches!(appended, Err(AppendError::Storage(StorageError::Deleted))));
+}

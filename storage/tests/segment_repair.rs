@@ -701,3 +701,48 @@ fn a_crash_at_any_step_of_a_change_causes_no_false_alarm() {
         }
     }
 }
+
+fn base_offset_of(segment: &Path) -> i64 {
+    segment.file_stem().unwrap().to_str().unwrap().parse().unwrap()
+}
+
+/// Renames the files with these extensions of a segment by so many offsets.
+fn rename_by(segment: &Path, extensions: &[&str], distance: i64) {
+    let renamed = segment.with_file_name(format!("{:020}", base_offset_of(segment) + distance));
+    for extension in extensions.iter().filter(|it| segment.with_extension(it).exists()) {
+        std::fs::rename(segment.with_extension(extension), renamed.with_extension(extension))
+            .unwrap();
+    }
+}
+
+#[test]
+fn a_renamed_segment_gets_its_name_back() {
+    let source = Replica::filled();
+    let (written, count) = (batches(&source.log), source.segments().len());
+    let all = ["log", "index", "timeindex", "snapshot"];
+    for (index, distance) in [(0, 1), (1, 1), (1, -1), (1, 40), (2, 500), (count - 1, 1)] {
+        for (extensions, is_listed) in [(&all[..1], true), (&all[..], true), (&all[..1], false)] {
+            let case = format!("segment {index} by {distance}: {extensions:?}, {is_listed}");
+            let replica = source.follower();
+            if !is_listed {
+                remove_deleted_files(&replica);
+            }
+            let replica = replica.restart(|files| rename_by(&files[index], extensions, distance));
+            assert_eq!(replica.log.repairs_at_open().len(), 1, "{case}");
+            assert_eq!((replica.scrub(), replica.log.incomplete()), (vec![], None), "{case}");
+            assert_eq!(batches(&replica.log), written, "{case}");
+        }
+    }
+}
+
+#[test]
+fn a_segment_renamed_while_its_log_is_open_is_repaired_and_its_file_quarantined() {
+    let source = Replica::filled();
+    let replica = source.follower().restart(|_| ());
+    rename_by(&replica.segments()[1], &["log"], 1);
+    assert_eq!(replica.scrub().len(), 1);
+    assert_eq!(replica.repair_from(&source), Ok(()));
+    let replica = replica.restart(|_| ());
+    assert_eq!((batches(&replica.log), replica.scrub()), (batches(&source.log), vec![]));
+    assert_eq!(replica.files("quarantined").len(), 1);
+}

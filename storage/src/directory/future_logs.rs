@@ -190,6 +190,7 @@ impl LogDirectory {
             marks,
             is_new: false,
             is_link: false,
+            repairs: Vec::new(),
         };
         let log = Log::new(recovery::recover(environment, target)?);
         self.registry.add(&log.state);

@@ -10,6 +10,7 @@ use milena_protocol::record::batch::{
 use milena_protocol::record::builder::{BatchBuilder, BatchOptions};
 use milena_protocol::record::control::{ControlType, end_transaction_marker};
 
+use super::rules::RepairRules;
 use crate::batch_check::PREFIX_BYTES;
 use crate::epochs::LeaderEpochHistory;
 use crate::index::AbortedTransaction;
@@ -21,7 +22,7 @@ const LAST_OFFSET_DELTA_POSITION: usize = ATTRIBUTES_POSITION + 2;
 ///
 /// Batches that were copied from other offsets have valid checksums too. A base offset is therefore
 /// only restored if one bit is wrong and its segment has another batch that confirms the place.
-pub(super) fn restore_headers(
+pub(super) fn restore_headers<R: RepairRules>(
     mut bytes: Vec<u8>,
     offsets: &Range<Offset>,
     epochs: &LeaderEpochHistory,
@@ -45,7 +46,7 @@ pub(super) fn restore_headers(
         let epoch = known.unwrap_or(batch.leader_epoch());
         let wrong_bits = (batch.base_offset().0 ^ next.0).count_ones();
         let has_neighbour = (len as u64) < segment_bytes;
-        if wrong_bits > u32::from(has_neighbour) {
+        if !R::may_restore_base_offset(wrong_bits, has_neighbour) {
             return None;
         }
         patch::place(rest, next, epoch);

@@ -224,42 +224,53 @@ impl SegmentRewrite {
         self.copy(damage.bytes.clone(), &file, 0)?;
         environment.check_io("quarantine damaged bytes", environment.disk.sync_data(&file))
     }
+}
 
-    /// Puts the finished segment in the place of its source. The caller holds the log's locks and
-    /// has checked that the source is still a sealed segment of the log.
-    pub(super) fn swap_in(&mut self, offsets: &Range<Offset>) -> io::Result<()> {
-        let Some(segment) = self.finished.take() else { return Ok(()) };
-        let (state, source) = (&*self.state, &self.source);
-        let disk = &*state.environment.disk;
+/// Puts finished segments in the place of their sources, with three syncs however many they are.
+/// The caller holds the log's locks and has checked that the sources are still sealed segments of
+/// the log.
+pub(super) fn swap_in(
+    state: &LogState,
+    rewrites: &mut [SegmentRewrite],
+    offsets: &Range<Offset>,
+) -> io::Result<()> {
+    if rewrites.is_empty() {
+        return Ok(());
+    }
+    let disk = &*state.environment.disk;
+    for SegmentRewrite { source, .. } in &*rewrites {
         // Readers that still have the source must not read the new files.
         source.with_transactions(|_| ());
         source.set_replaced();
         state.environment.descriptors.close(source.file_id);
-        for kind in KINDS {
-            disk.rename(&self.path(kind), &source.path(kind))?;
-            if matches!(kind, SegmentFileKind::TransactionIndex | SegmentFileKind::Log) {
-                disk.sync_directory(&state.directory)?;
-            }
-        }
-        // The indexes of a missing segment would pass for evidence of another hole.
-        for base in holes::orphans(&disk.list(&state.directory)?) {
-            let kinds = KINDS.into_iter().filter(|_| offsets.contains(&base));
-            for path in kinds.map(|kind| kind.path(&state.directory, base)) {
-                if path.exists() {
-                    disk.remove_file(&path)?;
-                }
-            }
-        }
-        // The next inspection finds the remaining damage, or removes the marker.
-        segment.integrity.is_suspect.store(source.integrity.is_doubted(), Ordering::Release);
-        let segment = Arc::new(segment);
-        let segments = state.segments.load();
-        let swapped = segments.iter().map(|it| if Arc::ptr_eq(it, source) { &segment } else { it });
-        state.segments.store(Arc::new(swapped.cloned().collect()));
-        state.recompute_sealed_bytes();
-        self.has_files = false;
-        disk.sync_directory(&state.directory)
     }
+    for kind in KINDS {
+        rewrites.iter().try_for_each(|it| disk.rename(&it.path(kind), &it.source.path(kind)))?;
+        if matches!(kind, SegmentFileKind::TransactionIndex | SegmentFileKind::Log) {
+            disk.sync_directory(&state.directory)?;
+        }
+    }
+    // The indexes of a missing segment would pass for evidence of another hole.
+    for base in holes::orphans(&disk.list(&state.directory)?) {
+        for kind in KINDS.into_iter().filter(|_| offsets.contains(&base)) {
+            disk.remove_if_present(&kind.path(&state.directory, base))?;
+        }
+    }
+    let mut segments = Vec::clone(&state.segments.load());
+    for rewrite in rewrites {
+        let index = LogState::segment_index(&segments, rewrite.source.base_offset);
+        let (Some(segment), Some(slot)) = (rewrite.finished.take(), segments.get_mut(index)) else {
+            return Err(io::Error::other("a repaired segment is incomplete"));
+        };
+        // The next inspection finds the remaining damage, or removes the marker.
+        let is_doubted = rewrite.source.integrity.is_doubted();
+        segment.integrity.is_suspect.store(is_doubted, Ordering::Release);
+        *slot = Arc::new(segment);
+        rewrite.has_files = false;
+    }
+    state.segments.store(Arc::new(segments));
+    state.recompute_sealed_bytes();
+    disk.sync_directory(&state.directory)
 }
 
 impl Drop for SegmentRewrite {

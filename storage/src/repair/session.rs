@@ -9,6 +9,7 @@
 //! side has compacted. Otherwise all sealed segments are rebuilt from one replica. The damaged ones
 //! are swapped in last, so that no reader from the start of the log gets a mix of both.
 
+use std::marker::PhantomData;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -20,6 +21,7 @@ use milena_protocol::record::run::Batches;
 use super::error::RepairError;
 use super::fill;
 use super::rewrite::{self, SegmentRewrite};
+use super::rules::{RepairRules, SafeRepairRules};
 use crate::admission;
 use crate::batch_check::{BatchRules, DamagedRange};
 use crate::checkpoint::DurabilityLevel;
@@ -39,7 +41,7 @@ const MAX_RESTORED_BYTES: u64 = 64 << 20;
 /// A repair in progress. Its methods block; none needs the partition's lock. Dropping it leaves the
 /// log as it was.
 #[derive(Debug)]
-pub struct LogRepair {
+pub struct LogRepair<R = SafeRepairRules> {
     state: Arc<LogState>,
     /// The offsets to replace, and the log's epochs.
     rules: BatchRules,
@@ -49,6 +51,7 @@ pub struct LogRepair {
     /// In the order of offsets.
     segments: Vec<SegmentRewrite>,
     scope: RepairScope,
+    safety: PhantomData<fn() -> R>,
 }
 
 #[derive(Debug)]
@@ -116,9 +119,18 @@ impl LogRepair {
     ) -> Self {
         let (next, truncation_count) = (offsets.start, state.truncation_count());
         let rules = BatchRules { offsets, epochs: state.epochs.read().clone() };
-        Self { state, rules, truncation_count, next, segments, scope }
+        Self { state, rules, truncation_count, next, segments, scope, safety: PhantomData }
     }
 
+    /// The same repair under other rules, for the simulation.
+    #[must_use]
+    pub fn with_rules<R: RepairRules>(self) -> LogRepair<R> {
+        let Self { state, rules, truncation_count, next, segments, scope, .. } = self;
+        LogRepair { state, rules, truncation_count, next, segments, scope, safety: PhantomData }
+    }
+}
+
+impl<R: RepairRules> LogRepair<R> {
     /// The offset to fetch next; `None` once the repair has all batches.
     #[must_use]
     pub fn next_offset(&self) -> Option<Offset> {
@@ -139,7 +151,7 @@ impl LogRepair {
         let bytes = remains.bytes(damage.bytes.start, len as usize);
         let bytes = self.state.environment.check_io("read a segment", bytes)?.to_vec();
         let size = self.segments.first().map_or(0, |segment| segment.source.size());
-        match fill::restore_headers(bytes, &damage.offsets, &self.rules.epochs, size) {
+        match fill::restore_headers::<R>(bytes, &damage.offsets, &self.rules.epochs, size) {
             Some(batches) => {
                 Batches::new(&batches).try_for_each(|it| self.push(&it)).map(|()| true)
             }
@@ -172,7 +184,7 @@ impl LogRepair {
         if base < self.next || base < end && batch.next_offset() > end {
             return Err(RepairError::Rejected("its batches have other boundaries"));
         }
-        if base < end && !self.rules.has_expected_epoch(batch) {
+        if base < end && !R::is_copy(self.rules.has_expected_epoch(batch)) {
             return Err(RepairError::Rejected("it has records of another leader epoch"));
         }
         let RepairScope::Range { damage, remains, is_identical, .. } = &mut self.scope else {
@@ -187,10 +199,10 @@ impl LogRepair {
         let old = remains.bytes(position, batch.total_bytes());
         let is_same = is_same_batch(self.state.environment.check_io("read a segment", old)?, batch);
         let is_same = is_same && *is_identical && base < end;
-        let is_uncompacted = base <= wanted
-            && i64::from(batch.record_count()) == batch.next_offset().0 - base.0
-            && self.state.first_dirty_offset().is_none_or(|dirty| dirty <= base);
-        if !is_same && !is_uncompacted {
+        let is_complete_there =
+            base <= wanted && i64::from(batch.record_count()) == batch.next_offset().0 - base.0;
+        let is_uncompacted_here = self.state.first_dirty_offset().is_none_or(|dirty| dirty <= base);
+        if !R::may_patch(is_same, is_complete_there, is_uncompacted_here) {
             return Err(match self.state.may_be_compacted() {
                 true => RepairError::CompactedDifferently,
                 false => RepairError::Rejected("it does not have these offsets"),
@@ -336,8 +348,10 @@ impl LogRepair {
             state.update_checkpoints(|marks| marks.first_dirty = Some(Offset::ZERO));
             state.write_checkpoint(CheckpointFile::FirstDirty, DurabilityLevel::PowerLoss)?;
         }
-        let is_damaged = |it: &SegmentRewrite| !it.source.integrity.damage.lock().is_empty();
-        self.segments.sort_by_key(is_damaged);
+        let is_last =
+            |it: &SegmentRewrite| R::is_swapped_last(!it.source.integrity.damage.lock().is_empty());
+        self.segments.sort_by_key(is_last);
+        let first_count = self.segments.partition_point(|it| !is_last(it));
         state.with_segments_locked(|| {
             state.ensure_available()?;
             let current = state.segments.load_full();
@@ -355,7 +369,9 @@ impl LogRepair {
                 let removed = environment.disk.remove_if_present(&snapshot);
                 environment.check_io("remove a snapshot", removed)?;
             }
-            let swapped = self.segments.iter_mut().try_for_each(|it| it.swap_in(offsets));
+            let swapped = <[_; 2]>::from(self.segments.split_at_mut(first_count))
+                .into_iter()
+                .try_for_each(|segments| rewrite::swap_in(&state, segments, offsets));
             swapped
                 .map_err(|error| environment.health.take_offline("swap a segment", &error).into())
         })?;
