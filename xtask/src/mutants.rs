@@ -6,7 +6,7 @@ use std::process::Command;
 
 /// A simulation in which bugs are planted.
 struct MutationSuite {
-    /// Its module in the test binary `machines`, or its own test binary.
+    /// Its module in its package's tests, or its own test binary.
     target: &'static str,
     package: &'static str,
     /// The prefixes of its environment variables.
@@ -24,6 +24,13 @@ const SUITES: &[MutationSuite] = &[
     machine("replica_sim", &["REPLICA"]),
     machine("liveness_sim", &["LIVENESS"]),
     machine("controller_sim", &["CONTROLLER"]),
+    MutationSuite { seeds: 20_000, ..machine("key_migration", &["KEY_MIGRATION"]) },
+    MutationSuite {
+        target: "repair_sim",
+        package: "milena-storage",
+        prefixes: &["REPAIR"],
+        seeds: 300,
+    },
     // Each schedule takes seconds.
     MutationSuite {
         target: "brokers",
@@ -120,6 +127,7 @@ fn run(root: &Path, suite: &MutationSuite, seeds: u64) -> Result<Vec<PlantedBugR
 fn test_filters(target: &str) -> Vec<String> {
     match target {
         "brokers" => vec!["planted_bugs".to_owned()],
+        "key_migration" => vec!["key_migration::tests::simulation::planted_bugs".to_owned()],
         "group" => ["sim", "migration_sim", "streams_sim"]
             .map(|module| format!("group::{module}::planted_bugs"))
             .to_vec(),

@@ -20,6 +20,8 @@ pub(super) struct OpenedLog {
     pub(super) directory_id: Uuid,
     /// It is a copy whose original is lost, and may lack the newest records.
     pub(super) is_orphan: bool,
+    /// The previous process ran under another kernel, so its unsynced records may be lost.
+    pub(super) is_after_power_loss: bool,
 }
 
 /// The data directories of a broker: one at least.
@@ -104,6 +106,9 @@ impl DataDirectories {
             opened => opened?,
         };
         let partition = PartitionName(topic, index);
+        for repair in log.repairs_at_open() {
+            tracing::warn!(%partition, "repaired the log: {repair}");
+        }
         if let Some(damage) = log.damage() {
             tracing::error!(%partition, %damage, "records that were damaged are gone");
         }
@@ -116,7 +121,9 @@ impl DataDirectories {
             tracing::error!(%partition, %path, "the log is lost; a copy that was on its way to \
                 another directory takes its place, and may lack the newest records");
         }
-        Ok(OpenedLog { log, directory_id: directory.id(), is_orphan })
+        let is_after_power_loss =
+            is_expected && (directory.previous_witness().is_none() || !directory.is_same_kernel());
+        Ok(OpenedLog { log, directory_id: directory.id(), is_orphan, is_after_power_loss })
     }
 
     /// A log whose directory is unknown may be in one that could not be opened. An empty log must

@@ -53,8 +53,8 @@ pub(super) fn log_failure(failure: &StorageFailure) {
             %path,
             operation,
             cause,
-            "a log is offline, and another replica takes over its partition; fix the cause, then \
-             restart the node (docs/disk-failures.md)"
+            "a log is offline, and another replica takes over its partition; if it stays offline, \
+             fix the cause, then restart the node (docs/disk-failures.md)"
         ),
     }
 }

@@ -19,6 +19,12 @@ pub(super) struct TrackedReplica {
     pub(super) has_reported_loss: bool,
 }
 
+impl TrackedReplica {
+    pub(super) fn new(machine: IncompleteReplica) -> Self {
+        Self { machine, last_action: None, proposed_at: None, has_reported_loss: false }
+    }
+}
+
 /// The replicas that must not lead.
 #[derive(Default)]
 pub(super) struct IncompleteReplicas {

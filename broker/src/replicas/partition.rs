@@ -86,6 +86,8 @@ pub struct Partition {
     is_retired: AtomicBool,
     /// Whether the log has lost records that other replicas may have.
     may_lack_records: AtomicBool,
+    /// Whether the log may have lost unsynced records, and the partition has had no leader since.
+    awaits_first_leader: AtomicBool,
     state: WatchedLock<ReplicaState>,
 }
 
@@ -110,6 +112,7 @@ impl Partition {
             log_end_waiters: PartitionWaiters::default(),
             is_retired: AtomicBool::new(false),
             may_lack_records: AtomicBool::new(may_lack_records),
+            awaits_first_leader: AtomicBool::new(false),
             state: WatchedLock::new(state),
         }
     }

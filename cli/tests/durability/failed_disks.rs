@@ -6,7 +6,7 @@ use std::io::Write as _;
 use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use milena_harness::milena;
 use milena_harness::process::broker::{
@@ -125,7 +125,7 @@ fn a_truncated_segment_takes_only_its_log_offline() {
 }
 
 #[test]
-fn another_replica_takes_over_from_a_truncated_leader() {
+fn a_truncated_leader_hands_over_and_catches_up_without_a_restart() {
     let mut cluster = Cluster::start(3, &[]);
     cluster.until_live(&[1, 2, 3]);
     assert_eq!(create_replicated(&mut cluster.connect(), "orders", 1, 3, &[]), ErrorCode::NONE);
@@ -140,17 +140,18 @@ fn another_replica_takes_over_from_a_truncated_leader() {
 
     truncate(&segment(cluster.node(old).directory(), "orders"));
     assert_eq!(produce_one(connection, "orders"), ErrorCode::KAFKA_STORAGE_ERROR);
-    until("another replica leads", || matches!(state(&cluster), (new, 2) if new != old && new > 0));
+    until("another replica leads", || matches!(state(&cluster), (new, _) if new != old && new > 0));
     let new = state(&cluster).0;
     let connection = &mut cluster.node(new).connect();
     until("the new leader accepts a record", || produce_one(connection, "orders").is_none());
     assert_eq!(fetch_count(connection, "orders"), Ok(2));
 
-    cluster.node(old).kill();
-    cluster.node(old).start();
     until("the replica is in sync again", || state(&cluster).1 == 3);
-    let bytes = fs::read(segment(cluster.node(old).directory(), "orders")).unwrap();
-    assert_eq!(Batches::new(&bytes).filter(|it| it.verify_crc().is_ok()).count(), 2);
+    let path = segment(cluster.node(old).directory(), "orders");
+    until("it has both records", || {
+        let bytes = fs::read(&path).unwrap();
+        Batches::new(&bytes).filter(|it| it.verify_crc().is_ok()).count() == 2
+    });
 }
 
 #[test]
@@ -238,6 +239,22 @@ fn a_single_node_waits_for_space_for_its_metadata_log() {
     disk.free();
     changes.join().unwrap();
     assert_eq!(produce_one(connection, "orders"), ErrorCode::NONE);
+}
+
+#[test]
+fn a_node_whose_metadata_log_fails_exits_with_the_path_the_cause_and_the_next_step() {
+    let root = tempfile::tempdir().unwrap();
+    let (data, log) = (root.path().join("data"), root.path().join("log"));
+    let mut process = Process::launch(unprivileged(&log), &data, &[]);
+    truncate(&segment(&data, "__cluster_metadata"));
+    // It fails, because the node exits.
+    let arguments = ["topic", "create", "orders", "-b", &process.address];
+    let mut client = Command::new(milena()).args(arguments).stderr(Stdio::null()).spawn().unwrap();
+    until("the node exits", || process.ended().is_some());
+    client.kill().and_then(|()| client.wait()).unwrap();
+    let (text, path) = (fs::read_to_string(log).unwrap(), data.join("__cluster_metadata-0"));
+    let words = ["exits", path.to_str().unwrap(), "truncated", "restart the node"];
+    assert!(text.lines().any(|line| words.iter().all(|word| line.contains(word))), "{text}");
 }
 
 fn assert_start_fails(command: Command, log: &Path, data: &Path, words: &[&str]) {

@@ -10,9 +10,14 @@
 //! If another log is better, the leader proposes that replica for the ISR. It is then no longer the
 //! only one, withdraws, and the controller elects the other. Only requests of Kafka's protocol are
 //! used, so controllers and followers need not know of this.
+//!
+//! After a power cut no replica is known to be complete, and the controller elects the last known
+//! leader. That one compares the logs in the same way, but waits only for a limited time, and hands
+//! over only to a log that extends its own. So it never loses more than it would by leading.
 
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
+use std::time::Duration;
 
 use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset, Uuid};
 
@@ -20,7 +25,10 @@ use super::proposal::{IsrProposal, ProposalId};
 use super::rules::{KafkaReplicaRules, ReplicaRules};
 use crate::metadata::batch::DIRECTORIES;
 use crate::metadata::image::{MetadataImage, PartitionImage};
+use crate::time::MonotonicTime;
 
+/// How long the last known leader waits for the other logs after a power cut.
+pub const POWER_LOSS_WAIT: Duration = Duration::from_secs(30);
 /// How often a replica with a gap withdraws. A gap that no replica can fill would otherwise move
 /// the leadership back and forth for ever.
 const MAX_WITHDRAWALS_FOR_GAP: u32 = 3;
@@ -32,6 +40,13 @@ pub struct LogExtent {
     pub last_epoch: LeaderEpoch,
     /// The log end offset.
     pub end_offset: Offset,
+}
+
+impl LogExtent {
+    /// Whether this log certainly has all records of one that ends earlier.
+    fn extends(self, shorter: Self) -> bool {
+        self.last_epoch == shorter.last_epoch || shorter.end_offset == Offset::ZERO
+    }
 }
 
 /// What a follower's fetch says about its log.
@@ -80,6 +95,14 @@ pub enum IncompleteAction {
     Complete,
 }
 
+/// The logs that a comparison waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum AwaitedLogs {
+    All,
+    Online,
+    None,
+}
+
 /// A replica whose log may lack committed records, in one run of its broker.
 #[derive(Clone, Debug)]
 pub struct IncompleteReplica<R = KafkaReplicaRules> {
@@ -90,6 +113,8 @@ pub struct IncompleteReplica<R = KafkaReplicaRules> {
     is_withdrawing: bool,
     withdrawals: u32,
     followers: BTreeMap<NodeId, FollowerLog>,
+    /// When it was elected, if its log is only in doubt because of a power cut.
+    elected_at: Option<MonotonicTime>,
     rules: PhantomData<R>,
 }
 
@@ -103,8 +128,28 @@ impl<R: ReplicaRules> IncompleteReplica<R> {
             is_withdrawing: false,
             withdrawals: 0,
             followers: BTreeMap::new(),
+            elected_at: None,
             rules: PhantomData,
         }
+    }
+
+    /// A replica that has to compare the logs because it is the first leader since its broker lost
+    /// unsynced records, by an unclean election. `None` if this metadata does not make it one.
+    #[must_use]
+    pub fn after_power_loss(
+        node: NodeId,
+        partition: &PartitionImage,
+        now: MonotonicTime,
+    ) -> Option<Self> {
+        let is_unclean_leader = partition.leader == node && partition.leader_recovery_state != 0;
+        (is_unclean_leader && partition.replicas.len() > 1)
+            .then(|| Self { elected_at: Some(now), ..Self::new(node) })
+    }
+
+    /// Whether its log is only in doubt because of a power cut.
+    #[must_use]
+    pub fn is_after_power_loss(&self) -> bool {
+        self.elected_at.is_some()
     }
 
     /// Notes a fetch that was rejected because this replica does not serve as the leader.
@@ -125,8 +170,14 @@ impl<R: ReplicaRules> IncompleteReplica<R> {
         partition: &PartitionImage,
         own: OwnLog,
         allows_unclean: bool,
+        now: MonotonicTime,
     ) -> IncompleteAction {
-        let action = self.action(image, partition, own, allows_unclean);
+        let waits_for = match self.elected_at {
+            Some(elected_at) if now.since(elected_at) >= POWER_LOSS_WAIT => AwaitedLogs::None,
+            _ if allows_unclean => AwaitedLogs::Online,
+            _ => AwaitedLogs::All,
+        };
+        let action = self.action(image, partition, own, waits_for);
         let is_withdrawing = action == IncompleteAction::Withdraw;
         self.withdrawals += u32::from(is_withdrawing && !self.is_withdrawing);
         self.is_withdrawing = is_withdrawing;
@@ -138,7 +189,7 @@ impl<R: ReplicaRules> IncompleteReplica<R> {
         image: &MetadataImage,
         partition: &PartitionImage,
         own: OwnLog,
-        allows_unclean: bool,
+        waits_for: AwaitedLogs,
     ) -> IncompleteAction {
         let is_electable = |id: &NodeId| partition.isr.contains(id) || partition.elr.contains(id);
         if !is_electable(&self.node) {
@@ -165,7 +216,7 @@ impl<R: ReplicaRules> IncompleteReplica<R> {
         if has_others && (is_leader || !self.was_excluded) {
             IncompleteAction::Withdraw
         } else if is_leader {
-            self.compare_logs(image, partition, OwnLog { has_gap, ..own }, allows_unclean)
+            self.compare_logs(image, partition, OwnLog { has_gap, ..own }, waits_for)
         } else {
             IncompleteAction::Follow
         }
@@ -176,8 +227,12 @@ impl<R: ReplicaRules> IncompleteReplica<R> {
         image: &MetadataImage,
         partition: &PartitionImage,
         own: OwnLog,
-        allows_unclean: bool,
+        waits_for: AwaitedLogs,
     ) -> IncompleteAction {
+        let may_succeed = |log: &FollowerLog| {
+            !self.is_after_power_loss()
+                || R::yields_after_power_loss(log.extent.extends(own.extent))
+        };
         let mut unknown = Vec::new();
         let mut best: Option<(LogExtent, NodeId, BrokerEpoch)> = None;
         for id in partition.replicas.iter().copied().filter(|id| *id != self.node) {
@@ -191,11 +246,13 @@ impl<R: ReplicaRules> IncompleteReplica<R> {
             let is_online = broker.is_active()
                 && directory.is_none_or(|directory| broker.has_online_directory(directory));
             match self.followers.get(&id).filter(is_current) {
-                _ if allows_unclean && !is_online => {}
+                _ if waits_for != AwaitedLogs::All && !is_online => {}
+                Some(log) if !may_succeed(log) => {}
                 Some(log) if best.is_none_or(|(extent, _, _)| log.extent > extent) => {
                     best = Some((log.extent, id, broker.epoch));
                 }
                 Some(_) => {}
+                None if waits_for == AwaitedLogs::None => {}
                 None => unknown.push(id),
             }
         }
@@ -257,8 +314,9 @@ mod tests {
         let extent = LogExtent { last_epoch: LeaderEpoch(1), end_offset: Offset(10) };
         let log = OwnLog { extent, has_caught_up: true, has_gap: false };
         let mut replica: IncompleteReplica = IncompleteReplica::new(own);
-        let actions = [&eligible, &eligible, &joined]
-            .map(|partition| replica.decide(controller.image(), partition, log, false));
+        let actions = [&eligible, &eligible, &joined].map(|partition| {
+            replica.decide(controller.image(), partition, log, false, MonotonicTime(0))
+        });
         let expected =
             [IncompleteAction::Withdraw, IncompleteAction::Withdraw, IncompleteAction::Complete];
         assert_eq!(actions, expected);

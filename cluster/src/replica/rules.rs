@@ -61,6 +61,14 @@ pub trait ReplicaRules {
     fn has_compared_enough(unknown: usize, _knows_any: bool) -> bool {
         unknown == 0
     }
+
+    /// Whether an unclean leader that may have lost unsynced records hands over to a log that ends
+    /// later. Only a log that is known to extend its own qualifies: one with a later last epoch may
+    /// end in records that were never committed.
+    #[must_use]
+    fn yields_after_power_loss(is_extension: bool) -> bool {
+        is_extension
+    }
 }
 
 /// The rules of Kafka, unchanged.

@@ -73,7 +73,12 @@ impl ControllerDriver {
     /// Ends the process after an error. The next start recovers from what is on the disk.
     fn end_process_on_error(&self, result: Result<(), FatalError>) {
         if let Err(error) = result {
-            tracing::error!(%error, "the controller cannot go on; the process ends");
+            tracing::error!(
+                path = %self.quorum.store.log.path().display(),
+                %error,
+                "the metadata log cannot be used, so the node exits; fix the cause or replace the \
+                 disk, then restart the node (docs/disk-failures.md)"
+            );
             (self.environment.end)();
         }
     }

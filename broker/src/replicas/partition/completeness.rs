@@ -26,6 +26,21 @@ impl Partition {
         }
     }
 
+    /// Notes that the log was opened after a restart of the machine.
+    pub(crate) fn note_power_loss(&self) {
+        self.awaits_first_leader.store(true, Ordering::Release);
+    }
+
+    /// Notes that the partition has a leader. Returns whether it is the first since a power loss.
+    pub(crate) fn note_leader(&self) -> bool {
+        self.awaits_first_leader.swap(false, Ordering::AcqRel)
+    }
+
+    /// Keeps the replica from leading until it is marked as complete, in this process only.
+    pub(crate) fn doubt_log(&self) {
+        self.may_lack_records.store(true, Ordering::Release);
+    }
+
     /// Marks the log as complete: it has caught up, or no replica has more.
     pub fn mark_complete(&self) {
         self.may_lack_records.store(false, Ordering::Release);

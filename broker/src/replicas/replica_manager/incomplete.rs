@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use milena_cluster::configs::topic_keys;
 use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
-use milena_cluster::replica::incomplete::{FollowerLog, IncompleteAction, IncompleteReplica};
+use milena_cluster::replica::incomplete::{
+    FollowerLog, IncompleteAction, IncompleteReplica, POWER_LOSS_WAIT,
+};
 use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
 
 use super::super::context::PartitionProposal;
@@ -29,6 +31,9 @@ impl ReplicaManager {
         image: &MetadataImage,
         partition: &PartitionImage,
     ) -> Option<IncompleteAction> {
+        if partition.leader != NodeId::NONE && hosted.note_leader() && !hosted.may_lack_records() {
+            self.compare_after_power_loss(hosted, partition);
+        }
         if !hosted.may_lack_records() {
             return None;
         }
@@ -37,14 +42,12 @@ impl ReplicaManager {
         let resolver = self.configs.resolver(image);
         let unclean = resolver.topic(hosted.topic(), topic_keys::UNCLEAN_LEADER_ELECTION_ENABLE);
         let now = self.shared.clock().now();
+        let mut is_after_power_loss = false;
         let (action, is_new, is_due, has_reported_loss) = self.incomplete.with(|replicas| {
-            let tracked = replicas.entry(key).or_insert_with(|| TrackedReplica {
-                machine: IncompleteReplica::new(self.node),
-                last_action: None,
-                proposed_at: None,
-                has_reported_loss: false,
-            });
-            let action = tracked.machine.decide(image, partition, own, unclean);
+            let new = || TrackedReplica::new(IncompleteReplica::new(self.node));
+            let tracked = replicas.entry(key).or_insert_with(new);
+            is_after_power_loss = tracked.machine.is_after_power_loss();
+            let action = tracked.machine.decide(image, partition, own, unclean, now);
             let is_new = tracked.last_action.replace(action.clone()).as_ref() != Some(&action);
             let is_due =
                 is_new || tracked.proposed_at.is_none_or(|at| now.since(at) >= PROPOSAL_INTERVAL);
@@ -58,7 +61,9 @@ impl ReplicaManager {
             }
             (action, is_new, is_due, has_reported_loss)
         });
-        if is_new {
+        if is_new && is_after_power_loss {
+            log_action_after_power_loss(hosted, &action);
+        } else if is_new {
             log_action(hosted, &action);
         }
         match &action {
@@ -79,6 +84,16 @@ impl ReplicaManager {
             _ => {}
         }
         Some(action)
+    }
+
+    /// Has the first leader after a power loss compare the logs, if its election was unclean.
+    fn compare_after_power_loss(&self, hosted: &Partition, partition: &PartitionImage) {
+        let now = self.shared.clock().now();
+        if let Some(machine) = IncompleteReplica::after_power_loss(self.node, partition, now) {
+            hosted.doubt_log();
+            let key = (hosted.topic_id(), hosted.index());
+            self.incomplete.with(|replicas| replicas.insert(key, TrackedReplica::new(machine)));
+        }
     }
 
     /// Notes the log of a follower whose fetch was rejected: an incomplete replica that is the
@@ -145,6 +160,24 @@ impl ReplicaManager {
             }
         });
         losses
+    }
+}
+
+/// After a power cut this concerns every partition, so only a handover is a warning.
+fn log_action_after_power_loss(partition: &Partition, action: &IncompleteAction) {
+    match action {
+        IncompleteAction::WaitFor(brokers) => {
+            let brokers: Vec<i32> = brokers.iter().map(|id| id.0).collect();
+            tracing::debug!(
+                %partition, ?brokers, timeout_ms = POWER_LOSS_WAIT.as_millis() as u64,
+                "unsynced records may be lost: waiting for the logs of these brokers"
+            );
+        }
+        IncompleteAction::HandOver { successor, end_offset, .. } => tracing::warn!(
+            %partition, successor = successor.0, end_offset = end_offset.0,
+            "another replica has more records after the restart of this machine, and takes over"
+        ),
+        _ => {}
     }
 }
 

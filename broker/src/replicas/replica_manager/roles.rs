@@ -87,6 +87,10 @@ impl ReplicaManager {
                 let assignment =
                     ReplicaAssignment { image, topic, index, partition, config, is_expected };
                 match self.registry.find(topic_id, index) {
+                    Some(hosted) if is_kept && self.can_replace_offline_log(&hosted, partition) => {
+                        self.close_offline_log(&hosted);
+                        to_open.push(ReplicaAssignment { is_expected: true, ..assignment });
+                    }
                     Some(hosted) if is_kept => {
                         if !self.apply_role(&hosted, &assignment) {
                             unopened.defer([(*topic_id, index)]);
@@ -189,13 +193,37 @@ impl ReplicaManager {
 
     /// Takes a partition out of service and deletes its log.
     pub(super) fn discard(&self, hosted: &Partition, name: &str) {
+        self.retire(hosted);
+        self.directories.delete_log(hosted.directory_id(), name, hosted.index());
+    }
+
+    /// Whether a log is offline on its own, and another replica leads without it. Otherwise it
+    /// stays offline, so that an operator can restore its files.
+    fn can_replace_offline_log(&self, hosted: &Partition, partition: &PartitionImage) -> bool {
+        hosted.reader().has_failed()
+            && partition.leader != NodeId::NONE
+            && !partition.isr.contains(&self.node)
+    }
+
+    /// Closes a log that is offline, to open it again as an incomplete one.
+    fn close_offline_log(&self, hosted: &Partition) {
+        tracing::warn!(partition = %hosted, "opening the offline log again, to fetch what it lost");
+        self.registry.remove(hosted.topic_id(), hosted.index());
+        self.retire(hosted);
+        hosted.mark_incomplete();
+        self.incomplete.with(|replicas| replicas.remove(&(hosted.topic_id(), hosted.index())));
+        if let Some(directory) = self.directories.find(hosted.directory_id()) {
+            directory.close_failed_log(hosted.topic(), hosted.index());
+        }
+    }
+
+    fn retire(&self, hosted: &Partition) {
         self.lanes.remove(hosted.topic_id(), hosted.index());
         hosted.retire();
         if let Some(moving) = self.moves.find((hosted.topic_id(), hosted.index())) {
             moving.give_up();
             self.moves.remove(&moving);
         }
-        self.directories.delete_log(hosted.directory_id(), name, hosted.index());
     }
 
     /// Opens logs, several at once where there are many. Answers those for which there was no room.
@@ -256,13 +284,14 @@ impl ReplicaManager {
         let named = wished.or_else(|| partition.directory_of(self.node));
         let own = assignment.image.broker(self.node);
         let is_cordoned = |id| own.is_some_and(|broker| broker.is_cordoned(id));
-        let OpenedLog { mut log, directory_id, is_orphan } = self.directories.open_log(
-            named,
-            is_cordoned,
-            (topic.name().as_str(), topic.id(), *index),
-            &config.log,
-            assignment.is_expected,
-        )?;
+        let OpenedLog { mut log, directory_id, is_orphan, is_after_power_loss } =
+            self.directories.open_log(
+                named,
+                is_cordoned,
+                (topic.name().as_str(), topic.id(), *index),
+                &config.log,
+                assignment.is_expected,
+            )?;
         let is_added =
             partition.adding_replicas.contains(&self.node) && !partition.isr.contains(&self.node);
         if is_added || log.incomplete().is_some() {
@@ -274,6 +303,9 @@ impl ReplicaManager {
         let hosted = Arc::new(Partition::host(identity, log, Arc::clone(&self.shared)));
         if is_orphan {
             hosted.mark_incomplete();
+        }
+        if is_after_power_loss {
+            hosted.note_power_loss();
         }
         if wished.is_some() {
             self.wishes.forget(|replica| *replica == key);

@@ -57,6 +57,28 @@ fn the_last_replica_in_sync_waits_for_the_best_log_also_across_restarts() {
 }
 
 #[test]
+fn after_a_power_cut_the_last_known_leader_hands_over_to_a_longer_log() {
+    let mut cluster = split(2, &["min.insync.replicas=1"]);
+    fill(&cluster, "orders", &[]);
+    stop_brokers(&mut cluster, 3);
+    // Nothing on its disk shows that it had more: the file ends in space that was never written.
+    let log = log_of(&mut cluster, 3, "orders");
+    keep_batches(&log, 12);
+    let segment = fs::File::options().write(true).open(first_segment(&log)).unwrap();
+    segment.set_len(64 << 10).unwrap();
+    fs::remove_file(log.join("reached-offset")).unwrap();
+    for node in [2, 3] {
+        delete_checkpoints(cluster.node(node).directory());
+        fs::remove_file(cluster.node(node).directory().join("loss-witness")).unwrap();
+    }
+    cluster.node(3).start();
+    until_reported(&cluster, "orders-0 on node 3: waits for broker 2");
+    cluster.node(2).start();
+    until_all_have(&cluster, "orders", RECORDS);
+    until_healthy(&cluster);
+}
+
+#[test]
 fn an_eligible_replica_that_starts_first_leaves_the_lead_to_the_other() {
     let mut cluster = split(3, &["min.insync.replicas=2"]);
     fill(&cluster, "orders", &[]);

@@ -141,15 +141,29 @@ fn a_migrated_group_has_the_offset_of_one_that_never_moved() {
     assert_eq!((0..SEEDS).try_for_each(|seed| World::run(seed, None)), Ok(()));
 }
 
+/// Whether a bug is found. Prints the result for `cargo xtask mutants`, which sets the number of
+/// schedules; otherwise the first finding is enough.
+fn finds(name: &str, bug: Bug) -> bool {
+    let seeds = std::env::var("KEY_MIGRATION_BUG_SEEDS").ok().and_then(|it| it.parse().ok());
+    let mut findings = (0..seeds.unwrap_or(SEEDS * 10))
+        .filter_map(|seed| Some((seed, World::run(seed, Some(bug)).err()?)));
+    let Some((seed, violation)) = findings.next() else {
+        println!("{name}: not found");
+        return false;
+    };
+    let count = 1 + if seeds.is_some() { findings.count() } else { 0 };
+    println!("{name}: {count} found, first with seed {seed}: {violation}");
+    true
+}
+
 #[test]
 fn planted_bugs_are_found() {
-    for bug in [
-        Bug::CopiesAtEveryLoad,
-        Bug::CompletesBeforeTheCopy,
-        Bug::DropsOpenTransactions,
-        Bug::CleansUpBeforeTransactionsEnd,
-        Bug::IgnoresTheTarget,
-    ] {
-        assert!((0..SEEDS * 10).any(|seed| World::run(seed, Some(bug)).is_err()), "{bug:?}");
-    }
+    let found = [
+        finds("every load copies again", Bug::CopiesAtEveryLoad),
+        finds("the completion record comes first", Bug::CompletesBeforeTheCopy),
+        finds("open transactions are not copied", Bug::DropsOpenTransactions),
+        finds("cleanup before transactions end", Bug::CleansUpBeforeTransactionsEnd),
+        finds("the target's records are ignored", Bug::IgnoresTheTarget),
+    ];
+    assert_eq!(found, [true; 5]);
 }

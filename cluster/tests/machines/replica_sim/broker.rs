@@ -58,6 +58,8 @@ pub struct ProcessRun<R> {
     pub role: PartitionRole<R>,
     pub wants_shut_down: bool,
     pub incomplete: Option<IncompleteReplica<R>>,
+    /// Whether it started after a power cut, and has seen no leader since.
+    pub awaits_first_leader: bool,
     /// The high watermark in the last response of the leader that it follows.
     pub leader_high_watermark: Option<Offset>,
 }
@@ -170,6 +172,7 @@ impl<R: ReplicaRules> SimulatedBroker<R> {
             role: PartitionRole::Idle,
             wants_shut_down: false,
             incomplete: self.disk.is_marked.then(|| IncompleteReplica::new(self.id)),
+            awaits_first_leader: self.previous_epoch().is_none(),
             leader_high_watermark: None,
         });
     }

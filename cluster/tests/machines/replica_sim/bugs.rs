@@ -141,3 +141,23 @@ impl ReplicaRules for FailedProposalForgotten {
         false
     }
 }
+
+/// After a power cut the last known leader leads with what it has.
+#[derive(Clone, Debug)]
+pub enum NeverYields {}
+
+impl ReplicaRules for NeverYields {
+    fn yields_after_power_loss(_: bool) -> bool {
+        false
+    }
+}
+
+/// After a power cut it hands over to a log with a later last epoch too.
+#[derive(Clone, Debug)]
+pub enum YieldsToLaterEpoch {}
+
+impl ReplicaRules for YieldsToLaterEpoch {
+    fn yields_after_power_loss(_: bool) -> bool {
+        true
+    }
+}

@@ -55,14 +55,19 @@ impl ReplicaInvariants {
         ensure(leader == (id, run), || format!("{leader:?} and {:?} lead {epoch}", (id, run)))?;
         if is_recovering {
             ensure(!self.promises, || format!("{id} is elected unclean, in epoch {epoch}"))?;
-            self.unclean = self.unclean.max(epoch);
-            let common = log.common(&self.shown);
-            self.told_losses += self.shown.len() - common;
-            self.shown.truncate(common);
-            self.shown_in = self.shown_in.min(epoch);
+            self.elected_unclean(epoch, log);
             return Ok(());
         }
         self.has_all(id, epoch, log)
+    }
+
+    /// An unclean election gives up the visible records that the elected log lacks.
+    pub fn elected_unclean(&mut self, epoch: LeaderEpoch, log: &SimulatedLog) {
+        self.unclean = self.unclean.max(epoch);
+        let common = log.common(&self.shown);
+        self.told_losses += self.shown.len() - common;
+        self.shown.truncate(common);
+        self.shown_in = self.shown_in.min(epoch);
     }
 
     /// A leader of the latest epochs has all visible records.

@@ -10,6 +10,7 @@ mod demotion;
 mod figures;
 mod log;
 mod plan;
+mod power_loss;
 mod register;
 mod world;
 
@@ -77,6 +78,7 @@ fn nothing_acknowledged_is_lost_whatever_happens() {
         "elected of the eligible",
         "expanded",
         "fetch refused",
+        "handed over after a power cut",
         "late",
         "loss told",
         "lossless restart",
@@ -139,6 +141,12 @@ fn planted_bugs_are_found() {
         found_damaged::<KafkaReplicaRules>("a restart forgets a loss", Bug::MarkForgotten),
         found_damaged::<bugs::NoComparison>("the last one in sync compares no logs", Bug::None),
         found_damaged::<bugs::FirstLogSuffices>("one other log is enough", Bug::None),
+        scripted("no logs are compared after a power cut", |seed| {
+            power_loss::one_log_survives::<bugs::NeverYields>(seed)
+        }),
+        scripted("a later epoch wins after a power cut", |seed| {
+            power_loss::uncommitted_tail_of_a_later_epoch::<bugs::YieldsToLaterEpoch>(seed)
+        }),
         scripted("an earlier incarnation counts", |_| {
             figures::earlier_incarnation::<bugs::OldIncarnationCounts>()
         }),

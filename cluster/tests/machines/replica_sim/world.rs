@@ -248,7 +248,7 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
             ReplicaEvent::Tick(id, run) => {
                 if let Some(event) = self.awake(id, run, ReplicaEvent::Tick(id, run)) {
                     self.at(TICK, event);
-                    if self.plan.damage > 0 {
+                    if self.plan.damage > 0 || self.broker(id).is_incomplete() {
                         self.take_role(id)?;
                     }
                     let now = MonotonicTime(self.now);

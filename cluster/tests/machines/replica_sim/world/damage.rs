@@ -1,8 +1,11 @@
 //! Logs that lose records while their brokers are down, and the driver of an incomplete replica.
 
 use milena_cluster::controller::directories::DirectoryAssignment;
-use milena_cluster::replica::incomplete::{FollowerLog, IncompleteAction, LogExtent, OwnLog};
+use milena_cluster::replica::incomplete::{
+    FollowerLog, IncompleteAction, IncompleteReplica, LogExtent, OwnLog,
+};
 use milena_cluster::replica::{FollowerFetch, ReplicaRules};
+use milena_cluster::time::MonotonicTime;
 use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, Uuid};
 
 use super::{CONTROLLER, ReplicaMessage, ReplicaSimulation};
@@ -54,9 +57,22 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
         };
         let Some(partition) = image.partition(TOPIC, INDEX) else { return false };
         let log = &broker.disk.log;
+        let now = MonotonicTime(self.now);
+        let is_first_leader =
+            partition.leader != NodeId::NONE && std::mem::take(&mut process.awaits_first_leader);
+        if is_first_leader && process.incomplete.is_none() {
+            process.incomplete = IncompleteReplica::after_power_loss(id, partition, now);
+        }
+        let is_after_power_loss =
+            process.incomplete.as_ref().is_some_and(IncompleteReplica::is_after_power_loss);
+        if is_after_power_loss && is_first_leader {
+            // Whoever leads next must have at least the visible records that this log has.
+            self.checks.elected_unclean(partition.leader_epoch, log);
+        }
         let has_caught_up = process.leader_high_watermark.is_some_and(|end| end <= log.end());
         let own = OwnLog { extent: extent(log), has_caught_up, has_gap: false };
-        let action = process.incomplete.as_mut().map(|it| it.decide(&image, partition, own, false));
+        let action =
+            process.incomplete.as_mut().map(|it| it.decide(&image, partition, own, false, now));
         let is_complete =
             matches!(action, None | Some(IncompleteAction::Lead | IncompleteAction::Complete));
         if is_complete && process.incomplete.take().is_some() {
@@ -65,6 +81,14 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
         }
         let mut directory = directory_of(id);
         match action {
+            Some(IncompleteAction::HandOver { proposal, .. }) if is_after_power_loss => {
+                self.met("handed over after a power cut");
+                self.send(id, CONTROLLER, run, ReplicaMessage::Alter { epoch, proposal });
+            }
+            Some(IncompleteAction::Withdraw) if is_after_power_loss => {
+                directory = Uuid::LOST_DIRECTORY;
+            }
+            Some(IncompleteAction::Lead) if is_after_power_loss => {}
             Some(IncompleteAction::Withdraw) => {
                 self.met("log reported as lost");
                 directory = Uuid::LOST_DIRECTORY;
@@ -76,7 +100,9 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
             Some(IncompleteAction::Lead) => self.met("best log leads"),
             _ => {}
         }
-        if self.plan.damage > 0 && partition.directory_of(id) != Some(directory) {
+        let is_lost =
+            [Some(directory), partition.directory_of(id)].contains(&Some(Uuid::LOST_DIRECTORY));
+        if (self.plan.damage > 0 || is_lost) && partition.directory_of(id) != Some(directory) {
             self.send(id, CONTROLLER, run, ReplicaMessage::Place { epoch, directory });
         }
         is_complete

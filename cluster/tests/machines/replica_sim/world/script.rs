@@ -1,8 +1,10 @@
 //! Actions and queries for scripts.
 
-use milena_cluster::metadata::image::PartitionImage;
+use std::sync::Arc;
+
+use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
 use milena_cluster::replica::ReplicaRules;
-use milena_protocol::ids::NodeId;
+use milena_protocol::ids::{LeaderEpoch, NodeId};
 
 use super::ReplicaSimulation;
 use crate::replica_sim::bugs::Bug;
@@ -36,6 +38,35 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
     pub fn wait(&mut self, millis: u64) -> Result<(), Violation> {
         let end = self.now + millis;
         self.until(|world| world.now >= end)
+    }
+
+    /// As [`scripted`](Self::scripted), for a script that loses more than the guarantee allows.
+    pub fn scripted_reckless(seed: u64) -> Self {
+        let plan = ReplicaFaultPlan { is_reckless: true, ..ReplicaFaultPlan::scripted(true) };
+        Self::of(Rng::new(seed), plan, Bug::None, false)
+    }
+
+    /// Cuts the power of a broker, whose log keeps at most so many records.
+    pub fn cut_power_keeping(&mut self, id: NodeId, records: usize) {
+        let log = &mut self.broker(id).disk.log;
+        log.truncate(records.min(log.records.len()));
+        log.sync();
+        self.end(id, true);
+    }
+
+    /// Replaces the records of a stopped broker from an offset on by one of the next leader epoch,
+    /// as if it had led that epoch without a follower.
+    pub fn replace_tail(&mut self, id: NodeId, from: usize) {
+        let log = &mut self.broker(id).disk.log;
+        let epoch = LeaderEpoch(log.last_epoch().0 + 1);
+        log.truncate(from);
+        log.records.push(SimulatedRecord { epoch, value: u64::MAX });
+        log.sync();
+    }
+
+    /// The metadata as the controller knows it.
+    pub fn image(&self) -> Arc<MetadataImage> {
+        self.register.image()
     }
 
     /// The partition as the controller knows it.

@@ -1,0 +1,91 @@
+//! Power cuts of all brokers, after which the controller elects the last known leader.
+
+use milena_cluster::replica::incomplete::{
+    IncompleteAction, IncompleteReplica, LogExtent, OwnLog, POWER_LOSS_WAIT,
+};
+use milena_cluster::replica::{KafkaReplicaRules, ReplicaRules};
+use milena_cluster::time::MonotonicTime;
+use milena_protocol::ids::{LeaderEpoch, NodeId, Offset};
+
+use crate::replica_sim::checks::{Violation, ensure};
+use crate::replica_sim::world::ReplicaSimulation;
+
+const BROKERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
+
+/// Ends all brokers with some records acknowledged, and returns the last known leader.
+fn kill_all<R: ReplicaRules>(world: &mut ReplicaSimulation<R>) -> Result<NodeId, Violation> {
+    world.until(|world| world.acknowledged().len() >= 10)?;
+    BROKERS.into_iter().for_each(|id| world.end(id, false));
+    world.until(|world| world.partition().leader == NodeId::NONE)?;
+    Ok(world.partition().last_known_elr[0])
+}
+
+/// All brokers lose power. One, which is not the last known leader, keeps all records.
+pub fn one_log_survives<R: ReplicaRules>(seed: u64) -> Result<(), Violation> {
+    let mut world = ReplicaSimulation::<R>::scripted_reckless(seed);
+    let last = kill_all(&mut world)?;
+    let acknowledged = world.acknowledged().to_vec();
+    let others: Vec<NodeId> = BROKERS.into_iter().filter(|id| *id != last).collect();
+    let survivor = others[seed as usize % 2];
+    for id in BROKERS {
+        world.cut_power_keeping(id, if id == survivor { usize::MAX } else { seed as usize % 9 });
+        world.start(id);
+    }
+    world.until(|world| world.partition().isr.len() == 3)?;
+    let leader = world.partition().leader;
+    ensure(world.log(leader).starts_with(&acknowledged), || {
+        format!("{leader} leads without acknowledged records that {survivor} had")
+    })
+}
+
+/// The last known leader has all acknowledged records. Another log ends in records of a later
+/// epoch, which were never committed.
+pub fn uncommitted_tail_of_a_later_epoch<R: ReplicaRules>(seed: u64) -> Result<(), Violation> {
+    let mut world = ReplicaSimulation::<R>::scripted_reckless(seed);
+    let last = kill_all(&mut world)?;
+    let acknowledged = world.acknowledged().to_vec();
+    BROKERS.into_iter().for_each(|id| world.cut_power_keeping(id, usize::MAX));
+    let diverged = BROKERS.into_iter().find(|id| *id != last).unwrap_or(last);
+    world.replace_tail(diverged, acknowledged.len() - 1);
+    BROKERS.into_iter().for_each(|id| world.start(id));
+    world.until(|world| world.partition().isr.len() == 3)?;
+    let leader = world.partition().leader;
+    ensure(world.log(leader).starts_with(&acknowledged), || {
+        format!("{leader} leads without acknowledged records that {last} had")
+    })
+}
+
+#[test]
+fn the_last_known_leader_hands_over_to_a_longer_log() {
+    for seed in 0..20 {
+        assert_eq!(one_log_survives::<KafkaReplicaRules>(seed), Ok(()), "seed {seed}");
+    }
+}
+
+#[test]
+fn the_last_known_leader_does_not_hand_over_to_a_diverged_log() {
+    for seed in 0..20 {
+        let outcome = uncommitted_tail_of_a_later_epoch::<KafkaReplicaRules>(seed);
+        assert_eq!(outcome, Ok(()), "seed {seed}");
+    }
+}
+
+#[test]
+fn the_last_known_leader_waits_for_a_missing_broker_only_for_a_limited_time() {
+    let mut world = ReplicaSimulation::<KafkaReplicaRules>::scripted_reckless(0);
+    let last = kill_all(&mut world).unwrap();
+    for id in world.partition().elr.clone() {
+        world.cut_power_keeping(id, usize::MAX);
+        world.start(id);
+    }
+    world.until(|world| world.partition().leader == last).unwrap();
+    let (image, partition) = (world.image(), world.partition());
+    let mut replica: IncompleteReplica =
+        IncompleteReplica::after_power_loss(last, partition, MonotonicTime(0)).unwrap();
+    let extent = LogExtent { last_epoch: LeaderEpoch(0), end_offset: Offset(10) };
+    let own = OwnLog { extent, has_caught_up: false, has_gap: false };
+    let limit = POWER_LOSS_WAIT.as_millis() as u64;
+    let mut decide = |now| replica.decide(&image, partition, own, false, MonotonicTime(now));
+    assert!(matches!(decide(limit - 1), IncompleteAction::WaitFor(_)));
+    assert_eq!(decide(limit), IncompleteAction::Lead);
+}
