@@ -56,6 +56,7 @@ pub fn plan(
         },
         has_topic_churn: true,
         has_compacted_topic: false,
+        is_secure: false,
         must_confirm_all: true,
         is_durable: false,
         disk_mib: 0,

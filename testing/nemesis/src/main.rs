@@ -72,6 +72,12 @@ struct Run {
     /// The number of nodes, each broker and controller.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=7))]
     nodes: u8,
+    /// Run the nodes with --secure. Clients reach them through TLS gateways.
+    #[arg(long)]
+    secure: bool,
+    /// Fail if any record of a producer is not acknowledged with its offset.
+    #[arg(long)]
+    confirm_all: bool,
     /// The kinds of faults.
     #[arg(long, value_enum, value_delimiter = ',', default_value = "kill")]
     faults: Vec<Kind>,
@@ -320,7 +326,8 @@ fn run_nemesis(run: &Run) -> Result<bool, CommandError> {
         },
         has_topic_churn: run.churn,
         has_compacted_topic: run.compacted,
-        must_confirm_all: false,
+        is_secure: run.secure,
+        must_confirm_all: run.confirm_all,
         is_durable: run.durable,
         disk_mib: run.disk_mib,
         settings: run.set.clone(),

@@ -9,9 +9,11 @@ use tokio::runtime::Handle;
 
 use crate::cluster::broker::BrokerProgram;
 use crate::cluster::clock;
+use crate::cluster::gateway::TlsGateways;
 use crate::cluster::members::{LaunchOptions, NodeProcesses};
 use crate::cluster::plan::{self, ClusterNode};
 use crate::cluster::properties::{QuorumKind, min_in_sync};
+use crate::cluster::secure::ClientIdentity;
 use crate::cluster::watch::ClusterWatcher;
 use crate::fault::damage::Damage;
 use crate::fault::injector::FaultInjector;
@@ -78,6 +80,8 @@ pub struct RunPlan {
     pub broker: BrokerProgram,
     /// Its previous release, for rollbacks.
     pub previous: Option<BrokerProgram>,
+    /// Whether the nodes run with `--secure`.
+    pub is_secure: bool,
     /// The number of nodes.
     pub nodes: usize,
     /// What connects them.
@@ -216,6 +220,7 @@ fn prepare(
     runtime: &Handle,
     random: &mut SeededRng,
 ) -> Result<FaultInjector, RunError> {
+    check_secure(plan)?;
     let is_behind_proxies = plan.wiring == NetworkMode::Proxies;
     let has_spare = plan.faults.contains(&Kind::Address);
     if has_spare && is_behind_proxies {
@@ -226,20 +231,41 @@ fn prepare(
     std::fs::create_dir_all(&plan.directory)?;
     let has_wires = plan.wiring == NetworkMode::Namespaces;
     let wires = has_wires.then(|| VethNetwork::create_networks(&mut nodes)).transpose()?;
+    let clients = plan.is_secure.then(|| ClientIdentity::create(&plan.directory)).transpose()?;
+    let mut gateways = None;
+    if let Some(clients) = clients.clone() {
+        plan::add_gateways(&mut nodes)?;
+        gateways = Some(TlsGateways::begin(runtime, clients, &nodes)?);
+    }
     let spare = nodes.split_off(plan.nodes).pop();
-    let members = members(plan, nodes, spare)?;
+    let members = members(plan, nodes, spare, clients)?;
     // A seed must give the same faults whatever connects the nodes.
     let is_disturbed = plan.faults.iter().any(|kind| kind.is_of_network());
     let mut chance = if is_disturbed { random.fork() } else { random.clone() };
     let proxies = is_behind_proxies.then(|| ProxyNetwork::begin(runtime, &members, &mut chance));
     let network = wires.map(FaultyNetwork::Wires).or(proxies.map(FaultyNetwork::Proxies));
-    Ok(FaultInjector::new(members, network, plan.damages.clone()))
+    Ok(FaultInjector::new(members, network, plan.damages.clone(), gateways))
+}
+
+fn check_secure(plan: &RunPlan) -> Result<(), RunError> {
+    if let Some(kind) = plan.faults.iter().find(|kind| kind.needs_secure() && !plan.is_secure) {
+        return Err(format!("{} needs `--secure`", kind.name()).into());
+    }
+    if plan.faults.contains(&Kind::NodeRemove) && plan.nodes < 4 {
+        return Err("node-remove needs `--nodes 4` or more".into());
+    }
+    let is_current = matches!(plan.broker, BrokerProgram::Milena { .. }) && plan.previous.is_none();
+    if plan.is_secure && !is_current {
+        return Err("`--secure` needs `--broker milena`, without `--previous`".into());
+    }
+    Ok(())
 }
 
 fn members(
     plan: &RunPlan,
     nodes: Vec<ClusterNode>,
     spare: Option<ClusterNode>,
+    secure: Option<ClientIdentity>,
 ) -> Result<NodeProcesses, RunError> {
     if plan.faults.contains(&Kind::Fsync) {
         sync::require_strace()?;
@@ -254,6 +280,7 @@ fn members(
     let is_storage_busy = plan.has_compacted_topic || plan.faults.contains(&Kind::Damage);
     let storage = BUSY_STORAGE.iter().filter(|_| is_storage_busy).map(ToString::to_string);
     let options = LaunchOptions {
+        secure,
         broker: plan.broker.clone(),
         previous: plan.previous.clone(),
         quorum: if is_dynamic { QuorumKind::Dynamic } else { QuorumKind::Static },

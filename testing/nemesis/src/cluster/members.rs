@@ -13,6 +13,7 @@ use super::clock;
 use super::plan::{ClusterNode, NodeId};
 use super::process::ChildProcess;
 use super::properties::{self, QuorumKind};
+use super::secure::{self, ClientIdentity};
 use crate::{namespace, tool};
 
 /// The process ids of the running nodes.
@@ -31,6 +32,8 @@ pub struct LaunchOptions {
     pub settings: Vec<String>,
     /// The path of libfaketime, if clocks jump.
     pub clock_library: Option<PathBuf>,
+    /// The identity of the clients, if the nodes run with `--secure`.
+    pub secure: Option<ClientIdentity>,
 }
 
 /// The nodes with their processes.
@@ -70,10 +73,12 @@ impl NodeProcesses {
     }
 
     fn write_settings(&self, node: &ClusterNode) -> io::Result<()> {
-        let more = [self.options.broker.settings(node), self.options.settings.clone()].concat();
+        let secure = self.options.secure.as_ref();
+        let own = if secure.is_some() { Vec::new() } else { self.options.broker.settings(node) };
+        let more = [own, self.options.settings.clone()].concat();
         fs::write(
             node.properties(),
-            properties::text(node, &self.nodes, self.options.quorum, &more),
+            properties::text(node, &self.nodes, self.options.quorum, secure, &more),
         )
     }
 
@@ -155,7 +160,13 @@ impl NodeProcesses {
         }
         self.write_settings(node)?;
         let previous = self.options.previous.as_ref().filter(|_| self.rolled_back.contains(&id));
-        let command = previous.unwrap_or(&self.options.broker).command(node);
+        let mut command = previous.unwrap_or(&self.options.broker).command(node);
+        if let (Some(_), BrokerProgram::Milena { binary }) =
+            (&self.options.secure, &self.options.broker)
+        {
+            let others = self.nodes.iter().filter(|other| self.running.contains_key(&other.id));
+            command.args(secure::arguments(binary, node, &others.collect::<Vec<_>>())?);
+        }
         let command = match &self.options.clock_library {
             Some(library) => clock::with_own_clock(library, node, &command),
             None => command,
@@ -175,7 +186,10 @@ impl NodeProcesses {
     /// # Errors
     /// When a program cannot be run.
     pub fn start_missing(&mut self) -> io::Result<()> {
-        let ids: Vec<NodeId> = self.nodes.iter().map(|node| node.id).collect();
+        let mut ids: Vec<NodeId> = self.nodes.iter().map(|node| node.id).collect();
+        // A secure node without data needs a token of the running cluster.
+        let is_new = |node: &ClusterNode| !node.data().join("meta.properties").exists();
+        ids.sort_by_key(|id| self.node(*id).is_ok_and(is_new));
         ids.into_iter().try_for_each(|id| self.start(id))
     }
 
@@ -192,6 +206,12 @@ impl NodeProcesses {
         self.running.remove(&id);
         self.ids.lock().remove(&id);
         Ok(())
+    }
+
+    /// Drops the process of a node whose end is expected.
+    pub fn forget(&mut self, id: NodeId) {
+        self.running.remove(&id);
+        self.ids.lock().remove(&id);
     }
 
     /// The process of a node, if it runs.

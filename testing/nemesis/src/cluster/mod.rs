@@ -2,10 +2,12 @@
 
 pub mod broker;
 pub mod clock;
+pub mod gateway;
 pub mod kafka;
 pub mod members;
 pub mod milena;
 pub mod plan;
 pub mod process;
 pub mod properties;
+pub mod secure;
 pub mod watch;

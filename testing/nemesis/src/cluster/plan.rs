@@ -45,13 +45,18 @@ pub struct ClusterNode {
     pub controllers: NodeEndpoint,
     /// The port for HTTP.
     pub http_port: u16,
+    /// The port of its TLS gateway on loopback, if it runs with `--secure`.
+    pub gateway_port: Option<u16>,
 }
 
 impl ClusterNode {
     /// The address that it advertises to clients.
     #[must_use]
     pub fn client_address(&self) -> SocketAddrV4 {
-        SocketAddrV4::new(self.address, self.clients.advertised)
+        match self.gateway_port {
+            Some(port) => SocketAddrV4::new(Ipv4Addr::LOCALHOST, port),
+            None => SocketAddrV4::new(self.address, self.clients.advertised),
+        }
     }
 
     /// The address that it advertises to the metadata quorum.
@@ -112,9 +117,23 @@ pub fn nodes(count: usize, below: &Path, is_behind_proxies: bool) -> io::Result<
             clients,
             controllers,
             http_port,
+            gateway_port: None,
         });
     }
     Ok(planned)
+}
+
+/// Gives each node the port of a TLS gateway.
+///
+/// # Errors
+/// When there are no free ports.
+pub fn add_gateways(nodes: &mut [ClusterNode]) -> io::Result<()> {
+    let taken = nodes.iter().flat_map(|ClusterNode { clients, controllers, http_port, .. }| {
+        [clients.port, clients.advertised, controllers.port, controllers.advertised, *http_port]
+    });
+    let random = SeededRng::of(u64::from(std::process::id()));
+    let mut ports = PortAllocator { random, taken: taken.collect() };
+    nodes.iter_mut().try_for_each(|node| ports.next().map(|port| node.gateway_port = Some(port)))
 }
 
 /// Hands out free ports, each once.

@@ -3,6 +3,7 @@
 use std::fmt::Write;
 
 use super::plan::ClusterNode;
+use super::secure::ClientIdentity;
 
 /// Partitions of each internal topic. With few of them, the time of a restart is that of the topic
 /// under test.
@@ -23,6 +24,7 @@ pub fn text(
     node: &ClusterNode,
     nodes: &[ClusterNode],
     quorum: QuorumKind,
+    secure: Option<&ClientIdentity>,
     more: &[String],
 ) -> String {
     let host = node.address;
@@ -35,15 +37,21 @@ pub fn text(
     let voters = nodes.iter().map(voter).collect::<Vec<_>>().join(",");
     let copies = nodes.len().min(3);
     let in_sync = min_in_sync(nodes.len());
+    let network = match secure {
+        Some(clients) => clients.node_settings(node),
+        None => format!(
+            "controller.quorum.{quorum_key}={voters}\n\
+             listeners=PLAINTEXT://{host}:{},CONTROLLER://{host}:{}\n\
+             advertised.listeners=PLAINTEXT://{host}:{},CONTROLLER://{host}:{}\n\
+             controller.listener.names=CONTROLLER\n\
+             listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT\n",
+            clients.port, controllers.port, clients.advertised, controllers.advertised,
+        ),
+    };
     let mut text = format!(
         "process.roles=broker,controller\n\
          node.id={id}\n\
-         controller.quorum.{quorum_key}={voters}\n\
-         listeners=PLAINTEXT://{host}:{port},CONTROLLER://{host}:{controller_port}\n\
-         advertised.listeners=PLAINTEXT://{host}:{advertised},\
-         CONTROLLER://{host}:{controller_advertised}\n\
-         controller.listener.names=CONTROLLER\n\
-         listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT\n\
+         {network}\
          log.dirs={data}\n\
          default.replication.factor={copies}\n\
          min.insync.replicas={in_sync}\n\
@@ -58,10 +66,6 @@ pub fn text(
          auto.create.topics.enable=false\n\
          group.initial.rebalance.delay.ms=0\n",
         id = node.id.0,
-        port = clients.port,
-        controller_port = controllers.port,
-        advertised = clients.advertised,
-        controller_advertised = controllers.advertised,
         data = node.data().display(),
     );
     for line in more {
@@ -88,7 +92,7 @@ mod tests {
     #[test]
     fn others_are_told_of_the_proxies() {
         let nodes = plan::nodes(3, Path::new("/x"), true).unwrap();
-        let text = text(&nodes[1], &nodes, QuorumKind::Static, &["a=b".to_owned()]);
+        let text = text(&nodes[1], &nodes, QuorumKind::Static, None, &["a=b".to_owned()]);
         let line = |key: &str| text.lines().find(|line| line.starts_with(key)).unwrap().to_owned();
         let port = nodes[1].clients;
         assert!(line("listeners").contains(&format!("PLAINTEXT://127.0.0.1:{}", port.port)));
@@ -106,7 +110,7 @@ mod tests {
         for (node, last) in nodes.iter_mut().zip(1_u8..) {
             node.address = [10, 0, 0, last].into();
         }
-        let text = text(&nodes[1], &nodes, QuorumKind::Static, &[]);
+        let text = text(&nodes[1], &nodes, QuorumKind::Static, None, &[]);
         let (port, voter) = (nodes[1].clients.port, nodes[2].controllers.port);
         assert!(text.contains(&format!("\nlisteners=PLAINTEXT://10.0.0.2:{port},")));
         assert!(text.contains(&format!("\nadvertised.listeners=PLAINTEXT://10.0.0.2:{port},")));

@@ -2,7 +2,7 @@
 
 use std::io;
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::cuts::disturbance;
 use super::damage::{self, Damage, DamagedReplica};
@@ -10,6 +10,7 @@ use super::kind::Kind;
 use super::schedule::PlannedFault;
 use super::{disk, sync};
 use crate::cluster::clock;
+use crate::cluster::gateway::TlsGateways;
 use crate::cluster::members::NodeProcesses;
 use crate::cluster::plan::NodeId;
 use crate::cluster::process::ChildProcess;
@@ -22,6 +23,10 @@ const STARTING_MS: u64 = 40;
 /// The sizes of clock jumps, in seconds. All are below `producer.id.expiration.ms`, beyond which
 /// a broker forgets producers as Apache Kafka does.
 const CLOCK_JUMPS: [i64; 6] = [-21_600, -600, -5, 5, 600, 21_600];
+
+/// How long the removal of a node may take, until its process has ended.
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(120);
+const REMOVAL_PAUSE: Duration = Duration::from_millis(50);
 
 /// The nodes, the network between them, and the faults that are active.
 #[derive(Debug)]
@@ -39,6 +44,11 @@ pub struct FaultInjector {
     removed_voter: Option<NodeId>,
     /// The node that is being drained, and the command that began it.
     draining: Option<(NodeId, ChildProcess)>,
+    gateways: Option<TlsGateways>,
+    /// The command that rotates the CA, until it has succeeded.
+    rotating: Option<ChildProcess>,
+    /// The command that removes a node.
+    removing: Option<ChildProcess>,
 }
 
 impl FaultInjector {
@@ -48,6 +58,7 @@ impl FaultInjector {
         members: NodeProcesses,
         network: Option<FaultyNetwork>,
         damages: Vec<Damage>,
+        gateways: Option<TlsGateways>,
     ) -> Self {
         Self {
             members,
@@ -58,6 +69,9 @@ impl FaultInjector {
             damaged: None,
             removed_voter: None,
             draining: None,
+            gateways,
+            rotating: None,
+            removing: None,
         }
     }
 
@@ -113,6 +127,18 @@ impl FaultInjector {
                 let command = self.members.admin_command(&["cluster", "drain", &id])?;
                 let log = node.directory.join("drain.log");
                 self.draining = Some((victim, ChildProcess::start(&command, &log)?));
+            }
+            Kind::CaRotate => {
+                self.gateways.as_ref().map_or(Ok(()), |gateways| gateways.trust_cas_of(&node))?;
+                let command = self.members.admin_command(&["cluster", "ca", "rotate"])?;
+                self.rotating =
+                    Some(ChildProcess::start(&command, &node.directory.join("ca.log"))?);
+            }
+            Kind::NodeRemove => {
+                let id = victim.0.to_string();
+                let command = self.members.admin_command(&["cluster", "remove", &id])?;
+                let log = node.directory.join("remove.log");
+                self.removing = Some(ChildProcess::start(&command, &log)?);
             }
             Kind::Clock => {
                 let seconds = CLOCK_JUMPS[random.position(CLOCK_JUMPS.len())];
@@ -196,9 +222,32 @@ impl FaultInjector {
             // After a failed sync only a new process knows the state of the files.
             Kind::Fsync => self.members.kill(victim),
             Kind::Rollback => self.switch_release(victim, false),
+            Kind::NodeRemove => self.finish_removal(victim),
             Kind::Clock => clock::set_offset(self.members.node(victim)?, 0),
             _ => Ok(()),
         }
+    }
+
+    /// Waits until the command has succeeded and the node has ended by itself, then empties its disk.
+    fn finish_removal(&mut self, victim: NodeId) -> io::Result<()> {
+        let Some(mut command) = self.removing.take() else { return Ok(()) };
+        let node = self.members.node(victim)?.clone();
+        let failure = |what: &str| {
+            io::Error::other(format!("{what}; see the logs in {}", node.directory.display()))
+        };
+        let deadline = Instant::now() + REMOVAL_TIMEOUT;
+        loop {
+            let process = self.members.process(victim);
+            let is_running = process.map_or(Ok(false), |it| it.ended().map(|end| end.is_none()))?;
+            match command.ended()? {
+                Some(status) if !status.success() => return Err(failure("the removal failed")),
+                Some(_) if !is_running => break,
+                _ if Instant::now() >= deadline => return Err(failure("the node is still there")),
+                _ => std::thread::sleep(REMOVAL_PAUSE),
+            }
+        }
+        self.members.forget(victim);
+        std::fs::remove_dir_all(node.data())
     }
 
     /// The part of a recovery that needs a running cluster: adds a removed voter again, finishes a
@@ -218,6 +267,14 @@ impl FaultInjector {
             command.kill()?;
             self.members.administer(&["cluster", "drain", &node.0.to_string()])?;
             self.draining = None;
+        }
+        if let Some(command) = &mut self.rotating {
+            let status = command.ended()?.ok_or_else(|| io::Error::other("the CA is rotating"))?;
+            if !status.success() {
+                // The command may have failed under a second fault.
+                self.members.administer(&["cluster", "ca", "rotate"])?;
+            }
+            self.rotating = None;
         }
         self.damaged.as_ref().map_or(Ok(()), DamagedReplica::verify)?;
         self.damaged = None;

@@ -43,6 +43,11 @@ pub enum Kind {
     Drain,
     /// The wall clock of a node jumps by up to six hours, and back afterwards.
     Clock,
+    /// The CA is rotated. Needs `--secure`.
+    CaRotate,
+    /// A node is removed, and joins again on an empty disk afterwards. Needs `--secure` and more
+    /// than three nodes.
+    NodeRemove,
 }
 
 impl Kind {
@@ -62,7 +67,13 @@ impl Kind {
     /// Whether a node may end by itself under it, as it does when its disk fails.
     #[must_use]
     pub fn may_end_nodes(self) -> bool {
-        matches!(self, Self::DiskFull | Self::Fsync)
+        matches!(self, Self::DiskFull | Self::Fsync | Self::NodeRemove)
+    }
+
+    /// Whether it needs nodes that run with `--secure`.
+    #[must_use]
+    pub fn needs_secure(self) -> bool {
+        matches!(self, Self::CaRotate | Self::NodeRemove)
     }
 
     /// Whether it needs a quorum whose voters and addresses can change.
@@ -79,7 +90,11 @@ impl Kind {
         // replica that moves away cannot be checked.
         let weakens = |kind| matches!(kind, Self::Rollback | Self::Voter | Self::Drain);
         let conflicts = |one, other| destroys(one) && (destroys(other) || weakens(other));
+        // A removal is completed before other faults are healed.
+        let blocks_removal = |one, other| one == Self::NodeRemove && other != Self::CaRotate;
         self != second
+            && !blocks_removal(self, second)
+            && !blocks_removal(second, self)
             // A change of voters needs a healthy quorum.
             && second != Self::Voter
             && !(self.is_of_network() && second.is_of_network())
@@ -109,6 +124,8 @@ impl Kind {
             Self::Voter => "voter",
             Self::Drain => "drain",
             Self::Clock => "clock",
+            Self::CaRotate => "ca-rotate",
+            Self::NodeRemove => "node-remove",
         }
     }
 }
