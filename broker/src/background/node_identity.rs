@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime};
 
 use milena_auth::node_certificate::{NodeCertificate, NodeKey};
 use milena_cluster::configs::broker_keys;
-use milena_cluster::trust::{CaState, NodeEntry, NodeReport};
+use milena_cluster::trust::{CaState, NodeEntry, NodeReport, RotationStage};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::certificates::reload;
@@ -140,7 +140,7 @@ impl Pass<'_> {
     async fn run(&self, is_cut_off: bool) -> Result<bool, Interruption> {
         let _keys = self.broker.config.nodes.lock_keys().await;
         if self.view.is_committed {
-            self.broker.metrics.observed.set_ca_warnings(CaStatus::of(self.view).warnings());
+            self.publish_warnings();
         }
         let own = self.update_files(is_cut_off).await;
         if matches!(own, Err(Interruption::Removed)) {
@@ -154,6 +154,20 @@ impl Pass<'_> {
         let leads = self.is_leading && self.view.is_enabled && self.view.is_committed;
         let is_waiting = leads && ca::lead(self.broker, self.files).await?;
         own.map(|()| is_waiting)
+    }
+
+    /// Shows the warnings in health checks, and logs new ones unless they pass by themselves.
+    fn publish_warnings(&self) {
+        let status = CaStatus::of(self.view);
+        let warnings = status.warnings();
+        let previous = self.broker.metrics.observed.replace_ca_warnings(warnings.clone());
+        let is_settled =
+            |ca: &CaState| ca.stage == RotationStage::Stable && !ca.accepts_shared_identity;
+        if status.ca.as_ref().is_some_and(is_settled) {
+            for warning in warnings.iter().filter(|warning| !previous.contains(warning)) {
+                tracing::warn!("{warning}");
+            }
+        }
     }
 
     async fn update_files(&self, is_cut_off: bool) -> Result<(), Interruption> {

@@ -68,8 +68,9 @@ impl CaStatus {
                     .to_owned(),
             );
         } else if ca.stage != RotationStage::Stable {
-            warnings
-                .push("a CA rotation is in progress: run `milena cluster ca rotate`".to_owned());
+            warnings.push(
+                "a CA rotation is in progress: `milena cluster ca rotate` follows it".to_owned(),
+            );
         } else if !ca.accepts_shared_identity && !self.nodes.values().any(has_key) {
             warnings.push(
                 "no node has the CA's key, so no certificate can be renewed: restore \

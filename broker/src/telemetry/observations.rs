@@ -69,9 +69,9 @@ impl Observed {
         *self.offline_storage.lock() = offline;
     }
 
-    /// Replaces the warnings about the CA of a secure cluster.
-    pub fn set_ca_warnings(&self, warnings: Vec<String>) {
-        *self.ca_warnings.lock() = warnings;
+    /// Replaces the warnings about the CA of a secure cluster. Returns the previous ones.
+    pub fn replace_ca_warnings(&self, warnings: Vec<String>) -> Vec<String> {
+        std::mem::replace(&mut self.ca_warnings.lock(), warnings)
     }
 
     /// Replaces what the node has noticed.

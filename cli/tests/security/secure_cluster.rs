@@ -213,14 +213,14 @@ fn machines_join_with_tokens() {
     let told = refusal(&tokens[0]);
     assert!(told.contains("used up") && told.contains("milena cluster token"), "{told}");
     let told = refusal(&nodes[0].token(&["--valid-for", "0s"]));
-    assert!(told.contains("ended") && told.contains("milena cluster token"), "{told}");
+    assert!(told.contains("expired") && told.contains("milena cluster token"), "{told}");
     let told = refusal(&tokens[0][..60]);
     assert!(told.contains("cut off"), "{told}");
     let mut foreign = SecureNode::new();
     foreign.start(&["--secure"]);
     let there = format!("127.0.0.1:{}", nodes[0].nodes);
     let told = refusal(&foreign.token(&["--address", &there]));
-    assert!(told.contains("does not have the authority"), "{told}");
+    assert!(told.contains("does not have the CA"), "{told}");
 
     nodes.iter_mut().for_each(SecureNode::kill);
     std::thread::scope(|scope| {
@@ -231,37 +231,6 @@ fn machines_join_with_tokens() {
     until("three nodes again", || nodes[1].ask("local.properties", &health).status.success());
     let read = ["topic", "consume", "kept", "-e"];
     assert_eq!(said(&nodes[0].ask("admin.properties", &read)), "one\n");
-    let stolen = nodes[2].file("stolen.pem");
-    std::fs::copy(nodes[2].file("node.pem"), &stolen).unwrap();
-
-    // Another authority for the same cluster.
-    for node in &mut nodes {
-        node.kill();
-        std::fs::remove_file(node.file("authority.key")).unwrap();
-    }
-    let open = nodes[0].serve(&[]).output().unwrap();
-    assert!(complaint(&open).contains("authority.key is missing"), "{}", complaint(&open));
-    let [first, others @ ..] = &mut nodes;
-    let (key, port) = (first.file("authority.key"), first.nodes);
-    let directory = first.directory.path().to_owned();
-    std::thread::scope(|scope| {
-        scope.spawn(|| first.start(&["--secure"]));
-        until("the new authority", || {
-            key.exists() && TcpStream::connect(("127.0.0.1", port)).is_ok()
-        });
-        for node in others {
-            let token = token_of(&directory, &[]);
-            scope.spawn(move || node.start(&["--join", &token]));
-        }
-    });
-    until("three nodes once more", || nodes[2].ask("local.properties", &health).status.success());
-    assert_eq!(said(&nodes[0].ask("admin.properties", &read)), "one\n");
-    let local = std::fs::read_to_string(nodes[2].file("local.properties")).unwrap();
-    std::fs::write(nodes[2].file("thief.properties"), local.replace("node.pem", "stolen.pem"))
-        .unwrap();
-    assert!(
-        !nodes[2].ask("thief.properties", &["topic", "list", "--timeout", "2"]).status.success()
-    );
 }
 
 /// A node would be cut off from its clients and from the other nodes after a while.

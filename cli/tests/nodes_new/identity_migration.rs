@@ -1,0 +1,85 @@
+//! Clusters whose nodes share one identity and all have the CA's key, as those of release 48073fed.
+
+use milena_harness::process::broker::until;
+use openssl::hash::MessageDigest;
+use openssl::pkey::PKey;
+use openssl::x509::X509;
+use openssl::x509::extension::{BasicConstraints, KeyUsage};
+
+use crate::secure_nodes::{SecureNode, SteadyProducer};
+
+const RAISE: &str = "cluster features upgrade milena.version=2";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn raising_the_level_ends_the_shared_identity_without_a_failed_record() {
+    let controller = SecureNode::founder_with_shared_identity();
+    let role = ["--set", "process.roles=broker"];
+    let (broker, mut absent) = (controller.invite(&role), controller.invite(&role));
+    absent.kill();
+    until("the advice", || controller.run("cluster ca status").contains(RAISE));
+    assert!(broker.file("authority.key").exists(), "a rollback needs it");
+    let shared = broker.read("node.pem");
+    let open = controller.connect_with(&shared).await.unwrap();
+    let producer = SteadyProducer::start(&controller, "admin.properties", "orders", 2);
+    controller.run(RAISE);
+    until("the end of the shared identity", || open.is_lost());
+    assert!(controller.connect_with(&shared).await.is_none());
+    absent.start(&role);
+    controller.await_ca(1);
+    for node in [&broker, &absent] {
+        until("the deletion of the CA's key", || !node.file("authority.key").exists());
+    }
+    producer.finish(&controller, "orders");
+}
+
+/// Gives the CA's certificate the path length constraint of release 48073fed.
+fn forbid_cross_signing(node: &SecureNode) {
+    let original = X509::from_pem(node.read("authority.pem").as_bytes()).unwrap();
+    let key = PKey::private_key_from_pem(node.read("authority.key").as_bytes()).unwrap();
+    let mut ca = X509::builder().unwrap();
+    ca.set_version(2).unwrap();
+    ca.set_serial_number(original.serial_number()).unwrap();
+    ca.set_subject_name(original.subject_name()).unwrap();
+    ca.set_issuer_name(original.subject_name()).unwrap();
+    ca.set_not_before(original.not_before()).unwrap();
+    ca.set_not_after(original.not_after()).unwrap();
+    ca.set_pubkey(&key).unwrap();
+    ca.append_extension(BasicConstraints::new().critical().ca().pathlen(0).build().unwrap())
+        .unwrap();
+    ca.append_extension(KeyUsage::new().key_cert_sign().build().unwrap()).unwrap();
+    ca.sign(&key, MessageDigest::sha256()).unwrap();
+    std::fs::write(node.file("authority.pem"), ca.build().to_pem().unwrap()).unwrap();
+}
+
+#[test]
+fn the_rotation_of_a_ca_that_cannot_cross_sign_waits_for_the_clients() {
+    let mut node = SecureNode::founder_with_shared_identity();
+    node.kill();
+    forbid_cross_signing(&node);
+    node.start(&[]);
+    node.run(RAISE);
+    node.await_ca(1);
+    let before = node.read("node.pem");
+    assert!(node.run("cluster ca rotate").contains("rotate --finish"));
+    assert_eq!(node.run("cluster ca certificate").matches("BEGIN CERTIFICATE").count(), 2);
+    assert_eq!(node.read("node.pem"), before, "clients still see the old CA");
+    node.run("cluster ca rotate --finish");
+    node.await_ca(2);
+}
+
+#[test]
+fn replacing_the_shared_ca_replaces_every_credential_of_the_administrator() {
+    let mut node = SecureNode::founder_with_shared_identity();
+    let jaas = |file: &str| file.lines().find(|it| it.starts_with("sasl.jaas")).unwrap().to_owned();
+    let old = jaas(&node.read("admin.properties"));
+    node.kill();
+    std::fs::remove_file(node.file("authority.key")).unwrap();
+    node.start(&["--secure"]);
+    for mechanism in ["SCRAM-SHA-256", "SCRAM-SHA-512"] {
+        let new = node.read("admin.properties").replace("SCRAM-SHA-256", mechanism);
+        for (file, is_valid) in [(new.replace(&jaas(&new), &old), false), (new, true)] {
+            std::fs::write(node.file("probe.properties"), file).unwrap();
+            assert_eq!(node.succeeds("probe.properties", "topic list"), is_valid, "{mechanism}");
+        }
+    }
+}

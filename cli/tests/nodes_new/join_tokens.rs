@@ -1,0 +1,93 @@
+//! Join tokens, and what a node gets for one.
+
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
+use std::sync::Arc;
+
+use milena_auth::join_token::JoinToken;
+use milena_auth::node_certificate::{NodeCertificate, NodeKey};
+use milena_auth::rustls::{ClientConnection, StreamOwned};
+use milena_auth::tls::{PinnedCa, pinned_client_config};
+use milena_broker::authority::SHARED_JOIN_PROTOCOL;
+use milena_broker::authority::protocol::{CA_PROTOCOL, CaRequest, CertificateRequest};
+use milena_harness::process::broker::until;
+
+use crate::secure_nodes::SecureNode;
+
+/// Sends a request, and disconnects after the first byte of the response.
+fn send_and_disconnect(token: &JoinToken, protocol: &[u8], request: &[u8]) {
+    let mut tls = pinned_client_config(PinnedCa::Fingerprint(token.authority), None).unwrap();
+    tls.alpn_protocols = vec![protocol.to_vec()];
+    let connection = ClientConnection::new(Arc::new(tls), "node".try_into().unwrap()).unwrap();
+    let mut stream = StreamOwned::new(connection, TcpStream::connect(&token.address).unwrap());
+    let length = u32::try_from(request.len()).unwrap().to_be_bytes();
+    stream.write_all(&[&length, request].concat()).unwrap();
+    stream.read_exact(&mut [0]).unwrap();
+}
+
+fn assert_is_used_up_and_audited(node: &SecureNode, token: &JoinToken) {
+    let mut second = SecureNode::new();
+    second.spawn(&["--join", &token.to_string()]);
+    let output = second.await_exit();
+    assert!(output.contains("the token is used up"), "{output}");
+    let (log, id) = (node.log(), &token.secret.hash()[..16]);
+    let has_event = |text: &str| log.lines().any(|line| line.contains(id) && line.contains(text));
+    assert!(has_event("change=\"used") && has_event("authentication failed"), "{log}");
+}
+
+#[test]
+fn a_token_is_used_up_although_its_joiner_disconnects() {
+    let node = SecureNode::founder(&[]);
+    let token: JoinToken = node.token().parse().unwrap();
+    let csr = NodeKey::generate().unwrap().signing_request().unwrap();
+    let request = CaRequest::Join {
+        secret: token.secret.to_bytes().to_vec(),
+        node_id: None,
+        cluster_id: None,
+        certificate: CertificateRequest { csr, hosts: Vec::new() },
+    };
+    send_and_disconnect(&token, CA_PROTOCOL, &serde_json::to_vec(&request).unwrap());
+    assert_is_used_up_and_audited(&node, &token);
+}
+
+#[test]
+fn a_token_of_the_shared_identity_is_used_up_although_its_joiner_disconnects() {
+    let node = SecureNode::founder_with_shared_identity();
+    let token: JoinToken = node.token().parse().unwrap();
+    send_and_disconnect(&token, SHARED_JOIN_PROTOCOL, &token.secret.to_bytes());
+    assert_is_used_up_and_audited(&node, &token);
+}
+
+#[test]
+fn long_lived_tokens_are_rejected_or_warned_of() {
+    let node = SecureNode::founder(&[]);
+    for (lifetime, is_issued, message) in [("48h", true, "warning"), ("200h", false, "7 days")] {
+        let output = node.try_token(&["--valid-for", lifetime]);
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success() == is_issued && stderr.contains(message), "{stderr}");
+    }
+}
+
+#[test]
+fn users_without_alter_on_the_cluster_cannot_command_the_ca() {
+    let node = SecureNode::founder(&[]);
+    node.run(&format!("user add app --client-config={}", node.file("app.properties").display()));
+    node.run("acl add app --cluster --operation describe");
+    assert!(node.succeeds("app.properties", "cluster ca status"));
+    let output = node.command("app.properties", "cluster ca rotate").output().unwrap();
+    let stderr = String::from_utf8_lossy(&output.stderr).to_lowercase();
+    assert!(!output.status.success() && stderr.contains("authorization"), "{stderr}");
+}
+
+#[test]
+fn a_broker_renews_its_certificate_and_invites_others_without_the_cas_key() {
+    let lifetime = ["--set", "milena.certificate.lifetime.ms=9000"];
+    let controller = SecureNode::founder(&lifetime);
+    let roles = ["--set", "process.roles=broker", "--set", "node.id=7"];
+    let broker = controller.invite(&[&lifetime[..], &roles].concat());
+    let first = broker.read("node.pem");
+    assert_eq!(NodeCertificate::from_pem(&first).unwrap().node_id, Some(7));
+    until("a renewal", || broker.read("node.pem") != first);
+    assert!(!broker.file("authority.key").exists());
+    broker.invite(&roles[..2]).await_healthy(3, 1);
+}

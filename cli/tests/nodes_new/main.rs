@@ -1,0 +1,7 @@
+//! The identities of nodes in a secure cluster: join tokens, removal, CA rotation and migration.
+
+mod ca_rotation;
+mod identity_migration;
+mod join_tokens;
+mod node_removal;
+mod secure_nodes;

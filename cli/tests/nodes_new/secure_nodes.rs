@@ -1,0 +1,239 @@
+//! Nodes that run with `--secure`, and clients of them.
+
+use std::fs::File;
+use std::io::Write as _;
+use std::path::PathBuf;
+use std::process::{Child, Command, Output, Stdio};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::JoinHandle;
+
+use milena_client::connection::{Connection, ConnectionOptions, Transport};
+use milena_client::settings::{ClientSettings, PropertiesFile};
+use milena_harness::milena;
+use milena_harness::process::broker::{POLL_PAUSE, until};
+use milena_harness::process::cluster::free_ports;
+
+/// A node whose ports stay the same when it restarts.
+pub struct SecureNode {
+    root: tempfile::TempDir,
+    pub client_port: u16,
+    pub node_port: u16,
+    pub http_port: u16,
+    process: Option<Child>,
+}
+
+impl SecureNode {
+    pub fn new() -> Self {
+        let [client_port, node_port, http_port] = free_ports(3)[..] else { unreachable!() };
+        let root = tempfile::tempdir().unwrap();
+        Self { root, client_port, node_port, http_port, process: None }
+    }
+
+    /// The first node of a new cluster.
+    pub fn founder(arguments: &[&str]) -> Self {
+        let mut node = Self::new();
+        node.start(&[&["--secure"], arguments].concat());
+        node
+    }
+
+    /// The first node of a cluster below level 2 of `milena.version`: it was open before.
+    pub fn founder_with_shared_identity() -> Self {
+        let mut node = Self::new();
+        node.start(&["--set", "listeners=PLAINTEXT://127.0.0.1:0", "--set", "http.listeners="]);
+        node.kill();
+        node.start(&["--secure"]);
+        node
+    }
+
+    /// Another node, which joins through this one.
+    pub fn invite(&self, arguments: &[&str]) -> Self {
+        let mut node = Self::new();
+        node.start(&[&["--join", &self.token()], arguments].concat());
+        node
+    }
+
+    /// A file in its data directory.
+    pub fn file(&self, name: &str) -> PathBuf {
+        self.root.path().join("data").join(name)
+    }
+
+    pub fn read(&self, name: &str) -> String {
+        std::fs::read_to_string(self.file(name)).unwrap()
+    }
+
+    /// The output of its latest run.
+    pub fn log(&self) -> String {
+        std::fs::read_to_string(self.root.path().join("log")).unwrap()
+    }
+
+    pub fn node_address(&self) -> String {
+        format!("127.0.0.1:{}", self.node_port)
+    }
+
+    pub fn spawn(&mut self, arguments: &[&str]) {
+        let (clients, nodes) = (self.client_port, self.node_address());
+        let log = File::create(self.root.path().join("log")).unwrap();
+        let settings = [
+            format!("log.dirs={}", self.file("").display()),
+            format!("listeners=SASL_SSL://127.0.0.1:{clients},NODES://{nodes}"),
+            format!("http.listeners=https://127.0.0.1:{}", self.http_port),
+        ];
+        let mut command = Command::new(milena());
+        command.arg("serve").env("XDG_STATE_HOME", self.root.path());
+        command.args(settings.iter().flat_map(|setting| ["--set", setting])).args(arguments);
+        self.process = Some(command.stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap());
+    }
+
+    pub fn await_start(&mut self) {
+        until("the start", || {
+            assert!(!self.has_exited(), "{}", self.log());
+            self.log().contains("  started  ")
+        });
+    }
+
+    pub fn start(&mut self, arguments: &[&str]) {
+        self.spawn(arguments);
+        self.await_start();
+    }
+
+    /// Waits until the process ends by itself. Returns its output.
+    pub fn await_exit(&mut self) -> String {
+        until("the end of the process", || self.has_exited());
+        self.log()
+    }
+
+    fn has_exited(&mut self) -> bool {
+        self.process.as_mut().unwrap().try_wait().unwrap().is_some()
+    }
+
+    pub fn kill(&mut self) {
+        if let Some(mut process) = self.process.take() {
+            // It may have ended by itself.
+            let _ = process.kill();
+            process.wait().unwrap();
+        }
+    }
+
+    pub fn try_token(&self, arguments: &[&str]) -> Output {
+        let mut command = Command::new(milena());
+        command.args(["cluster", "token", "--log-dir"]).arg(self.file("")).args(arguments);
+        command.output().unwrap()
+    }
+
+    pub fn token(&self) -> String {
+        stdout(&self.try_token(&[])).trim().to_owned()
+    }
+
+    /// A command that authenticates with this file of the data directory.
+    pub fn command(&self, properties: &str, line: &str) -> Command {
+        let mut command = Command::new(milena());
+        command.args(line.split(' ')).arg("--command-config").arg(self.file(properties));
+        command
+    }
+
+    pub fn succeeds(&self, properties: &str, line: &str) -> bool {
+        self.command(properties, line).output().unwrap().status.success()
+    }
+
+    /// Runs a command with this node's certificate. Returns its standard output.
+    pub fn run(&self, line: &str) -> String {
+        stdout(&self.command("local.properties", line).output().unwrap())
+    }
+
+    pub fn await_healthy(&self, brokers: usize, voters: usize) {
+        let health = format!("cluster health --brokers {brokers} --voters {voters}");
+        until("a healthy cluster", || self.succeeds("local.properties", &health));
+    }
+
+    /// Waits until every node has a certificate of the CA with this generation, and no other CA or
+    /// shared identity is accepted.
+    pub fn await_ca(&self, generation: u64) {
+        until("the certificates of all nodes", || {
+            let output = self.command("local.properties", "cluster ca status --json").output();
+            let status: serde_json::Value =
+                serde_json::from_slice(&output.unwrap().stdout).unwrap_or_default();
+            let is_done = |node: &serde_json::Value| {
+                node["signed_by"] == generation && node["is_up_to_date"] == true
+            };
+            status["stage"] == "stable"
+                && status["accepts_shared_identity"] == false
+                && status["nodes"].as_array().unwrap().iter().all(is_done)
+        });
+    }
+
+    /// Writes `NAME.properties`, which reach this node with this keystore.
+    pub fn write_client(&self, name: &str, keystore: &str) {
+        std::fs::write(self.file(&format!("{name}.pem")), keystore).unwrap();
+        let properties = self.read("local.properties").replace("node.pem", &format!("{name}.pem"));
+        std::fs::write(self.file(&format!("{name}.properties")), properties).unwrap();
+    }
+
+    /// Connects to the listener for nodes with this keystore; `None` if that is rejected.
+    pub async fn connect_with(&self, keystore: &str) -> Option<Connection> {
+        self.write_client("probe", keystore);
+        let file = PropertiesFile { profile: None, path: self.file("probe.properties") };
+        let security = ClientSettings::read(file).unwrap().security().unwrap();
+        let transport = Transport { security, ..Transport::default() };
+        let options = ConnectionOptions::default();
+        Connection::open_over(&self.node_address(), options, &transport).await.ok()
+    }
+}
+
+impl Drop for SecureNode {
+    fn drop(&mut self) {
+        self.kill();
+        if std::thread::panicking() {
+            eprintln!(
+                "{}",
+                std::fs::read_to_string(self.root.path().join("log")).unwrap_or_default()
+            );
+        }
+    }
+}
+
+/// The standard output of a command that must succeed.
+pub fn stdout(output: &Output) -> String {
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+/// `milena topic produce` with records that keep coming.
+pub struct SteadyProducer {
+    process: Child,
+    is_over: Arc<AtomicBool>,
+    feeder: JoinHandle<usize>,
+}
+
+impl SteadyProducer {
+    /// Creates the topic, and returns once it has records.
+    pub fn start(node: &SecureNode, properties: &str, topic: &str, replicas: usize) -> Self {
+        node.run(&format!("topic create {topic} --partitions 3 --replicas {replicas}"));
+        let mut command = node.command(properties, &format!("topic produce {topic}"));
+        let mut process = command.stdin(Stdio::piped()).spawn().unwrap();
+        let mut input = process.stdin.take().unwrap();
+        let is_over = Arc::new(AtomicBool::new(false));
+        let flag = Arc::clone(&is_over);
+        let feeder = std::thread::spawn(move || {
+            let mut sent = 0;
+            while !flag.load(Ordering::Relaxed) && writeln!(input, "{sent}").is_ok() {
+                sent += 1;
+                std::thread::sleep(POLL_PAUSE);
+            }
+            sent
+        });
+        until("a record", || !node.run(&format!("topic consume {topic} -e")).is_empty());
+        Self { process, is_over, feeder }
+    }
+
+    /// Checks that every record was acknowledged, and is in the topic once.
+    pub fn finish(mut self, node: &SecureNode, topic: &str) {
+        self.is_over.store(true, Ordering::Relaxed);
+        let sent = self.feeder.join().unwrap();
+        assert!(self.process.wait().unwrap().success(), "a record was not acknowledged");
+        let read = node.run(&format!("topic consume {topic} -e"));
+        let mut read: Vec<usize> = read.lines().map(|line| line.parse().unwrap()).collect();
+        read.sort_unstable();
+        assert_eq!(read, (0..sent).collect::<Vec<_>>());
+    }
+}
