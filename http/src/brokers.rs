@@ -8,6 +8,7 @@ use axum::extract::Query;
 use axum::extract::rejection::QueryRejection;
 use axum::http::StatusCode;
 use milena_cluster::metadata::image::{BrokerImage, EndpointImage, MetadataImage};
+use milena_protocol::api::ApiKey;
 use milena_protocol::api::describe_cluster::DescribeClusterBroker;
 use milena_protocol::api::unregister_broker::UnregisterBrokerRequest;
 use milena_protocol::ids::NodeId;
@@ -177,6 +178,8 @@ pub async fn one(at: ClusterRequest<BrokerPath>) -> Result<Json<Broker>, Failure
     operation_id = "unregisterBroker", tag = "Brokers", params(BrokerPath),
     responses((status = 204, description = "Removed."), Failure))]
 pub async fn unregister(at: ClusterRequest<BrokerPath>) -> Result<StatusCode, Failure> {
+    let right = (AclOperation::Alter, AclResource::Cluster);
+    at.check(ApiKey::UnregisterBroker, right)?;
     let id = at.path.broker_id;
     let image = at.broker.metadata.image_owned();
     let registered = image.broker(NodeId(id)).ok_or_else(|| broker_not_found(id))?;
@@ -185,7 +188,6 @@ pub async fn unregister(at: ClusterRequest<BrokerPath>) -> Result<StatusCode, Fa
     let context = at.context::<UnregisterBrokerRequest>();
     let response =
         controller_decision::handle_client_request(at.broker.clone(), context, request).await;
-    let right = (AclOperation::Alter, AclResource::Cluster);
     at.check_answer(response.error_code, response.error_message.as_ref(), right)?;
     Ok(StatusCode::NO_CONTENT)
 }

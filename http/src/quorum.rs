@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use axum::Json;
 use milena_client::admin::{Listener, QuorumReplica, QuorumStatus};
+use milena_protocol::api::ApiKey;
 use milena_protocol::api::add_raft_voter::{AddRaftVoterListener, AddRaftVoterRequest};
 use milena_protocol::api::describe_quorum::DescribeQuorumRequest;
 use milena_protocol::api::remove_raft_voter::RemoveRaftVoterRequest;
@@ -245,6 +246,7 @@ pub async fn add(
     at: ClusterRequest<ClusterPath>,
     JsonBody(new): JsonBody<NewVoter>,
 ) -> Result<Json<Quorum>, Failure> {
+    at.check(ApiKey::AddRaftVoter, ALTER)?;
     let node = NodeId(new.node_id);
     let place = new.address.as_deref().map(|text| {
         let bad = || Failure::bad_request(format!("{text:?} is not an address HOST:PORT"));
@@ -317,6 +319,7 @@ pub async fn remove(
     at: ClusterRequest<ClusterPath>,
     JsonBody(old): JsonBody<OldVoter>,
 ) -> Result<Json<Quorum>, Failure> {
+    at.check(ApiKey::RemoveRaftVoter, ALTER)?;
     let node = NodeId(old.node_id);
     let status = at.quorum_status().await?;
     let Some(voter) = status.voters.iter().find(|one| one.node_id == node).copied() else {

@@ -72,6 +72,18 @@ fn failed_authentication_names_the_user_and_never_the_password() {
 }
 
 #[test]
+fn a_rejected_token_is_audited_without_its_text() {
+    let node = AuditedNode::start(&[]);
+    let address = node.process.http.as_ref().unwrap();
+    let mut client = TcpStream::connect(address).unwrap();
+    let headers = format!("Host: {address}\r\nConnection: close\r\nAuthorization: Bearer canary");
+    write!(client, "GET /metrics HTTP/1.1\r\n{headers}\r\n\r\n").unwrap();
+    assert_eq!(Answer::read(client).status, 401);
+    let event = node.until_event(&json!({"event": "authentication_failed", "mechanism": "Bearer"}));
+    assert!(!event.to_string().contains("canary"), "{event}");
+}
+
+#[test]
 fn a_failed_tls_handshake_is_audited() {
     let (now, keystore) = (SystemTime::now(), tempfile::NamedTempFile::new().unwrap());
     let (hosts, lifetime) = (["localhost".to_owned()], Duration::from_secs(600));

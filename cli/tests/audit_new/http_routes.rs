@@ -94,10 +94,8 @@ fn create_secrets(node: &AuditedNode) {
 
 /// Why a response is wrong for a user who may only describe the cluster.
 fn violation(method: &str, path: &str, status: u16, body: &str) -> Option<&'static str> {
-    // Removing a broker that runs is rejected before the controller checks permissions.
-    let is_denied = status == 403 || status == 400 && body.contains("is running");
     if method != "GET" || path.contains(SECRET) {
-        return (!is_denied).then_some("is not denied");
+        return (status != 403).then_some("is not denied");
     }
     // As in Kafka, Describe on the cluster allows listing the names of all groups.
     (body.contains(SECRET) && path != "/console/groups").then_some("reveals a hidden name")

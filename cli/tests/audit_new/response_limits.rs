@@ -86,6 +86,14 @@ fn a_reassignment_form_with_very_many_brokers_is_rejected() {
 }
 
 #[test]
+fn a_very_long_start_in_the_record_browser_is_rejected() {
+    let node = AuditedNode::start(&[]);
+    node.create("t");
+    let path = format!("/console/topics/t/records?from=offset&at={}", "0".repeat(4000));
+    assert_eq!(node.call(ADMIN, "GET", &path, "").status, 400);
+}
+
+#[test]
 fn lists_of_all_partitions_and_replicas_are_streamed() {
     let node = AuditedNode::start(&[]);
     node.administer("/topics", &json!({"topic_name": "t", "partitions_count": 3}));

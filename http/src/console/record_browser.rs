@@ -36,6 +36,10 @@ const TIME_LIMIT: Duration = Duration::from_secs(1);
 const FAILURES: usize = 5;
 /// The most partitions in the command of a search.
 const COMMAND_PARTITIONS: usize = 10;
+/// How many partitions are asked for the offset at a time in parallel.
+const PARALLEL_LOOKUPS: usize = 16;
+/// The longest offset or time, which is parsed for each partition.
+const MAX_START_BYTES: usize = 64;
 /// The characters of a new record's key and value.
 const LIVE_CHARACTERS: usize = 1_000;
 
@@ -141,6 +145,10 @@ pub async fn show(
     NameInPath(name): NameInPath,
     ConsoleQuery(query): ConsoleQuery<BrowserQuery>,
 ) -> PageResult {
+    if query.at.len() > MAX_START_BYTES {
+        let message = format!("an offset or a time has at most {MAX_START_BYTES} bytes");
+        return Err(Failure::bad_request(message).into());
+    }
     let topic = at.topic(&name).await?;
     let chosen = query.partition()?;
     let indexes = topic.partitions.iter().map(|one| one.partition_index);
@@ -154,8 +162,11 @@ pub async fn show(
         OffsetRanges::of_topic(&at.broker, &topic, indexes.iter().copied(), RECORDS_PATIENCE).await;
     let silent: Vec<String> =
         indexes.iter().filter(|one| !known.contains_key(one)).map(ToString::to_string).collect();
-    let ranges = known.into_iter().map(|known| query.range(&at, &name, known));
-    let mut ranges = try_join_all(ranges).await?;
+    let mut ranges = Vec::with_capacity(known.len());
+    for part in Vec::from_iter(known).chunks(PARALLEL_LOOKUPS) {
+        let lookups = part.iter().copied().map(|known| query.range(&at, &name, known));
+        ranges.extend(try_join_all(lookups).await?);
+    }
     let command = command(&at, &name, &query, &ranges)?;
     query.skip_shown(&mut ranges)?;
     ranges.retain(|range| range.from < range.until);

@@ -24,6 +24,7 @@ use super::produce::{Delivery, PendingDelivery, TopicProducer};
 use crate::body::{self, MAX_RECORD_BODY_BYTES};
 use crate::error::{ErrorBody, Failure};
 use crate::path::{ClusterRequest, TopicPath};
+use crate::request_context::HttpRequestContext;
 use milena_broker::broker::Broker;
 use milena_broker::limits::memory_budget::MemoryReservation;
 
@@ -96,9 +97,15 @@ pub async fn produce(at: ClusterRequest<TopicPath>, request: Request) -> Result<
     if asks_first && exchange.objects.held_bytes() == 0 {
         exchange.read_more(&mut MemoryReservation::new(&at.broker.request_budget)).await?;
     }
-    let lines = futures_util::stream::unfold(exchange, async |mut exchange| {
+    // A body that was read completely stays allocated until its last record is reported.
+    let whole_bytes = exchange.objects.held_bytes();
+    let start = (exchange, HttpRequestContext::clone(&at), None);
+    let lines = futures_util::stream::unfold(start, move |(mut exchange, call, held)| async move {
+        drop(held);
         let lines = exchange.next_reports().await?;
-        Some((Ok::<_, std::convert::Infallible>(lines), exchange))
+        // The body waits in memory until the client reads these reports.
+        let held = call.hold_response(lines.len() + whole_bytes.max(exchange.objects.held_bytes()));
+        Some((Ok::<_, std::convert::Infallible>(lines), (exchange, call, held)))
     });
     let kind = [(CONTENT_TYPE, "application/json")];
     Ok((StatusCode::OK, kind, Body::from_stream(lines)).into_response())
