@@ -179,7 +179,7 @@ pub fn next_step_of(code: ErrorCode) -> Option<&'static str> {
                  another user",
         ),
         ErrorCode::DELEGATION_TOKEN_OWNER_MISMATCH => {
-            Some("only its owner and its renewers can do that; `milena token list` shows them")
+            Some("only its owner and renewers can do that, and administrators can expire it")
         }
         ErrorCode::SECURITY_DISABLED => Some(
             "set authorizer.class.name and super.users on all nodes; `milena config explain \

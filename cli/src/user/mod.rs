@@ -27,10 +27,10 @@ Examples:
     /// List users.
     #[command(after_help = "Example:\n  milena user list")]
     List(list::List),
-    /// Remove users. What they may do and their quotas stay.
+    /// Remove users, with their sessions and delegation tokens. Their ACLs and quotas stay.
     #[command(after_help = "Example:\n  milena user remove alice")]
     Remove(remove::Remove),
-    /// Change the password of a user.
+    /// Change a user's password, which ends its sessions and delegation tokens.
     #[command(after_help = "\
 Examples:
   milena user password alice
