@@ -125,6 +125,12 @@ pub fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Failure> {
     if bytes.iter().all(u8::is_ascii_whitespace) {
         return Err(Failure::bad_request("the body is empty; it must be a JSON object"));
     }
+    // A file that an editor saved with a byte-order mark, sent as it is.
+    if matches!(bytes, [0xef | 0xfe | 0xff, ..])
+        && let Ok(text) = milena_auth::text::decode(bytes)
+    {
+        return serde_json::from_str(&text).map_err(|error| invalid_json(&error));
+    }
     serde_json::from_slice(bytes).map_err(|error| invalid_json(&error))
 }
 

@@ -255,7 +255,7 @@ impl ConfigLoader {
         if declaration.is_none()
             && !is_variable
             && !redact::may_display_key(&key, &value)
-            && nearest(&key).is_none()
+            && nearest(&key.to_lowercase().replace('_', ".")).is_none()
         {
             self.warnings.push(ConfigWarning::NotASetting { source });
             return;

@@ -261,6 +261,9 @@ fn marked_key(key: &str) -> String {
 
 fn marked_value(value: &str) -> String {
     let is_plain = value.parse::<f64>().is_ok() || ["true", "false"].contains(&value);
+    if milena_auth::redact::may_contain_secret(value) {
+        return "(hidden)".to_owned();
+    }
     if is_plain { value.to_owned() } else { Name(NameKind::Value, value).to_string() }
 }
 
@@ -304,6 +307,12 @@ mod tests {
             "… serve --set ssl.keystore.password=(hidden) --set log.dirs=… --set num.partitions=7 \
              --set …=1 --join (hidden) --join=(hidden) --set=ssl.key.password=(hidden)"
         );
+    }
+
+    #[test]
+    fn credentials_in_a_url_are_hidden() {
+        let marked = marked_command("milena\0--set\0milena.otlp.endpoint=https://a:canary@b\0");
+        assert!(!with_names(&marked).contains("canary"), "{marked}");
     }
 
     /// An operator would look for a client at a wrong address.

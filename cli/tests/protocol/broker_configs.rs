@@ -309,6 +309,8 @@ fn what_is_wrong_or_fixed_at_start_is_refused() {
         ("log.cleaner.dedupe.buffer.size", "10"),
         ("cordoned.log.dirs", "/no/directory/of/this/broker"),
         ("listener.name.plaintext.ssl.client.auth", "required"),
+        ("principal.builder.class", "com.example.Builder"),
+        ("listener.name.plaintext.ssl.engine.factory.class", "com.example.Factory"),
     ];
     for (key, value) in wrong {
         let code = broker.alter(BROKER, "1", &[(key, value)]);

@@ -4,4 +4,5 @@
 #[allow(dead_code, reason = "another binary uses the rest")]
 mod issuers;
 mod malformed_secrets;
+mod request_bodies;
 mod secure_combinations;
