@@ -12,7 +12,7 @@ use milena_protocol::ids::NodeId;
 
 use super::cluster::{Issuers, TestCluster};
 use super::issuers::tomorrow;
-use super::ways::{UntilEnded, Way, is_served};
+use super::ways::{UntilEnded, Way, is_allowed};
 use super::wire::{Kafka, Login};
 
 const ACLS: &str = "all --topic app --group app --prefixed";
@@ -118,7 +118,7 @@ fn assert_access_ends(credential: Credential, ending: Ending) {
 
     for (node, mut bystander) in cluster.nodes.iter().zip(bystanders) {
         let response = bystander.call(&fetch_request("app", 0, 0), 12);
-        assert!(response.is_some_and(|it| is_served(&it)), "another user has lost access");
+        assert!(response.is_some_and(|it| is_allowed(&it)), "another user has lost access");
         // A certificate is valid throughout the second of its expiry.
         until("new sessions have no access", || Way::FetchSession.open(node, &alice).is_none());
     }
@@ -154,7 +154,8 @@ impl Row {
         for node in &cluster.nodes {
             let mut connection = node.connect();
             until("the node serves the topic", || {
-                is_served(&connection.ask(&fetch_request("app", 0, 0), 12))
+                let response = connection.ask(&fetch_request("app", 0, 0), 12);
+                response.responses[0].partitions[0].error_code.is_none()
             });
         }
         let row = Self { credential, ending, cluster, coordinator };
@@ -261,8 +262,10 @@ impl Row {
 
     fn produce_records(&self) {
         for name in ["app", "queue"] {
-            let mut leader = self.node(self.leader_of(name)).connect();
-            assert!(produce(&mut leader, name, batch(&[now_ms()]), -1).error_code.is_none());
+            until("the leader takes a record", || {
+                let mut leader = self.node(self.leader_of(name)).connect();
+                produce(&mut leader, name, batch(&[now_ms()]), -1).error_code.is_none()
+            });
         }
     }
 }

@@ -72,7 +72,7 @@ fn node_sessions_end_when_the_node_is_removed() {
     };
     let mut watchers = Vec::new();
     for (id, node) in [(1, &first), (2, &second)] {
-        until("the node has the topic", || open(Way::FetchSession, node, &removed).is_some());
+        until("the node admits the new node", || open(Way::FetchSession, node, &removed).is_some());
         for way in
             [Way::IdleConnection, Way::FetchSession, Way::ForwardedRequest, Way::WaitingFetch]
         {

@@ -10,6 +10,7 @@ use std::time::Instant;
 use milena_harness::process::Process;
 use milena_harness::process::broker::{POLL_PAUSE, TOPIC, fetch_request, records_of};
 use milena_harness::process::cluster::{describe, topic};
+use milena_protocol::api::Request;
 use milena_protocol::api::api_versions::ApiVersionsRequest;
 use milena_protocol::api::fetch::{FetchRequest, FetchResponse};
 use milena_protocol::api::incremental_alter_configs::{
@@ -84,7 +85,7 @@ impl Way {
     /// Opens a session on a Kafka connection; not for a share fetch.
     pub fn open_on(self, mut connection: Kafka) -> Option<UntilEnded> {
         let first = FetchRequest { session_epoch: 0, ..fetch_request("app", 0, 0) };
-        let first = connection.call(&first, FETCH_VERSION).filter(is_served)?;
+        let first = connection.call(&first, FETCH_VERSION).filter(is_allowed)?;
         match self {
             Self::IdleConnection => Some(Box::new(move || {
                 assert!(connection.receive::<ApiVersionsRequest>(0).is_none());
@@ -94,7 +95,7 @@ impl Way {
                 let mut next = FetchRequest { session_id, session_epoch: 0, ..Default::default() };
                 repeat(move || {
                     next.session_epoch += 1;
-                    connection.call(&next, FETCH_VERSION).is_some_and(|it| is_served(&it))
+                    connection.call(&next, FETCH_VERSION).is_some_and(|it| is_allowed(&it))
                 })
             }
             Self::ForwardedRequest => repeat(move || may_alter_topic(&mut connection)),
@@ -127,7 +128,7 @@ impl Way {
                 http.read_head().filter(|(status, _)| *status == 200)?;
                 repeat(move || {
                     let report = http.send_chunk("{}").and_then(|()| http.read_chunk());
-                    report.is_some_and(|report| report.contains("\"error_code\":200"))
+                    report.is_some_and(|report| !report.contains("\"error_code\":40"))
                 })
             }
         }
@@ -146,15 +147,34 @@ fn repeat(mut has_access: impl FnMut() -> bool + Send + 'static) -> Option<Until
     }))
 }
 
+/// A server error is no denial: leaders may change on a busy machine.
 fn is_ok(status: Option<u16>) -> bool {
-    assert!(matches!(status, None | Some(200 | 401 | 403 | 404 | 429)), "{status:?}");
-    status == Some(200)
+    assert!(matches!(status, None | Some(200 | 401 | 403 | 404 | 429 | 500..)), "{status:?}");
+    matches!(status, Some(200 | 500..))
 }
 
-pub fn is_served(response: &FetchResponse) -> bool {
+pub fn is_allowed(response: &FetchResponse) -> bool {
     assert_eq!(response.error_code, ErrorCode::NONE);
     let mut partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
-    partitions.all(|partition| partition.error_code.is_none())
+    partitions.all(|partition| partition.error_code != ErrorCode::TOPIC_AUTHORIZATION_FAILED)
+}
+
+/// A session with a request that waits. It is sent again after a response that is no denial, as
+/// after a change of the leader or the coordinator.
+fn wait_in<R: Request + Send + 'static>(
+    mut connection: Kafka,
+    (request, version): (R, i16),
+    is_denial: fn(&R::Response) -> bool,
+) -> Option<UntilEnded> {
+    connection.send(&request, version)?;
+    Some(Box::new(move || {
+        let deadline = Instant::now() + TIMEOUT;
+        while connection.receive::<R>(version).is_some_and(|response| !is_denial(&response)) {
+            assert!(Instant::now() < deadline, "the session still has access");
+            sleep(4 * POLL_PAUSE);
+            let Some(()) = connection.send(&request, version) else { return };
+        }
+    }))
 }
 
 fn may_alter_topic(connection: &mut Kafka) -> bool {
@@ -180,17 +200,14 @@ fn may_alter_topic(connection: &mut Kafka) -> bool {
     false
 }
 
-fn wait_in_fetch(mut connection: Kafka) -> Option<UntilEnded> {
-    connection.send(&fetch_request("app", 0, LONG_WAIT_MS), FETCH_VERSION)?;
-    Some(Box::new(move || {
-        let Some(response) = connection.receive::<FetchRequest>(FETCH_VERSION) else { return };
-        let partition = &response.responses[0].partitions[0];
-        assert_eq!(partition.error_code, ErrorCode::TOPIC_AUTHORIZATION_FAILED);
-        assert!(records_of(partition).is_empty());
-    }))
+fn wait_in_fetch(connection: Kafka) -> Option<UntilEnded> {
+    wait_in(connection, (fetch_request("app", 0, LONG_WAIT_MS), FETCH_VERSION), |response| {
+        assert!(records_of(&response.responses[0].partitions[0]).is_empty(), "it got records");
+        !is_allowed(response)
+    })
 }
 
-fn wait_in_share_fetch(node: &Process, mut connection: Kafka) -> Option<UntilEnded> {
+fn wait_in_share_fetch(node: &Process, connection: Kafka) -> Option<UntilEnded> {
     let queue = ShareFetchTopic {
         topic_id: topic(&mut node.connect(), "queue").topic_id,
         partitions: vec![ShareFetchPartition::default()],
@@ -204,14 +221,14 @@ fn wait_in_share_fetch(node: &Process, mut connection: Kafka) -> Option<UntilEnd
         topics: vec![queue],
         ..Default::default()
     };
-    connection.send(&request, 1)?;
-    Some(Box::new(move || {
-        let Some(response) = connection.receive::<ShareFetchRequest>(1) else { return };
-        assert_eq!(response.error_code, ErrorCode::GROUP_AUTHORIZATION_FAILED, "{response:?}");
-    }))
+    wait_in(connection, (request, 1), |response| {
+        let mut partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+        assert!(partitions.all(|it| it.acquired_records.is_empty()), "it got records");
+        response.error_code == ErrorCode::GROUP_AUTHORIZATION_FAILED
+    })
 }
 
-fn wait_in_join(mut connection: Kafka) -> Option<UntilEnded> {
+fn wait_in_join(connection: Kafka) -> Option<UntilEnded> {
     let request = JoinGroupRequest {
         group_id: "app-classic".into(),
         session_timeout_ms: LONG_WAIT_MS,
@@ -220,9 +237,5 @@ fn wait_in_join(mut connection: Kafka) -> Option<UntilEnded> {
         protocols: vec![JoinGroupRequestProtocol { name: "any".into(), ..Default::default() }],
         ..Default::default()
     };
-    connection.send(&request, 3)?;
-    Some(Box::new(move || {
-        let Some(response) = connection.receive::<JoinGroupRequest>(3) else { return };
-        assert_eq!(response.error_code, ErrorCode::GROUP_AUTHORIZATION_FAILED);
-    }))
+    wait_in(connection, (request, 3), |it| it.error_code == ErrorCode::GROUP_AUTHORIZATION_FAILED)
 }
