@@ -62,9 +62,9 @@ mod loss_witness;
 mod manifest;
 #[allow(unsafe_code, reason = "mapping files is unsafe; the module's head says why it holds")]
 mod map;
-mod misnamed;
 mod move_mark;
 mod place;
+mod producer_replay;
 mod producers;
 mod quarantine;
 mod reader;

@@ -26,7 +26,7 @@ use crate::evidence::ReachedOffset;
 use crate::health;
 use crate::index::{OffsetIndex, TimeIndex, TransactionIndex};
 use crate::ledger::CheckpointFile;
-use crate::recovery;
+use crate::producer_replay;
 use crate::segment::{Segment, SegmentFileKind, TimestampOffset, with_suffix};
 use crate::state::{LogState, LogTail, SegmentList};
 
@@ -276,9 +276,8 @@ impl LogState {
                 tail.largest.observe(batch.max_timestamp(), batch.last_offset());
             })?;
         }
-        // The replay removes all `.tmp` files, so the log must not keep one.
         self.drop_prepared(tail);
-        recovery::replay_producers(self, tail)?;
+        tail.producers = producer_replay::after_truncation(self)?;
         self.mark_names_dirty();
         self.environment.maintenance.mark_active(self.number);
         self.environment.maintenance.request_save(self.number);

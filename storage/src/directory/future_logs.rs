@@ -6,7 +6,10 @@ use std::time::Duration;
 
 use milena_protocol::ids::{PartitionIndex, Uuid};
 
-use super::{FUTURE_SUFFIX, LogDirectory, is_valid_name, random, read_topic_id};
+use super::LogDirectory;
+use super::identity::random;
+use super::logs::read_topic_id;
+use super::names::{FUTURE_SUFFIX, is_valid_name};
 use crate::checkpoint::DurabilityLevel;
 use crate::config::LogConfig;
 use crate::error::{OpenLogError, StorageError};

@@ -5,7 +5,8 @@ use std::path::PathBuf;
 
 use milena_protocol::ids::{PartitionIndex, Uuid};
 
-use super::{LogDirectory, is_valid_name};
+use super::LogDirectory;
+use super::names::is_valid_name;
 use crate::error::{OpenLogError, StorageError};
 use crate::evidence::LOST_RECORDS;
 

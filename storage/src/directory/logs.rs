@@ -1,0 +1,300 @@
+//! Opens, closes, deletes and quarantines the logs of a data directory.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_protocol::ids::{PartitionIndex, Uuid};
+
+use super::identity::random;
+use super::names::is_valid_name;
+use super::{FoundPartition, LogDirectory};
+use crate::config::LogConfig;
+use crate::disk::OpenMode;
+use crate::disk::paths::broken_link;
+use crate::error::{OpenLogError, StorageError};
+use crate::evidence::ReachedOffset;
+use crate::health;
+use crate::ledger::TailMark;
+use crate::log::Log;
+use crate::recovery::{self, RecoveryTarget};
+use crate::state::PARTITION_METADATA;
+
+impl LogDirectory {
+    /// The number of logs in it, open or not.
+    #[must_use]
+    pub fn log_count(&self) -> usize {
+        self.known.lock().len()
+    }
+
+    /// The logs that the directory holds.
+    #[must_use]
+    pub fn partitions(&self) -> Vec<FoundPartition> {
+        let mut known = self.known.lock();
+        for ((topic, partition), topic_id) in known.iter_mut() {
+            if topic_id.is_none() {
+                *topic_id = read_topic_id(&self.log_path(topic, *partition)).ok().flatten();
+            }
+        }
+        known
+            .iter()
+            .map(|((topic, partition), topic_id)| FoundPartition {
+                topic: topic.clone(),
+                partition: *partition,
+                topic_id: *topic_id,
+            })
+            .collect()
+    }
+
+    /// The logs that are there and not open.
+    #[must_use]
+    pub fn unopened(&self) -> Vec<(String, PartitionIndex)> {
+        let is_open = |(topic, partition): &(String, PartitionIndex)| {
+            self.registry.find(&(Arc::from(topic.as_str()), *partition)).is_some()
+        };
+        self.known.lock().keys().filter(|key| !is_open(key)).cloned().collect()
+    }
+
+    /// Names of unknown directories. They are never touched.
+    #[must_use]
+    pub fn quarantined(&self) -> &[String] {
+        &self.quarantined
+    }
+
+    pub(crate) fn log_path(&self, topic: &str, partition: PartitionIndex) -> PathBuf {
+        self.registry.environment.root.join(format!("{topic}-{partition}"))
+    }
+
+    /// Opens a log, making it if there is none; recovers what the last process left. Logs may be
+    /// opened on several threads at once.
+    ///
+    /// A new log's files are not synced: an empty log can be made again, because the metadata
+    /// log knows it.
+    ///
+    /// # Errors
+    /// See [`OpenLogError`].
+    pub fn open_log(
+        &self,
+        topic: &str,
+        topic_id: Uuid,
+        partition: PartitionIndex,
+        config: LogConfig,
+    ) -> Result<Log, OpenLogError> {
+        let environment = &self.registry.environment;
+        environment.health.ensure_online()?;
+        if !is_valid_name(topic) || partition.0 < 0 {
+            return Err(OpenLogError::InvalidName);
+        }
+        let topic: Arc<str> = Arc::from(topic);
+        let key = (Arc::clone(&topic), partition);
+        if self.registry.find(&key).is_some_and(|state| !state.is_deleted()) {
+            return Err(OpenLogError::AlreadyOpen);
+        }
+        let directory: Arc<Path> = Arc::from(self.log_path(&topic, partition));
+        let name = (topic.to_string(), partition);
+        let mut is_new = !self.known.lock().contains_key(&name);
+        let mut is_link = self.links.contains(&name);
+        if is_new {
+            self.forget_checkpoints(&topic, partition)?;
+            match environment.disk.create_directory(&directory) {
+                // It was put there since the listing, or made in an attempt that found no space.
+                Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
+                    (is_new, is_link) = (false, directory.is_symlink());
+                    self.known.lock().insert(name, None);
+                }
+                made => environment.check_io("create a log", made)?,
+            }
+        }
+        if is_link && let Some(error) = broken_link(&directory) {
+            return Err(OpenLogError::Io { path: directory.to_path_buf(), error });
+        }
+        let marks = environment.checkpoints.marks(&topic, partition);
+        let mut repairs = Vec::new();
+        if is_new {
+            self.write_topic_id(&directory, topic_id)?;
+        } else {
+            repairs.extend(self.check_topic_id(&directory, topic_id, marks.tail)?);
+        }
+        let target = RecoveryTarget {
+            topic: Arc::clone(&topic),
+            topic_id,
+            partition,
+            directory,
+            config,
+            marks,
+            is_new,
+            is_link,
+            repairs,
+        };
+        let mut log = Log::new(recovery::recover(environment, target)?);
+        log.assess(marks)?;
+        self.known.lock().insert((topic.to_string(), partition), Some(topic_id));
+        self.registry.add(&log.state);
+        Ok(log)
+    }
+
+    /// Sees to it that the offsets of an older log of that name are not taken for a new one's.
+    pub(super) fn forget_checkpoints(
+        &self,
+        topic: &str,
+        partition: PartitionIndex,
+    ) -> Result<(), StorageError> {
+        let environment = &self.registry.environment;
+        let checkpoints = &environment.checkpoints;
+        checkpoints.remove(topic, partition);
+        environment.with_reserve(|| {
+            let purged = checkpoints.purge_stale_entries(&*environment.disk, topic, partition);
+            environment.check_io("write checkpoints", purged)
+        })
+    }
+
+    /// Returns a description if `partition.metadata` was damaged and is restored.
+    fn check_topic_id(
+        &self,
+        directory: &Path,
+        expected: Uuid,
+        mark: Option<TailMark>,
+    ) -> Result<Option<String>, OpenLogError> {
+        let found = read_topic_id(directory).map_err(|error| {
+            let path = directory.join(PARTITION_METADATA);
+            let passing = health::transient_error("read partition metadata", &error);
+            passing.map_or(OpenLogError::Io { path, error }, OpenLogError::Storage)
+        })?;
+        if found == Some(expected) {
+            return Ok(None);
+        }
+        if ReachedOffset::topic_id(directory) == Some(expected) {
+            self.write_topic_id(directory, expected)?;
+            let path = directory.join(PARTITION_METADATA);
+            return Ok(Some(format!("{} had lost the topic id; it is restored", path.display())));
+        }
+        if let Some(found) = found {
+            return Err(OpenLogError::TopicIdMismatch { found, expected });
+        }
+        // The process was killed while it created the log, or the file was lost. Every log has the
+        // file, Kafka's too, and it is durable before any record is. So records without it may
+        // belong to an older topic of that name, unless the topic's id is known in another way.
+        let is_told = expected.is_reserved() || mark.is_some_and(|mark| mark.topic_id == expected);
+        let holds_records = recovery::holds_records(&*self.registry.environment.disk, directory);
+        let holds_records = self.registry.environment.check_io("list a log", holds_records)?;
+        if holds_records && !is_told {
+            return Err(OpenLogError::TopicIdMissing { expected });
+        }
+        self.write_topic_id(directory, expected)?;
+        Ok(None)
+    }
+
+    pub(super) fn write_topic_id(
+        &self,
+        directory: &Path,
+        topic_id: Uuid,
+    ) -> Result<(), StorageError> {
+        let disk = &*self.registry.environment.disk;
+        let text = format!("version: 0\ntopic_id: {topic_id}\n");
+        let written = disk
+            .open(&directory.join(PARTITION_METADATA), OpenMode::Replace)
+            .and_then(|file| disk.write_at(&file, text.as_bytes(), 0));
+        self.registry.environment.check_io("write partition metadata", written)
+    }
+
+    /// Closes a log that is offline on its own, so that it can be opened again. Its files stay, and
+    /// everyone who still has the log gets [`StorageError::Deleted`]. Blocks.
+    pub fn close_failed_log(&self, topic: &str, partition: PartitionIndex) {
+        let key = (Arc::from(topic), partition);
+        if let Some(state) = self.registry.find(&key).filter(|state| state.has_failed()) {
+            self.registry.remove(&key);
+            state.with_segments_locked(|| state.set_deleted());
+        }
+    }
+
+    /// Deletes a log because a committed record deleted its topic. Its directory is renamed at once
+    /// and unlinked after `file.delete.delay.ms`; readers keep what they hold.
+    ///
+    /// # Errors
+    /// When the disk refuses.
+    pub fn delete_log(&self, topic: &str, partition: PartitionIndex) -> Result<(), StorageError> {
+        if let Some((path, delay)) = self.rename_log_directory(topic, partition, "delete", None)? {
+            self.registry.unlink_directory(path, delay);
+        }
+        Ok(())
+    }
+
+    /// As [`Self::delete_log`], for a log that is in another directory now. It is unlinked without
+    /// the delay: its space is what the move was for.
+    pub(crate) fn delete_moved_log(
+        &self,
+        topic: &str,
+        partition: PartitionIndex,
+    ) -> Result<(), StorageError> {
+        if let Some((path, _)) = self.rename_log_directory(topic, partition, "delete", None)? {
+            self.registry.unlink_directory(path, Duration::ZERO);
+        }
+        Ok(())
+    }
+
+    /// Puts a log aside that no committed record knows: renamed, never deleted.
+    ///
+    /// # Errors
+    /// When the disk refuses.
+    pub fn quarantine_log(
+        &self,
+        topic: &str,
+        partition: PartitionIndex,
+    ) -> Result<(), StorageError> {
+        self.rename_log_directory(topic, partition, "stray", None).map(|_| ())
+    }
+
+    /// Removes the log's checkpoints too, unless they may belong to the topic `expected_id`.
+    pub(super) fn rename_log_directory(
+        &self,
+        topic: &str,
+        partition: PartitionIndex,
+        suffix: &str,
+        expected_id: Option<Uuid>,
+    ) -> Result<Option<(PathBuf, Duration)>, StorageError> {
+        let environment = &self.registry.environment;
+        environment.health.ensure_online()?;
+        if self.known.lock().remove(&(topic.to_owned(), partition)).is_none() {
+            return Ok(None);
+        }
+        let state = self.registry.remove(&(Arc::from(topic), partition));
+        let delay = state.as_ref().map_or(0, |state| {
+            state.set_deleted();
+            state.config.load().file_delete_delay_ms
+        });
+        let unique = random().map(u128::from_be_bytes);
+        let unique = environment.check_io("draw a random name", unique)?;
+        let ending = format!("-{partition}.{unique:032x}-{suffix}");
+        // File names end at 255 bytes, which a long topic name would exceed.
+        let kept = topic.get(..topic.len().min(255 - ending.len())).unwrap_or(topic);
+        let path = environment.root.join(format!("{kept}{ending}"));
+        let has_no_id = matches!(read_topic_id(&self.log_path(topic, partition)), Ok(None));
+        // A thread that is at work on the log must not find its files gone, or another log's in
+        // their place.
+        let rename = || environment.disk.rename(&self.log_path(topic, partition), &path);
+        let renamed = state.map_or_else(rename, |state| state.with_segments_locked(rename));
+        environment.check_io("rename a log", renamed)?;
+        let tail = environment.checkpoints.marks(topic, partition).tail;
+        let may_be_expected = tail.map_or(has_no_id, |mark| Some(mark.topic_id) == expected_id);
+        if expected_id.is_none() || !may_be_expected {
+            environment.checkpoints.remove(topic, partition);
+        }
+        Ok(Some((path, Duration::from_millis(delay))))
+    }
+}
+
+/// The id of the topic whose log a directory holds, if it says so. A file that cannot be read is an
+/// error: the log must not be taken for another topic's.
+pub(super) fn read_topic_id(directory: &Path) -> io::Result<Option<Uuid>> {
+    let text = match std::fs::read_to_string(directory.join(PARTITION_METADATA)) {
+        Err(error)
+            if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::InvalidData) =>
+        {
+            return Ok(None);
+        }
+        text => text?,
+    };
+    let id = |line: &str| Uuid::parse(line.strip_prefix("topic_id:")?.trim());
+    Ok(text.lines().find_map(id))
+}

@@ -1,0 +1,44 @@
+//! The names of logs in a data directory.
+
+use std::io;
+use std::path::Path;
+
+use milena_protocol::ids::PartitionIndex;
+
+use crate::disk::Disk;
+
+/// The end of the name of a copy, which Kafka gives it too.
+pub(super) const FUTURE_SUFFIX: &str = "-future";
+
+pub(super) fn parse_log_name(name: &str) -> Option<(&str, PartitionIndex)> {
+    let (topic, number) = name.rsplit_once('-')?;
+    let is_number = !number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit());
+    let partition = PartitionIndex(is_number.then(|| number.parse().ok())??);
+    is_valid_name(topic).then_some((topic, partition))
+}
+
+/// The topic and number in the name of a copy, `<topic>-<n>.<hex>-future`.
+pub(super) fn parse_future_name(name: &str) -> Option<(&str, PartitionIndex)> {
+    let (log, _unique) = name.strip_suffix(FUTURE_SUFFIX)?.rsplit_once('.')?;
+    parse_log_name(log)
+}
+
+/// Whether a directory is a deleted log as we and Kafka name it, `<topic>-<n>.<32 hex>-delete`.
+pub(super) fn is_deleted_name(name: &str) -> bool {
+    let Some((log, unique)) = name.strip_suffix("-delete").and_then(|rest| rest.rsplit_once('.'))
+    else {
+        return false;
+    };
+    let is_unique = unique.len() == 32 && unique.bytes().all(|byte| byte.is_ascii_hexdigit());
+    is_unique && parse_log_name(log).is_some()
+}
+
+/// Logs hold no directories.
+pub(super) fn holds_only_files(disk: &dyn Disk, directory: &Path) -> io::Result<bool> {
+    Ok(disk.list(directory)?.iter().all(|entry| !entry.is_directory))
+}
+
+pub(super) fn is_valid_name(topic: &str) -> bool {
+    let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
+    (1..=249).contains(&topic.len()) && topic.bytes().all(is_legal) && topic != "." && topic != ".."
+}

@@ -1,0 +1,196 @@
+//! Builds a log's state from its files.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use milena_protocol::ids::{Offset, Timestamp};
+
+use super::files::LogFiles;
+use super::indexes::load_sealed;
+use super::scan::LogRecovery;
+use super::scan_start::ScanStart;
+use super::target::RecoveryTarget;
+use crate::damage::LogDamage;
+use crate::derived::leader_epochs::UnreadLog;
+use crate::derived::log_start;
+use crate::disk::paths::{broken_link, create_segment_file};
+use crate::environment::DirectoryEnvironment;
+use crate::epochs::LeaderEpochHistory;
+use crate::error::OpenLogError;
+use crate::evidence::FileEnding;
+use crate::growth::{GrowthPace, NextSegment};
+use crate::producer_replay::SavedProducers;
+use crate::producers::ProducerStateManager;
+use crate::segment::{Segment, SegmentFileKind, TimestampOffset};
+use crate::state::{InitialLogState, LogState, LogTail, SavedSnapshots};
+
+/// Opens a log whose directory exists.
+pub(crate) fn recover(
+    environment: &Arc<DirectoryEnvironment>,
+    mut target: RecoveryTarget,
+) -> Result<LogState, OpenLogError> {
+    let directory = Arc::clone(&target.directory);
+    let number = environment.next_log();
+    let mut files = LogFiles::default();
+    if !target.is_new {
+        files = LogFiles::settled(environment, &mut target)
+            .map_err(|error| io_error(&directory, error))?;
+        if target.marks.log_start.is_none() && files.has_log_start {
+            let name = (&*target.topic, target.partition);
+            target.marks.log_start =
+                log_start::restore(environment, &directory, name, target.topic_id);
+        }
+    }
+    files.replace_missing_start(environment, &directory, target.marks.log_start)?;
+    let mut segments: Vec<Arc<Segment>> = Vec::with_capacity(files.logs.len().max(1));
+    for base_offset in &files.logs {
+        let path = SegmentFileKind::Log.path(&directory, *base_offset);
+        let failed = |error| io_error(&path, broken_link(&path).unwrap_or(error));
+        let size = std::fs::metadata(&path).map_err(failed)?.len();
+        segments.push(Arc::new(Segment::new(
+            environment,
+            number,
+            Arc::clone(&directory),
+            *base_offset,
+            size,
+        )));
+    }
+    let begins_empty = segments.is_empty();
+    if begins_empty {
+        let base_offset = target.marks.log_start.unwrap_or(Offset::ZERO);
+        let path = SegmentFileKind::Log.path(&directory, base_offset);
+        let created = create_segment_file(&*environment.disk, &path);
+        environment.check_io("create a segment", created)?;
+        let segment = Segment::new(environment, number, Arc::clone(&directory), base_offset, 0);
+        segments.push(Arc::new(segment));
+    }
+    let mut recovery = LogRecovery {
+        environment,
+        directory: Arc::clone(&directory),
+        index_interval_bytes: target.config.index_interval_bytes as usize,
+        epochs: LeaderEpochHistory::default(),
+        producers: ProducerStateManager::default(),
+        largest: TimestampOffset::NONE,
+        bytes_since_index: 0,
+        is_trimmed: true,
+        trimmed: Vec::new(),
+        damage: None,
+        evidence: files.evidence,
+    };
+    let start = ScanStart::choose(&segments, &target);
+    files.drop_windows(environment, &directory, start.mark.map(|mark| mark.offset))?;
+    for segment in segments.iter().take(start.segment) {
+        let loaded = load_sealed(environment, segment, recovery.index_interval_bytes);
+        environment.check_io("read an index", loaded)?;
+    }
+    let log_start = target.marks.log_start.unwrap_or(Offset::ZERO);
+    let unread = UnreadLog { environment, segments: &segments, log_start, end: start.offset };
+    let (epochs, are_epochs_rebuilt) =
+        unread.load_epochs(&directory, start.mark.and_then(|mark| mark.epochs_checksum))?;
+    recovery.epochs = epochs;
+    if start.mark.is_none_or(|mark| mark.has_producers) {
+        let saved = SavedProducers { windows: &files.windows, snapshots: &files.snapshots };
+        recovery.producers = saved.replay(environment, &segments, start.offset)?;
+    }
+    let (log_end, scanned_bytes) = recovery.scan(&mut segments, start)?;
+
+    let first = segments.first().map_or(Offset::ZERO, |segment| segment.base_offset);
+    let log_start = target.marks.log_start.unwrap_or(first).max(first).min(log_end);
+    let recovery_point = target.marks.recovery_point.unwrap_or(first).max(first).min(log_end);
+    let high_watermark = target.marks.high_watermark.unwrap_or(log_start);
+    for segment in segments.iter().rev().skip(1) {
+        segment.sealed.store(true, Ordering::Release);
+        // The save thread syncs what was trimmed, before the recovery point may pass it.
+        let is_trimmed = recovery.trimmed.binary_search(&segment.base_offset).is_ok();
+        segment.finished.store(!is_trimmed, Ordering::Release);
+    }
+    if start.offset <= first
+        && target.marks.recovery_point.is_none()
+        && target.config.cleanup.compact
+    {
+        // All epochs come from the batches, and compaction may have removed the first ones.
+        recovery.epochs.extend_first_to(first);
+    }
+    recovery.epochs.advance_start(log_start);
+    let bases: Vec<Offset> = segments.iter().map(|segment| segment.base_offset).collect();
+    let saving = SavedSnapshots {
+        loose_snapshot: files.snapshots.iter().rev().copied().find(|at| !bases.contains(at)),
+        windows: std::mem::take(&mut files.windows),
+    };
+    let acknowledged = target.marks.high_watermark;
+    let damage = recovery.damage.map(|damage| LogDamage {
+        may_be_missed: damage.end > damage.from
+            || damage.later_segments > 0
+            || acknowledged > Some(damage.from),
+        ..damage
+    });
+    let mut evidence = recovery.evidence;
+    evidence.is_linked |= target.is_link;
+    if begins_empty && !target.is_new {
+        evidence.ending = FileEnding::Broken;
+    }
+    files.note_missing_segments(&segments, log_start, &mut evidence);
+    let is_compacted = target.is_compacted();
+    evidence.gap = evidence.gap.filter(|gap| !is_compacted && (first..log_end).contains(gap));
+    // Other programs and earlier releases do not checkpoint the start that retention leaves.
+    let known_start = target.marks.log_start.unwrap_or(Offset::ZERO);
+    let is_retention = evidence.has_deleted_segments
+        || files.manifest.was_intact && !evidence.is_marked_incomplete;
+    if first > known_start && evidence.has_reached_offset && !is_retention {
+        evidence.is_start_lost = files.indexes.iter().any(|base| *base < first);
+        if evidence.is_start_lost || !environment.checkpoints.is_inherited {
+            evidence.note_gap(known_start);
+        }
+    }
+    let tail = LogTail {
+        writer: None,
+        is_trimmed: recovery.is_trimmed,
+        producers: recovery.producers,
+        producers_changed: scanned_bytes > 0,
+        // The file may lack the newest epochs, or not be durable.
+        epochs_changed: are_epochs_rebuilt
+            || recovery
+                .epochs
+                .entries()
+                .last()
+                .is_some_and(|last| last.start_offset >= recovery_point.min(start.offset)),
+        bytes_since_index: recovery.bytes_since_index,
+        largest: recovery.largest,
+        first_timestamp: None,
+        created_at: Timestamp::NONE,
+        pace: GrowthPace::new(),
+        next: NextSegment::default(),
+        snapshots: Vec::new(),
+    };
+    let beginning = InitialLogState {
+        config: target.config,
+        topic: target.topic,
+        topic_id: target.topic_id,
+        partition: target.partition,
+        number,
+        directory,
+        segments,
+        manifest: files.manifest,
+        epochs: recovery.epochs,
+        tail,
+        saving,
+        log_start,
+        log_end,
+        high_watermark: high_watermark.max(log_start).min(log_end),
+        recovery_point,
+        unsaved_bytes: scanned_bytes,
+        damage,
+        evidence,
+        repairs: target.repairs,
+    };
+    let state = LogState::new(Arc::clone(environment), beginning);
+    state.suspect_at_open(&files.suspects);
+    state.compare_with_manifest()?;
+    Ok(state)
+}
+
+fn io_error(path: &Path, error: io::Error) -> OpenLogError {
+    OpenLogError::Io { path: path.to_owned(), error }
+}

@@ -1,0 +1,69 @@
+//! Chooses where recovery begins to read a log.
+
+use std::fs::File;
+use std::os::unix::fs::FileExt;
+use std::sync::Arc;
+
+use milena_protocol::ids::Offset;
+use milena_protocol::record::batch::{HEADER_BYTES, LOG_OVERHEAD_BYTES, MAGIC_POSITION};
+
+use super::target::RecoveryTarget;
+use crate::ledger::TailMark;
+use crate::segment::{Segment, SegmentFileKind};
+
+/// What the length field of a batch says that has no record.
+const SMALLEST_LENGTH: usize = HEADER_BYTES - LOG_OVERHEAD_BYTES;
+
+/// Where reading starts.
+#[derive(Clone, Copy)]
+pub(super) struct ScanStart {
+    pub(super) segment: usize,
+    pub(super) position: u64,
+    pub(super) offset: Offset,
+    pub(super) mark: Option<TailMark>,
+    pub(super) recovery_point: Option<Offset>,
+}
+
+impl ScanStart {
+    pub(super) fn choose(segments: &[Arc<Segment>], target: &RecoveryTarget) -> Self {
+        let recovery_point = target.marks.recovery_point;
+        if let Some(mark) = target.marks.tail.filter(|mark| mark.topic_id == target.topic_id) {
+            let found = segments.iter().position(|segment| segment.base_offset == mark.segment);
+            if let Some(segment) = found
+                && segments.get(segment).is_some_and(|segment| may_continue_at(segment, &mark))
+            {
+                let TailMark { position, offset, .. } = mark;
+                return Self { segment, position, offset, mark: Some(mark), recovery_point };
+            }
+        }
+        let point = recovery_point.unwrap_or(Offset::ZERO);
+        // A segment that ends right at the point may have been sealed since, and not trimmed.
+        let count = segments.partition_point(|segment| segment.base_offset < point);
+        let segment = count.saturating_sub(1);
+        let offset = segments.get(segment).map_or(Offset::ZERO, |segment| segment.base_offset);
+        Self { segment, position: 0, offset, mark: None, recovery_point }
+    }
+}
+
+/// Whether a segment may go on at a tail mark: with a batch of later offsets, with part of one that
+/// was being written when the process was killed, or with space that was never written. It may not
+/// where the log's files were replaced since, such as by a backup; the mark would cut a batch.
+fn may_continue_at(segment: &Segment, mark: &TailMark) -> bool {
+    let Some(left) = segment.size().checked_sub(mark.position) else { return false };
+    let mut head = [0; MAGIC_POSITION + 1];
+    if left < head.len() as u64 {
+        return true;
+    }
+    let read = File::open(segment.path(SegmentFileKind::Log))
+        .and_then(|file| file.read_exact_at(&mut head, mark.position));
+    if read.is_err() {
+        // The scan meets the same error, and tells of it.
+        return true;
+    }
+    let [a, b, c, d, e, f, g, h, i, j, k, l, .., magic] = head;
+    let base_offset = i64::from_be_bytes([a, b, c, d, e, f, g, h]);
+    let length = i32::from_be_bytes([i, j, k, l]);
+    (base_offset == 0 || base_offset >= mark.offset.0)
+        && (length == 0 || usize::try_from(length).is_ok_and(|length| length >= SMALLEST_LENGTH))
+        && matches!(magic, 0 | 2)
+}
