@@ -5,15 +5,15 @@
 //! |---|---|
 //! | `.lock` | held with `flock` while the process lives |
 //! | `meta.properties` | `version=1`, `cluster.id`, `node.id`, `directory.id` |
-//! | `reserve` | space to fall back on: see `reserve.rs` |
+//! | `reserve` | space to fall back on: see `environment/emergency_reserve.rs` |
 //! | `loss-witness` | kernel boot id, mount id, directory id, broker epoch: see [`LossWitness`] |
 //! | `<topic>-<partition>` | a log |
 //! | `<topic>-<partition>.<hex>-delete` | a deleted log, to be unlinked |
 //! | `<topic>-<partition>.<hex>-stray` | a log put aside because its topic is unknown |
 //! | `<topic>-<partition>.<hex>-future` | a copy of a log that moves here: see `relocation` |
 //!
-//! and the files of the ledger (`ledger.rs`). Whatever else is there is left alone and listed by
-//! [`LogDirectory::quarantined`].
+//! and the files of the ledger (`environment/checkpoint_store.rs`). Whatever else is there is left
+//! alone and listed by [`LogDirectory::quarantined`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -26,25 +26,28 @@ use std::time::{Duration, Instant};
 use milena_protocol::ids::{BrokerEpoch, NodeId, PartitionIndex, Uuid};
 use parking_lot::Mutex;
 
-use crate::checkpoint::DurabilityLevel;
 use crate::directory::identity::{MetaProperties, lock, new_uuid};
+use crate::directory::maintenance::LogRegistry;
 use crate::directory::names::{
     holds_only_files, is_deleted_name, parse_future_name, parse_log_name,
 };
+use crate::directory::previous_process::{LossWitness, kernel_of};
+use crate::disk::checkpoint::DurabilityLevel;
 use crate::disk::{Disk, DiskSpace, create_data_directory};
 use crate::environment::DirectoryEnvironment;
+use crate::environment::checkpoint_store::{CheckpointFile, CheckpointStore, KernelIdentity};
+use crate::environment::emergency_reserve::EmergencyReserve;
+use crate::environment::failure::StorageFailure;
 use crate::error::{OpenDirectoryError, StorageError};
-use crate::failure::StorageFailure;
-use crate::ledger::{CheckpointFile, CheckpointStore, KernelIdentity};
-use crate::loss_witness::{LossWitness, kernel_of};
-use crate::registry::LogRegistry;
-use crate::reserve::EmergencyReserve;
 
 pub mod future_logs;
 mod identity;
 mod logs;
 pub mod losses;
+pub(crate) mod maintenance;
+pub(crate) mod move_progress;
 mod names;
+pub(crate) mod previous_process;
 mod restart;
 
 const WITNESS: &str = "loss-witness";

@@ -11,14 +11,20 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
 
-use crate::descriptors::DescriptorCache;
 use crate::disk::Disk;
+use crate::disk::descriptors::DescriptorCache;
+use crate::disk::map::SegmentMap;
+use crate::environment::checkpoint_store::{CheckpointKey, CheckpointStore};
+use crate::environment::emergency_reserve::EmergencyReserve;
+use crate::environment::health::DirectoryHealth;
+use crate::environment::suspected_logs::SuspectedLogs;
 use crate::error::StorageError;
-use crate::health::DirectoryHealth;
-use crate::ledger::{CheckpointKey, CheckpointStore};
-use crate::map::SegmentMap;
-use crate::reserve::EmergencyReserve;
-use crate::suspected_logs::SuspectedLogs;
+
+pub(crate) mod checkpoint_store;
+pub(crate) mod emergency_reserve;
+pub(crate) mod failure;
+pub(crate) mod health;
+pub(crate) mod suspected_logs;
 
 /// How often everything that is unsynced is synced.
 pub(crate) const SYNC_INTERVAL: Duration = Duration::from_secs(1);

@@ -4,8 +4,8 @@
 
 use milena_protocol::ids::{Offset, Timestamp};
 
+use crate::index::producers::{ActiveProducer, ProducerStateManager};
 use crate::index::{AbortedTransaction, OffsetIndex, TimeIndex, TransactionIndex};
-use crate::producers::{ActiveProducer, ProducerStateManager};
 
 /// An entry of an offset index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -18,19 +18,25 @@ use milena_protocol::record::batch::Batch;
 use parking_lot::Mutex;
 use rustix::io::ReadWriteFlags;
 
-use crate::descriptors::FileId;
 use crate::disk::OpenMode;
+use crate::disk::descriptors::FileId;
+use crate::disk::map::SegmentMap;
+use crate::environment::health;
 use crate::environment::{DirectoryEnvironment, LogNumber};
 use crate::error::{ReadError, StorageError};
-use crate::health;
 use crate::index::{
     IndexVerification, OffsetEntry, OffsetIndex, TimeEntry, TimeIndex, TransactionIndex,
 };
-use crate::map::SegmentMap;
-use crate::verified::{SegmentIntegrity, VERIFIED_SLACK_BYTES, VerifiedRanges};
+use crate::segment::integrity::{SegmentIntegrity, VERIFIED_SLACK_BYTES, VerifiedRanges};
 
+pub(crate) mod batch_check;
 mod checks;
 mod faults;
+pub(crate) mod file_scan;
+pub(crate) mod holes;
+pub(crate) mod integrity;
+pub(crate) mod manifest;
+pub(crate) mod replacement;
 
 /// The kinds of files that belong to a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -316,7 +322,7 @@ impl Segment {
     }
 
     /// The map, or `None` when nothing is published. It is intact now; a caller checks that again
-    /// after reading, with [`Self::ensure_intact`] or [`crate::map::retry_on_fault`].
+    /// after reading, with [`Self::ensure_intact`] or [`crate::disk::map::retry_on_fault`].
     pub(crate) fn map(
         &self,
         environment: &DirectoryEnvironment,

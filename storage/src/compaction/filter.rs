@@ -29,7 +29,7 @@ use super::offsets::OffsetMap;
 use super::selection::{RecordSelection, RecordSummary, UnreadableBatch, outline};
 use super::transactions::TransactionTracker;
 use crate::index::AbortedTransaction;
-use crate::producers::LastTrace;
+use crate::index::producers::LastTrace;
 
 /// Batches that decompress to more than this are read one record at a time. A batch with a record
 /// of more than this stays as it is, and so do all later tombstones.

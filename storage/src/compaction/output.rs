@@ -16,9 +16,9 @@ use super::walk::{IoPacer, SegmentPosition};
 use crate::disk::OpenMode;
 use crate::error::{CompactError, StorageError};
 use crate::index::{AbortedTransaction, OffsetIndex, TimeIndex, TransactionIndex};
+use crate::log::state::LogState;
+use crate::segment::replacement::{self, CLEANED_SUFFIX};
 use crate::segment::{Segment, SegmentFileKind, TimestampOffset, with_suffix};
-use crate::state::LogState;
-use crate::swap::{self, CLEANED_SUFFIX};
 
 /// A segment that is being written.
 pub(super) struct SegmentWriter<'s> {
@@ -64,7 +64,7 @@ impl<'s> SegmentWriter<'s> {
         let made = {
             let _alone = state.replacing.lock();
             state.ensure_available()?;
-            swap::undo(&*environment.disk, directory, base).and_then(|()| {
+            replacement::undo(&*environment.disk, directory, base).and_then(|()| {
                 let make = |kind: SegmentFileKind| {
                     let path = with_suffix(&kind.path(directory, base), CLEANED_SUFFIX);
                     environment.disk.open(&path, OpenMode::Replace)
@@ -206,7 +206,7 @@ fn write_transactions(state: &LogState, segment: &Segment) -> Result<(), Compact
 pub(super) fn discard(state: &LogState, base: Offset) {
     let _alone = state.replacing.lock();
     if state.ensure_available().is_ok() {
-        let removed = swap::undo(&*state.environment.disk, &state.directory, base);
+        let removed = replacement::undo(&*state.environment.disk, &state.directory, base);
         let _ = state.environment.check_io("remove a compacted segment", removed);
     }
 }

@@ -5,8 +5,8 @@
 //!    pass covers the log up to there.
 //! 2. Write: from the log's beginning to where the map ends, each group of segments is written into
 //!    one new segment without the records that are replaced.
-//! 3. Swap: the new segment takes the place of the old ones, in memory and on the disk (`swap.rs`).
-//!    Readers keep the maps of the old.
+//! 3. Swap: the new segment takes the place of the old ones, in memory and on the disk
+//!    (`segment/replacement.rs`). Readers keep the maps of the old.
 //! 4. Note in the ledger how far the log is clean.
 //!
 //! No lock is held while records are read and written. `replacing` is held while files are made
@@ -27,17 +27,17 @@ use super::plan::{self, CompactionAssessment, SegmentSize};
 use super::selection::UnreadableBatch;
 use super::transactions::TransactionTracker;
 use super::walk::{IoPacer, visit_segment_batches};
-use crate::checkpoint::DurabilityLevel;
 use crate::config::LogConfig;
-use crate::derived::aborted::AbortedSearch;
-use crate::derived::transaction_check;
+use crate::disk::checkpoint::DurabilityLevel;
+use crate::environment::checkpoint_store::CheckpointFile;
 use crate::error::{CompactError, StorageError};
-use crate::ledger::CheckpointFile;
-use crate::manifest::ManifestEntry;
-use crate::producers::LastTrace;
+use crate::index::producers::LastTrace;
+use crate::log::derived::aborted::AbortedSearch;
+use crate::log::derived::transaction_check;
+use crate::log::state::{LogState, SegmentList};
+use crate::segment::manifest::ManifestEntry;
+use crate::segment::replacement;
 use crate::segment::{Segment, SegmentFileKind};
-use crate::state::{LogState, SegmentList};
-use crate::swap;
 
 /// What a pass did.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -366,7 +366,7 @@ impl<'p> CompactionPass<'p> {
                 |last_offset| (base, ManifestEntry { base_offset: base, last_offset, bytes });
             entries.extend(last_offset.map(entry));
         })?;
-        let committed = swap::commit(disk, &state.directory, base);
+        let committed = replacement::commit(disk, &state.directory, base);
         environment.check_io("commit a compacted segment", committed)?;
         // From here on there is no way back: the directory says so.
         let swapped = sources.iter().try_for_each(|source| {
@@ -375,7 +375,7 @@ impl<'p> CompactionPass<'p> {
         });
         let swapped = swapped.and_then(|()| {
             self.remove_snapshots(base..end)?;
-            let finished = swap::finish(disk, &state.directory, base);
+            let finished = replacement::finish(disk, &state.directory, base);
             environment.check_io("finish a compacted segment", finished)
         });
         if let Err(error) = swapped {

@@ -11,14 +11,23 @@ use super::plan::{self, CompactionAssessment, LogFacts, SegmentFacts};
 use super::walk::IoPacer;
 use crate::config::LogConfig;
 use crate::error::CompactError;
+use crate::log::state::{LogState, SegmentList};
+use crate::log::writer::Log;
 use crate::segment::Segment;
-use crate::state::{LogState, SegmentList};
 
 /// A handle to compact one log with. Cheap to clone; blocks, so use it where blocking is allowed.
 #[derive(Clone, Debug)]
 pub struct CompactionHandle {
     state: Arc<LogState>,
     replicated_end: Offset,
+}
+
+impl Log {
+    /// A handle to compact with, outside of the partition's lock.
+    #[must_use]
+    pub fn compaction(&self) -> CompactionHandle {
+        CompactionHandle::new(Arc::clone(&self.state))
+    }
 }
 
 impl CompactionHandle {

@@ -6,12 +6,12 @@ use milena_protocol::ids::Offset;
 use milena_protocol::record::batch::Batch;
 
 use super::budget::CompactionBudget;
-use crate::batch_check::{BatchRules, PREFIX_BYTES};
+use crate::disk::map::SegmentMap;
 use crate::environment::DirectoryEnvironment;
-use crate::epochs::LeaderEpochHistory;
 use crate::error::CompactError;
-use crate::map::SegmentMap;
+use crate::index::leader_epochs::LeaderEpochHistory;
 use crate::segment::Segment;
+use crate::segment::batch_check::{BatchRules, PREFIX_BYTES};
 
 /// How far a pass has to go before it asks whether it may go on.
 pub(super) struct IoPacer<'p> {

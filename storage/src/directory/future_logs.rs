@@ -10,14 +10,14 @@ use super::LogDirectory;
 use super::identity::random;
 use super::logs::read_topic_id;
 use super::names::{FUTURE_SUFFIX, is_valid_name};
-use crate::checkpoint::DurabilityLevel;
 use crate::config::LogConfig;
+use crate::directory::move_progress::{self, MoveMark};
+use crate::disk::checkpoint::DurabilityLevel;
+use crate::environment::checkpoint_store::{CheckpointFile, LogCheckpoints};
 use crate::error::{OpenLogError, StorageError};
-use crate::ledger::{CheckpointFile, LogCheckpoints};
-use crate::log::Log;
-use crate::move_mark::{self, MoveMark};
+use crate::log::state::LogState;
+use crate::log::writer::Log;
 use crate::recovery::{self, RecoveryTarget};
-use crate::state::LogState;
 
 /// Bytes of the rest of its name behind the topic and the partition's number.
 const SUFFIX_BYTES: usize = 1 + 32 + FUTURE_SUFFIX.len();
@@ -53,7 +53,7 @@ impl LogDirectory {
     /// What a log's directory says of a move.
     #[must_use]
     pub fn move_mark(&self, topic: &str, partition: PartitionIndex) -> Option<MoveMark> {
-        move_mark::read_mark(&self.log_path(topic, partition))
+        move_progress::read_mark(&self.log_path(topic, partition))
     }
 
     /// Forgets that a log came from another directory, once its old one is gone from there for
@@ -64,7 +64,7 @@ impl LogDirectory {
     pub fn forget_move(&self, topic: &str, partition: PartitionIndex) -> Result<(), StorageError> {
         let environment = &self.registry.environment;
         let path = self.log_path(topic, partition);
-        environment.check_io("end a move", move_mark::remove_marks(&*environment.disk, &path))
+        environment.check_io("end a move", move_progress::remove_marks(&*environment.disk, &path))
     }
 
     /// Puts the names of the directory's logs on the medium.
@@ -111,7 +111,8 @@ impl LogDirectory {
         let environment = &self.registry.environment;
         let disk = &*environment.disk;
         let log = self.log_path(topic, partition);
-        let renamed = disk.rename(&path, &log).and_then(|()| move_mark::remove_marks(disk, &log));
+        let renamed =
+            disk.rename(&path, &log).and_then(|()| move_progress::remove_marks(disk, &log));
         environment.check_io("rename a copy", renamed)?;
         self.known.lock().insert(key, None);
         Ok(())

@@ -9,8 +9,8 @@ use milena_protocol::ids::{NodeId, Uuid};
 use rustix::fs::FlockOperation;
 use rustix::rand::GetRandomFlags;
 
-use crate::checkpoint::{self, DurabilityLevel};
 use crate::disk::Disk;
+use crate::disk::checkpoint::{self, DurabilityLevel};
 use crate::error::OpenDirectoryError;
 
 const META: &str = "meta.properties";

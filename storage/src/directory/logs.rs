@@ -13,13 +13,13 @@ use super::{FoundPartition, LogDirectory};
 use crate::config::LogConfig;
 use crate::disk::OpenMode;
 use crate::disk::paths::broken_link;
+use crate::environment::checkpoint_store::TailMark;
+use crate::environment::health;
 use crate::error::{OpenLogError, StorageError};
-use crate::evidence::ReachedOffset;
-use crate::health;
-use crate::ledger::TailMark;
-use crate::log::Log;
+use crate::log::evidence::ReachedOffset;
+use crate::log::state::PARTITION_METADATA;
+use crate::log::writer::Log;
 use crate::recovery::{self, RecoveryTarget};
-use crate::state::PARTITION_METADATA;
 
 impl LogDirectory {
     /// The number of logs in it, open or not.

@@ -8,7 +8,7 @@ use milena_protocol::ids::{PartitionIndex, Uuid};
 use super::LogDirectory;
 use super::names::is_valid_name;
 use crate::error::{OpenLogError, StorageError};
-use crate::evidence::LOST_RECORDS;
+use crate::log::evidence::LOST_RECORDS;
 
 /// A loss of records that no operator has acknowledged yet.
 #[derive(Clone, Debug, PartialEq, Eq)]

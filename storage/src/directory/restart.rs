@@ -5,9 +5,9 @@ use std::io;
 use milena_protocol::ids::{BrokerEpoch, Uuid};
 
 use super::{LogDirectory, WITNESS};
-use crate::checkpoint::{self, DurabilityLevel};
+use crate::directory::previous_process::LossWitness;
+use crate::disk::checkpoint::{self, DurabilityLevel};
 use crate::error::StorageError;
-use crate::loss_witness::LossWitness;
 
 impl LogDirectory {
     /// What the previous process left, if there was one.

@@ -1,6 +1,12 @@
-//! The disk as storage sees it: a trait, the real disk, and one that fails on purpose.
+//! The disk as storage sees it: a trait, the real disk and one that fails on purpose; mapped files,
+//! small files and open descriptors.
 
+pub mod checkpoint;
+pub(crate) mod descriptors;
 mod fault;
+pub(crate) mod file_window;
+#[allow(unsafe_code, reason = "mapping files is unsafe; the module's head says why it holds")]
+pub(crate) mod map;
 mod operations;
 pub(crate) mod paths;
 mod real;

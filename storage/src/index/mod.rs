@@ -1,9 +1,12 @@
-//! The sparse indexes beside a segment: by offset, by time, and of aborted transactions.
+//! The sparse indexes beside a segment: by offset, by time, and of aborted transactions. A log's
+//! leader epochs and the state of its producers.
 //!
-//! All three are derived from the log and can be deleted; `derived/` rebuilds them.
+//! All are derived from the batches and can be deleted; `log/derived/` rebuilds them.
 
 mod growing;
+pub(crate) mod leader_epochs;
 mod offset;
+pub(crate) mod producers;
 mod time;
 mod transaction;
 mod verification;

@@ -19,8 +19,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use arc_swap::ArcSwapOption;
 
 use super::growing::AppendOnlyList;
+use crate::disk::map::SegmentMap;
 use crate::disk::{Disk, OpenMode};
-use crate::map::SegmentMap;
 
 const ENTRY_BYTES: usize = 8;
 

@@ -8,16 +8,16 @@ use milena_protocol::ids::Offset;
 
 use super::misnamed::SegmentNames;
 use super::target::RecoveryTarget;
-use crate::derived::log_start;
 use crate::disk::paths::create_segment_file;
 use crate::disk::{DirectoryEntry, Disk};
 use crate::environment::DirectoryEnvironment;
 use crate::error::StorageError;
-use crate::evidence::RecoveryEvidence;
-use crate::holes;
-use crate::manifest::SegmentManifest;
+use crate::log::derived::log_start;
+use crate::log::evidence::RecoveryEvidence;
+use crate::segment::holes;
+use crate::segment::manifest::SegmentManifest;
+use crate::segment::replacement;
 use crate::segment::{Segment, SegmentFileKind};
-use crate::swap;
 
 /// Whether a log's directory has anything in it that may be a record.
 pub(crate) fn holds_records(disk: &dyn Disk, directory: &Path) -> io::Result<bool> {
@@ -101,7 +101,7 @@ impl LogFiles {
     ) -> io::Result<Self> {
         let (disk, directory) = (&*environment.disk, &*Arc::clone(&target.directory));
         let mut entries = disk.list(directory)?;
-        if swap::recover_swaps(disk, directory, &entries)? {
+        if replacement::recover_swaps(disk, directory, &entries)? {
             entries = disk.list(directory)?;
         }
         let manifest = SegmentManifest::open(disk, directory, &entries)?;

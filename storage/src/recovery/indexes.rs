@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use milena_protocol::ids::Offset;
 
+use crate::disk::map::SegmentMap;
 use crate::disk::{Disk, OpenMode};
 use crate::environment::DirectoryEnvironment;
 use crate::index::{OffsetIndex, TimeIndex, TransactionIndex};
-use crate::map::SegmentMap;
 use crate::segment::{Segment, SegmentFileKind, TimestampOffset};
 
 /// Takes over the part of a segment's indexes that lies before what will be read.

@@ -13,15 +13,15 @@ use std::path::Path;
 use milena_protocol::ids::Offset;
 use milena_protocol::record::batch::HEADER_BYTES;
 
-use crate::batch_check::{BatchPrefix, BatchRules};
+use crate::disk::file_window::ReadSource;
 use crate::disk::paths::unused_name;
 use crate::disk::{DirectoryEntry, Disk};
-use crate::epochs::LeaderEpochHistory;
-use crate::file_scan::FileScan;
-use crate::file_window::ReadSource;
-use crate::holes;
-use crate::manifest::ManifestEntries;
+use crate::index::leader_epochs::LeaderEpochHistory;
 use crate::segment::SegmentFileKind;
+use crate::segment::batch_check::{BatchPrefix, BatchRules};
+use crate::segment::file_scan::FileScan;
+use crate::segment::holes;
+use crate::segment::manifest::ManifestEntries;
 
 /// The segment files of a log that is being opened.
 pub(crate) struct SegmentNames<'a> {

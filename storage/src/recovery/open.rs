@@ -12,19 +12,19 @@ use super::indexes::load_sealed;
 use super::scan::LogRecovery;
 use super::scan_start::ScanStart;
 use super::target::RecoveryTarget;
-use crate::damage::LogDamage;
-use crate::derived::leader_epochs::UnreadLog;
-use crate::derived::log_start;
 use crate::disk::paths::{broken_link, create_segment_file};
 use crate::environment::DirectoryEnvironment;
-use crate::epochs::LeaderEpochHistory;
 use crate::error::OpenLogError;
-use crate::evidence::FileEnding;
-use crate::growth::{GrowthPace, NextSegment};
-use crate::producer_replay::SavedProducers;
-use crate::producers::ProducerStateManager;
+use crate::index::leader_epochs::LeaderEpochHistory;
+use crate::index::producers::ProducerStateManager;
+use crate::log::damage::LogDamage;
+use crate::log::derived::leader_epochs::UnreadLog;
+use crate::log::derived::log_start;
+use crate::log::evidence::FileEnding;
+use crate::log::growth_rate::{GrowthPace, NextSegment};
+use crate::log::producer_replay::SavedProducers;
+use crate::log::state::{InitialLogState, LogState, LogTail, SavedSnapshots};
 use crate::segment::{Segment, SegmentFileKind, TimestampOffset};
-use crate::state::{InitialLogState, LogState, LogTail, SavedSnapshots};
 
 /// Opens a log whose directory exists.
 pub(crate) fn recover(

@@ -11,17 +11,17 @@ use milena_protocol::record::batch::HEADER_BYTES;
 
 use super::indexes::load_indexes;
 use super::scan_start::ScanStart;
-use crate::batch_check::BatchPrefix;
-use crate::damage::LogDamage;
 use crate::disk::OpenMode;
+use crate::disk::map::SegmentMap;
 use crate::disk::paths::unused_name;
 use crate::environment::DirectoryEnvironment;
-use crate::epochs::LeaderEpochHistory;
 use crate::error::StorageError;
-use crate::evidence::{FileEnding, RecoveryEvidence};
-use crate::map::SegmentMap;
-use crate::producer_replay;
-use crate::producers::ProducerStateManager;
+use crate::index::leader_epochs::LeaderEpochHistory;
+use crate::index::producers::ProducerStateManager;
+use crate::log::damage::LogDamage;
+use crate::log::evidence::{FileEnding, RecoveryEvidence};
+use crate::log::producer_replay;
+use crate::segment::batch_check::BatchPrefix;
 use crate::segment::{Segment, SegmentFileKind, TimestampOffset};
 
 /// What a file that recovery puts aside is called.

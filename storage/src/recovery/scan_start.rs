@@ -8,7 +8,7 @@ use milena_protocol::ids::Offset;
 use milena_protocol::record::batch::{HEADER_BYTES, LOG_OVERHEAD_BYTES, MAGIC_POSITION};
 
 use super::target::RecoveryTarget;
-use crate::ledger::TailMark;
+use crate::environment::checkpoint_store::TailMark;
 use crate::segment::{Segment, SegmentFileKind};
 
 /// What the length field of a batch says that has no record.

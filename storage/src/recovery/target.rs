@@ -6,7 +6,7 @@ use std::sync::Arc;
 use milena_protocol::ids::{PartitionIndex, Uuid};
 
 use crate::config::LogConfig;
-use crate::ledger::LogCheckpoints;
+use crate::environment::checkpoint_store::LogCheckpoints;
 
 /// Which log to open.
 pub(crate) struct RecoveryTarget {

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use milena_protocol::ids::{PartitionIndex, Uuid};
 
 use crate::directory::LogDirectory;
+use crate::directory::move_progress::MoveMark;
 use crate::error::StorageError;
-use crate::move_mark::MoveMark;
 
 /// Where a log lies.
 #[derive(Clone, Debug)]

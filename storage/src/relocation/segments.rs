@@ -9,7 +9,7 @@ use std::sync::Arc;
 use milena_protocol::ids::Offset;
 
 use crate::disk::{Disk, OpenMode};
-use crate::health;
+use crate::environment::health;
 use crate::segment::{Segment, SegmentFileKind, with_suffix};
 
 /// What a file is called until it is whole. Opening a log removes such files.

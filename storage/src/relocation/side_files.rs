@@ -4,13 +4,13 @@ use std::io;
 use std::path::Path;
 
 use super::error::{MoveError, log_error};
-use crate::checkpoint::{self, DurabilityLevel};
-use crate::copy_source;
+use crate::disk::checkpoint::{self, DurabilityLevel};
+use crate::environment::health;
 use crate::error::StorageError;
-use crate::evidence::LOST_RECORDS;
-use crate::health;
-use crate::quarantine;
-use crate::state::LogState;
+use crate::log::copy_source;
+use crate::log::evidence::LOST_RECORDS;
+use crate::log::quarantine;
+use crate::log::state::LogState;
 
 /// Copies the quarantined records that only an operator may delete. They may be large.
 pub(super) fn copy_quarantined(source: &LogState, copy: &LogState) -> Result<(), MoveError> {

@@ -6,10 +6,10 @@ use milena_protocol::ids::Timestamp;
 
 use super::error::{MoveError, log_error};
 use crate::error::{ReadError, StorageError};
-use crate::log::Log;
-use crate::place::LogPlace;
-use crate::reader::{LogReader, ReadLimit};
-use crate::state::LogState;
+use crate::log::current_location::LogPlace;
+use crate::log::reader::{LogReader, ReadLimit};
+use crate::log::state::LogState;
+use crate::log::writer::Log;
 
 /// Appends up to about so many bytes to the copy. Answers how many; none where it has all.
 pub(super) fn copy(

@@ -7,10 +7,10 @@ use milena_protocol::ids::Timestamp;
 use super::error::{MoveError, log_error};
 use super::relocate::{CopyForm, LogRelocation};
 use super::{side_files, tail};
+use crate::directory::move_progress;
 use crate::error::StorageError;
-use crate::log::Log;
-use crate::move_mark;
-use crate::state::LogState;
+use crate::log::state::LogState;
+use crate::log::writer::Log;
 
 /// Bytes that may be copied while appends wait.
 const MAX_LOCKED_BYTES: u64 = 1 << 20;
@@ -76,7 +76,7 @@ impl LogRelocation {
         let new = Arc::clone(&copy.state);
         let environment = &new.environment;
         let disk = &*environment.disk;
-        let taken = move_mark::make_successor(disk, &new.directory);
+        let taken = move_progress::make_successor(disk, &new.directory);
         environment.check_io("take over a log", taken).map_err(MoveError::Target)?;
         // The copy is the log now, whatever comes.
         self.target.adopt(&new);

@@ -11,9 +11,9 @@ use milena_protocol::record::builder::{BatchBuilder, BatchOptions};
 use milena_protocol::record::control::{ControlType, end_transaction_marker};
 
 use super::rules::RepairRules;
-use crate::batch_check::PREFIX_BYTES;
-use crate::epochs::LeaderEpochHistory;
 use crate::index::AbortedTransaction;
+use crate::index::leader_epochs::LeaderEpochHistory;
+use crate::segment::batch_check::PREFIX_BYTES;
 
 const LAST_OFFSET_DELTA_POSITION: usize = ATTRIBUTES_POSITION + 2;
 

@@ -6,12 +6,15 @@
 //! | `fill` | batches that are made here: restored headers, and placeholders for lost records |
 //! | `rewrite` | the files of one repaired segment, and how they are swapped in |
 //! | `rules` | the rules on which its safety rests |
+//! | `scrub`, `offline_check` | finding damage in an open log, and in a closed one |
 //! | `session` | which batches of another replica are accepted |
 
 mod error;
 mod fill;
+pub(crate) mod offline_check;
 mod rewrite;
 mod rules;
+pub(crate) mod scrub;
 mod session;
 
 pub use error::RepairError;

@@ -16,18 +16,18 @@ use milena_protocol::ids::Offset;
 use milena_protocol::record::batch::Batch;
 
 use super::error::RepairError;
-use crate::admission;
-use crate::batch_check::DamagedRange;
 use crate::disk::OpenMode;
+use crate::disk::file_window::{FileWindow, ReadSource, WINDOW_BYTES};
 use crate::error::StorageError;
-use crate::file_scan::FileScan;
-use crate::file_window::{FileWindow, ReadSource, WINDOW_BYTES};
-use crate::holes::{self, REPAIR_SUFFIX};
+use crate::index::producers::{ProducerChange, ProducerStateManager};
 use crate::index::{AbortedTransaction, OffsetIndex, TimeIndex, TransactionIndex};
-use crate::manifest::ManifestEntry;
-use crate::producers::{ProducerChange, ProducerStateManager};
+use crate::log::admission;
+use crate::log::state::LogState;
+use crate::segment::batch_check::DamagedRange;
+use crate::segment::file_scan::FileScan;
+use crate::segment::holes::{self, REPAIR_SUFFIX};
+use crate::segment::manifest::ManifestEntry;
 use crate::segment::{Segment, SegmentFileKind, TimestampOffset, with_suffix};
-use crate::state::LogState;
 
 /// The files of a repaired segment, in the order in which they are swapped in.
 const KINDS: [SegmentFileKind; 4] = [

@@ -22,18 +22,18 @@ use super::error::RepairError;
 use super::fill;
 use super::rewrite::{self, SegmentRewrite};
 use super::rules::{RepairRules, SafeRepairRules};
-use crate::admission;
-use crate::batch_check::{BatchRules, DamagedRange};
-use crate::checkpoint::DurabilityLevel;
 use crate::disk::OpenMode;
+use crate::disk::checkpoint::DurabilityLevel;
+use crate::disk::file_window::FileWindow;
+use crate::environment::checkpoint_store::CheckpointFile;
 use crate::error::StorageError;
-use crate::file_window::FileWindow;
 use crate::index::AbortedTransaction;
-use crate::ledger::CheckpointFile;
-use crate::producers::{ProducerChange, ProducerStateManager};
-use crate::reader::LogReader;
+use crate::index::producers::{ProducerChange, ProducerStateManager};
+use crate::log::admission;
+use crate::log::reader::LogReader;
+use crate::log::state::LogState;
+use crate::segment::batch_check::{BatchRules, DamagedRange};
 use crate::segment::{Segment, SegmentFileKind};
-use crate::state::LogState;
 
 /// The largest range whose headers are restored in memory.
 const MAX_RESTORED_BYTES: u64 = 64 << 20;

@@ -9,11 +9,11 @@ use std::sync::atomic::Ordering;
 use milena_protocol::ids::Offset;
 
 use super::Segment;
-use crate::batch_check::{BatchRules, PREFIX_BYTES};
+use crate::disk::map::SegmentMap;
 use crate::environment::DirectoryEnvironment;
 use crate::error::ReadError;
-use crate::map::SegmentMap;
-use crate::verified::VerifiedRanges;
+use crate::segment::batch_check::{BatchRules, PREFIX_BYTES};
+use crate::segment::integrity::VerifiedRanges;
 
 impl Segment {
     /// Has every byte so far verified again before it is served.

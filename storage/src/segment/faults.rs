@@ -14,10 +14,10 @@ use std::sync::atomic::Ordering;
 
 use super::{Segment, SegmentFileKind};
 use crate::disk::OpenMode;
+use crate::disk::map::{self, MapWriter, SegmentMap};
 use crate::environment::DirectoryEnvironment;
+use crate::environment::health;
 use crate::error::StorageError;
-use crate::health;
-use crate::map::{self, MapWriter, SegmentMap};
 
 impl Segment {
     /// Fails if something read from `map` so far may not have been the file's content.

@@ -1,0 +1,398 @@
+//! The open logs of a data directory and the work that its threads do for them.
+//!
+//! | thread | when | what |
+//! |---|---|---|
+//! | sync | every second, or when a log's `flush.messages` or `flush.ms` is due | syncs logs with unsynced records; every fifth second writes the ledger |
+//! | save | every second, or when a log asks | bounds recovery, releases what idle logs hold, unlinks |
+//! | pages | when a log grows | makes pages present and the next segment's file ahead of the writer |
+//!
+//! Failures need no handling here: they take the directory offline, and all callers see that.
+
+use std::collections::{HashMap, HashSet};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+use milena_protocol::ids::{Offset, PartitionIndex};
+use parking_lot::Mutex;
+
+use crate::disk::checkpoint::DurabilityLevel;
+use crate::disk::{Disk, is_unsupported};
+use crate::environment::checkpoint_store::CheckpointFile;
+use crate::environment::{
+    DirectoryEnvironment, LogNumber, PageRequest, PopulateRequest, SYNC_INTERVAL, SyncCall,
+};
+use crate::error::StorageError;
+use crate::log::state::LogState;
+
+/// Ticks between two writings of the ledger's synced pages.
+const LEDGER_TICKS: u32 = 5;
+/// From so many unsynced logs on, one `syncfs` costs less than syncing each.
+const SYNC_ALL_LOGS: usize = 32;
+/// Unsaved bytes that are worth saving at a tick.
+const WORTH_SAVING_BYTES: u64 = 256 << 10;
+/// Seconds without an append after which a log rests, and without a read after which a sealed
+/// segment is unmapped.
+const IDLE_SECONDS: u32 = 10;
+/// Logs that may be awake, or have mapped segments, before idleness is judged more strictly.
+const AWAKE_BUDGET: usize = 16_384;
+
+pub(crate) type LogKey = (Arc<str>, PartitionIndex);
+
+#[derive(Debug)]
+pub(crate) struct LogRegistry {
+    pub(crate) environment: Arc<DirectoryEnvironment>,
+    logs: Mutex<OpenLogs>,
+    unlinks: Mutex<PendingUnlinks>,
+}
+
+#[derive(Debug, Default)]
+struct OpenLogs {
+    by_key: HashMap<LogKey, Weak<LogState>>,
+    by_number: HashMap<LogNumber, Weak<LogState>>,
+}
+
+/// What is to be unlinked, and when.
+#[derive(Debug, Default)]
+struct PendingUnlinks {
+    /// Directories of deleted logs.
+    directories: HashMap<PathBuf, Instant>,
+    /// `.deleted` files of logs. A name that is used again counts from the last time.
+    files: HashMap<PathBuf, Instant>,
+}
+
+impl LogRegistry {
+    pub(crate) fn new(environment: Arc<DirectoryEnvironment>) -> Self {
+        Self { environment, logs: Mutex::default(), unlinks: Mutex::default() }
+    }
+
+    pub(crate) fn find(&self, key: &LogKey) -> Option<Arc<LogState>> {
+        self.logs.lock().by_key.get(key)?.upgrade()
+    }
+
+    pub(crate) fn add(&self, state: &Arc<LogState>) {
+        let mut logs = self.logs.lock();
+        let key = (Arc::clone(&state.topic), state.partition);
+        logs.by_key.insert(key, Arc::downgrade(state));
+        logs.by_number.insert(state.number, Arc::downgrade(state));
+        drop(logs);
+        if !state.unfinished_segments().is_empty() {
+            self.environment.maintenance.mark_active(state.number);
+            self.environment.maintenance.request_save(state.number);
+        }
+    }
+
+    pub(crate) fn remove(&self, key: &LogKey) -> Option<Arc<LogState>> {
+        let mut logs = self.logs.lock();
+        let state = logs.by_key.remove(key)?.upgrade()?;
+        logs.by_number.remove(&state.number);
+        Some(state)
+    }
+
+    pub(crate) fn unlink_directory(&self, path: PathBuf, delay: Duration) {
+        let due_at = Instant::now() + delay;
+        self.unlinks.lock().directories.insert(path, due_at);
+    }
+
+    fn by_numbers(&self, numbers: &[LogNumber]) -> Vec<Arc<LogState>> {
+        let logs = self.logs.lock();
+        let of = |number: &LogNumber| logs.by_number.get(number).and_then(Weak::upgrade);
+        // A log that is offline must not keep the others from being synced and saved.
+        let is_usable = |state: &Arc<LogState>| !state.is_deleted() && !state.has_failed();
+        numbers.iter().filter_map(of).filter(is_usable).collect()
+    }
+
+    fn active_logs(&self) -> Vec<Arc<LogState>> {
+        let numbers = self.environment.maintenance.active_logs();
+        let states = self.by_numbers(&numbers);
+        if states.len() < numbers.len() {
+            // Logs that are gone ask for nothing more.
+            let alive: HashSet<LogNumber> = states.iter().map(|state| state.number).collect();
+            for number in numbers.into_iter().filter(|number| !alive.contains(number)) {
+                self.environment.maintenance.mark_idle(number);
+            }
+        }
+        states
+    }
+
+    /// One round of the sync thread.
+    pub(crate) fn sync(&self, writes_ledger: bool) -> Result<(), StorageError> {
+        let awake = self.active_logs();
+        awake.iter().for_each(|state| state.active().age());
+        let is_dirty = |state: &&Arc<LogState>| state.recovery_point() < state.log_end();
+        let (linked, mut dirty): (Vec<&Arc<LogState>>, Vec<_>) =
+            awake.iter().filter(is_dirty).partition(|state| state.evidence.is_linked);
+        let is_synced = dirty.len() > SYNC_ALL_LOGS && self.sync_together(&dirty)?;
+        if is_synced {
+            dirty.clear();
+        }
+        // A link may lead to another file system, which `syncfs` does not cover.
+        for state in dirty.iter().chain(&linked) {
+            match state.flush(state.log_end()) {
+                Ok(()) | Err(StorageError::Deleted) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        if writes_ledger {
+            self.write_outdated_checkpoints()?;
+        }
+        if writes_ledger && self.environment.checkpoints.take_log_start_changed() {
+            let written =
+                self.write_checkpoint(CheckpointFile::LogStart, DurabilityLevel::PowerLoss);
+            if written.is_err() {
+                self.environment.checkpoints.mark_log_start_changed();
+            }
+            written?;
+        }
+        if writes_ledger && !awake.is_empty() {
+            awake.iter().for_each(|state| state.record_checkpoints());
+            self.write_checkpoint(CheckpointFile::RecoveryPoint, DurabilityLevel::PowerLoss)?;
+            self.write_checkpoint(CheckpointFile::HighWatermark, DurabilityLevel::ProcessCrash)?;
+        }
+        Ok(())
+    }
+
+    /// Writes all checkpoints if they have lines of logs that are gone or shorter.
+    pub(crate) fn write_outdated_checkpoints(&self) -> Result<(), StorageError> {
+        let checkpoints = &self.environment.checkpoints;
+        if !checkpoints.take_outdated() {
+            return Ok(());
+        }
+        let write = |page| self.write_checkpoint(page, DurabilityLevel::PowerLoss);
+        CheckpointFile::ALL
+            .into_iter()
+            .try_for_each(write)
+            .inspect_err(|_| checkpoints.mark_outdated())
+    }
+
+    /// Writes the high watermarks of this moment.
+    pub(crate) fn checkpoint_high_watermarks(&self) -> Result<(), StorageError> {
+        self.active_logs().iter().for_each(|state| state.record_checkpoints());
+        self.write_checkpoint(CheckpointFile::HighWatermark, DurabilityLevel::ProcessCrash)
+    }
+
+    /// Syncs the logs that asked to be synced before the tick.
+    fn sync_due(&self, numbers: &[LogNumber]) -> Result<(), StorageError> {
+        for state in self.by_numbers(numbers) {
+            state.sync_started();
+            match state.flush(state.log_end()) {
+                Ok(()) | Err(StorageError::Deleted) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    /// Syncs the whole file system; false where the system does not offer that.
+    fn sync_together(&self, dirty: &[&Arc<LogState>]) -> Result<bool, StorageError> {
+        let mut begun: Vec<(&Arc<LogState>, Offset)> = Vec::with_capacity(dirty.len());
+        let mut refused = Ok(());
+        for state in dirty {
+            match state.begin_sync_all() {
+                Ok(Some(end)) => begun.push((state, end)),
+                Ok(None) => {}
+                Err(error) => refused = Err(error),
+            }
+        }
+        let environment = &self.environment;
+        let synced = environment.disk.sync_all(&environment.root);
+        for (state, end) in begun {
+            state.end_sync_all(synced.is_ok().then_some(end));
+        }
+        match synced {
+            Err(error) if is_unsupported(&error) => return Ok(false),
+            synced => synced
+                .map_err(|error| environment.health.classify_sync_failure("syncfs", &error))?,
+        }
+        refused.map(|()| true)
+    }
+
+    pub(crate) fn write_checkpoint(
+        &self,
+        page: CheckpointFile,
+        survives: DurabilityLevel,
+    ) -> Result<(), StorageError> {
+        let environment = &self.environment;
+        environment.health.ensure_online()?;
+        let written = environment.checkpoints.write_file(&*environment.disk, page, survives);
+        environment.check_io("write a checkpoint", written)
+    }
+
+    /// One round of the save thread; `urgent` logs are saved whatever it is worth.
+    pub(crate) fn save(&self, urgent: &[LogNumber]) -> Result<(), StorageError> {
+        let mut saved: Vec<Arc<LogState>> = Vec::new();
+        let mut save = |state: &Arc<LogState>| match state.save() {
+            Ok(()) => {
+                saved.push(Arc::clone(state));
+                Ok(())
+            }
+            Err(StorageError::Deleted | StorageError::Full) => Ok(()),
+            Err(error) => Err(error),
+        };
+        self.by_numbers(urgent).iter().try_for_each(&mut save)?;
+        if urgent.is_empty() {
+            let awake = self.active_logs();
+            let idle_seconds = if awake.len() > AWAKE_BUDGET { 1 } else { IDLE_SECONDS };
+            for state in &awake {
+                if state.unsaved_bytes() >= WORTH_SAVING_BYTES {
+                    save(state)?;
+                }
+            }
+            for state in &awake {
+                if matches!(state.release_if_idle(idle_seconds), Ok(true)) {
+                    saved.push(Arc::clone(state));
+                }
+            }
+            self.unmap_idle();
+        }
+        if !saved.is_empty() {
+            self.write_checkpoint(CheckpointFile::Tail, DurabilityLevel::ProcessCrash)?;
+        }
+        for state in saved {
+            match state.forget_older_saves() {
+                Ok(()) | Err(StorageError::Deleted | StorageError::Full) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        self.unlink_due(Instant::now());
+        Ok(())
+    }
+
+    fn unmap_idle(&self) {
+        let attention = &self.environment.maintenance;
+        let mapped = self.by_numbers(&attention.take_mapped());
+        let idle_seconds = if mapped.len() > AWAKE_BUDGET { 1 } else { IDLE_SECONDS };
+        let now = self.environment.seconds();
+        for state in mapped {
+            let segments = state.segments.load_full();
+            let is_awake = state.tail.lock().writer.is_some();
+            let sealed = segments.len() - usize::from(is_awake);
+            let mut is_left = false;
+            for segment in segments.iter().take(sealed) {
+                is_left |= !segment.unmap_idle(now, idle_seconds);
+            }
+            if is_left {
+                attention.mark_mapped(state.number);
+            }
+        }
+    }
+
+    /// Unlinks what has waited long enough, and on a full disk everything that waits.
+    pub(crate) fn unlink_due(&self, now: Instant) {
+        for (number, file) in self.environment.maintenance.take_discarded() {
+            let Some(number) = number else {
+                self.unlinks.lock().files.insert(file, now);
+                continue;
+            };
+            // The files of a log that was deleted since go with its directory.
+            for state in self.by_numbers(&[number]) {
+                let delay = state.config.load().file_delete_delay_ms;
+                let due_at = now + Duration::from_millis(delay);
+                self.unlinks.lock().files.insert(file.clone(), due_at);
+            }
+        }
+        let is_waiting = {
+            let unlinks = self.unlinks.lock();
+            !unlinks.files.is_empty() || !unlinks.directories.is_empty()
+        };
+        let is_full = is_waiting && self.environment.is_full();
+        let is_due = |at: Instant| is_full || at <= now;
+        let mut unlinks = self.unlinks.lock();
+        let mut files: Vec<_> = unlinks.files.extract_if(|_, at| is_due(*at)).collect();
+        let mut directories: Vec<_> = unlinks.directories.extract_if(|_, at| is_due(*at)).collect();
+        drop(unlinks);
+        // The same steps in the same order each time, for tests that count them.
+        files.sort_unstable();
+        directories.sort_unstable();
+        let disk = &*self.environment.disk;
+        // What cannot be unlinked now is found again at the next start.
+        for (path, _) in files {
+            let _ = disk.remove_file(&path);
+        }
+        for (path, _) in directories {
+            let _ = remove_log(disk, &path);
+        }
+    }
+
+    pub(crate) fn run_sync(&self) {
+        self.keep_reserve();
+        let mut ticks = 0u32;
+        let mut tick_at = Instant::now() + SYNC_INTERVAL;
+        loop {
+            match self.environment.maintenance.wait_for_sync(tick_at) {
+                SyncCall::Stop => return,
+                SyncCall::Due(logs) => {
+                    let _ = self.sync_due(&logs);
+                }
+                SyncCall::Tick => {
+                    ticks = ticks.wrapping_add(1);
+                    let is_ledgers = ticks.is_multiple_of(LEDGER_TICKS);
+                    let _ = self.sync(is_ledgers);
+                    if is_ledgers {
+                        self.environment.probe();
+                        self.keep_reserve();
+                    }
+                    tick_at = Instant::now() + SYNC_INTERVAL;
+                }
+            }
+        }
+    }
+
+    fn keep_reserve(&self) {
+        let environment = &self.environment;
+        environment.reserve.replenish(&environment.root, &*environment.disk);
+    }
+
+    pub(crate) fn run_save(&self) {
+        let attention = &self.environment.maintenance;
+        let mut ticked_at = Instant::now();
+        while !attention.is_stopping() {
+            let urgent = attention.wait_for_save_request(SYNC_INTERVAL);
+            if attention.is_stopping() {
+                break;
+            }
+            let _ = self.save(&urgent);
+            if !urgent.is_empty() && ticked_at.elapsed() >= SYNC_INTERVAL {
+                let _ = self.save(&[]);
+            }
+            if ticked_at.elapsed() >= SYNC_INTERVAL {
+                ticked_at = Instant::now();
+            }
+        }
+    }
+
+    pub(crate) fn run_pages(&self) {
+        while let Some(request) = self.environment.maintenance.wait_for_page_request() {
+            self.make_ready(request);
+        }
+    }
+
+    /// Makes ready what a writer will need soon.
+    pub(crate) fn make_ready(&self, request: PageRequest) {
+        match request {
+            PageRequest::Populate(PopulateRequest { map, range }) => {
+                if let Some(map) = map.upgrade() {
+                    map.populate(range);
+                }
+            }
+            PageRequest::Segment(log) => {
+                self.by_numbers(&[log]).iter().for_each(|state| state.prepare_segment());
+            }
+        }
+    }
+}
+
+/// Removes the directory of a log and the files in it. Logs have no subdirectories: where there is
+/// one, it was not made by Milena or Kafka, and everything is left alone.
+fn remove_log(disk: &dyn Disk, path: &Path) -> io::Result<()> {
+    let entries = disk.list(path)?;
+    if entries.iter().any(|entry| entry.is_directory) {
+        return Err(io::Error::other("a log holds no directories"));
+    }
+    for entry in entries {
+        disk.remove_file(&path.join(&entry.name))?;
+    }
+    // As in Kafka, the directory that a link leads to stays, empty.
+    if path.is_symlink() { disk.remove_file(path) } else { disk.remove_directory(path) }
+}

@@ -1,0 +1,91 @@
+//! The file that tells a log from its copy in another directory, while both are there.
+//!
+//! | name | what it says of the directory that has it |
+//! |---|---|
+//! | `moving-from` | it is a copy of the log in the directory with this id, whole up to an offset |
+//! | `moved-from` | it is the log, and took the place of the one in the directory with this id |
+//!
+//! Both have the lines `version: 0`, `directory_id:` and `whole_until:`. The first is renamed to
+//! the second when the copy becomes the log, so that there is one log at every instant.
+
+use std::io;
+use std::path::Path;
+
+use milena_protocol::ids::{Offset, Uuid};
+
+use crate::disk::Disk;
+use crate::disk::checkpoint::{self, DurabilityLevel};
+
+const COPY: &str = "moving-from";
+const SUCCESSOR: &str = "moved-from";
+
+/// What a log's directory says of a move.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MoveMark {
+    /// It is a copy of the log in another directory.
+    CopyOf(Uuid),
+    /// It is the log; the one in another directory is outdated.
+    SuccessorOf(Uuid),
+}
+
+/// How far a copy is whole.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct CopyMark {
+    /// The directory that has the log.
+    pub(crate) source: Uuid,
+    /// Everything below is in whole segments.
+    pub(crate) whole_until: Offset,
+}
+
+impl CopyMark {
+    pub(crate) fn read(log: &Path) -> Option<Self> {
+        parse(&std::fs::read_to_string(log.join(COPY)).ok()?)
+    }
+
+    /// Writes the mark, and syncs the names of the directory.
+    pub(crate) fn write(self, disk: &dyn Disk, log: &Path) -> io::Result<()> {
+        let Self { source, whole_until } = self;
+        let text = format!("version: 0\ndirectory_id: {source}\nwhole_until: {whole_until}\n");
+        checkpoint::replace_atomically(
+            disk,
+            &log.join(COPY),
+            text.as_bytes(),
+            DurabilityLevel::PowerLoss,
+        )
+    }
+}
+
+fn parse(text: &str) -> Option<CopyMark> {
+    let field = |name: &str| text.lines().find_map(|line| Some(line.strip_prefix(name)?.trim()));
+    Some(CopyMark {
+        source: Uuid::parse(field("directory_id:")?)?,
+        whole_until: Offset(field("whole_until:")?.parse().ok()?),
+    })
+}
+
+/// What a log's directory says of a move; none where it has not moved.
+pub(crate) fn read_mark(log: &Path) -> Option<MoveMark> {
+    if log.join(COPY).exists() {
+        // A mark that cannot be read is one of a copy all the same.
+        let source = CopyMark::read(log).map_or(Uuid::ZERO, |mark| mark.source);
+        return Some(MoveMark::CopyOf(source));
+    }
+    let successor = parse(&std::fs::read_to_string(log.join(SUCCESSOR)).ok()?)?;
+    Some(MoveMark::SuccessorOf(successor.source))
+}
+
+/// Makes a copy the log: the one step that decides which of two directories has it.
+pub(crate) fn make_successor(disk: &dyn Disk, log: &Path) -> io::Result<()> {
+    disk.rename(&log.join(COPY), &log.join(SUCCESSOR))
+}
+
+/// Removes what the directory says of a move, once the other log is gone.
+pub(crate) fn remove_marks(disk: &dyn Disk, log: &Path) -> io::Result<()> {
+    for name in [COPY, SUCCESSOR] {
+        match disk.remove_file(&log.join(name)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            removed => removed?,
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,89 @@
+//! The file `loss-witness`: whether pages of the previous process may be lost.
+
+use std::fs::File;
+use std::os::fd::AsRawFd;
+use std::path::Path;
+
+use milena_protocol::ids::{BrokerEpoch, Uuid};
+use rustix::fs::{AtFlags, CWD, StatxFlags};
+
+use crate::environment::checkpoint_store::KernelIdentity;
+
+/// What the previous process left so that this one can tell whether pages were lost.
+///
+/// The page cache survives a process but not a kernel. Same boot id and same mount id mean that
+/// what was written is there, synced or not; anything else means that the unsynced may be gone.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LossWitness {
+    /// Boot id of the kernel.
+    pub boot_id: String,
+    /// Id of the mount, new with each mounting.
+    pub mount_id: u64,
+    /// Id of the directory.
+    pub directory_id: Uuid,
+    /// Epoch of the broker's last registration, −1 if it had none.
+    pub broker_epoch: BrokerEpoch,
+    /// The incarnation id that it is going to register under, until it knows its epoch.
+    pub incarnation_id: Option<Uuid>,
+}
+
+impl LossWitness {
+    /// Whether the kernel that held one's pages is the other's, and the directory too.
+    pub(crate) fn is_of_same_kernel(&self, other: &Self) -> bool {
+        self.boot_id == other.boot_id
+            && self.mount_id == other.mount_id
+            && self.directory_id == other.directory_id
+    }
+
+    pub(crate) fn render(&self) -> String {
+        let mut body = format!(
+            "boot.id={}\nmount.id={}\ndirectory.id={}\nbroker.epoch={}\n",
+            self.boot_id, self.mount_id, self.directory_id, self.broker_epoch,
+        );
+        if let Some(incarnation_id) = self.incarnation_id {
+            body.push_str(&format!("incarnation.id={incarnation_id}\n"));
+        }
+        format!("{body}crc={:08x}\n", crc32fast::hash(body.as_bytes()))
+    }
+
+    /// Reads the file; a damaged witness is no witness.
+    pub(crate) fn read(path: &Path) -> Option<Self> {
+        let text = std::fs::read_to_string(path).ok()?;
+        let (body, crc) = text.split_at_checked(text.rfind("crc=")?)?;
+        let crc = crc.strip_prefix("crc=")?.trim_end();
+        if u32::from_str_radix(crc, 16) != Ok(crc32fast::hash(body.as_bytes())) {
+            return None;
+        }
+        let field =
+            |name: &str| body.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
+        Some(Self {
+            boot_id: field("boot.id")?.to_owned(),
+            mount_id: field("mount.id")?.parse().ok()?,
+            directory_id: Uuid::parse(field("directory.id")?)?,
+            broker_epoch: BrokerEpoch(field("broker.epoch")?.parse().ok()?),
+            incarnation_id: field("incarnation.id").and_then(Uuid::parse),
+        })
+    }
+}
+
+/// The kernel and the mount that hold a path; none where the system hides one of them.
+pub(crate) fn kernel_of(path: &Path) -> Option<KernelIdentity> {
+    let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
+    Some(KernelIdentity { boot: boot.trim().to_owned(), mount: mount_of(path)? })
+}
+
+fn mount_of(path: &Path) -> Option<u64> {
+    /// `STATX_MNT_ID_UNIQUE`: an id that is never used again, since Linux 6.8.
+    const UNIQUE: u32 = 0x4000;
+    let mask = StatxFlags::MNT_ID | StatxFlags::from_bits_retain(UNIQUE);
+    if let Ok(stat) = rustix::fs::statx(CWD, path, AtFlags::empty(), mask)
+        && stat.stx_mask & mask.bits() != 0
+    {
+        return Some(stat.stx_mnt_id);
+    }
+    // Linux before 5.8 does not know the flag, and some sandboxes refuse the call.
+    let directory = File::open(path).ok()?;
+    let of_file = format!("/proc/self/fdinfo/{}", directory.as_raw_fd());
+    let text = std::fs::read_to_string(of_file).ok()?;
+    text.lines().find_map(|line| line.strip_prefix("mnt_id:")?.trim().parse().ok())
+}

@@ -1,0 +1,395 @@
+//! How far each log of a data directory is synced, committed and compacted, in a few files for all
+//! of them.
+//!
+//! | file | line | what it bounds | survives |
+//! |---|---|---|---|
+//! | `recovery-point-offset-checkpoint` | topic partition offset | everything below is on the medium | power |
+//! | `log-start-offset-checkpoint` | topic partition offset | first readable offset | power |
+//! | `replication-offset-checkpoint` | topic partition offset | high watermark | power |
+//! | `cleaner-offset-checkpoint` | topic partition offset | compaction was through with everything below | power |
+//! | `milena-tail-checkpoint` | see below | everything below was whole when the line was written | process |
+//!
+//! The first four are Kafka's. The last is ours: after a kill -9 the page cache is still there, so
+//! a log has to be read only behind the place that was last written here. Its first line is `milena
+//! 1 BOOT MOUNT CRC`: the kernel's boot id, the mount's id, and the CRC-32 of the rest; under
+//! another kernel or mount the file says nothing. The rest is a checkpoint of lines `topic
+//! partition topicId offset segment position producers timestamp offset`: up to `offset` the log
+//! was whole, which is byte `position` of segment `segment`; producers is 1 if a file of producers
+//! lies at `offset` and 0 if there was no producer; then the segment's largest timestamp and the
+//! last offset of its batch. A second line `topic partition epochs CRC` has the checksum of the
+//! leader epochs below `offset`.
+//!
+//! The first three end with the line `__milena_checksum 0 -N`, where N - 1 is the CRC-32 of the
+//! other lines. Kafka and earlier releases accept that line, and drop it when they write the file,
+//! so it is never stale.
+//!
+//! Lines of the first three say nothing of the topic's id. So a log whose name had one before it
+//! may take records only after the older log's lines are gone from the files: see
+//! [`CheckpointStore::purge_stale_entries`].
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use milena_protocol::ids::{Offset, PartitionIndex, Timestamp, Uuid};
+use parking_lot::Mutex;
+
+use crate::disk::Disk;
+use crate::disk::checkpoint::{self, DurabilityLevel};
+
+/// Takes the place of the topic in the line that has a file's checksum.
+const CHECKSUM_TOPIC: &str = "__milena_checksum";
+
+/// Which kernel and mount hold our pages.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct KernelIdentity {
+    pub(crate) boot: String,
+    pub(crate) mount: u64,
+}
+
+/// The files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum CheckpointFile {
+    RecoveryPoint,
+    LogStart,
+    HighWatermark,
+    FirstDirty,
+    Tail,
+}
+
+impl CheckpointFile {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::RecoveryPoint => "recovery-point-offset-checkpoint",
+            Self::LogStart => "log-start-offset-checkpoint",
+            Self::HighWatermark => "replication-offset-checkpoint",
+            Self::FirstDirty => "cleaner-offset-checkpoint",
+            Self::Tail => "milena-tail-checkpoint",
+        }
+    }
+
+    pub(crate) const ALL: [Self; 5] =
+        [Self::RecoveryPoint, Self::LogStart, Self::HighWatermark, Self::FirstDirty, Self::Tail];
+}
+
+/// How far a log was whole when it was last saved: its line in `milena-tail-checkpoint`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct TailMark {
+    pub(crate) topic_id: Uuid,
+    pub(crate) offset: Offset,
+    pub(crate) segment: Offset,
+    pub(crate) position: u64,
+    pub(crate) has_producers: bool,
+    pub(crate) largest_timestamp: Timestamp,
+    pub(crate) largest_offset: Offset,
+    /// Of the leader epochs that begin below `offset`.
+    pub(crate) epochs_checksum: Option<u32>,
+}
+
+/// What the files say of one log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct LogCheckpoints {
+    pub(crate) recovery_point: Option<Offset>,
+    pub(crate) log_start: Option<Offset>,
+    pub(crate) high_watermark: Option<Offset>,
+    pub(crate) first_dirty: Option<Offset>,
+    pub(crate) tail: Option<TailMark>,
+}
+
+impl LogCheckpoints {
+    /// Forgets what lies behind the end of a log that has become shorter.
+    pub(crate) fn lower_to(&mut self, end: Offset) {
+        self.tail = self.tail.filter(|mark| mark.offset <= end);
+        for mark in [&mut self.recovery_point, &mut self.high_watermark, &mut self.first_dirty] {
+            *mark = mark.map(|offset| offset.min(end));
+        }
+    }
+}
+
+pub(crate) type CheckpointKey = (String, PartitionIndex);
+
+/// What the files say of all logs. Lines of logs that are not open are kept as they were found.
+#[derive(Debug)]
+pub(crate) struct CheckpointStore {
+    root: PathBuf,
+    kernel: KernelIdentity,
+    marks: Mutex<BTreeMap<CheckpointKey, LogCheckpoints>>,
+    /// Logs that were forgotten, and whose lines may still be in the files.
+    stale: Mutex<BTreeSet<CheckpointKey>>,
+    settling: Mutex<()>,
+    writing: Mutex<()>,
+    /// Log start offsets were written, but not for a power cut.
+    log_start_changed: AtomicBool,
+    /// The files have lines of logs that are gone or shorter, which would count as losses.
+    is_outdated: AtomicBool,
+    /// Kafka or an earlier release was the last to write the recovery points.
+    pub(crate) is_inherited: bool,
+}
+
+impl CheckpointStore {
+    /// Reads the files; the tail marks only if `kernel` wrote them.
+    pub(crate) fn load(root: PathBuf, kernel: KernelIdentity) -> Self {
+        let mut marks: BTreeMap<CheckpointKey, LogCheckpoints> = BTreeMap::new();
+        let mut is_inherited = false;
+        for page in CheckpointFile::ALL {
+            let text = std::fs::read_to_string(root.join(page.name())).unwrap_or_default();
+            is_inherited |= page == CheckpointFile::RecoveryPoint
+                && !text.contains(CHECKSUM_TOPIC)
+                && checkpoint::parse(&text).is_some();
+            let body = if page == CheckpointFile::Tail {
+                tail_body(&text, &kernel)
+            } else {
+                Some(&text[..])
+            };
+            for row in body.and_then(checkpoint::parse).and_then(verify_rows).unwrap_or_default() {
+                if let [topic, partition, fields @ ..] = row.as_slice()
+                    && let Ok(partition) = partition.parse()
+                {
+                    let key = ((*topic).to_owned(), PartitionIndex(partition));
+                    read_line(page, fields, marks.entry(key).or_default());
+                }
+            }
+        }
+        Self {
+            root,
+            kernel,
+            marks: Mutex::new(marks),
+            stale: Mutex::default(),
+            settling: Mutex::new(()),
+            writing: Mutex::new(()),
+            log_start_changed: AtomicBool::new(false),
+            is_outdated: AtomicBool::new(false),
+            is_inherited,
+        }
+    }
+
+    pub(crate) fn marks(&self, topic: &str, partition: PartitionIndex) -> LogCheckpoints {
+        self.marks.lock().get(&(topic.to_owned(), partition)).copied().unwrap_or_default()
+    }
+
+    pub(crate) fn update(
+        &self,
+        topic: &str,
+        partition: PartitionIndex,
+        change: impl FnOnce(&mut LogCheckpoints),
+    ) {
+        change(self.marks.lock().entry((topic.to_owned(), partition)).or_default());
+    }
+
+    pub(crate) fn mark_log_start_changed(&self) {
+        self.log_start_changed.store(true, Ordering::Release);
+    }
+
+    /// Whether log start offsets wait to be made durable; clears the mark.
+    pub(crate) fn take_log_start_changed(&self) -> bool {
+        self.log_start_changed.swap(false, Ordering::AcqRel)
+    }
+
+    pub(crate) fn mark_outdated(&self) {
+        self.is_outdated.store(true, Ordering::Release);
+    }
+
+    /// Whether all files wait to be written again; clears the mark.
+    pub(crate) fn take_outdated(&self) -> bool {
+        self.is_outdated.swap(false, Ordering::AcqRel)
+    }
+
+    /// The logs that have checkpoints and match.
+    pub(crate) fn logs(&self, matches: impl Fn(&CheckpointKey) -> bool) -> Vec<CheckpointKey> {
+        self.marks.lock().keys().filter(|key| matches(key)).cloned().collect()
+    }
+
+    /// Drops what is remembered of a log. Its lines stay in the files until these are written the
+    /// next time.
+    pub(crate) fn remove(&self, topic: &str, partition: PartitionIndex) {
+        let key = (topic.to_owned(), partition);
+        if self.marks.lock().remove(&key).is_some() {
+            self.stale.lock().insert(key);
+            self.mark_outdated();
+        }
+    }
+
+    /// Removes the lines of deleted logs from the files, so that a new log of the same name does
+    /// not take over their offsets, not even after a power cut. Tail marks too: a replica that
+    /// returns to a broker has the same topic id.
+    pub(crate) fn purge_stale_entries(
+        &self,
+        disk: &dyn Disk,
+        topic: &str,
+        partition: PartitionIndex,
+    ) -> io::Result<()> {
+        // A second caller has to wait until the files are written.
+        let _alone = self.settling.lock();
+        if !self.stale.lock().contains(&(topic.to_owned(), partition)) {
+            return Ok(());
+        }
+        let stale = std::mem::take(&mut *self.stale.lock());
+        let mut pages = CheckpointFile::ALL.into_iter();
+        let written =
+            pages.try_for_each(|page| self.write_file(disk, page, DurabilityLevel::PowerLoss));
+        if written.is_err() {
+            self.stale.lock().extend(stale);
+        }
+        written
+    }
+
+    /// Writes one of the files.
+    pub(crate) fn write_file(
+        &self,
+        disk: &dyn Disk,
+        page: CheckpointFile,
+        survives: DurabilityLevel,
+    ) -> io::Result<()> {
+        let _alone = self.writing.lock();
+        let mut lines = Vec::new();
+        for ((topic, partition), marks) in self.marks.lock().iter() {
+            lines.extend(write_line(page, marks).map(|line| format!("{topic} {partition} {line}")));
+            if page == CheckpointFile::Tail
+                && let Some(checksum) = marks.tail.and_then(|tail| tail.epochs_checksum)
+            {
+                lines.push(format!("{topic} {partition} epochs {checksum}"));
+            }
+        }
+        if !matches!(page, CheckpointFile::FirstDirty | CheckpointFile::Tail) {
+            lines.push(checksum_line(lines.iter()));
+        }
+        let body = checkpoint::render(lines.into_iter());
+        let text = if page == CheckpointFile::Tail {
+            let KernelIdentity { boot, mount } = &self.kernel;
+            format!("milena 1 {boot} {mount} {:08x}\n{body}", crc32fast::hash(body.as_bytes()))
+        } else {
+            body
+        };
+        checkpoint::replace_atomically(
+            disk,
+            &self.root.join(page.name()),
+            text.as_bytes(),
+            survives,
+        )
+    }
+}
+
+fn checksum_line(lines: impl Iterator<Item = impl AsRef<str>>) -> String {
+    let mut hasher = crc32fast::Hasher::new();
+    for line in lines {
+        hasher.update(line.as_ref().as_bytes());
+        hasher.update(b"\n");
+    }
+    format!("{CHECKSUM_TOPIC} 0 -{}", u64::from(hasher.finalize()) + 1)
+}
+
+/// The rows of a file without its checksum; `None` if it has one that does not match.
+fn verify_rows(mut rows: Vec<Vec<&str>>) -> Option<Vec<Vec<&str>>> {
+    let is_checksum =
+        |row: &mut Vec<&str>| matches!(row[..], [CHECKSUM_TOPIC, _, crc] if crc.starts_with('-'));
+    let Some(stored) = rows.pop_if(is_checksum) else { return Some(rows) };
+    (stored.join(" ") == checksum_line(rows.iter().map(|row| row.join(" ")))).then_some(rows)
+}
+
+fn tail_body<'t>(text: &'t str, kernel: &KernelIdentity) -> Option<&'t str> {
+    let (head, body) = text.split_once('\n')?;
+    let fields: Vec<&str> = head.split(' ').collect();
+    let ["milena", "1", boot, mount, crc] = fields.as_slice() else { return None };
+    let is_ours = *boot == kernel.boot && mount.parse() == Ok(kernel.mount);
+    let is_whole = u32::from_str_radix(crc, 16) == Ok(crc32fast::hash(body.as_bytes()));
+    (is_ours && is_whole).then_some(body)
+}
+
+fn read_line(page: CheckpointFile, fields: &[&str], marks: &mut LogCheckpoints) -> Option<()> {
+    if page == CheckpointFile::Tail {
+        if let ["epochs", checksum] = fields {
+            marks.tail.as_mut()?.epochs_checksum = checksum.parse().ok();
+            return Some(());
+        }
+        let [topic_id, offset, segment, position, producers, timestamp, at] = fields else {
+            return None;
+        };
+        marks.tail = Some(TailMark {
+            topic_id: Uuid::parse(topic_id)?,
+            offset: Offset(offset.parse().ok()?),
+            segment: Offset(segment.parse().ok()?),
+            position: position.parse().ok()?,
+            has_producers: *producers == "1",
+            largest_timestamp: Timestamp(timestamp.parse().ok()?),
+            largest_offset: Offset(at.parse().ok()?),
+            epochs_checksum: None,
+        });
+        return Some(());
+    }
+    let [offset] = fields else { return None };
+    let offset = Offset(offset.parse().ok()?);
+    let mark = match page {
+        CheckpointFile::RecoveryPoint => &mut marks.recovery_point,
+        CheckpointFile::LogStart => &mut marks.log_start,
+        CheckpointFile::HighWatermark => &mut marks.high_watermark,
+        CheckpointFile::FirstDirty => &mut marks.first_dirty,
+        CheckpointFile::Tail => return None,
+    };
+    *mark = (offset.0 >= 0).then_some(offset);
+    Some(())
+}
+
+fn write_line(page: CheckpointFile, marks: &LogCheckpoints) -> Option<String> {
+    match page {
+        CheckpointFile::RecoveryPoint => marks.recovery_point.map(|offset| offset.to_string()),
+        CheckpointFile::LogStart => marks.log_start.map(|offset| offset.to_string()),
+        CheckpointFile::HighWatermark => marks.high_watermark.map(|offset| offset.to_string()),
+        CheckpointFile::FirstDirty => marks.first_dirty.map(|offset| offset.to_string()),
+        CheckpointFile::Tail => marks.tail.map(|tail| {
+            format!(
+                "{} {} {} {} {} {} {}",
+                tail.topic_id,
+                tail.offset,
+                tail.segment,
+                tail.position,
+                u8::from(tail.has_producers),
+                tail.largest_timestamp,
+                tail.largest_offset,
+            )
+        }),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::disk::RealDisk;
+
+    /// A restart would not find what it may skip, or believe another kernel's word.
+    #[test]
+    fn marks_come_back_under_the_same_kernel() {
+        let directory = tempfile::tempdir().unwrap();
+        let kernel = KernelIdentity { boot: "b-1".to_owned(), mount: 7 };
+        let load = |kernel: &KernelIdentity| {
+            CheckpointStore::load(directory.path().to_owned(), kernel.clone())
+        };
+        let ledger = load(&kernel);
+        let marks = LogCheckpoints {
+            recovery_point: Some(Offset(5)),
+            log_start: Some(Offset(2)),
+            high_watermark: Some(Offset(9)),
+            first_dirty: Some(Offset(4)),
+            tail: Some(TailMark {
+                topic_id: Uuid::from_u128(77),
+                offset: Offset(10),
+                segment: Offset(2),
+                position: 4096,
+                has_producers: true,
+                largest_timestamp: Timestamp(-1),
+                largest_offset: Offset(-1),
+                epochs_checksum: Some(7),
+            }),
+        };
+        ledger.update("orders", PartitionIndex(3), |slot| *slot = marks);
+        for page in CheckpointFile::ALL {
+            ledger.write_file(&RealDisk, page, DurabilityLevel::ProcessCrash).unwrap();
+        }
+        assert_eq!(load(&kernel).marks("orders", PartitionIndex(3)), marks);
+        let other = KernelIdentity { boot: "b-2".to_owned(), ..kernel.clone() };
+        let expected = LogCheckpoints { tail: None, ..marks };
+        assert_eq!(load(&other).marks("orders", PartitionIndex(3)), expected);
+        let text = std::fs::read(directory.path().join("recovery-point-offset-checkpoint"));
+        assert_eq!(text.unwrap(), b"0\n2\norders 3 5\n__milena_checksum 0 -1814320047\n");
+    }
+}

@@ -1,0 +1,199 @@
+//! Whether a data directory may still be trusted.
+//!
+//! The first failed write, sync or unmap takes the directory offline: after such a failure it is
+//! not known what the pages of a file hold (the kernel marks them clean), so nothing is tried again
+//! until the process starts anew and recovers. So does a write that would contradict the log. A
+//! full disk is not such a failure. A file that another program truncated takes only its log
+//! offline.
+//!
+//! The kernel reports a page that it could not write only once. So the files that vouch for
+//! unsynced pages across a restart are removed at once: the next process must not rely on them.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::{fmt, io};
+
+use parking_lot::RwLock;
+use rustix::io::Errno;
+
+use crate::disk::Disk;
+use crate::environment::failure::{FailureScope, StorageFailure, describe_cause};
+use crate::error::StorageError;
+
+/// Is called once for each failure.
+struct FailureListener(Box<dyn Fn(&StorageFailure) + Send + Sync>);
+
+impl fmt::Debug for FailureListener {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("FailureListener")
+    }
+}
+
+/// The state of one data directory, shared by everything that lives in it.
+#[derive(Debug)]
+pub(crate) struct DirectoryHealth {
+    root: PathBuf,
+    offline: OnceLock<StorageFailure>,
+    /// Logs that are offline on their own, by their numbers.
+    offline_logs: RwLock<BTreeMap<u64, StorageFailure>>,
+    has_offline_logs: AtomicBool,
+    listener: OnceLock<FailureListener>,
+    disk: Arc<dyn Disk>,
+    /// Files that vouch for the page cache. They are false after a failure.
+    vouchers: Vec<PathBuf>,
+}
+
+impl DirectoryHealth {
+    /// A sound directory. The vouchers are removed when it goes offline.
+    pub(crate) fn new(root: PathBuf, disk: Arc<dyn Disk>, vouchers: Vec<PathBuf>) -> Self {
+        Self {
+            root,
+            offline: OnceLock::new(),
+            offline_logs: RwLock::default(),
+            has_offline_logs: AtomicBool::new(false),
+            listener: OnceLock::new(),
+            disk,
+            vouchers,
+        }
+    }
+
+    /// Sets the listener, unless there is one.
+    pub(crate) fn listen(&self, listener: impl Fn(&StorageFailure) + Send + Sync + 'static) {
+        self.listener.get_or_init(|| FailureListener(Box::new(listener)));
+    }
+
+    fn notify(&self, failure: &StorageFailure) {
+        if let Some(FailureListener(listener)) = self.listener.get() {
+            listener(failure);
+        }
+    }
+
+    /// The failure of the directory, else those of its logs.
+    pub(crate) fn failures(&self) -> Vec<StorageFailure> {
+        match self.offline.get() {
+            Some(failure) => vec![failure.clone()],
+            None => self.offline_logs.read().values().cloned().collect(),
+        }
+    }
+
+    #[inline]
+    pub(crate) fn is_offline(&self) -> bool {
+        self.offline.get().is_some()
+    }
+
+    /// Why the directory is offline, if it is.
+    pub(crate) fn offline_reason(&self) -> Option<String> {
+        self.offline.get().map(reason)
+    }
+
+    /// Refuses work in an offline directory.
+    #[inline]
+    pub(crate) fn ensure_online(&self) -> Result<(), StorageError> {
+        match self.offline.get() {
+            None => Ok(()),
+            Some(failure) => Err(StorageError::Offline { reason: reason(failure) }),
+        }
+    }
+
+    /// Rejects work on a log that is offline on its own.
+    #[inline]
+    pub(crate) fn ensure_log_online(&self, log: u64) -> Result<(), StorageError> {
+        if !self.has_offline_logs.load(Ordering::Acquire) {
+            return Ok(());
+        }
+        let reason = self.offline_logs.read().get(&log).map(reason);
+        reason.map_or(Ok(()), |reason| Err(StorageError::Offline { reason }))
+    }
+
+    /// Takes one log offline. The first failure of a log is the one that is kept.
+    pub(crate) fn take_log_offline(
+        &self,
+        log: u64,
+        path: PathBuf,
+        operation: &'static str,
+        cause: String,
+    ) -> StorageError {
+        let mut logs = self.offline_logs.write();
+        let is_first = !logs.contains_key(&log);
+        let failure = StorageFailure { scope: FailureScope::Log, path, operation, cause };
+        let failure = logs.entry(log).or_insert(failure).clone();
+        self.has_offline_logs.store(true, Ordering::Release);
+        drop(logs);
+        if is_first {
+            self.notify(&failure);
+        }
+        StorageError::Offline { reason: reason(&failure) }
+    }
+
+    /// Forgets the failure of a log that was deleted.
+    pub(crate) fn forget_log(&self, log: u64) {
+        let mut logs = self.offline_logs.write();
+        logs.remove(&log);
+        self.has_offline_logs.store(!logs.is_empty(), Ordering::Release);
+    }
+
+    /// Classifies a failed operation: space and descriptors become free again; every other error
+    /// takes the directory offline for good.
+    pub(crate) fn classify_failure(
+        &self,
+        operation: &'static str,
+        error: &io::Error,
+    ) -> StorageError {
+        transient_error(operation, error).unwrap_or_else(|| self.take_offline(operation, error))
+    }
+
+    /// Classifies a failed sync of a directory or a file system, which is opened for it: without a
+    /// descriptor the sync has not begun; after every other error, written data counts as lost.
+    pub(crate) fn classify_sync_failure(
+        &self,
+        operation: &'static str,
+        error: &io::Error,
+    ) -> StorageError {
+        match Errno::from_io_error(error) {
+            Some(Errno::MFILE | Errno::NFILE) => self.classify_failure(operation, error),
+            _ => self.take_offline(operation, error),
+        }
+    }
+
+    /// Takes the directory offline, whatever the code.
+    pub(crate) fn take_offline(&self, operation: &'static str, error: &io::Error) -> StorageError {
+        let mut is_first = false;
+        let first = self.offline.get_or_init(|| {
+            for voucher in &self.vouchers {
+                // The disk is failing: if the file cannot be removed either, nothing more can be
+                // done.
+                let _ = self.disk.remove_file(voucher);
+            }
+            is_first = true;
+            let (path, cause) = (self.root.clone(), describe_cause(&self.root, error));
+            StorageFailure { scope: FailureScope::Directory, path, operation, cause }
+        });
+        if is_first {
+            self.notify(first);
+        }
+        StorageError::Offline { reason: reason(first) }
+    }
+}
+
+fn reason(failure: &StorageFailure) -> String {
+    format!("{}: {}", failure.operation, failure.cause)
+}
+
+/// An error that goes away by itself: no space, descriptors or memory.
+pub(crate) fn transient_error(operation: &'static str, error: &io::Error) -> Option<StorageError> {
+    match Errno::from_io_error(error)? {
+        Errno::NOSPC | Errno::DQUOT | Errno::FBIG => Some(StorageError::Full),
+        Errno::MFILE | Errno::NFILE | Errno::NOMEM => {
+            Some(StorageError::Exhausted { operation, reason: error.to_string() })
+        }
+        _ => None,
+    }
+}
+
+/// Marks a failed sync: what it did not write is lost, whatever the code says, because the kernel
+/// counts the pages as clean now.
+pub(crate) fn as_data_loss(error: io::Error) -> io::Error {
+    io::Error::other(format!("sync: {error}"))
+}

@@ -1,0 +1,421 @@
+//! Storing a batch at the end of a log: the segment that it belongs to, the copy.
+//!
+//! What is about to be written is compared with what the log says of itself first. A contradiction
+//! is a bug or a fault of the machine, and would spread to all that reads the log, so the directory
+//! goes out of service instead, as after a failed write. Debug builds also read back what was
+//! written.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::{fmt, io};
+
+use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
+use milena_protocol::record::batch::{Batch, LENGTH_POSITION, LOG_OVERHEAD_BYTES};
+
+use crate::disk::map::{MapError, MapWriter};
+use crate::disk::paths::create_segment_file;
+use crate::environment::LogNumber;
+use crate::environment::health;
+use crate::error::{AppendError, StorageError};
+use crate::log::admission::{self, AdmittedBatch, AppendOrigin};
+use crate::log::evidence::ReachedOffset;
+use crate::log::state::{LogState, LogTail, SegmentList};
+use crate::segment::{Segment, SegmentFileKind, TimestampOffset};
+
+/// Batches from this size on are written to the file instead of copied into the map.
+pub(crate) const WRITE_FROM_BYTES: usize = 8 << 10;
+
+/// A write through the map, one with a system call, and one with the emergency reserve.
+const WRITE_ATTEMPTS: usize = 3;
+
+/// How a write to a segment ended. Unless it was written, part of the batch may be in the file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum WriteOutcome {
+    Written,
+    Faulted,
+    NoSpace,
+}
+
+/// A batch that is ready to be stored.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct IncomingBatch<'a> {
+    pub(crate) head: &'a [u8],
+    pub(crate) body: &'a [u8],
+    pub(crate) base_offset: Offset,
+    pub(crate) last_offset: Offset,
+    pub(crate) record_count: i32,
+    pub(crate) max_timestamp: Timestamp,
+    pub(crate) leader_epoch: LeaderEpoch,
+    /// May use the space that is kept back for internal logs.
+    pub(crate) is_internal: bool,
+}
+
+impl IncomingBatch<'_> {
+    fn total_bytes(&self) -> usize {
+        self.head.len() + self.body.len()
+    }
+
+    /// Why the batch must not be written here; none if its offsets continue the log and its header
+    /// has the same offset and length.
+    fn contradiction(&self, log_end: Offset) -> Option<&'static str> {
+        let length = |field: &[u8; 4]| usize::try_from(i32::from_be_bytes(*field)).ok();
+        let header_base = self.head.first_chunk().map(|field| Offset(i64::from_be_bytes(*field)));
+        let header_length = self.head.get(LENGTH_POSITION..).and_then(<[u8]>::first_chunk);
+        if self.base_offset < log_end {
+            Some("it begins before the log ends")
+        } else if self.last_offset < self.base_offset || self.last_offset.0 == i64::MAX {
+            Some("it ends before it begins")
+        } else if header_base != Some(self.base_offset) {
+            Some("its header has another base offset")
+        } else if header_length.and_then(length)
+            != self.total_bytes().checked_sub(LOG_OVERHEAD_BYTES)
+        {
+            Some("its header has another length")
+        } else {
+            None
+        }
+    }
+}
+
+impl LogState {
+    /// Checks a batch for a leader, without the writer.
+    pub(crate) fn admit<'a>(
+        &self,
+        batch: Batch<'a>,
+        origin: AppendOrigin,
+        now: Timestamp,
+    ) -> Result<AdmittedBatch<'a>, AppendError> {
+        self.ensure_available()?;
+        let config = self.config.load();
+        let form = admission::admit(batch, &config, origin, now)?;
+        Ok(AdmittedBatch { batch, form })
+    }
+
+    /// Stores a batch at the end of the log, rolling before it if the rules say so.
+    pub(crate) fn append(
+        &self,
+        tail: &mut LogTail,
+        incoming: IncomingBatch<'_>,
+        now: Timestamp,
+    ) -> Result<(), StorageError> {
+        self.ensure_available()?;
+        let log_end = self.log_end();
+        if let Some(why) = incoming.contradiction(log_end) {
+            let IncomingBatch { base_offset, last_offset, .. } = incoming;
+            let batch = format_args!("batch {base_offset} to {last_offset}, log end {log_end}");
+            return Err(self.refuse_contradiction("append a batch", format_args!("{batch}: {why}")));
+        }
+        let bytes = incoming.total_bytes();
+        let mut segment = self.active();
+        if self.must_roll(tail, &segment, incoming, bytes, now)? {
+            self.roll(tail, log_end, now)?;
+            segment = self.active();
+        }
+        let position = usize::try_from(segment.size()).unwrap_or(usize::MAX);
+        segment.observe(incoming.record_count);
+        self.store(tail, &segment, incoming, position)?;
+        debug_assert!(
+            reads_back(tail, incoming, position),
+            "what was written at byte {position} of segment {} reads differently",
+            segment.base_offset,
+        );
+
+        // Nothing below can fail: the batch is in the log.
+        tail.largest.observe(incoming.max_timestamp, incoming.last_offset);
+        if position == 0 {
+            tail.first_timestamp = Some(incoming.max_timestamp);
+            if log_end == self.log_start() {
+                self.note_reached_offset(ReachedOffset::AtLeast(incoming.last_offset.plus(1)));
+            }
+        }
+        if tail.bytes_since_index > self.config.load().index_interval_bytes as usize {
+            segment.index(incoming.last_offset, position, tail.largest);
+            tail.bytes_since_index = 0;
+        }
+        tail.bytes_since_index += bytes;
+        if self.epochs.read().latest().is_none_or(|latest| latest < incoming.leader_epoch)
+            && self.epochs.write().assign(incoming.leader_epoch, incoming.base_offset)
+        {
+            tail.epochs_changed = true;
+        }
+        segment.set_size((position + bytes) as u64);
+        self.publish_append(incoming.last_offset, bytes as u64);
+        Ok(())
+    }
+
+    /// Takes the directory out of service because Milena was about to write what cannot be true.
+    fn refuse_contradiction(
+        &self,
+        operation: &'static str,
+        what: fmt::Arguments<'_>,
+    ) -> StorageError {
+        let error = format!("{}-{}: {what}", self.topic, self.partition);
+        self.environment.health.take_offline(operation, &io::Error::other(error))
+    }
+
+    fn must_roll(
+        &self,
+        tail: &mut LogTail,
+        segment: &Segment,
+        incoming: IncomingBatch<'_>,
+        bytes: usize,
+        now: Timestamp,
+    ) -> Result<bool, StorageError> {
+        let size = segment.size();
+        if size == 0 {
+            return Ok(false);
+        }
+        let config = self.config.load();
+        if size + bytes as u64 > u64::from(config.segment_bytes)
+            || incoming.last_offset.0 - segment.base_offset.0 > i64::from(i32::MAX)
+        {
+            return Ok(true);
+        }
+        let jitter = jitter(self.number, segment.base_offset, config.segment_jitter_ms);
+        let limit = config.longest_segment_ms().saturating_sub(jitter);
+        // Age goes by the records' own time, where they have one, so that a copy of old data rolls
+        // where the original did.
+        let first_timestamp = self.first_timestamp(tail, segment);
+        if matches!(first_timestamp, Err(StorageError::Deleted)) && !self.is_deleted() {
+            // Nothing of ours shortens the active segment during an append.
+            segment.check_readable(&self.environment, 0)?;
+        }
+        let age = match first_timestamp? {
+            first if first.0 >= 0 => incoming.max_timestamp.0.saturating_sub(first.0),
+            _ => {
+                if tail.created_at == Timestamp::NONE {
+                    tail.created_at = now;
+                }
+                now.0.saturating_sub(tail.created_at.0)
+            }
+        };
+        let index_bytes = config.segment_index_bytes as usize;
+        Ok(age > limit
+            || segment.offset_index.load().file_bytes() + 8 > index_bytes
+            || segment.time_index.lock().file_bytes() + 12 > index_bytes)
+    }
+
+    pub(crate) fn first_timestamp(
+        &self,
+        tail: &mut LogTail,
+        segment: &Segment,
+    ) -> Result<Timestamp, StorageError> {
+        if let Some(timestamp) = tail.first_timestamp {
+            return Ok(timestamp);
+        }
+        let mut timestamp = Timestamp::NONE;
+        if let Some(map) = segment.map(&self.environment)? {
+            let batch = segment.batch_at(&map, 0, segment.limit(&map));
+            if let Ok(Some(batch)) = batch {
+                timestamp = batch.max_timestamp();
+            }
+            segment.ensure_intact(&self.environment, &map)?;
+        }
+        tail.first_timestamp = Some(timestamp);
+        Ok(timestamp)
+    }
+
+    /// Seals the active segment and begins one at `base_offset`, unless the active one is empty
+    /// and begins there already.
+    pub(crate) fn roll(
+        &self,
+        tail: &mut LogTail,
+        base_offset: Offset,
+        now: Timestamp,
+    ) -> Result<(), StorageError> {
+        self.ensure_available()?;
+        let old = self.active();
+        if old.base_offset == base_offset {
+            return Ok(());
+        }
+        if old.base_offset > base_offset {
+            // The file of an older segment would be emptied.
+            let old = old.base_offset;
+            let what = format_args!("a segment at {base_offset} cannot follow one at {old}");
+            return Err(self.refuse_contradiction("begin a segment", what));
+        }
+        let sealed = self.manifest_entry(&old, self.log_end());
+        self.manifest.append(&self.environment, &self.directory, sealed.as_slice())?;
+        let (new, writer) = match self.take_prepared(tail, base_offset)? {
+            Some((segment, writer)) => (segment, Some(writer)),
+            None => (self.create_segment(base_offset)?, None),
+        };
+        old.note_time(tail.largest);
+        *old.largest.lock() = Some(tail.largest);
+        old.sealed.store(true, Ordering::Release);
+        old.integrity.is_end_checked.store(true, Ordering::Release);
+        tail.is_trimmed = writer.is_none();
+        tail.writer = writer;
+        tail.largest = TimestampOffset::NONE;
+        tail.first_timestamp = None;
+        tail.created_at = now;
+        tail.bytes_since_index = 0;
+        tail.snapshots.push((base_offset, tail.producers.encode()));
+        let mut segments = SegmentList::clone(&self.segments.load());
+        segments.push(new);
+        self.add_sealed_bytes(old.size());
+        self.segments.store(Arc::new(segments));
+        self.environment.maintenance.mark_mapped(self.number);
+        self.environment.maintenance.mark_active(self.number);
+        self.environment.maintenance.request_save(self.number);
+        Ok(())
+    }
+
+    /// Makes the file of a new, empty segment.
+    pub(crate) fn create_segment(&self, base_offset: Offset) -> Result<Arc<Segment>, StorageError> {
+        let environment = &self.environment;
+        let segment =
+            Segment::new(environment, self.number, Arc::clone(&self.directory), base_offset, 0);
+        let file = create_segment_file(&*environment.disk, &segment.path(SegmentFileKind::Log));
+        let file = environment.check_io("create a segment", file)?;
+        environment.descriptors.insert(segment.file_id, Arc::new(file));
+        self.mark_names_dirty();
+        Ok(Arc::new(segment))
+    }
+
+    /// Writes a batch to its segment. A copy-on-write file system can run out of space within
+    /// blocks that are allocated: that is a full disk like any other.
+    fn store(
+        &self,
+        tail: &mut LogTail,
+        segment: &Segment,
+        incoming: IncomingBatch<'_>,
+        position: usize,
+    ) -> Result<(), StorageError> {
+        let environment = &self.environment;
+        for _ in 0..WRITE_ATTEMPTS {
+            self.make_room(tail, segment, position, incoming.total_bytes(), incoming.is_internal)?;
+            let outcome = self.copy(tail, segment, incoming, position)?;
+            if outcome == WriteOutcome::Written {
+                return Ok(());
+            }
+            tail.writer = None;
+            segment.note_failed_write();
+            // After a fault the next attempt uses system calls, which return the cause.
+            let may_succeed = outcome == WriteOutcome::Faulted
+                || incoming.is_internal && environment.reserve.release(&*environment.disk);
+            if !may_succeed {
+                break;
+            }
+        }
+        segment.remove_partial_batch(environment)?;
+        Err(StorageError::Full)
+    }
+
+    fn copy(
+        &self,
+        tail: &mut LogTail,
+        segment: &Segment,
+        incoming: IncomingBatch<'_>,
+        position: usize,
+    ) -> Result<WriteOutcome, StorageError> {
+        let environment = &self.environment;
+        let disk = &*environment.disk;
+        let parts = [incoming.head, incoming.body];
+        let writer = tail.writer.as_mut().expect("make_room attached a writer");
+        let published = writer.map().published();
+        if published != position {
+            // Index entries and readers go by the segment's size.
+            let base = segment.base_offset;
+            let what = format_args!("segment {base} has {position} bytes, its file {published}");
+            return Err(self.refuse_contradiction("append a batch", what));
+        }
+        let result = if incoming.total_bytes() >= WRITE_FROM_BYTES || writer.avoids_mapped_writes {
+            let file = environment.check_io("open a segment", segment.file(environment))?;
+            writer.append_by_write(disk, &file, parts)
+        } else {
+            writer.append(disk, parts)
+        };
+        match result {
+            Ok(()) => Ok(WriteOutcome::Written),
+            Err(MapError::Faulted) => Ok(WriteOutcome::Faulted),
+            Err(MapError::Io(error)) => match health::transient_error("write a batch", &error) {
+                Some(StorageError::Full) => Ok(WriteOutcome::NoSpace),
+                _ => Err(environment.health.take_offline("write a batch", &error)),
+            },
+            Err(MapError::CapacityExceeded) => {
+                let what = format_args!("{} bytes were not reserved", incoming.total_bytes());
+                Err(self.refuse_contradiction("write a batch", what))
+            }
+        }
+    }
+}
+
+/// Whether the active segment has a batch at this position, as it was to be written. Costs as much
+/// as the copy.
+fn reads_back(tail: &LogTail, incoming: IncomingBatch<'_>, position: usize) -> bool {
+    let map = tail.writer.as_ref().map(MapWriter::map);
+    let written = map.and_then(|map| map.bytes(position..position + incoming.total_bytes()));
+    let is_equal = written.is_some_and(|written| {
+        written.strip_prefix(incoming.head) == Some(incoming.body)
+            && Batch::parse(written).is_ok_and(|(_, rest)| rest.is_empty())
+    });
+    is_equal || map.is_some_and(|map| map.fault_position().is_some())
+}
+
+/// A stable number of milliseconds below `jitter_ms`, different from log to log and from segment
+/// to segment.
+fn jitter(log: LogNumber, base_offset: Offset, jitter_ms: i64) -> i64 {
+    if jitter_ms <= 0 {
+        return 0;
+    }
+    let mixed =
+        (log.0 ^ (base_offset.0 as u64).rotate_left(32)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    (mixed >> 1) as i64 % jitter_ms
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
+    use milena_protocol::record::{BatchBuilder, BatchOptions};
+
+    use super::*;
+    use crate::config::LogConfig;
+    use crate::directory::{DirectoryOptions, LogDirectory};
+    use crate::disk::RealDisk;
+
+    /// A log would hold a batch twice, or one that its readers cannot find, and its followers would
+    /// copy that.
+    #[test]
+    fn a_batch_that_contradicts_its_log_is_not_written() {
+        let mut builder = BatchBuilder::new(BatchOptions::default());
+        builder.append(Timestamp(1), None, Some(b"v"), &[]);
+        let bytes = builder.build().unwrap();
+        let (batch, _) = Batch::parse(&bytes).unwrap();
+        let good = IncomingBatch {
+            head: batch.bytes(),
+            body: &[],
+            base_offset: Offset(0),
+            last_offset: Offset(0),
+            record_count: 1,
+            max_timestamp: Timestamp(1),
+            leader_epoch: LeaderEpoch(0),
+            is_internal: false,
+        };
+        let (next, behind) = (Offset(1), Offset(5));
+        let bad = [
+            ("another base offset", IncomingBatch { base_offset: next, last_offset: next, ..good }),
+            ("ends before it begins", IncomingBatch { base_offset: behind, ..good }),
+            ("another length", IncomingBatch { body: b"more", ..good }),
+            ("before the log ends", good),
+        ];
+        for (why, incoming) in bad {
+            let root = tempfile::tempdir().unwrap();
+            let options =
+                DirectoryOptions { runs_threads: false, ..DirectoryOptions::new(NodeId(1)) };
+            let directory = LogDirectory::open(root.path(), options, Arc::new(RealDisk)).unwrap();
+            let (id, index) = (Uuid::from_u128(9 << 64), PartitionIndex(0));
+            let log = directory.open_log("orders", id, index, LogConfig::default()).unwrap();
+            let append =
+                |incoming| log.state.append(&mut log.state.tail.lock(), incoming, Timestamp(1));
+            if why == "before the log ends" {
+                append(good).unwrap();
+            }
+            let size = log.state.size_bytes();
+            let Err(StorageError::Offline { reason }) = append(incoming) else { panic!("{why}") };
+            assert!(reason.contains("orders-0") && reason.contains(why), "{reason}");
+            assert_eq!(log.state.size_bytes(), size);
+            assert!(directory.is_offline());
+        }
+    }
+}

@@ -1,0 +1,187 @@
+//! A log that may lack records is marked as incomplete when it is opened, and stays so across
+//! restarts until its owner clears the mark. `log/evidence.rs` describes the files.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use milena_protocol::ids::Offset;
+
+use crate::disk::OpenMode;
+use crate::environment::checkpoint_store::LogCheckpoints;
+use crate::environment::health;
+use crate::error::StorageError;
+use crate::log::evidence::{
+    FileEnding, INCOMPLETE, IncompleteLog, LOST_RECORDS, REACHED_OFFSET, ReachedOffset,
+    read_offset, write_offset,
+};
+use crate::log::reader::ReadLimit;
+use crate::log::writer::Log;
+
+impl Log {
+    /// Compares a log that was just recovered with what its checkpoints and files say that it had.
+    pub(crate) fn assess(&mut self, marks: LogCheckpoints) -> Result<(), StorageError> {
+        let state = Arc::clone(&self.state);
+        let (evidence, end) = (state.evidence, state.log_end());
+        if evidence.has_loss_report {
+            self.register_loss_report();
+        }
+        let tail = marks.tail.filter(|mark| mark.topic_id == state.topic_id);
+        let checkpoint = marks.recovery_point.max(marks.high_watermark);
+        let checkpoint = checkpoint.max(tail.map(|mark| mark.offset));
+        // An idle log with records needs no second witness, which keeps the start fast.
+        let is_vouched = checkpoint == Some(end) || evidence.ending == FileEnding::Unwritten;
+        let needs_file = evidence.has_reached_offset && (!is_vouched || end == state.log_start());
+        let read = || ReachedOffset::read(&state.directory.join(REACHED_OFFSET));
+        let reached = needs_file.then(read).flatten();
+        let was_written = matches!(reached, Some(ReachedOffset::AtLeast(offset)) if offset == end)
+            && checkpoint != Some(end);
+        let damage = state.damage.as_ref().filter(|damage| damage.may_be_missed);
+        let known_end =
+            checkpoint.max(reached.map(ReachedOffset::offset)).max(damage.map(|damage| damage.end));
+        let known_end = known_end.unwrap_or(Offset::ZERO);
+        let is_cut = match evidence.ending {
+            FileEnding::Exact => end != known_end || was_written,
+            FileEnding::Unwritten => end < known_end,
+            FileEnding::Broken => true,
+        };
+        let is_doubtful = is_cut || damage.is_some() || evidence.gap.is_some();
+        if is_doubtful || evidence.is_marked_incomplete {
+            let marked = read_offset(&state.directory.join(INCOMPLETE));
+            let expected_end = marked.max(Some(known_end)).filter(|expected| *expected > end);
+            let (gap, is_start_lost) = (evidence.gap, evidence.is_start_lost);
+            self.incomplete = Some(IncompleteLog { expected_end, gap, is_start_lost });
+        }
+        if is_doubtful {
+            // The mark first: it takes over from the evidence that is lowered next.
+            self.persist_incomplete_mark()?;
+            state.update_checkpoints(|marks| marks.lower_to(end));
+            if checkpoint > Some(end) {
+                state.environment.checkpoints.mark_outdated();
+            }
+        }
+        if self.missing_start().is_none()
+            && state.log_start() > marks.log_start.unwrap_or(Offset::ZERO)
+        {
+            state.checkpoint_log_start();
+        }
+        if is_doubtful || evidence.is_trimmed {
+            state.note_reached_offset(ReachedOffset::Exactly(end));
+        }
+        Ok(())
+    }
+
+    /// Why the log may lack records that it had before; `None` if it is complete as far as its
+    /// files show.
+    #[must_use]
+    pub fn incomplete(&self) -> Option<IncompleteLog> {
+        self.incomplete
+    }
+
+    /// Marks the log as one that may lack records, also for later processes.
+    ///
+    /// # Errors
+    /// When the mark cannot be written. It holds for this process then.
+    pub fn mark_incomplete(&mut self) -> Result<(), StorageError> {
+        self.incomplete.get_or_insert_default();
+        self.persist_incomplete_mark()
+    }
+
+    /// Writes the mark, if the log has one, into the directory where the log is now.
+    pub(crate) fn persist_incomplete_mark(&self) -> Result<(), StorageError> {
+        let Some(IncompleteLog { expected_end, .. }) = self.incomplete else { return Ok(()) };
+        let (environment, directory) = (&self.state.environment, &self.state.directory);
+        let disk = &*environment.disk;
+        let write = || -> io::Result<()> {
+            let file = write_offset(disk, &directory.join(INCOMPLETE), expected_end)?;
+            // An empty disk has a mark for every log, and no checkpoint that the mark replaces.
+            if expected_end.is_some() {
+                disk.sync_data(&file).map_err(health::as_data_loss)?;
+                disk.sync_directory(directory)?;
+            }
+            Ok(())
+        };
+        environment.with_reserve(|| environment.check_io("mark a log as incomplete", write()))
+    }
+
+    /// Clears the mark: the log has caught up, or no replica has more.
+    ///
+    /// # Errors
+    /// When the mark's file cannot be removed. The next process finds it again then.
+    pub fn mark_complete(&mut self) -> Result<(), StorageError> {
+        self.accept_start();
+        if self.incomplete.take().is_none() {
+            return Ok(());
+        }
+        let environment = &self.state.environment;
+        match environment.disk.remove_file(&self.state.directory.join(INCOMPLETE)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => environment.check_io("mark a log as complete", removed),
+        }
+    }
+
+    /// Whether the gap that was found when the log was opened is still there. May read the disk.
+    #[must_use]
+    pub fn has_gap(&self) -> bool {
+        let Some(gap) = self.incomplete.and_then(|incomplete| incomplete.gap) else { return false };
+        let end = self.log_end_offset();
+        if !(self.log_start_offset()..end).contains(&gap) {
+            return self.missing_start().is_some();
+        }
+        let read = self.reader().read(gap, ReadLimit::new(end, 0));
+        !read.is_ok_and(|read| !read.records.is_empty() && read.first_offset <= gap)
+    }
+
+    /// The offset at which the log began, if its first segments were missing when it was opened.
+    #[must_use]
+    pub fn missing_start(&self) -> Option<Offset> {
+        self.incomplete?.gap.filter(|gap| *gap < self.opened_start)
+    }
+
+    /// Accepts that the log begins where it does now.
+    pub fn accept_start(&mut self) {
+        if self.missing_start().is_some() {
+            self.incomplete = self.incomplete.map(|known| IncompleteLog { gap: None, ..known });
+            self.state.checkpoint_log_start();
+        }
+    }
+
+    /// Adds a line to the log's file `lost-records`, durably. [`LogDirectory::loss_reports`] lists
+    /// it until the file is deleted.
+    ///
+    /// # Errors
+    /// When the disk fails or is full.
+    ///
+    /// [`LogDirectory::loss_reports`]: crate::LogDirectory::loss_reports
+    pub fn report_loss(&self, description: &str) -> Result<(), StorageError> {
+        let environment = &self.state.environment;
+        let (disk, path) = (&*environment.disk, self.loss_report_path());
+        let write = || -> io::Result<()> {
+            let mode = if path.exists() { OpenMode::Write } else { OpenMode::CreateNew };
+            let file = disk.open(&path, mode)?;
+            disk.write_at(&file, format!("{description}\n").as_bytes(), file.metadata()?.len())?;
+            disk.sync_data(&file).map_err(health::as_data_loss)?;
+            disk.sync_directory(&self.state.directory)
+        };
+        environment.with_reserve(|| environment.check_io("report lost records", write()))?;
+        self.register_loss_report();
+        Ok(())
+    }
+
+    /// The directory that holds the log's files.
+    #[must_use]
+    pub fn path(&self) -> &Path {
+        &self.state.directory
+    }
+
+    /// The file that [`Log::report_loss`] writes.
+    #[must_use]
+    pub fn loss_report_path(&self) -> PathBuf {
+        self.state.directory.join(LOST_RECORDS)
+    }
+
+    pub(crate) fn register_loss_report(&self) {
+        let key = (self.topic().to_owned(), self.partition());
+        self.state.environment.loss_reports.lock().insert(key);
+    }
+}

@@ -1,0 +1,69 @@
+//! `milena-copy-source`: the log of a compacted partition is still being copied from a leader.
+//!
+//! One line: `1 NODE_ID END_OFFSET CRC`, with -1 for what is unknown and the CRC-32 of what
+//! precedes it. Other brokers ignore the file; it has no effect once the log reaches `END_OFFSET`.
+
+use std::io;
+
+use milena_protocol::ids::{NodeId, Offset};
+
+use crate::disk::checkpoint::{self, DurabilityLevel};
+use crate::error::StorageError;
+use crate::log::writer::Log;
+
+pub(crate) const FILE_NAME: &str = "milena-copy-source";
+
+/// Where a log is being copied from.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct CopySource {
+    /// The broker that all its records came from, if there is one.
+    pub node: Option<NodeId>,
+    /// Where the copy ends, if known.
+    pub end_offset: Option<Offset>,
+}
+
+impl CopySource {
+    fn render(self) -> String {
+        let (node, end) = (self.node.unwrap_or(NodeId::NONE), self.end_offset);
+        let fields = format!("1 {} {}", node.0, end.unwrap_or(Offset::NONE).0);
+        format!("{fields} {:08x}\n", crc32fast::hash(fields.as_bytes()))
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        let mut fields = text.split(' ').skip(1);
+        let node = Some(NodeId(fields.next()?.parse().ok()?)).filter(|node| node.0 >= 0);
+        let end_offset = Some(Offset(fields.next()?.parse().ok()?)).filter(|end| end.0 >= 0);
+        Some(Self { node, end_offset }).filter(|source| source.render() == text)
+    }
+}
+
+impl Log {
+    /// What [`set_copy_source`](Self::set_copy_source) has stored. A file that cannot be read
+    /// counts as a copy of which nothing is known.
+    #[must_use]
+    pub fn copy_source(&self) -> Option<CopySource> {
+        match std::fs::read_to_string(self.state.directory.join(FILE_NAME)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+            read => Some(read.ok().and_then(|text| CopySource::parse(&text)).unwrap_or_default()),
+        }
+    }
+
+    /// Stores durably where the log is being copied from, or that it is not. Blocks.
+    ///
+    /// # Errors
+    /// When the file cannot be written or removed.
+    pub fn set_copy_source(&mut self, source: Option<CopySource>) -> Result<(), StorageError> {
+        self.state.ensure_available()?;
+        let environment = &*self.state.environment;
+        let (disk, path) = (&*environment.disk, self.state.directory.join(FILE_NAME));
+        let stored = match source {
+            Some(source) => {
+                let (text, durability) = (source.render(), DurabilityLevel::PowerLoss);
+                checkpoint::replace_atomically(disk, &path, text.as_bytes(), durability)
+            }
+            None if path.exists() => disk.remove_file(&path),
+            None => Ok(()),
+        };
+        environment.check_io("store the source of a copy", stored)
+    }
+}

@@ -1,0 +1,37 @@
+//! One open log.
+//!
+//! | module | what |
+//! |---|---|
+//! | `state`, `current_location` | what its threads share, and how they follow it when it moves |
+//! | `writer`, `admission`, `append` | checking and appending batches |
+//! | `preallocation`, `growth_rate` | allocating space and the next segment ahead of the writer |
+//! | `reader` | reading without a lock |
+//! | `flush`, `tail_checkpoint` | syncing, and bounding what the next start reads |
+//! | `start_offset`, `retention`, `truncate` | removing its start and its end |
+//! | `derived`, `producer_replay` | verifying and rebuilding what is derived from the batches |
+//! | `suspicion` | reporting damage that a reader meets |
+//! | `evidence`, `completeness`, `damage` | whether it has lost records |
+//! | `quarantine` | keeping the records that a truncation removes |
+//! | `copy_source` | the leader from which a compacted log is being copied |
+
+pub(crate) mod admission;
+pub(crate) mod append;
+pub(crate) mod completeness;
+pub(crate) mod copy_source;
+pub(crate) mod current_location;
+pub(crate) mod damage;
+pub(crate) mod derived;
+pub(crate) mod evidence;
+pub(crate) mod flush;
+pub(crate) mod growth_rate;
+pub(crate) mod preallocation;
+pub(crate) mod producer_replay;
+pub(crate) mod quarantine;
+pub(crate) mod reader;
+pub(crate) mod retention;
+pub(crate) mod start_offset;
+pub(crate) mod state;
+pub(crate) mod suspicion;
+pub(crate) mod tail_checkpoint;
+pub(crate) mod truncate;
+pub(crate) mod writer;

@@ -1,0 +1,300 @@
+//! Room for what comes next: space for the records of the next seconds, and the file of the next
+//! segment.
+//!
+//! A file system that gives a file blocks may first have to read where it has free ones, behind
+//! everything that waits to be written to the disk. That takes up to a second under load, and the
+//! append that needs the blocks waits. So a log that takes much gets space for ten seconds at once
+//! (`log/growth_rate.rs`), and the file of its next segment is made by a thread of the directory. A
+//! log that takes little grows in small steps. What was not used is given back when the segment is
+//! sealed or the log rests.
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Instant;
+
+use milena_protocol::ids::Offset;
+
+use crate::disk::OpenMode;
+use crate::disk::map::MapWriter;
+use crate::environment::{PageRequest, PopulateRequest};
+use crate::error::StorageError;
+use crate::log::append::WRITE_FROM_BYTES;
+use crate::log::growth_rate::{NextSegment, PreparedSegment};
+use crate::log::state::{LogState, LogTail};
+use crate::segment::{Segment, SegmentFileKind, with_suffix};
+
+/// A file grows by a quarter of itself, but by this much at least and at most, unless the log takes
+/// more than that in ten seconds.
+const SMALLEST_CHUNK: usize = 64 << 10;
+const LARGEST_CHUNK: usize = 8 << 20;
+/// From this size on a file grows by the pace of its log.
+const PACED_FROM_BYTES: usize = 1 << 20;
+/// A log takes at most one part in so many of the free space ahead.
+const SHARE_OF_SPACE: u64 = 16;
+/// The smallest segment for which the next one is made in advance.
+const PREPARED_FROM_BYTES: usize = 16 << 20;
+/// The suffix of a segment's file that has no records and no offset yet.
+const PREPARED_SUFFIX: &str = ".tmp";
+
+impl LogState {
+    /// Makes sure that there is room for `bytes` more, in the active segment or the next one,
+    /// without the emergency reserve.
+    pub(crate) fn ensure_capacity(
+        &self,
+        tail: &mut LogTail,
+        bytes: usize,
+    ) -> Result<(), StorageError> {
+        let active = self.active();
+        let position = active.size() as usize;
+        if position + bytes <= self.config.load().segment_bytes as usize {
+            return self.make_room(tail, &active, position, bytes, false);
+        }
+        // It goes into a segment that is not there yet.
+        let needed = (bytes + SMALLEST_CHUNK) as u64;
+        let has_room = self.environment.has_room(needed + self.environment.reserve_bytes)?;
+        if has_room { Ok(()) } else { Err(StorageError::Full) }
+    }
+
+    /// Sees to it that `bytes` can be written at `position`.
+    pub(crate) fn make_room(
+        &self,
+        tail: &mut LogTail,
+        segment: &Segment,
+        position: usize,
+        bytes: usize,
+        is_internal: bool,
+    ) -> Result<(), StorageError> {
+        match self.try_to_make_room(tail, segment, position, bytes, is_internal) {
+            // The space of the next segment is of more use here.
+            Err(StorageError::Full) if self.drop_prepared(tail) => {
+                self.try_to_make_room(tail, segment, position, bytes, is_internal)
+            }
+            made => made,
+        }
+    }
+
+    fn try_to_make_room(
+        &self,
+        tail: &mut LogTail,
+        segment: &Segment,
+        position: usize,
+        bytes: usize,
+        is_internal: bool,
+    ) -> Result<(), StorageError> {
+        let environment = &self.environment;
+        let end = position + bytes;
+        let capacity = (self.config.load().segment_bytes as usize).max(end);
+        // A faulted mapping, or one for a smaller `segment.bytes`, is left to its readers.
+        if tail.writer.as_ref().is_some_and(|it| it.capacity() < end || !it.is_intact()) {
+            tail.writer = None;
+        }
+        let writer = match &mut tail.writer {
+            Some(writer) => writer,
+            empty => {
+                let open = || segment.open_writer(environment, capacity);
+                let writer = if is_internal { environment.with_reserve(open)? } else { open()? };
+                tail.is_trimmed = false;
+                environment.maintenance.mark_active(self.number);
+                empty.insert(writer)
+            }
+        };
+        let allocated = writer.allocated();
+        let chunk = (allocated / 4).clamp(SMALLEST_CHUNK, LARGEST_CHUNK);
+        let is_ample = end <= allocated && (allocated - end >= chunk / 4 || allocated >= capacity);
+        if !is_ample {
+            let is_whole = self.config.load().preallocate;
+            let now = Instant::now();
+            let paced = tail.pace.filled(now);
+            let step = match () {
+                () if is_whole => capacity,
+                () if allocated >= PACED_FROM_BYTES && paced > chunk => {
+                    self.share_of_space(paced)?.max(chunk)
+                }
+                () => chunk,
+            };
+            let wanted = (end.max(allocated) + step).next_multiple_of(4096).min(capacity);
+            let needed = end.next_multiple_of(4096).min(capacity);
+            // A preallocated segment must not use up the reserve for internal logs.
+            let may_use_all = is_internal && !is_whole;
+            let grown = self.grow(writer, segment, wanted, may_use_all).or_else(|error| {
+                // It is no error if only the space ahead of need is missing. Otherwise try again
+                // with just what this batch needs.
+                match error {
+                    StorageError::Offline { .. } => Err(error),
+                    _ if end <= allocated => Ok(()),
+                    StorageError::Full => self.grow(writer, segment, needed, is_internal),
+                    error => Err(error),
+                }
+            });
+            match grown {
+                // btrfs reports freed space only after its next commit, which allocating forces.
+                // The metadata log, whose topic id is reserved, always tries: the node needs it.
+                Err(StorageError::Full)
+                    if is_internal
+                        && (environment.reserve.release(&*environment.disk)
+                            || self.topic_id.is_reserved()) =>
+                {
+                    self.allocate(writer, segment, needed)?;
+                }
+                grown => grown?,
+            }
+            tail.pace.took(writer.allocated() - allocated, now);
+        }
+        if bytes < WRITE_FROM_BYTES
+            && !writer.avoids_mapped_writes
+            && let Some(range) = writer.take_unpopulated(end, SMALLEST_CHUNK, LARGEST_CHUNK)
+        {
+            let map = Arc::downgrade(writer.map());
+            environment
+                .maintenance
+                .ask_for_pages(PageRequest::Populate(PopulateRequest { map, range }));
+        }
+        self.look_ahead(tail, capacity, end);
+        Ok(())
+    }
+
+    fn grow(
+        &self,
+        writer: &mut MapWriter,
+        segment: &Segment,
+        end: usize,
+        is_internal: bool,
+    ) -> Result<(), StorageError> {
+        let environment = &self.environment;
+        let step = end.saturating_sub(writer.allocated()) as u64;
+        let kept_back = if is_internal { 0 } else { environment.reserve_bytes };
+        if !environment.has_room(step + kept_back)? {
+            return Err(StorageError::Full);
+        }
+        self.allocate(writer, segment, end)
+    }
+
+    fn allocate(
+        &self,
+        writer: &mut MapWriter,
+        segment: &Segment,
+        end: usize,
+    ) -> Result<(), StorageError> {
+        let environment = &self.environment;
+        let file = environment.check_io("open a segment", segment.file(environment))?;
+        segment.ensure_not_truncated(environment, &file)?;
+        environment.check_io("allocate", writer.reserve(&*environment.disk, &file, end))
+    }
+
+    /// So many bytes, or the part of the free space that one log may take ahead.
+    fn share_of_space(&self, bytes: usize) -> Result<usize, StorageError> {
+        let environment = &self.environment;
+        let space = environment.disk.space(&environment.root);
+        let space = environment.check_io("ask for space", space)?;
+        let share = space.map_or(u64::MAX, |space| space.usable_bytes / SHARE_OF_SPACE);
+        Ok(bytes.min(usize::try_from(share).unwrap_or(usize::MAX)))
+    }
+
+    /// Has the next segment made if the active one will be full within ten seconds.
+    fn look_ahead(&self, tail: &mut LogTail, capacity: usize, end: usize) {
+        let ahead = tail.pace.ahead_bytes;
+        if capacity - end < ahead
+            && capacity >= PREPARED_FROM_BYTES
+            && matches!(tail.next, NextSegment::Unprepared)
+        {
+            tail.next = NextSegment::Requested(ahead.min(capacity));
+            self.environment.maintenance.ask_for_pages(PageRequest::Segment(self.number));
+        }
+    }
+
+    /// Makes the file of the next segment, if that was asked for. A failure is none of the log: the
+    /// file is made when it is needed then.
+    pub(crate) fn prepare_segment(&self) {
+        // No other thread moves the log or removes its files while this lock is held.
+        let _alone = self.replacing.lock();
+        let (bytes, capacity) = {
+            let tail = self.tail.lock();
+            let NextSegment::Requested(bytes) = tail.next else { return };
+            (bytes, self.config.load().segment_bytes as usize)
+        };
+        if self.ensure_available().is_err() {
+            return;
+        }
+        let path = self.active().path(SegmentFileKind::Log);
+        let path = with_suffix(&path, PREPARED_SUFFIX);
+        let made = self.make_prepared(path, bytes, capacity);
+        let mut tail = self.tail.lock();
+        let is_wanted = matches!(tail.next, NextSegment::Requested(_));
+        tail.next = made.map_or(NextSegment::Unprepared, NextSegment::Prepared);
+        if !is_wanted {
+            // The log has come to rest in the meantime.
+            self.drop_prepared(&mut tail);
+        }
+    }
+
+    fn make_prepared(
+        &self,
+        path: PathBuf,
+        bytes: usize,
+        capacity: usize,
+    ) -> Option<PreparedSegment> {
+        let environment = &self.environment;
+        let disk = &*environment.disk;
+        let bytes = self.share_of_space(bytes).ok()?.min(capacity);
+        if !environment.has_room(bytes as u64 + environment.reserve_bytes).ok()? {
+            return None;
+        }
+        let file = disk.open(&path, OpenMode::Replace).ok()?;
+        let map = || -> io::Result<MapWriter> {
+            let mut writer = MapWriter::open(&file, capacity, 0)?;
+            writer.reserve(disk, &file, bytes)?;
+            Ok(writer)
+        };
+        let Ok(writer) = map() else {
+            let _ = disk.remove_file(&path);
+            return None;
+        };
+        Some(PreparedSegment { path, file: Arc::new(file), writer })
+    }
+
+    /// Gives the prepared file its offset, if there is one.
+    pub(crate) fn take_prepared(
+        &self,
+        tail: &mut LogTail,
+        base_offset: Offset,
+    ) -> Result<Option<(Arc<Segment>, MapWriter)>, StorageError> {
+        let NextSegment::Prepared(prepared) = &tail.next else { return Ok(None) };
+        // The rename would replace a file that the log does not know.
+        let is_taken = SegmentFileKind::Log.path(&self.directory, base_offset).exists();
+        if is_taken || prepared.writer.capacity() < self.config.load().segment_bytes as usize {
+            self.drop_prepared(tail);
+            return Ok(None);
+        }
+        let NextSegment::Prepared(prepared) = std::mem::take(&mut tail.next) else {
+            return Ok(None);
+        };
+        let environment = &self.environment;
+        let directory = Arc::clone(&self.directory);
+        let segment = Segment::new(environment, self.number, directory, base_offset, 0);
+        let renamed = environment.disk.rename(&prepared.path, &segment.path(SegmentFileKind::Log));
+        environment.check_io("create a segment", renamed)?;
+        environment.descriptors.insert(segment.file_id, prepared.file);
+        segment.attach_map(prepared.writer.map());
+        self.mark_names_dirty();
+        let now = Instant::now();
+        tail.pace.filled(now);
+        tail.pace.took(prepared.writer.allocated(), now);
+        Ok(Some((Arc::new(segment), prepared.writer)))
+    }
+
+    /// Removes the prepared file; whether there was one.
+    pub(crate) fn drop_prepared(&self, tail: &mut LogTail) -> bool {
+        match std::mem::take(&mut tail.next) {
+            NextSegment::Prepared(prepared) => {
+                // What is left is removed when the log is opened again.
+                let _ = self.environment.disk.remove_file(&prepared.path);
+                true
+            }
+            NextSegment::Unprepared | NextSegment::Requested(_) => false,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

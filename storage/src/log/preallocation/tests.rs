@@ -1,0 +1,103 @@
+use std::path::Path;
+
+use milena_protocol::ids::{LeaderEpoch, NodeId, PartitionIndex, Timestamp, Uuid};
+use milena_protocol::record::{BatchBuilder, BatchOptions};
+
+use super::*;
+use crate::config::LogConfig;
+use crate::directory::{DirectoryOptions, LogDirectory};
+use crate::disk::FaultDisk;
+use crate::log::writer::Log;
+use crate::{AppendContext, AppendOrigin};
+
+const SEGMENT_BYTES: usize = PREPARED_FROM_BYTES;
+
+fn open(root: &Path, disk: &FaultDisk) -> (LogDirectory, Log) {
+    let options = DirectoryOptions { runs_threads: false, ..DirectoryOptions::new(NodeId(1)) };
+    let directory = LogDirectory::open(root, options, Arc::new(disk.clone())).unwrap();
+    let config = LogConfig { segment_bytes: SEGMENT_BYTES as u32, ..LogConfig::default() };
+    let id = Uuid::from_u128(9 << 64);
+    let log = directory.open_log("orders", id, PartitionIndex(0), config).unwrap();
+    (directory, log)
+}
+
+fn append(log: &mut Log) -> Result<(), crate::AppendError> {
+    let mut batch = BatchBuilder::new(BatchOptions::default());
+    batch.append(Timestamp(1), None, Some(&[7; 1 << 20]), &[]);
+    let batch = batch.build().unwrap();
+    let context = AppendContext {
+        leader_epoch: LeaderEpoch(0),
+        now: Timestamp(1),
+        origin: AppendOrigin::Coordinator,
+    };
+    log.append_as_leader(&batch, context).map(drop)
+}
+
+/// Files that have no offset yet.
+fn prepared_files(root: &Path) -> usize {
+    let names = std::fs::read_dir(root.join("orders-0")).unwrap();
+    names.filter(|one| one.as_ref().unwrap().path().extension() == Some("tmp".as_ref())).count()
+}
+
+/// Fills a log until its next segment is wanted, and has it made.
+fn prepare(directory: &LogDirectory, log: &mut Log) {
+    while !matches!(log.state.tail.lock().next, NextSegment::Requested(_)) {
+        append(log).unwrap();
+    }
+    directory.maintain().unwrap();
+}
+
+/// Producers would wait at each new segment until the file system has found space for it.
+#[test]
+fn a_busy_log_has_its_next_segment_before_it_is_full() {
+    let root = tempfile::tempdir().unwrap();
+    let (directory, mut log) = open(root.path(), &FaultDisk::new());
+    prepare(&directory, &mut log);
+    assert_eq!(prepared_files(root.path()), 1);
+    while log.state.segments.load().len() == 1 {
+        append(&mut log).unwrap();
+    }
+    assert_eq!(prepared_files(root.path()), 0);
+    let tail = log.state.tail.lock();
+    let writer = tail.writer.as_ref().unwrap();
+    assert!(writer.allocated() > LARGEST_CHUNK, "{} bytes", writer.allocated());
+}
+
+/// The log would forget the file, whose space would stay taken for as long as the log exists.
+#[test]
+fn a_prepared_file_goes_when_the_log_is_opened_cut_or_at_rest() {
+    for way in ["opened", "cut", "at rest"] {
+        let root = tempfile::tempdir().unwrap();
+        let (directory, mut log) = open(root.path(), &FaultDisk::new());
+        prepare(&directory, &mut log);
+        match way {
+            "opened" => {
+                drop((log, directory));
+                drop(open(root.path(), &FaultDisk::new()));
+            }
+            "cut" => log.state.truncate_to(Offset(1), Timestamp(1)).unwrap(),
+            _ => assert!(log.state.release_if_idle(0).unwrap()),
+        }
+        assert_eq!(prepared_files(root.path()), 0, "{way}");
+    }
+}
+
+/// A log would refuse records although there is space for them, in a file that it does not need
+/// yet.
+#[test]
+fn a_full_log_takes_the_space_of_its_next_segment() {
+    let root = tempfile::tempdir().unwrap();
+    let disk = FaultDisk::new();
+    let (directory, mut log) = open(root.path(), &disk);
+    prepare(&directory, &mut log);
+    let room = |position| {
+        let tail = &mut *log.state.tail.lock();
+        tail.writer = None;
+        log.state.make_room(tail, &log.state.active(), position, 4096, false)
+    };
+    disk.limit_space(Some(0));
+    let position = log.state.active().size() as usize;
+    // The disk of this test does not get space back by removing a file.
+    assert!(matches!(room(position), Err(StorageError::Full)));
+    assert_eq!(prepared_files(root.path()), 0);
+}

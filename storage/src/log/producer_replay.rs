@@ -1,0 +1,107 @@
+//! Rebuilds the state of producers from the newest saved one and the batches after it.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use milena_protocol::ids::Offset;
+use milena_protocol::record::batch::Batch;
+
+use crate::environment::DirectoryEnvironment;
+use crate::error::StorageError;
+use crate::index::AbortedTransaction;
+use crate::index::producers::{ProducerChange, ProducerStateManager, window};
+use crate::log::admission;
+use crate::log::state::LogState;
+use crate::segment::{Segment, SegmentFileKind};
+
+/// The offsets of a log's `.producers` and `.snapshot` files.
+pub(crate) struct SavedProducers<'a> {
+    pub(crate) windows: &'a [Offset],
+    pub(crate) snapshots: &'a [Offset],
+}
+
+impl SavedProducers<'_> {
+    /// The producers as of `end`. A batch that cannot be read ends its segment: it was checked
+    /// before, or will be.
+    pub(crate) fn replay(
+        &self,
+        environment: &DirectoryEnvironment,
+        segments: &[Arc<Segment>],
+        end: Offset,
+    ) -> Result<ProducerStateManager, StorageError> {
+        let newest = segments.first().and_then(|first| self.load_newest(first, end));
+        let (from, mut producers) = newest.unwrap_or((Offset(i64::MIN), Default::default()));
+        if from >= end {
+            return Ok(producers);
+        }
+        let first = segments.partition_point(|it| it.base_offset <= from).saturating_sub(1);
+        for segment in segments.iter().skip(first).take_while(|it| it.base_offset < end) {
+            let Some(map) = segment.map(environment)? else { continue };
+            let (mut position, limit) = (0, segment.limit(&map));
+            while let Ok(Some(batch)) = segment.batch_at(&map, position, limit)
+                && batch.base_offset() < end
+            {
+                if batch.base_offset() >= from {
+                    apply(&mut producers, &batch);
+                }
+                position += batch.total_bytes();
+            }
+            segment.ensure_intact(environment, &map)?;
+        }
+        Ok(producers)
+    }
+
+    /// The newest intact file at or before `end`, in the directory of `segment`.
+    fn load_newest(
+        &self,
+        segment: &Segment,
+        end: Offset,
+    ) -> Option<(Offset, ProducerStateManager)> {
+        let windows = self.windows.iter().map(|offset| (*offset, SegmentFileKind::Producers));
+        let snapshots = self.snapshots.iter().map(|offset| (*offset, SegmentFileKind::Snapshot));
+        let mut files: Vec<_> = windows.chain(snapshots).filter(|(at, _)| *at <= end).collect();
+        // Stable, so `.producers` comes before the snapshot of the same offset, which has less.
+        files.sort_by_key(|(offset, _)| Reverse(*offset));
+        files.into_iter().find_map(|(offset, kind)| {
+            let bytes = std::fs::read(kind.path(&segment.directory, offset)).ok()?;
+            let producers = match kind {
+                SegmentFileKind::Producers => window::decode(&bytes),
+                _ => ProducerStateManager::decode(&bytes),
+            };
+            Some((offset, producers?))
+        })
+    }
+}
+
+/// The producers of a log that was just truncated.
+pub(crate) fn after_truncation(state: &LogState) -> Result<ProducerStateManager, StorageError> {
+    let environment = &*state.environment;
+    let entries = environment.check_io("list a log", environment.disk.list(&state.directory))?;
+    let offsets_of = |wanted: SegmentFileKind| -> Vec<Offset> {
+        let files = entries.iter().filter_map(|entry| SegmentFileKind::parse(&entry.name));
+        files.filter(|(_, kind)| *kind == wanted).map(|(offset, _)| offset).collect()
+    };
+    let windows = &offsets_of(SegmentFileKind::Producers);
+    let saved = SavedProducers { windows, snapshots: &offsets_of(SegmentFileKind::Snapshot) };
+    saved.replay(environment, &state.segments.load_full(), state.log_end())
+}
+
+/// Applies a stored batch; returns the transaction that it aborts.
+pub(crate) fn apply(
+    producers: &mut ProducerStateManager,
+    batch: &Batch<'_>,
+) -> Option<AbortedTransaction> {
+    match admission::producer_change(batch, batch.base_offset()) {
+        ProducerChange::Marker { marker, aborts } => {
+            return producers.end_transaction(&marker, aborts);
+        }
+        ProducerChange::Write(write) => producers.record_append(&write),
+        // Compaction emptied a marker and kept its batch for the producer's epoch.
+        ProducerChange::Nothing if batch.producer_id().0 >= 0 && batch.record_count() == 0 => {
+            let (id, epoch) = (batch.producer_id(), batch.producer_epoch());
+            producers.restore_epoch(id, epoch, batch.max_timestamp());
+        }
+        ProducerChange::Nothing => {}
+    }
+    None
+}

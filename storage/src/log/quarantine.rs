@@ -1,0 +1,154 @@
+//! Keeps the records that a truncation is about to remove, if they may have been committed.
+//!
+//! | name | content |
+//! |---|---|
+//! | `<offset>.log.<time>.quarantined` | batches from below the high watermark on; never deleted |
+//! | `<offset>.log.<time>.unconfirmed.quarantined` | batches above a high watermark that a restart has made stale |
+//!
+//! `time` is that of the truncation, in milliseconds since 1970. A former leader has unconfirmed
+//! batches after most crashes, so each such quarantine deletes the log's expired ones.
+
+use std::fs::File;
+use std::io;
+use std::ops::Range;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+
+use milena_protocol::ids::{Offset, Timestamp};
+
+use crate::disk::{Disk, OpenMode};
+use crate::environment::health;
+use crate::error::StorageError;
+use crate::log::state::LogState;
+use crate::log::writer::Log;
+use crate::segment::SegmentFileKind;
+
+const COMMITTED_SUFFIX: &str = ".quarantined";
+const UNCONFIRMED_SUFFIX: &str = ".unconfirmed.quarantined";
+/// How long unconfirmed batches are kept at least.
+const UNCONFIRMED_RETENTION_MS: i64 = 24 * 60 * 60 * 1000;
+const COPY_BYTES: usize = 1 << 20;
+
+/// Records that were copied aside before a truncation.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct QuarantinedRecords {
+    /// The first offset.
+    pub from: Offset,
+    /// The end offset.
+    pub end: Offset,
+    /// Whether they begin below the high watermark. Otherwise it is unknown whether any of them was
+    /// committed.
+    pub is_committed: bool,
+    /// The files that hold them, one for each segment.
+    pub files: Vec<PathBuf>,
+}
+
+impl Log {
+    /// Keeps the records from `offset` on in files beside the log, durably, before the caller
+    /// truncates them. Returns `None` if they are known to be uncommitted, or are kept already.
+    /// Blocks.
+    ///
+    /// # Errors
+    /// When the disk fails, or has no space for committed records. Nothing is kept then.
+    pub fn quarantine_from(
+        &mut self,
+        offset: Offset,
+        now: Timestamp,
+    ) -> Result<Option<QuarantinedRecords>, StorageError> {
+        let (from, end) = (offset.max(self.log_start_offset()), self.log_end_offset());
+        let is_committed = from < self.high_watermark();
+        let is_kept = self.quarantined_from.is_some_and(|kept| kept <= from);
+        if from >= end || is_kept || !(is_committed || from < self.recovered_end) {
+            return Ok(None);
+        }
+        let suffix = if is_committed { COMMITTED_SUFFIX } else { UNCONFIRMED_SUFFIX };
+        let mut files = Vec::new();
+        if let Err(error) = self.state.keep_from(from, &format!("{}{suffix}", now.0), &mut files) {
+            for file in files {
+                // What cannot be removed is only a surplus copy.
+                let _ = self.state.environment.disk.remove_file(&file);
+            }
+            return if error == StorageError::Full && !is_committed {
+                Ok(None)
+            } else {
+                Err(error)
+            };
+        }
+        if !is_committed {
+            remove_expired(&*self.state.environment.disk, &self.state.directory, now);
+        }
+        self.quarantined_from = Some(from);
+        Ok(Some(QuarantinedRecords { from, end, is_committed, files }))
+    }
+}
+
+impl LogState {
+    /// Keeps the batches from an offset on, and adds each file to `files` before it is written.
+    fn keep_from(
+        &self,
+        from: Offset,
+        suffix: &str,
+        files: &mut Vec<PathBuf>,
+    ) -> Result<(), StorageError> {
+        let _alone = self.replacing.lock();
+        self.ensure_available()?;
+        let environment = &self.environment;
+        let segments = self.segments.load_full();
+        for segment in segments.iter().skip(Self::segment_index(&segments, from)) {
+            let Some(map) = segment.map(environment)? else { continue };
+            let (position, offset) = match from > segment.base_offset {
+                true => self.find_truncation_point(segment, &map, from)?,
+                false => (0, segment.base_offset),
+            };
+            if position as u64 >= segment.size() {
+                continue;
+            }
+            let path = self.directory.join(format!("{:020}.log.{suffix}", offset.0));
+            files.push(path.clone());
+            // A later segment is removed as a whole, so a second name keeps it without a copy.
+            let source = segment.path(SegmentFileKind::Log);
+            if segment.base_offset > from && std::fs::hard_link(&source, &path).is_ok() {
+                continue;
+            }
+            let copied = copy(&*environment.disk, &source, position as u64..segment.size(), &path);
+            environment.check_io("quarantine records", copied)?;
+        }
+        let synced = environment.disk.sync_directory(&self.directory);
+        synced.map_err(|error| environment.health.classify_sync_failure("sync a directory", &error))
+    }
+}
+
+/// Whether a file has quarantined records that only an operator may delete.
+pub(crate) fn is_permanent(name: &str) -> bool {
+    name.ends_with(COMMITTED_SUFFIX) && !name.ends_with(UNCONFIRMED_SUFFIX)
+}
+
+/// Copies bytes of a file into a new one, and syncs it.
+pub(crate) fn copy(
+    disk: &dyn Disk,
+    source: &Path,
+    Range { start, end }: Range<u64>,
+    path: &Path,
+) -> io::Result<()> {
+    let source = File::open(source)?;
+    let target = disk.open(path, OpenMode::CreateNew)?;
+    let mut buffer = Vec::new();
+    for position in (start..end).step_by(COPY_BYTES) {
+        let left = usize::try_from(end - position).unwrap_or(usize::MAX);
+        buffer.resize(left.min(COPY_BYTES), 0);
+        source.read_exact_at(&mut buffer, position)?;
+        disk.write_at(&target, &buffer, position - start)?;
+    }
+    disk.sync_data(&target).map_err(health::as_data_loss)
+}
+
+/// Removes unconfirmed batches that have expired. What is left now goes the next time.
+fn remove_expired(disk: &dyn Disk, directory: &Path, now: Timestamp) {
+    for entry in disk.list(directory).unwrap_or_default() {
+        let stem = entry.name.strip_suffix(UNCONFIRMED_SUFFIX);
+        let time = stem.and_then(|stem| stem.rsplit_once('.')?.1.parse::<i64>().ok());
+        if time.is_some_and(|time| now.0.saturating_sub(time) > UNCONFIRMED_RETENTION_MS) {
+            let _ = disk.remove_file(&directory.join(&entry.name));
+        }
+    }
+}

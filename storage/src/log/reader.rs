@@ -1,0 +1,676 @@
+//! Reading a log, by offset, by time, by epoch: shared, without the partition's lock.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
+use milena_protocol::record::batch::{Batch, TimestampType};
+use milena_protocol::record::run::{Batches, Tail};
+
+use crate::disk::map::{self, SegmentMap};
+use crate::environment::DirectoryEnvironment;
+use crate::error::{AppendError, ReadError, StorageError};
+use crate::index::AbortedTransaction;
+use crate::index::leader_epochs::EpochEntry;
+use crate::log::admission::{self, AdmittedBatch, AppendOrigin};
+use crate::log::current_location::LogPlace;
+use crate::log::derived::aborted::AbortedSearch;
+use crate::log::derived::lookup_indexes;
+use crate::log::state::LogState;
+use crate::segment::{BatchPosition, Segment, TimestampOffset};
+use records::SearchOutcome;
+
+mod records;
+
+/// How often a read tries again when segments are removed under it.
+const READ_ATTEMPTS: usize = 4;
+/// How many batches without a record for consumers a search passes before it gives up.
+const MAX_SKIPPED_BATCHES: usize = 64;
+
+/// Where a log stands.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LogOffsets {
+    /// First readable offset.
+    pub log_start_offset: Offset,
+    /// One past the last offset.
+    pub log_end_offset: Offset,
+    /// One past the last committed offset, as the log was told.
+    pub high_watermark: Offset,
+    /// One past the last offset that is on the medium.
+    pub flushed_offset: Offset,
+}
+
+/// How much to read.
+#[derive(Clone, Copy, Debug)]
+pub struct ReadLimit {
+    /// No batch that begins at or behind this offset is returned: the high watermark, the last
+    /// stable offset or the log's end.
+    pub upper: Offset,
+    /// Bytes to return at most.
+    pub max_bytes: usize,
+    /// Return the first batch even if it alone is larger than `max_bytes` (KIP-74).
+    pub at_least_one_batch: bool,
+    /// Leave out batches without records where others follow, as consumers need it: many of them
+    /// advance only by the records that they are given.
+    pub skips_empty: bool,
+}
+
+impl ReadLimit {
+    /// Every batch below `upper`, up to `max_bytes`, but one at least.
+    #[must_use]
+    pub fn new(upper: Offset, max_bytes: usize) -> Self {
+        Self { upper, max_bytes, at_least_one_batch: true, skips_empty: false }
+    }
+}
+
+/// What was read: a view of the segment's map.
+#[derive(Clone, Debug)]
+pub struct ReadSlice {
+    /// Consecutive batches; the last one may be cut by `max_bytes`, the first never is.
+    pub records: Bytes,
+    /// Base offset of the first batch, which may lie before the offset asked for.
+    pub first_offset: Offset,
+}
+
+impl ReadSlice {
+    /// Call this after parsing or copying the records and before acting on the result: if their
+    /// file fails or is truncated, they read as zeros.
+    ///
+    /// # Errors
+    /// A retriable error if that has happened. The next read of the log finds the cause.
+    pub fn ensure_intact(&self) -> Result<(), ReadError> {
+        match map::views::is_intact(&self.records) {
+            true => Ok(()),
+            false => Err(map::interrupted_read().into()),
+        }
+    }
+
+    fn empty(first_offset: Offset) -> Self {
+        Self { records: Bytes::new(), first_offset }
+    }
+
+    fn aborted_search(&self, upper: Offset) -> AbortedSearch<'_> {
+        // Only up to the end of these records: the rest of the log may have millions.
+        let mut batches = Batches::new(&self.records);
+        let end = batches.by_ref().map(|batch| batch.next_offset()).max();
+        let end = end.filter(|_| matches!(batches.tail(), Tail::Clean | Tail::Partial));
+        let upper = end.map_or(upper, |end| end.min(upper));
+        AbortedSearch { from: self.first_offset, upper, records: Some(&self.records) }
+    }
+}
+
+/// How a read gets what is not in memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum BlockingMode {
+    /// Not at all.
+    Never,
+    /// By touching it.
+    AtFaults,
+    /// By asking the disk for it before it is touched.
+    ForDisk,
+}
+
+/// A record found by time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FoundOffset {
+    /// Its offset.
+    pub offset: Offset,
+    /// Its timestamp.
+    pub timestamp: Timestamp,
+    /// The leader epoch it was written in.
+    pub leader_epoch: LeaderEpoch,
+}
+
+/// Shared, lock-free reading of one log, also after it has moved to another directory.
+#[derive(Clone, Debug)]
+pub struct LogReader {
+    place: Arc<LogPlace>,
+}
+
+impl LogReader {
+    pub(crate) fn new(place: Arc<LogPlace>) -> Self {
+        Self { place }
+    }
+
+    pub(crate) fn state(&self) -> Arc<LogState> {
+        Arc::clone(&self.place.load())
+    }
+
+    /// Checks a client's batch as a leader must before it is stored: size, checksum, every record.
+    /// That is most of the work of an append. It needs no lock, so it is done before the
+    /// partition's lock is taken.
+    ///
+    /// # Errors
+    /// Why the log does not take it.
+    pub fn admit<'a>(
+        &self,
+        batch: Batch<'a>,
+        origin: AppendOrigin,
+        now: Timestamp,
+    ) -> Result<AdmittedBatch<'a>, AppendError> {
+        self.place.load().admit(batch, origin, now)
+    }
+
+    /// Where the log stands.
+    #[must_use]
+    pub fn offsets(&self) -> LogOffsets {
+        let state = self.place.load();
+        LogOffsets {
+            log_start_offset: state.log_start(),
+            high_watermark: state.high_watermark(),
+            flushed_offset: state.recovery_point(),
+            log_end_offset: state.log_end(),
+        }
+    }
+
+    /// Whether the log is offline on its own, because another program truncated one of its files.
+    #[must_use]
+    pub fn has_failed(&self) -> bool {
+        self.place.load().has_failed()
+    }
+
+    /// Bytes of all batches in the log.
+    #[must_use]
+    pub fn size_bytes(&self) -> u64 {
+        self.place.load().size_bytes()
+    }
+
+    /// Reads batches, from the one that holds `from` on, out of one segment. Waits for the disk
+    /// where that is needed.
+    ///
+    /// # Errors
+    /// `OutOfRange` below the log's start or above its end; at the end the slice is empty.
+    pub fn read(&self, from: Offset, limit: ReadLimit) -> Result<ReadSlice, ReadError> {
+        let slice = self.read_as(from, limit, BlockingMode::AtFaults)?;
+        Ok(slice.unwrap_or_else(|| ReadSlice::empty(from)))
+    }
+
+    /// Reads as [`read`](Self::read) does, for a thread that must not wait: `None` where the
+    /// batches are in a segment that may not be in memory. Whether those of the first segment are
+    /// is asked with [`may_block`](Self::may_block) before.
+    ///
+    /// # Errors
+    /// As [`read`](Self::read) does.
+    pub fn read_in_memory(
+        &self,
+        from: Offset,
+        limit: ReadLimit,
+    ) -> Result<Option<ReadSlice>, ReadError> {
+        self.read_as(from, limit, BlockingMode::Never)
+    }
+
+    /// Reads as [`read`](Self::read) does, and sees to it that all that was read is in memory, so
+    /// that touching it does not wait for the disk.
+    ///
+    /// # Errors
+    /// As [`read`](Self::read) does; `Corrupt` where the disk cannot give the bytes back.
+    pub fn read_blocking(&self, from: Offset, limit: ReadLimit) -> Result<ReadSlice, ReadError> {
+        let state = self.state();
+        let segments = state.segments.load_full();
+        if let Some(segment) = segments.get(LogState::segment_index(&segments, from)) {
+            lookup_indexes::check(&state, segment);
+        }
+        let slice = self.read_as(from, limit, BlockingMode::ForDisk)?;
+        Ok(slice.unwrap_or_else(|| ReadSlice::empty(from)))
+    }
+
+    fn read_as(
+        &self,
+        from: Offset,
+        limit: ReadLimit,
+        waits: BlockingMode,
+    ) -> Result<Option<ReadSlice>, ReadError> {
+        self.place.read(|state| read_state(state, from, limit, waits))
+    }
+
+    /// Whether reading at `from` may have to wait, for the disk or for checksums, so that it should
+    /// be done with [`read_blocking`](Self::read_blocking) on a thread that may. What was appended
+    /// by this process or read lately counts as being in memory.
+    #[must_use]
+    pub fn may_block(&self, from: Offset, limit: ReadLimit) -> bool {
+        let state = self.place.load();
+        if from >= limit.upper.min(state.log_end()) {
+            return false;
+        }
+        let segments = state.segments.load();
+        let Some(segment) = segments.get(LogState::segment_index(&segments, from)) else {
+            return false;
+        };
+        segment.may_block(&state.environment, from, limit.max_bytes)
+    }
+
+    /// Bytes of batches between two offsets, for deciding whether a fetch is worth an answer.
+    #[must_use]
+    pub fn bytes_between(&self, from: Offset, upper: Offset) -> u64 {
+        let state = self.place.load();
+        state.bytes_between(from, upper.min(state.log_end())).unwrap_or(0)
+    }
+
+    /// The first record at or after a timestamp that lies before `upper`. May block.
+    ///
+    /// # Errors
+    /// When a segment cannot be read.
+    pub fn offset_for_timestamp(
+        &self,
+        timestamp: Timestamp,
+        upper: Offset,
+    ) -> Result<Option<FoundOffset>, ReadError> {
+        self.place.read(|state| state.suspect_after(offset_for_timestamp(state, timestamp, upper)))
+    }
+
+    /// The first record from `from` on and before `upper` that consumers are shown: in no control
+    /// batch, and in none that `is_hidden` says. Below the log's start that is the log's first.
+    /// Looks at `MAX_SKIPPED_BATCHES` at most; where it got no further, the place behind the last
+    /// of them stands for the record, with the time of that batch. May block.
+    ///
+    /// # Errors
+    /// As [`read_blocking`](Self::read_blocking) has them.
+    pub fn first_record_from(
+        &self,
+        from: Offset,
+        upper: Offset,
+        is_hidden: impl Fn(&Batch<'_>) -> bool,
+    ) -> Result<Option<FoundOffset>, ReadError> {
+        let limit = ReadLimit { skips_empty: true, ..ReadLimit::new(upper, 1) };
+        let mut next = from;
+        let mut passed_at = Timestamp::NONE;
+        for _ in 0..MAX_SKIPPED_BATCHES {
+            next = next.max(self.place.load().log_start());
+            if next >= upper {
+                return Ok(None);
+            }
+            let slice = self.read_blocking(next, limit)?;
+            let Ok((batch, _)) = Batch::parse(&slice.records) else {
+                return slice.ensure_intact().map(|()| None);
+            };
+            let is_visible = !batch.attributes().is_control() && !is_hidden(&batch);
+            let found = is_visible.then(|| first_record_from(&batch, next)).flatten();
+            (next, passed_at) = (batch.next_offset(), batch.max_timestamp());
+            slice.ensure_intact()?;
+            if let Some((offset, timestamp)) = found {
+                return Ok(
+                    (offset < upper).then(|| found_in(&self.place.load(), offset, timestamp))
+                );
+            }
+        }
+        Ok((next < upper).then(|| found_in(&self.place.load(), next, passed_at)))
+    }
+
+    /// The first record with the log's largest timestamp (KIP-734). May block.
+    ///
+    /// # Errors
+    /// When a segment cannot be read.
+    pub fn max_timestamp_offset(&self) -> Result<Option<FoundOffset>, ReadError> {
+        self.place.read(|state| state.suspect_after(max_timestamp_offset(state)))
+    }
+
+    /// Where a log whose last epoch is `epoch` has to end to agree with this one (KIP-279), and the
+    /// epoch that ends there:
+    ///
+    /// - the largest epoch of this log that is not above `epoch`, and its end;
+    /// - if all epochs of this log are newer, `epoch` and the start of the first of them;
+    /// - `None` if all are older, or if there are none.
+    #[must_use]
+    pub fn end_offset_for_epoch(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
+        let state = self.place.load();
+        let epochs = state.epochs.read();
+        epochs.end_offset(epoch, state.log_end())
+    }
+
+    /// The newest leader epoch that wrote to the log.
+    #[must_use]
+    pub fn latest_epoch(&self) -> Option<LeaderEpoch> {
+        let state = self.place.load();
+        state.epochs.read().latest()
+    }
+
+    /// All leader epochs that are left in the log.
+    #[must_use]
+    pub fn epochs(&self) -> Vec<EpochEntry> {
+        let state = self.place.load();
+        state.epochs.read().entries().to_vec()
+    }
+
+    /// The epoch in which an offset was written, −1 if unknown.
+    #[must_use]
+    pub fn epoch_at(&self, offset: Offset) -> LeaderEpoch {
+        let state = self.place.load();
+        state.epochs.read().epoch_at(offset)
+    }
+
+    /// Aborted transactions with records in `from..upper`. May block. If an index cannot be
+    /// verified, its file is used as it is; use [`aborted_in`](Self::aborted_in) to serve records.
+    #[must_use]
+    pub fn aborted_transactions(&self, from: Offset, upper: Offset) -> Vec<AbortedTransaction> {
+        let search = AbortedSearch { from, upper, records: None };
+        let verified = self.place.read(|state| search.run(state));
+        verified.unwrap_or_else(|_| search.run_unverified(&self.state()))
+    }
+
+    /// The aborted transactions with records in a slice that was read below `upper`, and possibly
+    /// later ones. Blocks while a transaction index is verified or rebuilt.
+    ///
+    /// # Errors
+    /// When an index has to be rebuilt and the batches for it cannot be read.
+    pub fn aborted_in(
+        &self,
+        slice: &ReadSlice,
+        upper: Offset,
+    ) -> Result<Vec<AbortedTransaction>, ReadError> {
+        self.place.read(|state| slice.aborted_search(upper).run(state))
+    }
+
+    /// As [`aborted_in`](Self::aborted_in), for a thread that must not wait: `None` if an index
+    /// has to be verified first.
+    #[must_use]
+    pub fn aborted_in_memory(
+        &self,
+        slice: &ReadSlice,
+        upper: Offset,
+    ) -> Option<Vec<AbortedTransaction>> {
+        slice.aborted_search(upper).run_in_memory(&self.place.load())
+    }
+}
+
+/// [`LogReader::offset_for_timestamp`] where the log lies now.
+fn offset_for_timestamp(
+    state: &LogState,
+    timestamp: Timestamp,
+    upper: Offset,
+) -> Result<Option<FoundOffset>, ReadError> {
+    let environment = &state.environment;
+    let start = state.log_start();
+    let segments = state.segments.load_full();
+    let first = LogState::segment_index(&segments, start);
+    for (index, segment) in segments.iter().enumerate().skip(first) {
+        let is_behind = segment.base_offset >= upper;
+        let is_candidate = !is_behind && largest_of(state, segment)?.timestamp >= timestamp;
+        // The record may be among those that are missing before this segment.
+        if (is_behind || is_candidate || index + 1 == segments.len())
+            && let Some(previous) = index.checked_sub(1).and_then(|index| segments.get(index))
+        {
+            state.check_end(previous, segment.base_offset)?;
+        }
+        if is_behind {
+            break;
+        }
+        if !is_candidate {
+            continue;
+        }
+        let Some(map) = segment.map(environment)? else { continue };
+        lookup_indexes::check(state, segment);
+        let mut found = None;
+        let position = segment.floor_of_time(environment, &map, timestamp);
+        let (mut from, mut last) = (None, position);
+        segment.visit(&map, position..segment.limit(&map), |at, batch| {
+            (from, last) = (from.or(Some(batch.base_offset())), at);
+            if batch.max_timestamp() >= timestamp && batch.last_offset() >= start {
+                found = first_record(batch, start, |at| at >= timestamp);
+            }
+            found.is_none()
+        })?;
+        // A damaged base offset must not move the check behind the start of the search.
+        let from = from.filter(|from| (segment.base_offset..state.log_end()).contains(from));
+        let from = from.unwrap_or(segment.base_offset);
+        check_through(state, (segment, &map), from, last)?;
+        if let Some((offset, timestamp)) = found {
+            return Ok((offset < upper).then(|| found_in(state, offset, timestamp)));
+        }
+    }
+    Ok(None)
+}
+
+/// [`LogReader::max_timestamp_offset`] where the log lies now.
+fn max_timestamp_offset(state: &LogState) -> Result<Option<FoundOffset>, ReadError> {
+    let environment = &state.environment;
+    let start = state.log_start();
+    let segments = state.segments.load_full();
+    let mut largest: Option<(TimestampOffset, &Arc<Segment>)> = None;
+    for segment in segments.iter() {
+        let candidate = largest_of(state, segment)?;
+        if candidate.offset.0 >= 0
+            && largest.is_none_or(|(largest, _)| candidate.timestamp > largest.timestamp)
+        {
+            largest = Some((candidate, segment));
+        }
+    }
+    let Some((largest, segment)) = largest else { return Ok(None) };
+    let Some(map) = segment.map(environment)? else { return Ok(None) };
+    let mut found = None;
+    let Some(at) = segment.locate(environment, &map, largest.offset)? else { return Ok(None) };
+    check_through(state, (segment, &map), largest.offset, at.position)?;
+    segment.visit(&map, at.position..segment.limit(&map), |_, batch| {
+        found = first_record(batch, start, |at| at == largest.timestamp);
+        false
+    })?;
+    Ok(found.map(|(offset, timestamp)| found_in(state, offset, timestamp)))
+}
+
+/// Checks the batches from the one before `from` to the one at `position`.
+fn check_through(
+    state: &LogState,
+    (segment, map): (&Segment, &SegmentMap),
+    from: Offset,
+    position: usize,
+) -> Result<(), ReadError> {
+    let rules = || state.batch_rules(segment);
+    segment.checked_end(&state.environment, map, (from, position..position + 1), rules).map(drop)
+}
+
+fn largest_of(state: &LogState, segment: &Arc<Segment>) -> Result<TimestampOffset, ReadError> {
+    if Arc::ptr_eq(segment, &state.active()) {
+        return Ok(state.tail.lock().largest);
+    }
+    segment.largest(&state.environment)
+}
+
+fn found_in(state: &LogState, offset: Offset, timestamp: Timestamp) -> FoundOffset {
+    let leader_epoch = state.epochs.read().epoch_at(offset);
+    FoundOffset { offset, timestamp, leader_epoch }
+}
+
+fn read_state(
+    state: &LogState,
+    from: Offset,
+    limit: ReadLimit,
+    waits: BlockingMode,
+) -> Result<Option<ReadSlice>, ReadError> {
+    for _ in 0..READ_ATTEMPTS {
+        match read_now(state, from, limit, waits) {
+            // Retention or compaction removed the segment since it was looked up. The list of
+            // segments is another once that is done; an empty answer would end a consumer's
+            // reading.
+            Err(ReadError::Storage(StorageError::Deleted)) if !state.is_deleted() => {
+                drop(state.replacing.lock());
+            }
+            // A truncation or a repair in progress can look like damage.
+            Err(ReadError::Corrupt { .. }) if waits == BlockingMode::Never => return Ok(None),
+            Err(ReadError::Corrupt { .. }) => break,
+            slice => return slice,
+        }
+    }
+    // Once more while neither can run: a file that is missing now, or too short, was changed
+    // by another process.
+    let _alone = state.replacing.lock();
+    state.suspect_after(match read_now(state, from, limit, waits) {
+        Err(ReadError::Storage(StorageError::Deleted)) if !state.is_deleted() => {
+            let segments = state.segments.load();
+            let mut read = segments.iter().skip(LogState::segment_index(&segments, from));
+            let segment = read.find(|segment| segment.map(&state.environment).is_err());
+            let segment = segment.map_or(from, |segment| segment.base_offset);
+            Err(ReadError::Corrupt { segment, position: 0 })
+        }
+        slice => slice,
+    })
+}
+
+fn read_now(
+    state: &LogState,
+    from: Offset,
+    limit: ReadLimit,
+    waits: BlockingMode,
+) -> Result<Option<ReadSlice>, ReadError> {
+    let upper = limit.upper.min(check_range(state, from)?);
+    if from >= upper {
+        return Ok(Some(ReadSlice::empty(from)));
+    }
+    let environment = &state.environment;
+    let segments = state.segments.load_full();
+    let first = LogState::segment_index(&segments, from);
+    let mut slice = ReadSlice::empty(from);
+    for (index, segment) in segments.iter().enumerate().skip(first) {
+        if segment.base_offset >= upper {
+            break;
+        }
+        let is_next = index > first;
+        if is_next
+            && waits == BlockingMode::Never
+            && segment.may_block(environment, from, limit.max_bytes)
+        {
+            return Ok(None);
+        }
+        // All of a segment that ends before the bound may be shown. Its end is not searched,
+        // which would read pages that the caller did not ask for.
+        let ends_below = segments.get(index + 1).is_some_and(|next| next.base_offset <= upper);
+        let upper = if ends_below { Offset(i64::MAX) } else { upper };
+        let limit = ReadLimit { upper, ..limit };
+        let check_end = || match segments.get(index + 1) {
+            Some(_) if waits == BlockingMode::Never && !segment.is_end_checked() => Ok(false),
+            Some(next) => state.check_end(segment, next.base_offset).map(|()| true),
+            None => Ok(true),
+        };
+        let Some(map) = segment.map(environment)? else {
+            if check_end()? {
+                continue;
+            }
+            return Ok(None);
+        };
+        if waits == BlockingMode::ForDisk {
+            // Before any page is touched: a page that the disk cannot read is an error here,
+            // and would be a fault later.
+            segment.prefault(environment, &map, from, limit.max_bytes)?;
+        }
+        match search(environment, segment, &map, from, limit)? {
+            SearchOutcome::Found(at) => {
+                slice = slice_from(state, (segment, &map), (from, at), limit, waits)?;
+                break;
+            }
+            SearchOutcome::Skipped(at) => {
+                let limit = ReadLimit { max_bytes: limit.max_bytes.min(at.bytes), ..limit };
+                slice = slice_from(state, (segment, &map), (from, at), limit, waits)?;
+            }
+            SearchOutcome::NotFound => {}
+        }
+        // Offsets are passed without records: damage must not be the reason.
+        let end = segment.position_of_end(environment, &map, upper)?;
+        check_through(state, (segment, &map), from, end)?;
+        if end == segment.limit(&map) && !check_end()? {
+            return Ok(None);
+        }
+    }
+    // If the log was deleted in between, the file that was mapped may belong to a new log of
+    // the same name.
+    if state.is_deleted() { Err(StorageError::Deleted.into()) } else { Ok(Some(slice)) }
+}
+
+fn search(
+    environment: &DirectoryEnvironment,
+    segment: &Segment,
+    map: &SegmentMap,
+    from: Offset,
+    limit: ReadLimit,
+) -> Result<SearchOutcome, ReadError> {
+    if limit.skips_empty {
+        return records::search(environment, segment, map, from, limit.upper);
+    }
+    let found = segment.locate(environment, map, from)?;
+    let found = found.filter(|at| at.base_offset < limit.upper);
+    Ok(found.map_or(SearchOutcome::NotFound, SearchOutcome::Found))
+}
+
+/// The log's end, if `from` is within the log.
+fn check_range(state: &LogState, from: Offset) -> Result<Offset, ReadError> {
+    let log_end_offset = state.log_end();
+    let log_start_offset = state.log_start();
+    if from < log_start_offset || from > log_end_offset {
+        return Err(ReadError::OutOfRange { offset: from, log_start_offset, log_end_offset });
+    }
+    Ok(log_end_offset)
+}
+
+/// A view of a segment's batches from `first` on, as far as the limit goes.
+fn slice_from(
+    state: &LogState,
+    (segment, map): (&Segment, &Arc<SegmentMap>),
+    (from, first): (Offset, BatchPosition),
+    limit: ReadLimit,
+    waits: BlockingMode,
+) -> Result<ReadSlice, ReadError> {
+    let environment = &state.environment;
+    let mut end = first.position + first.bytes;
+    if limit.max_bytes < first.bytes {
+        if !limit.at_least_one_batch {
+            return Ok(ReadSlice::empty(first.base_offset));
+        }
+    } else {
+        let wanted = first.position.saturating_add(limit.max_bytes);
+        end = match limit.upper {
+            Offset(i64::MAX) => segment.limit(map),
+            upper => match segment.position_of_end(environment, map, upper) {
+                // The batches before the damage are served: another replica may need them.
+                Err(ReadError::Corrupt { position, .. }) => position as usize,
+                end => end?,
+            },
+        };
+        end = end.min(wanted).max(first.position + first.bytes);
+    }
+    if waits == BlockingMode::ForDisk {
+        segment.read_into_memory(map, first.position..end)?;
+    }
+    if first.base_offset > from || !segment.is_trusted(first.position) {
+        let rules = || state.batch_rules(segment);
+        end = segment.checked_end(environment, map, (from, first.position..end), rules)?;
+    }
+    let mut records = map.view(first.position..end).ok_or(ReadError::Corrupt {
+        segment: segment.base_offset,
+        position: first.position as u64,
+    })?;
+    if limit.skips_empty && segment.has_empty_batches() {
+        records = records::until_empty(records);
+    }
+    Ok(ReadSlice { records, first_offset: first.base_offset })
+}
+
+/// The first record of a batch at or behind `from`. Where its header tells, the records are not
+/// looked at: they may have to be decompressed.
+fn first_record_from(batch: &Batch<'_>, from: Offset) -> Option<(Offset, Timestamp)> {
+    let is_whole = batch.record_count() == batch.last_offset_delta().saturating_add(1);
+    let attributes = batch.attributes();
+    let at = batch.base_offset().max(from);
+    if is_whole && attributes.timestamp_type() == TimestampType::LogAppendTime {
+        return Some((at, batch.max_timestamp()));
+    }
+    if is_whole && at == batch.base_offset() && !attributes.has_delete_horizon() {
+        return Some((at, batch.base_timestamp()));
+    }
+    first_record(batch, from, |_| true)
+}
+
+/// The first record of a batch at or behind `start` whose timestamp is wanted.
+fn first_record(
+    batch: &Batch<'_>,
+    start: Offset,
+    wanted: impl Fn(Timestamp) -> bool,
+) -> Option<(Offset, Timestamp)> {
+    let base = batch.base_offset();
+    let stamped = batch.attributes().timestamp_type() == TimestampType::LogAppendTime;
+    admission::first_record(batch, |record| {
+        let offset = base.plus(i64::from(record.offset_delta));
+        let timestamp = if stamped {
+            batch.max_timestamp()
+        } else {
+            Timestamp(batch.base_timestamp().0.wrapping_add(record.timestamp_delta))
+        };
+        (offset >= start && wanted(timestamp)).then_some((offset, timestamp))
+    })
+}

@@ -1,0 +1,145 @@
+//! Where a log begins: raising its first readable offset, and removing its oldest segments.
+//!
+//! The mark is written before it is shown, so that a restart never shows records again that were
+//! deleted. Neither the mark nor the names of removed files are written under a lock that appends
+//! wait for.
+
+use std::sync::Arc;
+
+use milena_protocol::ids::{Offset, Timestamp};
+
+use crate::disk::checkpoint::DurabilityLevel;
+use crate::environment::checkpoint_store::CheckpointFile;
+use crate::error::StorageError;
+use crate::log::current_location::LogPlace;
+use crate::log::derived::log_start;
+use crate::log::retention::{self, RemovedSegment, RetentionReason};
+use crate::log::state::LogState;
+
+/// Moves a log's start. Cheap to clone; blocks, so call it where blocking is allowed, outside of
+/// the partition's lock.
+#[derive(Clone, Debug)]
+pub struct StartHandle {
+    place: Arc<LogPlace>,
+}
+
+impl StartHandle {
+    pub(crate) fn new(place: Arc<LogPlace>) -> Self {
+        Self { place }
+    }
+
+    /// Lets the log begin at `offset`, because of DeleteRecords here or on the leader, unless it
+    /// begins later or ends earlier. The segments below are removed by the next retention. This
+    /// works on a full disk too.
+    ///
+    /// # Errors
+    /// When the mark cannot be kept; the log begins where it did.
+    pub fn advance(&self, offset: Offset) -> Result<(), StorageError> {
+        self.place.with(|state| state.advance_log_start(offset))
+    }
+
+    /// Removes the segments that the log start offset, `retention.bytes` or `retention.ms` give
+    /// up, oldest first, never beyond the high watermark. Their files keep a `.deleted` name for
+    /// `file.delete.delay.ms`.
+    ///
+    /// # Errors
+    /// When the disk refuses; the same call may be made again.
+    pub fn apply_retention(&self, now: Timestamp) -> Result<Vec<RemovedSegment>, StorageError> {
+        self.place.with(|state| state.remove_segments(now, |_| true))
+    }
+
+    /// Removes only the segments below the log start offset, as [`StartHandle::apply_retention`]
+    /// does.
+    ///
+    /// # Errors
+    /// When the disk refuses; the same call may be made again.
+    pub fn remove_below_start(&self, now: Timestamp) -> Result<Vec<RemovedSegment>, StorageError> {
+        let is_below = |segment: &RemovedSegment| segment.reason == RetentionReason::LogStart;
+        self.place.with(|state| state.remove_segments(now, is_below))
+    }
+}
+
+impl LogState {
+    fn advance_log_start(&self, offset: Offset) -> Result<(), StorageError> {
+        let _alone = self.log_start_lock.lock();
+        // Not before: the log may have moved to another directory while this waited.
+        self.ensure_available()?;
+        if offset <= self.log_start() || offset > self.log_end() {
+            return Ok(());
+        }
+        let before = self.environment.checkpoints.marks(&self.topic, self.partition).log_start;
+        if let Err(error) = self.persist_log_start(Some(offset)) {
+            self.update_checkpoints(|marks| marks.log_start = before);
+            return Err(error);
+        }
+        let mut tail = self.tail.lock();
+        // The log was cut since. The next start ignores a mark behind the log's end.
+        if offset > self.log_end() {
+            return Ok(());
+        }
+        self.raise_log_start(offset);
+        if self.epochs.write().advance_start(offset) {
+            tail.epochs_changed = true;
+        }
+        Ok(())
+    }
+
+    /// Removes the segments that retention gives up, up to the first that is not `wanted`.
+    fn remove_segments(
+        &self,
+        now: Timestamp,
+        wanted: impl FnMut(&RemovedSegment) -> bool,
+    ) -> Result<Vec<RemovedSegment>, StorageError> {
+        retention::load_timestamps(self, now);
+        let _alone = self.replacing.lock();
+        let mut tail = self.tail.lock();
+        self.ensure_available()?;
+        let config = self.config.load();
+        tail.producers.expire(now, config.producer_id_expiration_ms);
+        let plan = retention::plan(self, &tail, &config, now)?;
+        let plan: Vec<RemovedSegment> = plan.into_iter().take_while(wanted).collect();
+        if plan.is_empty() {
+            return Ok(plan);
+        }
+        if plan.len() == self.segments.load().len() {
+            // All segments go, so a new one is begun first. It may use the reserved space, because
+            // this frees more.
+            self.environment.with_reserve(|| self.roll(&mut tail, self.log_end(), now))?;
+        }
+        let removed = self.take_oldest(&mut tail, plan.len());
+        drop(tail);
+        self.checkpoint_log_start();
+        let first = self.segments.load().first().map(|segment| segment.base_offset);
+        self.update_manifest(|entries| entries.retain(|base, _| Some(*base) >= first))?;
+        for segment in &removed {
+            self.discard(segment)?;
+        }
+        Ok(plan)
+    }
+
+    /// Has the log start offset written with the next checkpoints, so that a later process can tell
+    /// segments that retention has removed from missing ones.
+    pub(crate) fn checkpoint_log_start(&self) {
+        let start = self.log_start();
+        self.update_checkpoints(|marks| marks.log_start = marks.log_start.max(Some(start)));
+        self.environment.checkpoints.mark_log_start_changed();
+    }
+
+    /// Remembers a log start offset across restarts.
+    pub(crate) fn persist_log_start(&self, start: Option<Offset>) -> Result<(), StorageError> {
+        let environment = &self.environment;
+        let ledger = &environment.checkpoints;
+        self.update_checkpoints(|marks| marks.log_start = start);
+        environment.with_reserve(|| {
+            let written = ledger.write_file(
+                &*environment.disk,
+                CheckpointFile::LogStart,
+                DurabilityLevel::ProcessCrash,
+            );
+            environment.check_io("write log start offsets", written)
+        })?;
+        // A power cut may still take it: the thread that syncs writes it again.
+        ledger.mark_log_start_changed();
+        start.map_or(Ok(()), |at| log_start::write(environment, &self.directory, self.topic_id, at))
+    }
+}

@@ -1,0 +1,471 @@
+//! The state of one log, shared by its writer, its readers and the directory's threads.
+//!
+//! * The writer (`Log`) holds `tail` while it appends, rolls or truncates.
+//! * Readers take no lock that a writer holds while it works: they load the end offset, then the
+//!   segment list, then a map's published length, each published after what it covers.
+//! * The threads of the directory take `tail` for moments, to learn what to save or to release what
+//!   an idle log holds.
+//! * A thread that removes segments, replaces them or moves the whole log holds `replacing`.
+//!   Threads that have waited for it load the segment list anew.
+//!
+//! Order of publication in an append: bytes in the map → published length → index entry → size of
+//! the segment → log end offset. Order of locks: `replacing` → `sync` → `saving` → `tail` →
+//! everything else; `starting` comes before `tail`, and never together with the others.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU32, AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use arc_swap::ArcSwap;
+use milena_protocol::ids::{Offset, PartitionIndex, Timestamp, Uuid};
+use parking_lot::{Condvar, Mutex, RwLock};
+
+use crate::config::LogConfig;
+use crate::disk::OpenMode;
+use crate::disk::checkpoint::{self, DurabilityLevel};
+use crate::disk::map::MapWriter;
+use crate::environment::checkpoint_store::LogCheckpoints;
+use crate::environment::{DirectoryEnvironment, LogNumber, SYNC_INTERVAL};
+use crate::error::{ReadError, StorageError};
+use crate::index::leader_epochs::LeaderEpochHistory;
+use crate::index::producers::ProducerStateManager;
+use crate::log::damage::LogDamage;
+use crate::log::evidence::{ReachedOffset, RecoveryEvidence};
+use crate::log::growth_rate::{GrowthPace, NextSegment};
+use crate::segment::manifest::SegmentManifest;
+use crate::segment::{Segment, TimestampOffset};
+
+/// The file that says whose log a directory holds.
+pub(crate) const PARTITION_METADATA: &str = "partition.metadata";
+/// Unsaved bytes after which the log asks for its recovery to be shortened.
+const URGENT_BYTES: u64 = 32 << 20;
+
+/// How urgently a log has asked to be synced: not at all, in time, now.
+const SYNC_NOT_REQUESTED: u8 = 0;
+const SYNC_SCHEDULED: u8 = 1;
+const SYNC_REQUESTED_NOW: u8 = 2;
+
+/// Segments in the order of their offsets; the last one is active. Never empty.
+pub(crate) type SegmentList = Vec<Arc<Segment>>;
+
+#[derive(Debug)]
+pub(crate) struct LogState {
+    pub(crate) topic: Arc<str>,
+    pub(crate) topic_id: Uuid,
+    pub(crate) partition: PartitionIndex,
+    pub(crate) number: LogNumber,
+    pub(crate) directory: Arc<Path>,
+    pub(crate) environment: Arc<DirectoryEnvironment>,
+    /// The settings in force, which batches are checked against without the writer's lock.
+    pub(crate) config: ArcSwap<LogConfig>,
+    pub(crate) segments: ArcSwap<SegmentList>,
+    pub(crate) manifest: SegmentManifest,
+    pub(crate) epochs: RwLock<LeaderEpochHistory>,
+    epochs_file: Mutex<()>,
+    pub(crate) tail: Mutex<LogTail>,
+    pub(crate) replacing: Mutex<()>,
+    /// Held while the log is compacted.
+    pub(crate) compacting: Mutex<()>,
+    pub(crate) saving: Mutex<SavedSnapshots>,
+    /// Held while the log start offset is raised.
+    pub(crate) log_start_lock: Mutex<()>,
+    pub(crate) sync: Mutex<SyncState>,
+    pub(crate) sync_ended: Condvar,
+    log_start: AtomicI64,
+    log_end: AtomicI64,
+    high_watermark: AtomicI64,
+    recovery_point: AtomicI64,
+    sealed_bytes: AtomicU64,
+    unsaved_bytes: AtomicU64,
+    appended_at: AtomicU32,
+    names_dirty: AtomicBool,
+    identity_synced: AtomicBool,
+    deleted: AtomicBool,
+    truncation_count: AtomicU64,
+    /// A copy of the log is made in another directory.
+    is_copied: AtomicBool,
+    /// How often that began.
+    copy_count: AtomicU64,
+    sync_request: AtomicU8,
+    /// Records that could not be read when the log was opened.
+    pub(crate) damage: Option<LogDamage>,
+    /// What its files showed when it was opened.
+    pub(crate) evidence: RecoveryEvidence,
+    /// What was repaired when it was opened.
+    pub(crate) repairs: Vec<String>,
+}
+
+/// What only the writer changes, and the directory's threads read for moments.
+#[derive(Debug)]
+pub(crate) struct LogTail {
+    pub(crate) writer: Option<MapWriter>,
+    /// The active segment's file ends where its batches end.
+    pub(crate) is_trimmed: bool,
+    pub(crate) producers: ProducerStateManager,
+    pub(crate) producers_changed: bool,
+    pub(crate) epochs_changed: bool,
+    pub(crate) bytes_since_index: usize,
+    pub(crate) largest: TimestampOffset,
+    /// Largest timestamp of the active segment's first batch, which its age counts from.
+    pub(crate) first_timestamp: Option<Timestamp>,
+    pub(crate) created_at: Timestamp,
+    pub(crate) pace: GrowthPace,
+    pub(crate) next: NextSegment,
+    /// Producer snapshots of rolls that are not in their files yet.
+    pub(crate) snapshots: Vec<(Offset, Vec<u8>)>,
+}
+
+/// What the saver remembers from one time to the next.
+#[derive(Debug, Default)]
+pub(crate) struct SavedSnapshots {
+    /// The newest snapshot that is at no segment's base, to be removed after the next.
+    pub(crate) loose_snapshot: Option<Offset>,
+    /// The offsets of the files of producers. The last is the newest; the others are removed once
+    /// the tail mark that names the last is in its file.
+    pub(crate) windows: Vec<Offset>,
+}
+
+impl SavedSnapshots {
+    /// Forgets what was saved behind the new end of a log that was cut.
+    pub(crate) fn cut(&mut self, end: Offset) {
+        self.loose_snapshot = self.loose_snapshot.filter(|offset| *offset <= end);
+        self.windows.retain(|offset| *offset <= end);
+    }
+}
+
+/// Whether a thread syncs the log.
+#[derive(Debug, Default)]
+pub(crate) struct SyncState {
+    pub(crate) running: bool,
+}
+
+/// What a recovered or new log begins with.
+pub(crate) struct InitialLogState {
+    pub(crate) config: LogConfig,
+    pub(crate) topic: Arc<str>,
+    pub(crate) topic_id: Uuid,
+    pub(crate) partition: PartitionIndex,
+    pub(crate) number: LogNumber,
+    pub(crate) directory: Arc<Path>,
+    pub(crate) segments: SegmentList,
+    pub(crate) manifest: SegmentManifest,
+    pub(crate) epochs: LeaderEpochHistory,
+    pub(crate) tail: LogTail,
+    pub(crate) saving: SavedSnapshots,
+    pub(crate) log_start: Offset,
+    pub(crate) log_end: Offset,
+    pub(crate) high_watermark: Offset,
+    pub(crate) recovery_point: Offset,
+    pub(crate) unsaved_bytes: u64,
+    pub(crate) damage: Option<LogDamage>,
+    pub(crate) evidence: RecoveryEvidence,
+    pub(crate) repairs: Vec<String>,
+}
+
+impl LogState {
+    pub(crate) fn new(environment: Arc<DirectoryEnvironment>, beginning: InitialLogState) -> Self {
+        let sealed = beginning.segments.iter().rev().skip(1).map(|segment| segment.size()).sum();
+        let state = Self {
+            topic: beginning.topic,
+            topic_id: beginning.topic_id,
+            partition: beginning.partition,
+            number: beginning.number,
+            directory: beginning.directory,
+            damage: beginning.damage,
+            evidence: beginning.evidence,
+            repairs: beginning.repairs,
+            config: ArcSwap::from_pointee(beginning.config),
+            segments: ArcSwap::from_pointee(beginning.segments),
+            epochs: RwLock::new(beginning.epochs),
+            manifest: beginning.manifest,
+            epochs_file: Mutex::new(()),
+            tail: Mutex::new(beginning.tail),
+            replacing: Mutex::default(),
+            compacting: Mutex::default(),
+            saving: Mutex::new(beginning.saving),
+            log_start_lock: Mutex::default(),
+            sync: Mutex::default(),
+            sync_ended: Condvar::new(),
+            log_start: AtomicI64::new(beginning.log_start.0),
+            log_end: AtomicI64::new(beginning.log_end.0),
+            high_watermark: AtomicI64::new(beginning.high_watermark.0),
+            recovery_point: AtomicI64::new(beginning.recovery_point.0),
+            sealed_bytes: AtomicU64::new(sealed),
+            unsaved_bytes: AtomicU64::new(beginning.unsaved_bytes),
+            appended_at: AtomicU32::new(environment.seconds()),
+            // The process that made the names may have been killed before it synced them.
+            names_dirty: AtomicBool::new(true),
+            identity_synced: AtomicBool::new(false),
+            deleted: AtomicBool::new(false),
+            truncation_count: AtomicU64::new(0),
+            is_copied: AtomicBool::new(false),
+            copy_count: AtomicU64::new(0),
+            sync_request: AtomicU8::new(SYNC_NOT_REQUESTED),
+            environment,
+        };
+        let is_trimmed = state.tail.lock().is_trimmed;
+        if beginning.recovery_point < beginning.log_end || !is_trimmed {
+            state.environment.maintenance.mark_active(state.number);
+        }
+        state
+    }
+
+    pub(crate) fn log_start(&self) -> Offset {
+        Offset(self.log_start.load(Ordering::Acquire))
+    }
+
+    pub(crate) fn log_end(&self) -> Offset {
+        Offset(self.log_end.load(Ordering::Acquire))
+    }
+
+    pub(crate) fn high_watermark(&self) -> Offset {
+        Offset(self.high_watermark.load(Ordering::Acquire))
+    }
+
+    /// Everything below this offset is on the medium.
+    pub(crate) fn recovery_point(&self) -> Offset {
+        Offset(self.recovery_point.load(Ordering::Acquire))
+    }
+
+    pub(crate) fn raise_log_start(&self, offset: Offset) {
+        self.log_start.fetch_max(offset.0, Ordering::AcqRel);
+    }
+
+    pub(crate) fn raise_high_watermark(&self, offset: Offset) {
+        self.high_watermark.fetch_max(offset.0, Ordering::AcqRel);
+    }
+
+    pub(crate) fn raise_recovery_point(&self, offset: Offset) {
+        debug_assert!(offset <= self.log_end(), "records up to {offset} cannot be synced");
+        self.recovery_point.fetch_max(offset.0, Ordering::AcqRel);
+    }
+
+    /// Sets start and end after a truncation, which alone lowers them.
+    pub(crate) fn reset_offsets(&self, start: Offset, end: Offset) {
+        debug_assert!(start <= end, "a log cannot start at {start} and end at {end}");
+        self.truncation_count.fetch_add(1, Ordering::AcqRel);
+        self.log_end.store(end.0, Ordering::Release);
+        self.log_start.store(start.0, Ordering::Release);
+        for mark in [&self.high_watermark, &self.recovery_point] {
+            mark.fetch_min(end.0, Ordering::AcqRel);
+            mark.fetch_max(start.0.min(end.0), Ordering::AcqRel);
+        }
+    }
+
+    /// How often the log was truncated since it was opened.
+    pub(crate) fn truncation_count(&self) -> u64 {
+        self.truncation_count.load(Ordering::Acquire)
+    }
+
+    /// A copy of the log begins or goes on, a segment at a time. Until it ends, compaction removes
+    /// neither tombstones nor markers: the copy may have the older records already, and would show
+    /// them again. A pass that runs ends without another change.
+    pub(crate) fn begin_copy(&self) {
+        let _alone = self.replacing.lock();
+        self.is_copied.store(true, Ordering::Release);
+        self.copy_count.fetch_add(1, Ordering::AcqRel);
+    }
+
+    pub(crate) fn end_copy(&self) {
+        self.is_copied.store(false, Ordering::Release);
+    }
+
+    /// Whether a copy of the log is under way, and the how many-th.
+    pub(crate) fn copies(&self) -> (bool, u64) {
+        let count = self.copy_count.load(Ordering::Acquire);
+        (self.is_copied.load(Ordering::Acquire), count)
+    }
+
+    pub(crate) fn set_sealed_bytes(&self, bytes: u64) {
+        self.sealed_bytes.store(bytes, Ordering::Release);
+    }
+
+    /// Bytes of all batches.
+    pub(crate) fn size_bytes(&self) -> u64 {
+        let active = self.active().size();
+        self.sealed_bytes.load(Ordering::Acquire) + active
+    }
+
+    pub(crate) fn active(&self) -> Arc<Segment> {
+        let segments = self.segments.load();
+        Arc::clone(segments.last().expect("a log has at least its active segment"))
+    }
+
+    pub(crate) fn unsaved_bytes(&self) -> u64 {
+        self.unsaved_bytes.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn saved(&self, bytes: u64) {
+        self.unsaved_bytes.fetch_sub(bytes, Ordering::Relaxed);
+    }
+
+    /// Seconds of the environment's clock at the last append.
+    pub(crate) fn appended_at(&self) -> u32 {
+        self.appended_at.load(Ordering::Relaxed)
+    }
+
+    /// Whether names in the log's directory are not on the medium yet; clears the mark.
+    pub(crate) fn take_names_dirty(&self) -> bool {
+        self.names_dirty.swap(false, Ordering::AcqRel)
+    }
+
+    /// Puts the file that says whose log it is on the medium, once.
+    pub(crate) fn sync_identity(&self) -> Result<(), StorageError> {
+        if self.identity_synced.load(Ordering::Acquire) {
+            return Ok(());
+        }
+        let environment = &self.environment;
+        match environment.disk.open(&self.directory.join(PARTITION_METADATA), OpenMode::Read) {
+            // The file was deleted: there is nothing to sync.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            opened => {
+                let file = environment.check_io("open partition metadata", opened)?;
+                let synced = environment.disk.sync_data(&file);
+                synced.map_err(|error| environment.health.take_offline("fdatasync", &error))?;
+            }
+        }
+        self.identity_synced.store(true, Ordering::Release);
+        Ok(())
+    }
+
+    pub(crate) fn mark_names_dirty(&self) {
+        self.names_dirty.store(true, Ordering::Release);
+    }
+
+    pub(crate) fn is_deleted(&self) -> bool {
+        self.deleted.load(Ordering::Acquire)
+    }
+
+    /// Changes what the checkpoints say of the log, unless it is deleted: they may be those of a
+    /// new log of the same name.
+    pub(crate) fn update_checkpoints(&self, change: impl FnOnce(&mut LogCheckpoints)) {
+        self.environment.checkpoints.update(&self.topic, self.partition, |marks| {
+            // A log is marked as deleted first, and forgotten in the checkpoints after that.
+            if !self.is_deleted() {
+                change(marks);
+            }
+        });
+    }
+
+    /// Leaves an end offset that the log has reached for the next process, which otherwise could
+    /// not tell an emptied or cut file from one that ends here.
+    pub(crate) fn note_reached_offset(&self, end: ReachedOffset) {
+        // Without the file the next process only knows less, and the log itself is unaffected.
+        let _ = end.write(&*self.environment.disk, &self.directory, self.topic_id);
+    }
+
+    /// Runs `work` while no other thread changes the log's files. Threads that waited check whether
+    /// the log is still there before they go on.
+    pub(crate) fn with_segments_locked<T>(&self, work: impl FnOnce() -> T) -> T {
+        let _alone = self.replacing.lock();
+        self.without_sync(|| {
+            let _saving = self.saving.lock();
+            let _tail = self.tail.lock();
+            work()
+        })
+    }
+
+    pub(crate) fn set_deleted(&self) {
+        self.deleted.store(true, Ordering::Release);
+        self.environment.health.forget_log(self.number.0);
+        for segment in self.segments.load().iter() {
+            self.environment.descriptors.close(segment.file_id);
+        }
+    }
+
+    /// Writes the leader epochs of this moment to their file. The threads that do it take turns.
+    pub(crate) fn write_epochs(&self, survives: DurabilityLevel) -> io::Result<()> {
+        let _turn = self.epochs_file.lock();
+        let text = self.epochs.read().render();
+        let path = self.directory.join("leader-epoch-checkpoint");
+        checkpoint::replace_atomically(&*self.environment.disk, &path, text.as_bytes(), survives)
+    }
+
+    /// Whether this log is offline on its own.
+    pub(crate) fn has_failed(&self) -> bool {
+        self.environment.health.ensure_log_online(self.number.0).is_err()
+    }
+
+    /// Rejects work on a log that is deleted or offline.
+    pub(crate) fn ensure_available(&self) -> Result<(), StorageError> {
+        if self.is_deleted() {
+            return Err(StorageError::Deleted);
+        }
+        self.environment.health.ensure_online()?;
+        self.environment.health.ensure_log_online(self.number.0)
+    }
+
+    /// Shows readers a batch that is in its segment, and has it synced and saved in time.
+    pub(crate) fn publish_append(&self, last_offset: Offset, bytes: u64) {
+        self.log_end.store(last_offset.0 + 1, Ordering::Release);
+        self.appended_at.store(self.environment.seconds(), Ordering::Relaxed);
+        let unsaved = self.unsaved_bytes.fetch_add(bytes, Ordering::Relaxed);
+        self.request_sync(&self.config.load());
+        if unsaved / URGENT_BYTES < (unsaved + bytes) / URGENT_BYTES {
+            self.environment.maintenance.request_save(self.number);
+        }
+    }
+
+    /// Notes that a segment was sealed.
+    pub(crate) fn add_sealed_bytes(&self, bytes: u64) {
+        self.sealed_bytes.fetch_add(bytes, Ordering::AcqRel);
+    }
+
+    /// Asks for a sync where `flush.messages` or `flush.ms` wants one before the next tick.
+    /// `flush.messages=1` needs no request: the append waits for its sync.
+    fn request_sync(&self, config: &LogConfig) {
+        let unsynced = self.log_end().0.saturating_sub(self.recovery_point().0).unsigned_abs();
+        let flush_after = Duration::from_millis(config.flush_ms);
+        let (urgency, after) = if config.flush_messages > 1 && unsynced >= config.flush_messages {
+            (SYNC_REQUESTED_NOW, Duration::ZERO)
+        } else if flush_after < SYNC_INTERVAL {
+            (SYNC_SCHEDULED, flush_after)
+        } else {
+            return;
+        };
+        if self.sync_request.fetch_max(urgency, Ordering::AcqRel) < urgency {
+            self.environment.maintenance.schedule_sync(self.number, Instant::now() + after);
+        }
+    }
+
+    /// A sync that was asked for begins: what is appended from now on asks for another.
+    pub(crate) fn sync_started(&self) {
+        self.sync_request.store(SYNC_NOT_REQUESTED, Ordering::Release);
+    }
+
+    /// The segment that holds `offset`, or the first one behind it.
+    pub(crate) fn segment_index(segments: &SegmentList, offset: Offset) -> usize {
+        segments.partition_point(|segment| segment.base_offset <= offset).saturating_sub(1)
+    }
+
+    /// Bytes of batches between two offsets, roughly: whole batches, as positions tell.
+    pub(crate) fn bytes_between(&self, from: Offset, upper: Offset) -> Result<u64, ReadError> {
+        if from >= upper {
+            return Ok(0);
+        }
+        let segments = self.segments.load_full();
+        let mut total = 0;
+        for segment in segments.iter().skip(Self::segment_index(&segments, from)) {
+            if segment.base_offset >= upper {
+                break;
+            }
+            total += self.position_in(segment, upper)? - self.position_in(segment, from)?;
+        }
+        Ok(total)
+    }
+
+    fn position_in(&self, segment: &Segment, offset: Offset) -> Result<u64, ReadError> {
+        if offset <= segment.base_offset {
+            return Ok(0);
+        }
+        if offset >= self.log_end() {
+            return Ok(segment.size());
+        }
+        match segment.map(&self.environment)? {
+            None => Ok(0),
+            Some(map) => Ok(segment.position_of_end(&self.environment, &map, offset)? as u64),
+        }
+    }
+}

@@ -1,0 +1,280 @@
+//! Bounding what the next start has to read.
+//!
+//! Saving writes what is derived from the log (index entries, producer snapshot, epochs) up to an
+//! offset and then notes that offset as the tail mark, so that recovery reads only behind it.
+//! Nothing is synced for it: it helps after the process was killed, not after a power cut. It runs
+//! on a thread of the directory, beside the writer.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use milena_protocol::ids::Offset;
+use parking_lot::MutexGuard;
+
+use crate::disk::checkpoint::{self, DurabilityLevel};
+use crate::environment::checkpoint_store::TailMark;
+use crate::environment::health;
+use crate::error::StorageError;
+use crate::index::producers::{ProducerStateManager, window};
+use crate::log::derived::transaction_check;
+use crate::log::state::{LogState, SavedSnapshots, SegmentList};
+use crate::segment::{Segment, SegmentFileKind};
+
+struct LogSnapshot {
+    mark: TailMark,
+    /// As of the mark: every segment before the mark's must be finished with it.
+    segments: Arc<SegmentList>,
+    unsaved_bytes: u64,
+    producers: Option<ProducerStateManager>,
+    rolled: Vec<(Offset, Vec<u8>)>,
+    epochs_changed: bool,
+}
+
+impl LogState {
+    /// Saves everything up to the log's end of this moment; the caller writes the ledger's page
+    /// afterwards, once for all logs it saved.
+    pub(crate) fn save(&self) -> Result<(), StorageError> {
+        for base_offset in self.unfinished_segments() {
+            self.finish_segment(base_offset)?;
+        }
+        let mut saving = self.saving.lock();
+        self.ensure_available()?;
+        let mut captured = self.capture();
+        let saved = self.save_captured(&captured, &mut saving);
+        if saved.is_err() {
+            // They are kept for the next time, in front of newer ones.
+            self.tail.lock().snapshots.splice(..0, captured.rolled.drain(..));
+        }
+        saved
+    }
+
+    /// The base offsets of the sealed segments whose files are not in their final form.
+    pub(crate) fn unfinished_segments(&self) -> Vec<Offset> {
+        let segments = self.segments.load();
+        let sealed = segments.iter().rev().skip(1).rev();
+        let unfinished = sealed.filter(|segment| !segment.finished.load(Ordering::Acquire));
+        unfinished.map(|segment| segment.base_offset).collect()
+    }
+
+    /// Finishes one sealed segment and writes its snapshot. A truncation waits for `saving` under
+    /// the partition's lock, so it gets its turn after each segment.
+    fn finish_segment(&self, base_offset: Offset) -> Result<(), StorageError> {
+        let saving = self.saving.lock();
+        self.ensure_available()?;
+        let tail = self.tail.lock();
+        let has_transactions = tail.producers.has_transactional_producers();
+        let snapshot = tail.snapshots.first().filter(|(at, _)| *at <= base_offset).cloned();
+        let segments = self.segments.load_full();
+        drop(tail);
+        let found = segments.iter().rev().skip(1).find(|it| it.base_offset == base_offset);
+        if let Some(segment) = found {
+            self.save_segment(segment, has_transactions, None)?;
+        }
+        if let Some((offset, bytes)) = snapshot {
+            self.environment.check_io("save a log", self.write_rolled_snapshot(offset, &bytes))?;
+            self.tail.lock().snapshots.retain(|(at, _)| *at != offset);
+        }
+        MutexGuard::unlock_fair(saving);
+        Ok(())
+    }
+
+    /// Writes the indexes of a segment, and finishes it if it is sealed. `mark` is its end if not.
+    fn save_segment(
+        &self,
+        segment: &Arc<Segment>,
+        has_transactions: bool,
+        mark: Option<TailMark>,
+    ) -> Result<(), StorageError> {
+        if segment.finished.load(Ordering::Acquire) {
+            return Ok(());
+        }
+        let (environment, disk) = (&self.environment, &*self.environment.disk);
+        let is_sealed = segment.sealed.load(Ordering::Acquire);
+        if is_sealed && let Ok(file) = segment.file(environment) {
+            segment.ensure_not_truncated(environment, &file)?;
+        }
+        let saved = segment
+            .persist_indexes(environment)
+            .and_then(|()| match mark.filter(|_| !is_sealed) {
+                _ if !has_transactions => Ok(()),
+                None => transaction_check::write_sealed(disk, segment),
+                Some(mark) => transaction_check::write(disk, segment, mark.position, mark.offset),
+            })
+            .and_then(|()| if is_sealed { self.finalize_segment(segment) } else { Ok(()) });
+        match saved {
+            // Removed by retention since the list was read.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            saved => environment.check_io("write an index", saved),
+        }
+    }
+
+    fn write_rolled_snapshot(&self, offset: Offset, bytes: &[u8]) -> io::Result<()> {
+        let (disk, path) =
+            (&*self.environment.disk, SegmentFileKind::Snapshot.path(&self.directory, offset));
+        checkpoint::replace_atomically(disk, &path, bytes, DurabilityLevel::PowerLoss)
+    }
+
+    fn save_captured(
+        &self,
+        captured: &LogSnapshot,
+        saving: &mut SavedSnapshots,
+    ) -> Result<(), StorageError> {
+        let (environment, mark) = (&self.environment, captured.mark);
+        let producers = captured.producers.as_ref();
+        let has_transactions = producers.is_some_and(|it| it.has_transactional_producers());
+        for segment in captured.segments.iter() {
+            self.save_segment(segment, has_transactions, Some(mark))?;
+        }
+        let written = self.write_captured(captured, saving);
+        environment.check_io("save a log", written)?;
+        self.update_checkpoints(|marks| marks.tail = Some(mark));
+        self.saved(captured.unsaved_bytes);
+        Ok(())
+    }
+
+    fn capture(&self) -> LogSnapshot {
+        let mut tail = self.tail.lock();
+        let active = self.active();
+        let has_producers = tail.producers.len() > 0;
+        tail.producers_changed = false;
+        LogSnapshot {
+            segments: self.segments.load_full(),
+            mark: TailMark {
+                topic_id: self.topic_id,
+                offset: self.log_end(),
+                segment: active.base_offset,
+                position: active.size(),
+                has_producers,
+                largest_timestamp: tail.largest.timestamp,
+                largest_offset: tail.largest.offset,
+                epochs_checksum: Some(self.epochs.read().checksum_below(self.log_end())),
+            },
+            unsaved_bytes: self.unsaved_bytes(),
+            producers: has_producers.then(|| tail.producers.clone()),
+            rolled: std::mem::take(&mut tail.snapshots),
+            epochs_changed: tail.epochs_changed,
+        }
+    }
+
+    /// Brings a sealed segment's file to its final form: exactly its batches.
+    fn finalize_segment(&self, segment: &Arc<Segment>) -> io::Result<()> {
+        let environment = &self.environment;
+        let file = segment.file(environment)?;
+        environment.disk.set_len(&file, segment.size())?;
+        environment.disk.sync_data(&file).map_err(health::as_data_loss)?;
+        // From here on recovery trusts the indexes, so they must be as durable as the log.
+        segment.sync_indexes(environment)?;
+        segment.release_index_memory();
+        segment.distrust();
+        segment.finished.store(true, Ordering::Release);
+        environment.maintenance.mark_mapped(self.number);
+        Ok(())
+    }
+
+    fn write_captured(
+        &self,
+        captured: &LogSnapshot,
+        saving: &mut SavedSnapshots,
+    ) -> io::Result<()> {
+        let disk = &*self.environment.disk;
+        if captured.epochs_changed {
+            self.write_epochs(DurabilityLevel::ProcessCrash)?;
+        }
+        for (offset, bytes) in &captured.rolled {
+            self.write_rolled_snapshot(*offset, bytes)?;
+        }
+        let offset = captured.mark.offset;
+        if let Some(producers) = &captured.producers
+            && saving.windows.last() != Some(&offset)
+        {
+            let path = SegmentFileKind::Producers.path(&self.directory, offset);
+            checkpoint::replace_atomically(
+                disk,
+                &path,
+                &window::encode(producers),
+                DurabilityLevel::ProcessCrash,
+            )?;
+            saving.windows.push(offset);
+        }
+        if let Some(producers) = &captured.producers
+            && saving.loose_snapshot != Some(offset)
+        {
+            let path = SegmentFileKind::Snapshot.path(&self.directory, offset);
+            checkpoint::replace_atomically(
+                disk,
+                &path,
+                &producers.encode(),
+                DurabilityLevel::ProcessCrash,
+            )?;
+            self.remove_loose_snapshot(saving)?;
+            let is_loose = offset != captured.mark.segment;
+            saving.loose_snapshot = is_loose.then_some(offset);
+        }
+        Ok(())
+    }
+
+    fn remove_loose_snapshot(&self, saving: &mut SavedSnapshots) -> io::Result<()> {
+        let Some(old) = saving.loose_snapshot else { return Ok(()) };
+        if !self.segments.load().iter().any(|segment| segment.base_offset == old) {
+            self.remove_file(SegmentFileKind::Snapshot, old)?;
+        }
+        saving.loose_snapshot = None;
+        Ok(())
+    }
+
+    fn remove_file(&self, kind: SegmentFileKind, offset: Offset) -> io::Result<()> {
+        match self.environment.disk.remove_file(&kind.path(&self.directory, offset)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => removed,
+        }
+    }
+
+    /// Removes what only an older tail mark needs. To be called when the newest is in its file.
+    pub(crate) fn forget_older_saves(&self) -> Result<(), StorageError> {
+        let mut saving = self.saving.lock();
+        self.ensure_available()?;
+        while let [oldest, _, ..] = saving.windows[..] {
+            let removed = self.remove_file(SegmentFileKind::Producers, oldest);
+            self.environment.check_io("remove a file of producers", removed)?;
+            saving.windows.remove(0);
+        }
+        Ok(())
+    }
+
+    /// Releases the map, the descriptor and the memory of a log to which nothing was appended for
+    /// `idle_seconds`, and trims its file to its batches. Answers whether the log is idle.
+    pub(crate) fn release_if_idle(&self, idle_seconds: u32) -> Result<bool, StorageError> {
+        let environment = &self.environment;
+        let is_idle = || {
+            environment.seconds().saturating_sub(self.appended_at()) >= idle_seconds
+                && self.recovery_point() >= self.log_end()
+        };
+        if !is_idle() {
+            return Ok(false);
+        }
+        self.save()?;
+        let mut tail = self.tail.lock();
+        self.ensure_available()?;
+        if !is_idle() {
+            return Ok(false);
+        }
+        let active = self.active();
+        self.drop_prepared(&mut tail);
+        tail.writer = None;
+        if !tail.is_trimmed && !self.config.load().preallocate {
+            let file = environment.check_io("trim a segment", active.file(environment))?;
+            active.ensure_not_truncated(environment, &file)?;
+            environment
+                .check_io("trim a segment", environment.disk.set_len(&file, active.size()))?;
+            tail.is_trimmed = true;
+        }
+        active.unmap_idle(u32::MAX, 0);
+        active.release_index_memory();
+        environment.descriptors.close(active.file_id);
+        environment.maintenance.mark_idle(self.number);
+        drop(tail);
+        self.record_checkpoints();
+        Ok(true)
+    }
+}

@@ -1,0 +1,507 @@
+//! Removing a part of a log: its oldest segments, or its end.
+//!
+//! A published byte never changes, so a segment's file is cut only when no reader has a view of it.
+//! New readers get the shorter segment first; those of the longer one are waited for briefly. If
+//! they keep their views, the part that stays is written into a new file with the old name, and
+//! they keep the old file. Whether there is room for that is checked before anything is changed.
+//! The log can be opened after every step: first the checkpoints forget offsets behind the cut,
+//! then the indexes do, then the later segments are removed, last one first, then the segment is
+//! cut or replaced. From there on there is no way back, and a failure takes the directory offline.
+
+use std::fs::File;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use milena_protocol::ids::{Offset, Timestamp};
+use milena_protocol::record::batch::Batch;
+
+use crate::disk::OpenMode;
+use crate::disk::checkpoint::DurabilityLevel;
+use crate::environment::DirectoryEnvironment;
+use crate::environment::checkpoint_store::CheckpointFile;
+use crate::environment::health;
+use crate::error::{ReadError, StorageError};
+use crate::index::{OffsetIndex, TimeIndex, TransactionIndex};
+use crate::log::derived::log_start;
+use crate::log::evidence::ReachedOffset;
+use crate::log::producer_replay;
+use crate::log::state::{LogState, LogTail, SegmentList};
+use crate::segment::{Segment, SegmentFileKind, TimestampOffset, with_suffix};
+
+/// Readers are waited for if at least this many bytes would have to be copied otherwise.
+const WORTH_WAITING_BYTES: usize = 1 << 20;
+/// How long they are waited for.
+const READER_WAIT: Duration = Duration::from_millis(50);
+/// How long where there is no room for a copy.
+const FULL_DISK_READER_WAIT: Duration = Duration::from_secs(2);
+/// How long a log that is being cut waits for descriptors or memory.
+const RESOURCE_RETRY_TIMEOUT: Duration = Duration::from_secs(5);
+/// How often it is checked whether they still have views.
+const READER_POLL_INTERVAL: Duration = Duration::from_micros(100);
+
+/// What a removed file is called until it is unlinked.
+const DELETED_SUFFIX: &str = ".deleted";
+
+impl LogState {
+    /// Takes the `count` oldest segments out of the log; there must be more than that. Their files
+    /// are left to the caller, who holds `replacing`.
+    pub(crate) fn take_oldest(&self, tail: &mut LogTail, count: usize) -> SegmentList {
+        let segments = self.segments.load_full();
+        let Some(first_kept) = segments.get(count) else { return SegmentList::new() };
+        let start = first_kept.base_offset;
+        // Readers first: an offset below the new start is out of range from here on.
+        self.raise_log_start(start);
+        self.segments.store(Arc::new(segments.iter().skip(count).cloned().collect()));
+        self.recompute_sealed_bytes();
+        if self.epochs.write().advance_start(start) {
+            tail.epochs_changed = true;
+        }
+        self.environment.maintenance.mark_active(self.number);
+        segments.iter().take(count).cloned().collect()
+    }
+
+    /// Renames a segment's files, so that they are unlinked later.
+    pub(crate) fn discard(&self, segment: &Segment) -> Result<(), StorageError> {
+        let environment = &self.environment;
+        environment.descriptors.close(segment.file_id);
+        for kind in SegmentFileKind::ALL {
+            let path = segment.path(kind);
+            let removed = with_suffix(&path, DELETED_SUFFIX);
+            match environment.disk.rename(&path, &removed) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                renamed => {
+                    environment.check_io("remove a segment", renamed)?;
+                    environment.maintenance.schedule_unlink(Some(self.number), removed);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Lowers the offsets in the checkpoints that lie behind `end`.
+    fn lower_checkpoints(&self, end: Offset, start: Option<Offset>) -> Result<(), StorageError> {
+        let environment = &self.environment;
+        let (disk, reached) = (&*environment.disk, ReachedOffset::Exactly(end.min(self.log_end())));
+        environment.with_reserve(|| {
+            let lowered = reached
+                .write(disk, &self.directory, self.topic_id)
+                .and_then(|file| disk.sync_data(&file).map_err(health::as_data_loss));
+            environment.check_io("lower the reached offset", lowered)
+        })?;
+        let mut is_less_cleaned = false;
+        self.update_checkpoints(|marks| {
+            is_less_cleaned = marks.first_dirty > Some(end);
+            marks.first_dirty = marks.first_dirty.map(|offset| offset.min(end));
+            marks.tail = None;
+            marks.recovery_point = marks.recovery_point.map(|offset| offset.min(end));
+            marks.high_watermark = marks.high_watermark.map(|offset| offset.min(end));
+            if start.is_some() {
+                marks.log_start = start;
+            }
+        });
+        for page in CheckpointFile::ALL {
+            let is_changed = match page {
+                CheckpointFile::LogStart => start.is_some(),
+                CheckpointFile::FirstDirty => is_less_cleaned,
+                CheckpointFile::RecoveryPoint
+                | CheckpointFile::HighWatermark
+                | CheckpointFile::Tail => true,
+            };
+            if is_changed {
+                let written = environment.checkpoints.write_file(
+                    &*environment.disk,
+                    page,
+                    DurabilityLevel::PowerLoss,
+                );
+                environment.check_io("write checkpoints", written)?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn truncate_to(&self, end: Offset, now: Timestamp) -> Result<(), StorageError> {
+        self.ensure_available()?;
+        if end >= self.log_end() {
+            return Ok(());
+        }
+        let first_base = self.segments.load().first().map(|segment| segment.base_offset);
+        if first_base.is_some_and(|base| base > end) {
+            return self.truncate_fully(end, now);
+        }
+        let _alone = self.replacing.lock();
+        self.without_sync(|| {
+            let mut saving = self.saving.lock();
+            let mut tail = self.tail.lock();
+            self.ensure_available()?;
+            let segments = self.segments.load_full();
+            let keep = Self::segment_index(&segments, end);
+            let Some(cut) = segments.get(keep).cloned() else { return Ok(()) };
+            tail.writer = None;
+            let file = self.environment.check_io("open a segment", cut.file(&self.environment))?;
+            self.check_room_for_copy(&cut)?;
+            let end = self.end_before_hole(&cut, end);
+            let (position, actual_end) = match &cut.map(&self.environment)? {
+                None => (0, end),
+                Some(map) => self.find_truncation_point(&cut, map, end)?,
+            };
+            self.lower_checkpoints(actual_end, None)?;
+            self.update_manifest(|entries| {
+                entries.retain(|_, it| it.last_offset < cut.base_offset)
+            })?;
+            let short = Arc::new(self.shortened(&cut, position, actual_end)?);
+            for segment in segments.iter().skip(keep + 1).rev() {
+                self.retry_on_exhaustion(|| self.discard(segment))?;
+            }
+            if keep + 1 < segments.len() {
+                // A power cut must not bring them back behind the shortened segment.
+                self.retry_on_exhaustion(|| self.sync_directory())?;
+            }
+            let mut kept: SegmentList = segments.iter().take(keep).cloned().collect();
+            drop(segments);
+            // Readers cannot find the longer one from here on.
+            let with_short: SegmentList = kept.iter().chain([&short]).cloned().collect();
+            self.segments.store(Arc::new(with_short));
+            self.cut_file(cut, &file, &short)?;
+            kept.push(Arc::new(short.reopened(&self.environment)));
+            let start = self.log_start().min(actual_end);
+            saving.cut(actual_end);
+            self.retry_on_exhaustion(|| {
+                self.rebuild_after_truncation(&mut tail, &kept, start, actual_end, now)
+            })?;
+            // The batch that holds the log start offset went as a whole.
+            if self.environment.checkpoints.marks(&self.topic, self.partition).log_start
+                > Some(start)
+            {
+                self.persist_log_start(Some(start))?;
+            }
+            Ok(())
+        })
+    }
+
+    /// Lowers a truncation offset that lies in a hole at the end of a segment to the start of the
+    /// hole. Appends would otherwise turn the hole into a gap between batches, which is valid.
+    fn end_before_hole(&self, segment: &Segment, end: Offset) -> Offset {
+        let next = self.batch_rules(segment).offsets.end;
+        match segment.end_of_batches(&self.environment) {
+            Ok(last) if (segment.base_offset..end).contains(&last) => {
+                if self.is_hole(segment, &(last..next)) { last } else { end }
+            }
+            _ => end,
+        }
+    }
+
+    pub(crate) fn truncate_fully(&self, start: Offset, now: Timestamp) -> Result<(), StorageError> {
+        self.ensure_available()?;
+        let _alone = self.replacing.lock();
+        self.without_sync(|| {
+            let mut saving = self.saving.lock();
+            let mut tail = self.tail.lock();
+            self.ensure_available()?;
+            log_start::remove(&self.environment, &self.directory)?;
+            self.lower_checkpoints(start, Some(start))?;
+            self.update_manifest(|entries| entries.clear())?;
+            tail.writer = None;
+            let segments = self.segments.load_full();
+            for segment in segments.iter().rev() {
+                self.retry_on_exhaustion(|| self.discard(segment))?;
+            }
+            // No record is left that would show that epochs in the file are outdated.
+            self.epochs.write().clear();
+            self.retry_on_exhaustion(|| {
+                let written = self.write_epochs(DurabilityLevel::PowerLoss);
+                self.environment.check_io("write leader epochs", written)
+            })?;
+            // Nor is any record of the old producers left.
+            self.retry_on_exhaustion(|| self.remove_snapshots_behind(Offset::NONE))?;
+            saving.cut(Offset::NONE);
+            let empty = self.retry_on_exhaustion(|| self.create_segment(start))?;
+            self.retry_on_exhaustion(|| {
+                self.rebuild_after_truncation(&mut tail, &[Arc::clone(&empty)], start, start, now)
+            })
+        })
+    }
+
+    /// Does a step that must not fail half way through a truncation, because the log would have a
+    /// hole or take a batch twice. It waits for descriptors, and uses the reserved space on a full
+    /// disk.
+    fn retry_on_exhaustion<T>(
+        &self,
+        mut work: impl FnMut() -> Result<T, StorageError>,
+    ) -> Result<T, StorageError> {
+        let environment = &self.environment;
+        let deadline = Instant::now() + RESOURCE_RETRY_TIMEOUT;
+        loop {
+            match environment.with_reserve(&mut work) {
+                Err(StorageError::Exhausted { .. }) if Instant::now() < deadline => {
+                    std::thread::sleep(READER_POLL_INTERVAL);
+                }
+                Err(error) if error.is_transient() => {
+                    let error = io::Error::other(error.to_string());
+                    return Err(environment.health.take_offline("truncate a log", &error));
+                }
+                done => return done,
+            }
+        }
+    }
+
+    /// Publishes the shortened log and rebuilds what is derived from it.
+    fn rebuild_after_truncation(
+        &self,
+        tail: &mut LogTail,
+        segments: &[Arc<Segment>],
+        start: Offset,
+        end: Offset,
+        now: Timestamp,
+    ) -> Result<(), StorageError> {
+        let active = segments.last().map(Arc::clone);
+        self.remove_snapshots_behind(end)?;
+        tail.snapshots.clear();
+        tail.producers.clear();
+        tail.producers_changed = true;
+        // A reader that still sees the old end finds nothing behind the new one.
+        self.segments.store(Arc::new(segments.to_vec()));
+        self.reset_offsets(start, end);
+        self.note_reached_offset(ReachedOffset::Exactly(end));
+        self.recompute_sealed_bytes();
+        tail.epochs_changed |= self.epochs.write().truncate_to(end);
+        tail.is_trimmed = true;
+        tail.first_timestamp = None;
+        tail.created_at = now;
+        tail.bytes_since_index = 0;
+        tail.largest = TimestampOffset::NONE;
+        if let Some(active) = active {
+            self.visit_batches(&active, |batch| {
+                tail.largest.observe(batch.max_timestamp(), batch.last_offset());
+            })?;
+        }
+        self.drop_prepared(tail);
+        tail.producers = producer_replay::after_truncation(self)?;
+        self.mark_names_dirty();
+        self.environment.maintenance.mark_active(self.number);
+        self.environment.maintenance.request_save(self.number);
+        Ok(())
+    }
+
+    fn visit_batches(
+        &self,
+        segment: &Segment,
+        mut visitor: impl FnMut(&Batch<'_>),
+    ) -> Result<(), StorageError> {
+        if let Some(map) = segment.map(&self.environment)? {
+            let visited = segment.visit(&map, 0..segment.limit(&map), |_, batch| {
+                visitor(batch);
+                true
+            });
+            segment.ensure_intact(&self.environment, &map)?;
+            visited.map_err(|error| damaged(&self.environment, &error))?;
+        }
+        Ok(())
+    }
+
+    /// The part of a segment before `position`, which ends at `end`, as a segment of its own. It
+    /// still has the same file.
+    fn shortened(
+        &self,
+        old: &Segment,
+        position: usize,
+        end: Offset,
+    ) -> Result<Segment, StorageError> {
+        let environment = &self.environment;
+        let segment = Segment::new(
+            environment,
+            self.number,
+            Arc::clone(&self.directory),
+            old.base_offset,
+            position as u64,
+        );
+        let (offsets, times) = environment.with_reserve(|| {
+            let indexes = cut_indexes(environment, old, position as u64, end);
+            environment.check_io("truncate an index", indexes)
+        })?;
+        segment.offset_index.store(Arc::new(offsets));
+        *segment.time_index.lock() = times;
+        Ok(segment)
+    }
+
+    /// Refuses to cut a segment that has readers if the disk has no room for a copy of the part
+    /// that stays. Later there may be room, or no readers.
+    fn check_room_for_copy(&self, cut: &Segment) -> Result<(), StorageError> {
+        let deadline = Instant::now() + FULL_DISK_READER_WAIT;
+        while !self.has_room_for(cut.size()) && cut.has_readers() {
+            if Instant::now() >= deadline {
+                return Err(StorageError::Full);
+            }
+            std::thread::sleep(READER_POLL_INTERVAL);
+        }
+        Ok(())
+    }
+
+    /// Whether a copy of so many bytes fits on the disk. Yes where the disk does not tell.
+    fn has_room_for(&self, bytes: u64) -> bool {
+        let space = self.environment.disk.space(&self.environment.root);
+        space.ok().flatten().is_none_or(|space| space.usable_bytes > bytes)
+    }
+
+    /// Cuts off the bytes behind a shortened segment, in the file that it shares with `old`.
+    /// Readers cannot find `old` any more.
+    fn cut_file(
+        &self,
+        old: Arc<Segment>,
+        file: &File,
+        short: &Segment,
+    ) -> Result<(), StorageError> {
+        let environment = &self.environment;
+        environment.descriptors.close(old.file_id);
+        let bytes = short.size();
+        let patience = if !self.has_room_for(bytes) {
+            FULL_DISK_READER_WAIT
+        } else if bytes < WORTH_WAITING_BYTES as u64 {
+            Duration::ZERO
+        } else {
+            READER_WAIT
+        };
+        if wait_until_released(old, patience) {
+            // Whatever the code: some of it may be gone.
+            let cut = self.cut_in_place(file, bytes);
+            return cut
+                .map_err(|error| environment.health.take_offline("truncate a segment", &error));
+        }
+        self.retry_on_exhaustion(|| {
+            let map = short.map(environment)?;
+            let stays = map.as_ref().and_then(|map| map.bytes(0..short.limit(map)));
+            let replaced = self.replace_file(short, stays.unwrap_or_default());
+            environment.check_io("truncate a segment", replaced)?;
+            self.sync_directory()
+        })
+    }
+
+    fn sync_directory(&self) -> Result<(), StorageError> {
+        let environment = &self.environment;
+        let synced = environment.disk.sync_directory(&self.directory);
+        synced.map_err(|error| environment.health.classify_sync_failure("sync a directory", &error))
+    }
+
+    fn cut_in_place(&self, file: &File, bytes: u64) -> io::Result<()> {
+        let disk = &*self.environment.disk;
+        disk.set_len(file, bytes)?;
+        // Before anything else is written there: a power cut must not mix the two.
+        disk.sync_data(file).map_err(health::as_data_loss)
+    }
+
+    /// Writes what stays into a new file under the old name.
+    fn replace_file(&self, short: &Segment, stays: &[u8]) -> io::Result<()> {
+        let disk = &*self.environment.disk;
+        let path = short.path(SegmentFileKind::Log);
+        let temporary = with_suffix(&path, ".truncated");
+        let file = disk.open(&temporary, OpenMode::Replace)?;
+        disk.allocate(&file, 0, stays.len() as u64)?;
+        if !stays.is_empty() {
+            disk.write_at(&file, stays, 0)?;
+        }
+        crate::disk::map::views::ensure_intact(&[io::IoSlice::new(stays)])?;
+        disk.sync_data(&file).map_err(health::as_data_loss)?;
+        disk.rename(&temporary, &path)
+    }
+
+    /// Where the batch that holds `end` begins, and its offset: nothing of it is kept.
+    pub(crate) fn find_truncation_point(
+        &self,
+        segment: &Segment,
+        map: &crate::disk::map::SegmentMap,
+        end: Offset,
+    ) -> Result<(usize, Offset), StorageError> {
+        let located = segment.locate(&self.environment, map, end);
+        segment.ensure_intact(&self.environment, map)?;
+        match located {
+            Ok(Some(at)) => Ok((at.position, at.base_offset.min(end).max(segment.base_offset))),
+            Ok(None) => Ok((segment.limit(map), end)),
+            Err(ReadError::Storage(error)) => Err(error),
+            Err(error) => Err(damaged(&self.environment, &error)),
+        }
+    }
+
+    fn remove_snapshots_behind(&self, end: Offset) -> Result<(), StorageError> {
+        let environment = &self.environment;
+        let entries = environment.check_io("list a log", environment.disk.list(&self.directory))?;
+        for entry in entries {
+            if let Some((offset, SegmentFileKind::Snapshot | SegmentFileKind::Producers)) =
+                SegmentFileKind::parse(&entry.name)
+                && offset > end
+            {
+                let removed = environment.disk.remove_if_present(&self.directory.join(&entry.name));
+                environment.check_io("remove a snapshot", removed)?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn recompute_sealed_bytes(&self) {
+        let segments = self.segments.load();
+        let sealed = segments.iter().rev().skip(1).map(|segment| segment.size()).sum();
+        self.set_sealed_bytes(sealed);
+    }
+}
+
+/// Waits until there is no other reference to a segment and no view of its bytes; false if that
+/// takes too long. The segment is not in the log any more, so there will be no new ones.
+fn wait_until_released(segment: Arc<Segment>, patience: Duration) -> bool {
+    let deadline = Instant::now() + patience;
+    let Some(segment) = last_of(segment, deadline) else { return false };
+    segment.into_maps().into_iter().all(|map| last_of(map, deadline).is_some())
+}
+
+fn last_of<T>(mut shared: Arc<T>, deadline: Instant) -> Option<T> {
+    loop {
+        shared = match Arc::try_unwrap(shared) {
+            Ok(owned) => return Some(owned),
+            Err(shared) if Instant::now() < deadline => shared,
+            Err(_) => return None,
+        };
+        std::thread::sleep(READER_POLL_INTERVAL);
+    }
+}
+
+/// Cuts the index files to what lies below the end of the log.
+fn cut_indexes(
+    environment: &DirectoryEnvironment,
+    old: &Segment,
+    position: u64,
+    end: Offset,
+) -> io::Result<(OffsetIndex, TimeIndex)> {
+    old.persist_indexes(environment)?;
+    let disk = &*environment.disk;
+    let relative = old.relative(end);
+    let cut = |kind: SegmentFileKind, len: &dyn Fn(&[u8]) -> usize| -> io::Result<()> {
+        let path = old.path(kind);
+        let bytes = match std::fs::read(&path) {
+            Ok(bytes) => bytes,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            Err(error) => return Err(error),
+        };
+        // Old readers map this file, so it is replaced like the log itself.
+        let temporary = with_suffix(&path, ".truncated");
+        let file = disk.open(&temporary, OpenMode::Replace)?;
+        let kept = bytes.get(..len(&bytes)).unwrap_or_default();
+        disk.write_at(&file, kept, 0)?;
+        disk.rename(&temporary, &path)
+    };
+    cut(SegmentFileKind::OffsetIndex, &|bytes| OffsetIndex::valid_prefix(bytes, position) * 8)?;
+    cut(SegmentFileKind::TimeIndex, &|bytes| TimeIndex::valid_prefix(bytes, relative).0 * 12)?;
+    cut(SegmentFileKind::TransactionIndex, &|bytes| {
+        TransactionIndex::decode(bytes, end).file_bytes()
+    })?;
+    let offsets = std::fs::read(old.path(SegmentFileKind::OffsetIndex)).unwrap_or_default();
+    let times = std::fs::read(old.path(SegmentFileKind::TimeIndex)).unwrap_or_default();
+    let (count, last) = TimeIndex::valid_prefix(&times, relative);
+    old.sealed.store(true, Ordering::Release);
+    Ok((
+        OffsetIndex::with_file(OffsetIndex::valid_prefix(&offsets, position)),
+        TimeIndex::with_file(count, last),
+    ))
+}
+
+fn damaged(environment: &DirectoryEnvironment, error: &ReadError) -> StorageError {
+    environment.health.take_offline("truncate", &io::Error::other(error.to_string()))
+}

@@ -1,0 +1,173 @@
+//! Scans the segments of an open log, and records the damage in them.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use milena_protocol::ids::{Offset, Timestamp};
+
+use crate::disk::OpenMode;
+use crate::disk::checkpoint::DurabilityLevel;
+use crate::disk::file_window::ReadSource;
+use crate::environment::checkpoint_store::CheckpointFile;
+use crate::error::StorageError;
+use crate::log::reader::LogReader;
+use crate::log::state::LogState;
+use crate::segment::batch_check::DamagedRange;
+use crate::segment::file_scan::{FileScan, ScanResult};
+use crate::segment::holes;
+use crate::segment::{Segment, SegmentFileKind};
+
+/// A scan of one segment. Its methods block; none needs the partition's lock.
+#[derive(Debug)]
+pub struct SegmentScrub {
+    state: Arc<LogState>,
+    segment: Arc<Segment>,
+    scan: FileScan,
+    is_sealed: bool,
+    truncation_count: u64,
+}
+
+impl SegmentScrub {
+    /// Begins to scan the first segment whose base offset is at least `from`; `None` if there is
+    /// none. Sealed segments are read from the disk itself, not through the page cache.
+    ///
+    /// # Errors
+    /// When the file cannot be opened, the log is deleted, or its directory is offline.
+    pub fn begin(log: &LogReader, from: Offset) -> Result<Option<Self>, StorageError> {
+        let state = log.state();
+        let segments = state.segments.load_full();
+        let segment = segments.iter().find(|segment| segment.base_offset >= from);
+        let is_unused =
+            |segment: &Segment| segment.size() == 0 && !segment.sealed.load(Ordering::Acquire);
+        let Some(segment) = segment.filter(|segment| !is_unused(segment)) else { return Ok(None) };
+        // Direct reads of a file that is being appended to would delay the appends.
+        let is_finished = segment.finished.load(Ordering::Acquire);
+        let source = if is_finished { ReadSource::Disk } else { ReadSource::Cache };
+        Self::open(&state, segment, source).map(Some)
+    }
+
+    fn open(
+        state: &Arc<LogState>,
+        segment: &Arc<Segment>,
+        source: ReadSource,
+    ) -> Result<Self, StorageError> {
+        state.ensure_available()?;
+        let truncation_count = state.truncation_count();
+        let (size, rules, is_sealed) = {
+            // The size and the end offset must belong to the same append.
+            let _tail = state.tail.lock();
+            (segment.size(), state.batch_rules(segment), segment.sealed.load(Ordering::Acquire))
+        };
+        let scan = FileScan::open(&segment.path(SegmentFileKind::Log), size, rules, source);
+        let scan = state.environment.check_io("open a segment", scan)?;
+        let (state, segment) = (Arc::clone(state), Arc::clone(segment));
+        Ok(Self { state, segment, scan, is_sealed, truncation_count })
+    }
+
+    /// The segment's base offset.
+    #[must_use]
+    pub fn base_offset(&self) -> Offset {
+        self.segment.base_offset
+    }
+
+    /// Scans about a mebibyte. Returns the number of bytes scanned, which is 0 at the end.
+    ///
+    /// # Errors
+    /// When the file cannot be read for another reason than a bad sector.
+    pub fn step(&mut self) -> Result<u64, StorageError> {
+        self.state.ensure_available()?;
+        self.state.environment.check_io("scan a segment", self.scan.step(&mut |_, _| ()))
+    }
+
+    /// Whether the whole segment is scanned.
+    #[must_use]
+    pub fn is_done(&self) -> bool {
+        self.scan.is_done()
+    }
+
+    /// Records the result once the scan [is done](Self::is_done), and returns the damage. Damage
+    /// is reported to [`LogDirectory::take_suspected_logs`](crate::LogDirectory).
+    #[must_use]
+    pub fn finish(self) -> Vec<DamagedRange> {
+        let Self { state, segment, scan, is_sealed, truncation_count } = self;
+        let ScanResult { mut damage, end_gap } = scan.finish();
+        // The file may have been replaced, truncated or removed during the scan.
+        let _alone = state.replacing.lock();
+        let is_current = state.segments.load().iter().any(|it| Arc::ptr_eq(it, &segment));
+        let is_unchanged = is_current && state.truncation_count() == truncation_count;
+        if !is_unchanged || state.ensure_available().is_err() {
+            return Vec::new();
+        }
+        damage.extend(end_gap.filter(|gap| is_sealed && state.is_hole(&segment, &gap.offsets)));
+        let integrity = &segment.integrity;
+        let previous = std::mem::replace(&mut *integrity.damage.lock(), damage.clone());
+        let was_suspect = integrity.is_suspect.swap(false, Ordering::AcqRel);
+        // Without the marker, a restart forgets the damage until the next scan.
+        let disk = &*state.environment.disk;
+        let marker = holes::marker_path(&state.directory, segment.base_offset);
+        if !damage.is_empty() {
+            segment.distrust();
+            let _ = disk.open(&marker, OpenMode::Replace);
+        } else if was_suspect || !previous.is_empty() {
+            let _ = disk.remove_file(&marker);
+        }
+        if damage != previous {
+            state.environment.suspected_logs.report(state.topic_id, state.partition);
+        }
+        damage
+    }
+
+    fn run(mut self) -> Result<Vec<DamagedRange>, StorageError> {
+        while self.step()? > 0 {}
+        Ok(self.finish())
+    }
+}
+
+/// Scans the suspect segments of a log at full speed, and returns all known damage in the order of
+/// offsets. A damaged active segment is rolled, so that it can be repaired. Blocks.
+///
+/// # Errors
+/// When the log is deleted, its directory is offline, or the process lacks resources.
+pub fn inspect_damage(log: &LogReader, now: Timestamp) -> Result<Vec<DamagedRange>, StorageError> {
+    let state = log.state();
+    let scan =
+        |segment: &Arc<Segment>| SegmentScrub::open(&state, segment, ReadSource::Cache)?.run();
+    let segments = state.segments.load_full();
+    for segment in segments.iter() {
+        if segment.integrity.is_suspect.load(Ordering::Acquire) {
+            scan(segment)?;
+        }
+    }
+    let active = state.active();
+    if !active.integrity.damage.lock().is_empty() {
+        let rolled = state.roll(&mut state.tail.lock(), state.log_end(), now);
+        match rolled.and_then(|()| state.move_tail_mark()) {
+            // The damage is reported all the same, and the next call tries again.
+            Err(error) if error.is_transient() => {}
+            moved => moved?,
+        }
+        scan(&active)?;
+    }
+    let segments = state.segments.load();
+    Ok(segments.iter().flat_map(|segment| segment.integrity.damage.lock().clone()).collect())
+}
+
+impl LogState {
+    /// Moves the tail mark into the active segment. Recovery then skips the sealed segments, whose
+    /// files a repair replaces, and does not truncate the log at their damage.
+    pub(crate) fn move_tail_mark(&self) -> Result<(), StorageError> {
+        self.save()?;
+        self.write_checkpoint(CheckpointFile::Tail, DurabilityLevel::PowerLoss)
+    }
+
+    /// Writes one of the directory's checkpoint files.
+    pub(crate) fn write_checkpoint(
+        &self,
+        file: CheckpointFile,
+        survives: DurabilityLevel,
+    ) -> Result<(), StorageError> {
+        let environment = &self.environment;
+        let written = environment.checkpoints.write_file(&*environment.disk, file, survives);
+        environment.check_io("write a checkpoint", written)
+    }
+}

@@ -1,0 +1,158 @@
+//! Decides whether a stored batch is intact.
+//!
+//! The checksum does not cover the base offset and the leader epoch, so these are checked against
+//! the batch's neighbours and the bounds of its segment. Gaps between batches are valid, because
+//! compaction leaves them and followers copy them. In a log without gaps every changed base offset
+//! overlaps a neighbour or leaves the segment.
+
+use std::fmt;
+use std::ops::Range;
+use std::path::PathBuf;
+
+use milena_protocol::ids::{LeaderEpoch, Offset};
+use milena_protocol::record::batch::{Batch, MAGIC_POSITION};
+
+use crate::index::leader_epochs::LeaderEpochHistory;
+
+/// The start of a header: base offset, length, leader epoch and magic.
+pub(crate) const PREFIX_BYTES: usize = MAGIC_POSITION + 1;
+
+/// What is wrong at the start of a damaged range.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DamageKind {
+    /// There is no valid batch header, or the disk cannot read it.
+    Header,
+    /// The checksum of a batch does not match.
+    Checksum,
+    /// The base offset of a batch contradicts its neighbours.
+    BaseOffset,
+    /// The leader epoch of a batch contradicts its neighbours and the log's epochs.
+    LeaderEpoch,
+    /// A segment file is missing, empty or too short.
+    Missing,
+}
+
+impl fmt::Display for DamageKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Header => "unreadable batch header",
+            Self::Checksum => "checksum mismatch",
+            Self::BaseOffset => "wrong base offset",
+            Self::LeaderEpoch => "wrong leader epoch",
+            Self::Missing => "missing or truncated segment",
+        })
+    }
+}
+
+/// A part of a segment that cannot be served.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DamagedRange {
+    /// The segment's file.
+    pub path: PathBuf,
+    /// The segment's base offset.
+    pub segment: Offset,
+    /// The damaged bytes; empty where the file ends too early.
+    pub bytes: Range<u64>,
+    /// The offsets between the intact batches on both sides.
+    pub offsets: Range<Offset>,
+    /// What is wrong.
+    pub kind: DamageKind,
+}
+
+/// The fields of a header that the checksum does not cover.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct BatchPrefix {
+    pub(crate) base_offset: Offset,
+    pub(crate) length: i32,
+    pub(crate) epoch: LeaderEpoch,
+}
+
+impl BatchPrefix {
+    /// Decodes the start of `bytes`; `None` if it is too short or has the wrong magic.
+    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
+        let (base, rest) = bytes.split_first_chunk()?;
+        let (length, rest) = rest.split_first_chunk()?;
+        let (epoch, rest) = rest.split_first_chunk()?;
+        (rest.first() == Some(&2)).then(|| Self {
+            base_offset: Offset(i64::from_be_bytes(*base)),
+            length: i32::from_be_bytes(*length),
+            epoch: LeaderEpoch(i32::from_be_bytes(*epoch)),
+        })
+    }
+
+    /// Whether this header shows that the batch before it has a raised base offset or leader
+    /// epoch: that batch jumps ahead of the log so far, and this one does not follow the jump.
+    pub(crate) fn exposes(
+        &self,
+        previous: &Batch<'_>,
+        log_end: Offset,
+        log_epoch: Option<LeaderEpoch>,
+    ) -> bool {
+        // A header that a power cut has torn has none of these offsets.
+        let count = i64::from(previous.last_offset_delta()) + 1;
+        let overlaps = (log_end.plus(count)..previous.next_offset()).contains(&self.base_offset);
+        let falls_back = self.epoch < previous.leader_epoch() && Some(self.epoch) >= log_epoch;
+        overlaps || falls_back && self.base_offset == previous.next_offset()
+    }
+}
+
+/// What the intact batches so far say about the next one.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct BatchCursor {
+    pub(crate) next_offset: Offset,
+    epoch: Option<LeaderEpoch>,
+}
+
+/// What the batches of one segment must satisfy.
+#[derive(Clone, Debug)]
+pub(crate) struct BatchRules {
+    /// From the segment's base offset to that of the next one.
+    pub(crate) offsets: Range<Offset>,
+    pub(crate) epochs: LeaderEpochHistory,
+}
+
+impl BatchRules {
+    /// The cursor for a batch whose predecessor is unknown.
+    pub(crate) fn start(&self) -> BatchCursor {
+        BatchCursor { next_offset: self.offsets.start, epoch: None }
+    }
+
+    /// Checks a batch and returns the cursor behind it. `following` are the bytes after the batch.
+    pub(crate) fn check(
+        &self,
+        cursor: BatchCursor,
+        batch: &Batch<'_>,
+        following: &[u8],
+    ) -> Result<BatchCursor, DamageKind> {
+        batch.verify_crc().map_err(|_| DamageKind::Checksum)?;
+        let (base, epoch) = (batch.base_offset(), batch.leader_epoch());
+        let end = base.0.checked_add(i64::from(batch.last_offset_delta()) + 1).map(Offset);
+        let end = end.filter(|end| base < *end && *end <= self.offsets.end);
+        let end = end.filter(|_| base >= cursor.next_offset).ok_or(DamageKind::BaseOffset)?;
+        let next = BatchPrefix::decode(following);
+        // Without a gap before it, this batch is in place and an overlap is the next one's fault.
+        if base > cursor.next_offset && next.is_some_and(|next| next.base_offset < end) {
+            return Err(DamageKind::BaseOffset);
+        }
+        if !self.has_expected_epoch(batch) {
+            // The epoch file may be damaged itself, so it needs the support of both neighbours.
+            let previous = cursor.epoch.map(|epoch| (cursor.next_offset.plus(-1), epoch));
+            let next = next.map(|next| (next.base_offset, next.epoch));
+            let mut neighbours = previous.into_iter().chain(next);
+            if neighbours.all(|(offset, other)| other != epoch && self.expects(offset, other)) {
+                return Err(DamageKind::LeaderEpoch);
+            }
+        }
+        Ok(BatchCursor { next_offset: end, epoch: Some(epoch) })
+    }
+
+    /// Whether the log's epochs agree with the batch, or do not cover its offset.
+    pub(crate) fn has_expected_epoch(&self, batch: &Batch<'_>) -> bool {
+        self.expects(batch.base_offset(), batch.leader_epoch())
+    }
+
+    fn expects(&self, offset: Offset, epoch: LeaderEpoch) -> bool {
+        let expected = self.epochs.epoch_at(offset);
+        expected == LeaderEpoch::NONE || expected == epoch
+    }
+}

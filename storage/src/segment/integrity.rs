@@ -1,0 +1,84 @@
+//! What is known about the integrity of one segment.
+
+use std::ops::Range;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use parking_lot::Mutex;
+
+use crate::segment::batch_check::{BatchCursor, DamagedRange};
+
+/// So many ranges of a segment are remembered as verified: one for each reader that reads on.
+const VERIFIED_RANGES: usize = 16;
+/// A read may begin so far before what is verified and still count as verified: a search begins at
+/// an index entry.
+pub(crate) const VERIFIED_SLACK_BYTES: usize = 64 << 10;
+/// How long a range counts as verified. Its pages may be evicted and read again from the disk.
+const VERIFIED_SECONDS: u32 = 10;
+
+/// The results of checks on a segment.
+#[derive(Debug, Default)]
+pub(crate) struct SegmentIntegrity {
+    /// A reader has run into damage that no scan has confirmed yet.
+    pub(crate) is_suspect: AtomicBool,
+    /// No records are missing between this sealed segment and the next one.
+    pub(crate) is_end_checked: AtomicBool,
+    /// What the last scan found.
+    pub(crate) damage: Mutex<Vec<DamagedRange>>,
+    /// The segment's size at the last tick of the sync thread.
+    pub(crate) size_at_tick: AtomicU64,
+}
+
+impl SegmentIntegrity {
+    /// Whether the segment is damaged or suspect.
+    pub(crate) fn is_doubted(&self) -> bool {
+        self.is_suspect.load(Ordering::Acquire) || !self.damage.lock().is_empty()
+    }
+}
+
+/// Ranges of whole batches, apart from each other, the newest last.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct VerifiedRanges {
+    /// Each with the cursor at its end.
+    ranges: Vec<(Range<usize>, BatchCursor)>,
+    /// When the first was verified, in seconds of the environment's clock.
+    since: u32,
+}
+
+impl VerifiedRanges {
+    /// Forgets the ranges if they are old.
+    pub(crate) fn expire(&mut self, now: u32) -> &mut Self {
+        if self.ranges.is_empty() || now.saturating_sub(self.since) >= VERIFIED_SECONDS {
+            self.ranges.clear();
+            self.since = now;
+        }
+        self
+    }
+
+    /// Where the range ends that holds a position.
+    pub(crate) fn end_at(&self, position: usize) -> Option<(usize, BatchCursor)> {
+        let found = self.ranges.iter().find(|(range, _)| range.contains(&position));
+        found.map(|(range, cursor)| (range.end, *cursor))
+    }
+
+    pub(crate) fn nearly_covers(&self, wanted: &Range<usize>) -> bool {
+        self.ranges.iter().any(|(range, _)| {
+            range.start <= wanted.start.saturating_add(VERIFIED_SLACK_BYTES)
+                && range.end >= wanted.end
+        })
+    }
+
+    pub(crate) fn add(&mut self, mut added: Range<usize>, mut cursor: BatchCursor) {
+        self.ranges.retain(|(range, at_end)| {
+            let is_apart = range.end < added.start || added.end < range.start;
+            if !is_apart {
+                cursor = if range.end > added.end { *at_end } else { cursor };
+                added = range.start.min(added.start)..range.end.max(added.end);
+            }
+            is_apart
+        });
+        if self.ranges.len() == VERIFIED_RANGES {
+            self.ranges.remove(0);
+        }
+        self.ranges.push((added, cursor));
+    }
+}

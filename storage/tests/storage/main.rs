@@ -1,0 +1,27 @@
+//! Tests of logs and data directories through the public API, on real files.
+
+mod compaction;
+mod compaction_crash;
+mod compaction_model;
+mod completeness;
+mod corruption;
+mod crash;
+mod deletion;
+mod derived_files;
+mod disk_calls;
+mod flush;
+mod full_disk;
+mod holes;
+mod log;
+mod mapping_faults;
+mod model;
+mod producers;
+mod relocation;
+mod relocation_model;
+mod repair_sim;
+mod segment_repair;
+mod start;
+#[path = "../support/mod.rs"]
+mod support;
+mod tombstones;
+mod witness;

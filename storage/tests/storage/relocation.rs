@@ -1,0 +1,230 @@
+//! Logs that move from one directory to another while they are written to.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use milena_protocol::ids::Offset;
+use milena_storage::disk::{FaultDisk, InjectedFault};
+use milena_storage::{Disk, Log, LogConfig, LogDirectory, LogRelocation, RealDisk, locate_log};
+
+use crate::support::{NOW, PARTITION, TOPIC, TOPIC_ID, append, open_directory, read_all};
+
+/// Two directories of one node.
+struct Node {
+    directories: Vec<Arc<LogDirectory>>,
+    log: Log,
+}
+
+/// Records that were sent.
+#[derive(Default)]
+struct Sent {
+    values: Vec<Vec<u8>>,
+    /// How many of them count.
+    acknowledged: usize,
+}
+
+fn config() -> LogConfig {
+    LogConfig {
+        segment_bytes: 600,
+        index_interval_bytes: 100,
+        flush_messages: 1,
+        file_delete_delay_ms: 0,
+        ..LogConfig::default()
+    }
+}
+
+impl Node {
+    /// Opens the log where it is, and makes it in the first directory if there is none.
+    fn start(root: &Path, disk: Arc<dyn Disk>) -> Self {
+        let open = |name| Arc::new(open_directory(&root.join(name), Arc::clone(&disk)));
+        let directories = vec![open("a"), open("b")];
+        disk.sync_directory(root).unwrap();
+        let key = (TOPIC, TOPIC_ID, PARTITION);
+        let found = locate_log(&directories, key, None).unwrap();
+        let directory = found.map_or(Arc::clone(&directories[0]), |found| {
+            assert!(!found.is_orphan, "the log was never lost");
+            found.directory
+        });
+        let log = directory.open_log(TOPIC, TOPIC_ID, PARTITION, config()).unwrap();
+        Self { directories, log }
+    }
+
+    /// The directories that have something of the log, by their names.
+    fn names(root: &Path) -> Vec<String> {
+        let mut names = Vec::new();
+        for directory in ["a", "b"] {
+            for entry in std::fs::read_dir(root.join(directory)).unwrap() {
+                let name = entry.unwrap().file_name().into_string().unwrap();
+                if name.starts_with(TOPIC) && !name.ends_with("-delete") {
+                    names.push(format!("{directory}/{name}"));
+                }
+            }
+        }
+        names.sort();
+        names
+    }
+
+    /// Appends a record, which counts once it is synced.
+    fn write(&mut self, sent: &mut Sent) -> bool {
+        let value = vec![b'a' + (sent.values.len() % 26) as u8; 90];
+        sent.values.push(value.clone());
+        let is_written = append(&mut self.log, &[value]).is_ok() && self.log.flush().is_ok();
+        let end = self.log.log_end_offset();
+        self.log.update_high_watermark(end);
+        sent.acknowledged += usize::from(is_written);
+        is_written
+    }
+
+    /// Moves the log from the first directory to the second, with a record after each piece.
+    /// Answers false where a disk refused.
+    fn relocate(&mut self, sent: &mut Sent) -> bool {
+        let [from, to] = &self.directories[..] else { panic!("two directories") };
+        let Ok(mut moving) =
+            LogRelocation::begin(&self.log.reader(), Arc::clone(from), Arc::clone(to))
+        else {
+            return false;
+        };
+        for _ in 0..6 {
+            if moving.copy(256, NOW).is_err() || !self.write(sent) {
+                return false;
+            }
+        }
+        loop {
+            match moving.copy(4096, NOW) {
+                Ok(0) => break,
+                Ok(_) => {}
+                Err(_) => return false,
+            }
+        }
+        if moving.settle().is_err() || !self.write(sent) {
+            return false;
+        }
+        if !moving.take_over(&mut self.log, NOW).is_ok_and(|is_done| is_done) {
+            return false;
+        }
+        self.write(sent) && moving.finish().is_ok() && self.write(sent)
+    }
+}
+
+fn values(log: &Log) -> Vec<Vec<u8>> {
+    read_all(log, 4096).into_iter().map(|(_, value)| value).collect()
+}
+
+/// A log could not move to another disk while it is written to, or readers would lose it.
+#[test]
+fn a_log_moves_while_it_is_written_to() {
+    let root = tempfile::tempdir().unwrap();
+    let mut node = Node::start(root.path(), Arc::new(RealDisk));
+    let mut sent = Sent::default();
+    (0..20).for_each(|_| assert!(node.write(&mut sent)));
+    let (reader, flush) = (node.log.reader(), node.log.flush_handle());
+    assert!(node.relocate(&mut sent));
+    assert_eq!(values(&node.log), sent.values);
+    let end = Offset(sent.values.len() as i64);
+    assert_eq!((reader.offsets().log_end_offset, flush.flushed_offset()), (end, end));
+    assert_eq!(Node::names(root.path()), ["b/orders-0"]);
+    drop(node);
+    let node = Node::start(root.path(), Arc::new(RealDisk));
+    assert_eq!(values(&node.log), sent.values);
+}
+
+/// A log of a few segments on a disk, and what it has.
+fn begin(root: &Path) -> (Arc<FaultDisk>, Node, Sent) {
+    let disk = Arc::new(FaultDisk::new());
+    let mut node = Node::start(root, disk.clone());
+    let values: Vec<Vec<u8>> = (0..8).map(|index| vec![b'A' + index; 90]).collect();
+    for value in &values {
+        append(&mut node.log, std::slice::from_ref(value)).unwrap();
+    }
+    node.log.flush().unwrap();
+    (disk, node, Sent { acknowledged: values.len(), values })
+}
+
+/// A crash in the middle of a move would lose acknowledged records, or leave two logs of one
+/// partition.
+#[test]
+fn a_crash_at_any_step_leaves_one_whole_log() {
+    let steps_of_move = {
+        let root = tempfile::tempdir().unwrap();
+        let (disk, mut node, mut sent) = begin(root.path());
+        let before = disk.steps();
+        assert!(node.relocate(&mut sent));
+        disk.steps() - before
+    };
+    std::thread::scope(|scope| {
+        for first in [1, 2] {
+            let steps = (first..=steps_of_move).step_by(2);
+            scope.spawn(move || steps.for_each(|step| crash_at(step, steps_of_move)));
+        }
+    });
+}
+
+fn crash_at(step: u64, steps_of_move: u64) {
+    let root = tempfile::tempdir().unwrap();
+    let (disk, mut node, mut sent) = begin(root.path());
+    let fault = if step % 4 < 2 { InjectedFault::Crash } else { InjectedFault::Torn };
+    disk.fail_in(step, fault);
+    node.relocate(&mut sent);
+    assert!(disk.has_crashed(), "step {step} of {steps_of_move}");
+    drop(node);
+    let cuts_power = step.is_multiple_of(3);
+    if cuts_power {
+        disk.cut_power(root.path()).unwrap();
+    }
+
+    let mut node = Node::start(root.path(), Arc::new(FaultDisk::new()));
+    let context = format!("step {step} of {steps_of_move}, power cut: {cuts_power}");
+    let found = values(&node.log);
+    assert!(found.len() >= sent.acknowledged, "{context}: {}", found.len());
+    assert_eq!(found, sent.values[..found.len()], "{context}");
+    let names = Node::names(root.path());
+    let logs = names.iter().filter(|name| name.ends_with("/orders-0")).count();
+    assert_eq!(logs, 1, "{context}: {names:?}");
+    if names.contains(&"b/orders-0".to_owned()) {
+        return;
+    }
+    // The next process goes on with the move.
+    sent = Sent { acknowledged: found.len(), values: found };
+    assert!(node.relocate(&mut sent), "{context}");
+    assert_eq!(values(&node.log), sent.values, "{context}");
+    assert_eq!(Node::names(root.path()), ["b/orders-0"], "{context}");
+}
+
+/// The last copy of some records would be left aside because the disk that had the log is gone.
+#[test]
+fn a_copy_takes_the_place_of_a_lost_log() {
+    let root = tempfile::tempdir().unwrap();
+    let (_, node, sent) = begin(root.path());
+    let [from, to] = &node.directories[..] else { panic!("two directories") };
+    let reader = node.log.reader();
+    let mut moving = LogRelocation::begin(&reader, Arc::clone(from), Arc::clone(to)).unwrap();
+    while moving.copy(4096, NOW).unwrap() > 0 {}
+    moving.settle().unwrap();
+    drop((moving, node));
+    std::fs::remove_dir_all(root.path().join("a")).unwrap();
+    let open = |name| Arc::new(open_directory(&root.path().join(name), Arc::new(RealDisk)));
+    let directories = [open("a"), open("b")];
+    let key = (TOPIC, TOPIC_ID, PARTITION);
+    let found = locate_log(&directories, key, Some(directories[0].id())).unwrap().unwrap();
+    assert!(found.is_orphan && found.directory.id() == directories[1].id());
+    let log = found.directory.open_log(TOPIC, TOPIC_ID, PARTITION, config()).unwrap();
+    assert_eq!(values(&log), sent.values);
+}
+
+/// A move would acknowledge a loss in the operator's place, and delete quarantined records.
+#[test]
+fn reports_and_quarantined_records_move_with_the_log() {
+    let root = tempfile::tempdir().unwrap();
+    let mut node = Node::start(root.path(), Arc::new(RealDisk));
+    let mut sent = Sent::default();
+    (0..3).for_each(|_| assert!(node.write(&mut sent)));
+    let file = node.log.quarantine_from(Offset(2), NOW).unwrap().unwrap().files.remove(0);
+    let records = std::fs::read(&file).unwrap();
+    node.log.report_loss("offset 2 is lost").unwrap();
+    let source = Some(milena_storage::CopySource::default());
+    node.log.set_copy_source(source).unwrap();
+    assert!(node.relocate(&mut sent));
+    assert_eq!(std::fs::read(node.log.path().join(file.file_name().unwrap())).unwrap(), records);
+    assert_eq!(node.directories[1].loss_reports()[0].description, "offset 2 is lost");
+    assert_eq!(node.log.copy_source(), source);
+}

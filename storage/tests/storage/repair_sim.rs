@@ -1,0 +1,287 @@
+//! Random histories of three replicas that compact independently. One is damaged and repaired from
+//! the others, of which one may have diverged, and may crash during the repair. A consumer that
+//! reaches the end of the repaired log must have the same table as one of an undamaged log.
+//!
+//! A seed determines the whole run: `REPAIR_SEEDS=N` runs that many, `SEED=S` only that one.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use crate::support::keyed::*;
+use crate::support::*;
+use milena_protocol::ids::{Offset, Timestamp};
+use milena_protocol::record::run::Batches;
+use milena_storage::disk::{FaultDisk, InjectedFault};
+use milena_storage::{
+    CompactionBudget, Log, LogConfig, LogDirectory, LogRepair, ReadLimit, RepairError, RepairRules,
+    SafeRepairRules, SegmentScrub, inspect_damage,
+};
+
+const SEEDS: u64 = 50;
+const SEEDS_PER_BUG: u64 = 2_000;
+const RECORDS: u64 = 24;
+
+/// A bug outside of [`RepairRules`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Bug {
+    None,
+    /// The list of sealed segments is ignored at the start.
+    NoManifest,
+}
+
+struct Replica {
+    log: Log,
+    directory: LogDirectory,
+    disk: FaultDisk,
+    root: tempfile::TempDir,
+}
+
+impl Replica {
+    fn open(root: tempfile::TempDir) -> Self {
+        let disk = FaultDisk::new();
+        let directory = open_directory(root.path(), Arc::new(disk.clone()));
+        let mut log = open_log(&directory, LogConfig { segment_bytes: 340, ..compacted() });
+        log.update_high_watermark(log.log_end_offset());
+        Self { log, directory, disk, root }
+    }
+
+    /// Writes the records in one leader epoch, and compacts up to three times. The third pass
+    /// removes tombstones.
+    fn with(records: &[Pair], epoch: i32, passes: u64) -> Self {
+        let mut replica = Self::open(tempfile::tempdir().unwrap());
+        let filler = [pair("filler", Some("x"))];
+        let append = |log: &mut Log, pairs: &[Pair]| {
+            log.append_as_leader(&keyed_batch(NO_PRODUCER, NOW, pairs), context(epoch)).unwrap();
+            log.update_high_watermark(log.log_end_offset());
+        };
+        for (index, pairs) in records.chunks(1).enumerate() {
+            append(&mut replica.log, pairs);
+            // The last records have a segment each, in which no neighbour confirms their offsets.
+            if index + 4 >= records.len() {
+                replica.log.roll(NOW).unwrap();
+            }
+        }
+        for pass in 0..3 {
+            append(&mut replica.log, &filler);
+            replica.log.roll(NOW).unwrap();
+            replica.directory.maintain().unwrap();
+            if pass < passes {
+                let (budget, now) = (CompactionBudget::default(), NOW.0 + pass as i64 * 5_000);
+                replica.log.compaction().compact(&budget, Timestamp(now), &mut |_| true).unwrap();
+            }
+        }
+        append(&mut replica.log, &filler);
+        replica.directory.maintain().unwrap();
+        replica
+    }
+
+    fn restart(self, change: impl FnOnce()) -> Self {
+        let Self { log, directory, root, .. } = self;
+        drop((log, directory));
+        change();
+        Self::open(root)
+    }
+
+    /// The sealed segments that have batches.
+    fn segments(&self) -> Vec<PathBuf> {
+        let entries = std::fs::read_dir(self.log.path()).unwrap();
+        let mut files: Vec<_> = entries.map(|entry| entry.unwrap().path()).collect();
+        files.retain(|path| path.extension().is_some_and(|it| it == "log"));
+        files.sort();
+        files.pop();
+        files.retain(|path| path.metadata().unwrap().len() > 0);
+        files
+    }
+
+    fn scrub(&self) {
+        let (reader, mut from) = (self.log.reader(), Offset::ZERO);
+        while let Some(mut scrub) = SegmentScrub::begin(&reader, from).unwrap() {
+            while scrub.step().unwrap() > 0 {}
+            from = scrub.base_offset().plus(1);
+            drop(scrub.finish());
+        }
+    }
+
+    /// The table of a consumer; `None` if damage stops it.
+    fn table(&self) -> Option<BTreeMap<Vec<u8>, Vec<u8>>> {
+        let (end, mut next) = (self.log.log_end_offset(), self.log.log_start_offset());
+        while next < end {
+            let slice = self.log.reader().read(next, ReadLimit::new(end, 1 << 20)).ok()?;
+            next = Batches::new(&slice.records).last()?.next_offset();
+        }
+        Some(table(&consume(&self.log, Offset::ZERO, 1 << 20, false)))
+    }
+
+    /// Repairs as the broker does, until no damage is left.
+    fn repair<R: RepairRules>(&self, sources: &[&Self]) -> Result<(), RepairError> {
+        let reader = self.log.reader();
+        for _ in 0..20 {
+            let Some(range) = inspect_damage(&reader, NOW)?.into_iter().next() else { break };
+            for source in sources {
+                let mut repair = LogRepair::begin(&reader, &range)?.with_rules::<R>();
+                repair.restore_headers()?;
+                let mut copied = source.copy_to(&mut repair);
+                if copied == Err(RepairError::CompactedDifferently) {
+                    drop(repair);
+                    repair = LogRepair::rebuild(&reader).with_rules();
+                    copied = source.copy_to(&mut repair);
+                }
+                match copied {
+                    Err(RepairError::Rejected(_)) => continue,
+                    copied => copied.and_then(|()| repair.commit())?,
+                };
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn copy_to<R: RepairRules>(&self, repair: &mut LogRepair<R>) -> Result<(), RepairError> {
+        while let Some(offset) = repair.next_offset() {
+            let limit = ReadLimit::new(self.log.log_end_offset(), 200);
+            repair.accept(&self.log.reader().read(offset, limit).unwrap().records)?;
+        }
+        Ok(())
+    }
+}
+
+fn records(random: &mut Random) -> Vec<Pair> {
+    let record = |_| {
+        let (key, value) = (format!("k{:02}", random.below(14)), 1000 + random.below(9000));
+        pair(&key, (random.below(4) > 0).then_some(&value.to_string()))
+    };
+    (0..RECORDS).map(record).collect()
+}
+
+fn damage(segments: &[PathBuf], random: &mut Random) {
+    let path = &segments[random.below(segments.len() as u64) as usize];
+    let mut bytes = std::fs::read(path).unwrap();
+    let sizes: Vec<usize> = Batches::new(&bytes).map(|batch| batch.total_bytes()).collect();
+    let position: usize = sizes[..random.below(sizes.len() as u64) as usize].iter().sum();
+    match random.below(5) {
+        // Under the checksum: a base offset that moves within a gap cannot be noticed.
+        0 => bytes[position + 30 + random.below(30) as usize] ^= 1 << random.below(8),
+        1 => bytes.truncate(position),
+        2 => bytes.truncate(position + 40),
+        3 => bytes = std::fs::read(segments.last().unwrap()).unwrap(),
+        _ => {
+            for extension in ["log", "index", "timeindex"] {
+                std::fs::remove_file(path.with_extension(extension)).unwrap();
+            }
+            return;
+        }
+    }
+    std::fs::write(path, bytes).unwrap();
+}
+
+fn run<R: RepairRules>(seed: u64, bug: Bug) -> Result<(), String> {
+    let mut random = Random(seed);
+    let written = records(&mut random);
+    let [replica, source] = [(); 2].map(|()| Replica::with(&written, 1, random.below(2) * 3));
+    let diverged = Replica::with(&records(&mut random), 2, 0);
+    let (expected, segments) = (replica.table(), replica.segments());
+    let manifest = replica.log.path().join("milena-segments");
+    let replica = replica.restart(|| {
+        damage(&segments, &mut random);
+        if bug == Bug::NoManifest {
+            std::fs::remove_file(manifest).unwrap();
+        }
+    });
+    replica.scrub();
+    replica.disk.fail_in(1 + random.below(220), InjectedFault::Crash);
+    let repaired = replica.repair::<R>(&[&diverged, &source]);
+    if !replica.disk.has_crashed() {
+        repaired.map_err(|error| format!("the repair fails: {error}"))?;
+    }
+    let replica = replica.restart(|| ());
+    if replica.table().is_some_and(|found| Some(found) != expected) {
+        return Err("a consumer gets other values after the first repair".to_owned());
+    }
+    replica.scrub();
+    replica.repair::<R>(&[&source]).map_err(|error| format!("the second repair fails: {error}"))?;
+    match replica.table() {
+        None => Err("the damage stays although a replica has a copy".to_owned()),
+        found if found != expected => Err("a consumer gets other values in the end".to_owned()),
+        _ => Ok(()),
+    }
+}
+
+fn number(name: &str) -> Option<u64> {
+    std::env::var(name).ok().map(|text| text.parse().expect("a number"))
+}
+
+#[test]
+fn a_repaired_log_has_the_same_table() {
+    for seed in seeds(&Vec::from_iter(0..number("REPAIR_SEEDS").unwrap_or(SEEDS))) {
+        assert_eq!(run::<SafeRepairRules>(seed, Bug::None), Ok(()), "SEED={seed}");
+    }
+}
+
+/// Whether a bug is found. Prints the result for `cargo xtask mutants`, which sets the number of
+/// schedules; otherwise the first finding is enough.
+fn finds<R: RepairRules>(name: &str, bug: Bug) -> bool {
+    let seeds = number("REPAIR_BUG_SEEDS");
+    let mut findings = (0..seeds.unwrap_or(SEEDS_PER_BUG))
+        .filter_map(|seed| Some((seed, run::<R>(seed, bug).err()?)));
+    let Some((seed, violation)) = findings.next() else {
+        println!("{name}: not found");
+        return false;
+    };
+    let count = 1 + if seeds.is_some() { findings.count() } else { 0 };
+    println!("{name}: {count} found, first with seed {seed}: {violation}");
+    true
+}
+
+enum AnyEpoch {}
+
+impl RepairRules for AnyEpoch {
+    fn is_copy(_: bool) -> bool {
+        true
+    }
+}
+
+enum IgnoresOwnCompaction {}
+
+impl RepairRules for IgnoresOwnCompaction {
+    fn may_patch(matches_remains: bool, is_complete_there: bool, _: bool) -> bool {
+        matches_remains || is_complete_there
+    }
+}
+
+enum IgnoresOtherCompaction {}
+
+impl RepairRules for IgnoresOtherCompaction {
+    fn may_patch(matches_remains: bool, _: bool, is_uncompacted_here: bool) -> bool {
+        matches_remains || is_uncompacted_here
+    }
+}
+
+enum RestoresAnyBaseOffset {}
+
+impl RepairRules for RestoresAnyBaseOffset {
+    fn may_restore_base_offset(_: u32, _: bool) -> bool {
+        true
+    }
+}
+
+enum SwapsDamagedFirst {}
+
+impl RepairRules for SwapsDamagedFirst {
+    fn is_swapped_last(is_damaged: bool) -> bool {
+        !is_damaged
+    }
+}
+
+#[test]
+fn planted_bugs_are_found() {
+    let found = [
+        finds::<AnyEpoch>("a batch of another epoch is a copy", Bug::None),
+        finds::<IgnoresOwnCompaction>("a compacted log is patched", Bug::None),
+        finds::<IgnoresOtherCompaction>("a patch comes from a compacted log", Bug::None),
+        finds::<RestoresAnyBaseOffset>("any base offset is recomputed", Bug::None),
+        finds::<SwapsDamagedFirst>("a rebuild swaps the damaged segment first", Bug::None),
+        finds::<SafeRepairRules>("sealed segments are not listed", Bug::NoManifest),
+    ];
+    assert_eq!(found, [true; 6]);
+}
