@@ -67,6 +67,11 @@ impl CaConnection {
         Ok(Self(StreamOwned::new(connection, socket)))
     }
 
+    /// Gives the rest of the exchange this long from now on.
+    pub fn extend_deadline(&mut self, timeout: Duration) {
+        self.0.sock.deadline = Instant::now() + timeout;
+    }
+
     /// The protocol that the server has chosen.
     #[must_use]
     pub fn protocol(&self) -> Option<&[u8]> {

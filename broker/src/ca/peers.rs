@@ -18,8 +18,10 @@ use crate::config::{NODE_LISTENER, SecureFiles};
 use crate::drivers::active_controller::listener_address;
 use crate::system::blocking;
 
-/// How long connecting to one node, and the exchange with it, may take.
+/// How long connecting to one node, and a query of it, may take.
 const TIMEOUT: Duration = Duration::from_secs(2);
+/// How long other requests may take, which wait for a commit and for the disk.
+const DECISION_TIMEOUT: Duration = Duration::from_secs(10);
 /// The most addresses that one request tries.
 const MAX_PEERS: usize = 12;
 
@@ -116,6 +118,9 @@ impl CaPeers<'_> {
                 || !connection.server().is_some_and(is_peer)
             {
                 return Err(format!("{address} is not another node with a CA service"));
+            }
+            if !matches!(request, CaRequest::Member { request: MemberRequest::State, .. }) {
+                connection.extend_deadline(DECISION_TIMEOUT);
             }
             connection.call(&request).map_err(failed)
         };

@@ -262,6 +262,8 @@ impl Service<'_> {
         if current.as_ref() != Some(&new) {
             self.as_controller().await?;
             self.signer()?;
+            let view = self.broker.config.nodes.view();
+            let is_repeated = view.registry.standing(Some(node), &new) == NodeStanding::Member;
             let change =
                 AuditedChange::new(format!("NODE:{node}"), format!("key {new} registered"));
             let replaced = change_registry(self.broker, move |registry, _| {
@@ -272,7 +274,9 @@ impl Service<'_> {
                 KeyRejection::NotOwner => CaResponse::NotRegistered,
                 KeyRejection::Conflict => rejected(rejection),
             })?;
-            self.audit(change);
+            if !is_repeated {
+                self.audit(change);
+            }
         }
         self.issue((node, &key), request, None)
     }

@@ -72,7 +72,7 @@ fn long_lived_tokens_are_rejected_or_warned_of() {
 fn users_without_alter_on_the_cluster_cannot_command_the_ca() {
     let node = SecureNode::founder(&[]);
     node.run(&format!("user add app --client-config={}", node.file("app.properties").display()));
-    node.run("acl add app --cluster --operation describe");
+    node.run("acl add app describe --cluster");
     assert!(node.succeeds("app.properties", "cluster ca status"));
     let output = node.command("app.properties", "cluster ca rotate").output().unwrap();
     let stderr = String::from_utf8_lossy(&output.stderr).to_lowercase();

@@ -12,7 +12,7 @@ use milena_protocol::api::describe_cluster::DescribeClusterRequest;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 
-use crate::secure_nodes::SecureNode;
+use crate::secure_nodes::{SecureNode, stdout};
 
 const BROKER: [&str; 2] = ["--set", "process.roles=broker"];
 
@@ -49,7 +49,7 @@ fn a_removed_node_returns_only_with_a_new_token() {
     let controller = SecureNode::founder(&[]);
     let (mut node, token) = (SecureNode::new(), controller.token());
     node.start(&[&["--join", &token], &BROKER[..]].concat());
-    let own_token = node.token();
+    let own_token = stdout(&node.try_token(&["--address", &controller.node_address()]));
     controller.run("cluster remove 2");
     assert!(node.await_exit().contains("was removed"));
     std::fs::remove_file(node.file("removed")).unwrap();
