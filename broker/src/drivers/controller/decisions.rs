@@ -49,7 +49,7 @@ impl ControllerDriver {
         let controller = self.quorum.store.controller();
         let (records, reply) =
             job(DecisionContext { controller, sessions: &mut duties.sessions, now });
-        match self.admit(records) {
+        match self.admit(records)? {
             Ok(proposal) => {
                 self.append(proposal)?;
                 self.reply_when_committed(timing, reply);
@@ -85,19 +85,28 @@ impl ControllerDriver {
         self.quorum.answer_committed(None);
     }
 
-    /// Encodes the records of a decision, if they fit into the log and onto the disk.
-    fn admit(&self, records: Vec<MetadataRecord>) -> Result<MetadataProposal, ErrorCode> {
+    /// Encodes the records of a decision, if they fit into the log and onto the disk. A log that is
+    /// offline is fatal: this node would otherwise lead and reject every change.
+    fn admit(
+        &self,
+        records: Vec<MetadataRecord>,
+    ) -> Result<Result<MetadataProposal, ErrorCode>, FatalError> {
         // Only a field of the request that is too long makes a record that cannot be encoded.
-        let proposal = self.encode(records).map_err(|_| ErrorCode::INVALID_REQUEST)?;
+        let Ok(proposal) = self.encode(records) else { return Ok(Err(ErrorCode::INVALID_REQUEST)) };
         let log = &self.quorum.store.log;
-        proposal.check_size(log.config().segment_bytes as usize)?;
-        if let Some(bytes) = proposal.needs_room() {
-            log.ensure_capacity(bytes).map_err(|error| {
-                tracing::warn!(%error, "no room for a change of the metadata");
-                ErrorCode::KAFKA_STORAGE_ERROR
-            })?;
+        if let Err(code) = proposal.check_size(log.config().segment_bytes as usize) {
+            return Ok(Err(code));
         }
-        Ok(proposal)
+        match proposal.needs_room().map_or(Ok(()), |bytes| log.ensure_capacity(bytes)) {
+            Ok(()) => Ok(Ok(proposal)),
+            Err(error) if error.is_offline() => {
+                Err(FatalError(format!("cannot append to the metadata log: {error}")))
+            }
+            Err(error) => {
+                tracing::warn!(%error, "no room for a change of the metadata");
+                Ok(Err(ErrorCode::KAFKA_STORAGE_ERROR))
+            }
+        }
     }
 
     fn encode(&self, records: Vec<MetadataRecord>) -> Result<MetadataProposal, EncodeError> {
