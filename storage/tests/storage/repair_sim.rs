@@ -178,18 +178,30 @@ fn damage(segments: &[PathBuf], random: &mut Random) {
 fn run<R: RepairRules>(seed: u64, bug: Bug) -> Result<(), String> {
     let mut random = Random(seed);
     let written = records(&mut random);
-    let [replica, source] = [(); 2].map(|()| Replica::with(&written, 1, random.below(2) * 3));
+    let (passes, damage_seed) = (random.below(2) * 3, random.next());
+    let source = Replica::with(&written, 1, random.below(2) * 3);
     let diverged = Replica::with(&records(&mut random), 2, 0);
-    let (expected, segments) = (replica.table(), replica.segments());
-    let manifest = replica.log.path().join("milena-segments");
-    let replica = replica.restart(|| {
-        damage(&segments, &mut random);
-        if bug == Bug::NoManifest {
-            std::fs::remove_file(manifest).unwrap();
-        }
-    });
-    replica.scrub();
-    replica.disk.fail_in(1 + random.below(220), InjectedFault::Crash);
+    let damaged = || {
+        let replica = Replica::with(&written, 1, passes);
+        let (expected, segments) = (replica.table(), replica.segments());
+        let manifest = replica.log.path().join("milena-segments");
+        let replica = replica.restart(|| {
+            damage(&segments, &mut Random(damage_seed));
+            if bug == Bug::NoManifest {
+                std::fs::remove_file(manifest).unwrap();
+            }
+        });
+        replica.scrub();
+        (replica, expected)
+    };
+    // A twin shows how many steps the repair takes, so that the crash comes while it swaps.
+    let (twin, _) = damaged();
+    let before = twin.disk.steps();
+    twin.repair::<R>(&[&diverged, &source])
+        .map_err(|error| format!("the repair fails: {error}"))?;
+    let steps = twin.disk.steps() - before;
+    let (replica, expected) = damaged();
+    replica.disk.fail_in((steps + 2).saturating_sub(random.below(70)).max(1), InjectedFault::Crash);
     let repaired = replica.repair::<R>(&[&diverged, &source]);
     if !replica.disk.has_crashed() {
         repaired.map_err(|error| format!("the repair fails: {error}"))?;
