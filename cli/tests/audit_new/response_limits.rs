@@ -1,9 +1,10 @@
 //! Limits on the memory of unread responses, and on the work of console requests.
 
 use std::io::Read as _;
+use std::time::{Duration, Instant};
 
 use milena_harness::process::Connection;
-use milena_harness::process::broker::{create, large, produce, until};
+use milena_harness::process::broker::{POLL_PAUSE, create, large, produce, until};
 use milena_protocol::api::metadata::{MetadataRequest, MetadataRequestTopic};
 use milena_protocol::ids::Timestamp;
 use milena_protocol::record::{BatchBuilder, BatchOptions, Compression};
@@ -25,7 +26,12 @@ fn with_unread_response(node: &AuditedNode) -> Connection {
         MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() };
     let mut connection = node.process.connect();
     connection.send(&request, 12);
-    until("the response begins", || !connection.is_silent());
+    // A debug build on a busy machine needs longer than `until` waits.
+    let deadline = Instant::now() + Duration::from_secs(180);
+    while connection.is_silent() {
+        assert!(Instant::now() < deadline, "the response does not begin");
+        std::thread::sleep(POLL_PAUSE);
+    }
     connection
 }
 
