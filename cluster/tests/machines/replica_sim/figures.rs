@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use milena_cluster::replica::{
-    CommittedIsr, FollowerFetch, KafkaReplicaRules, LeaderInput, LeaderOutput, LeaderSettings,
-    LeadershipStart, PartitionEpochState, PartitionLeader, ProposalId, ReplicaBroker, ReplicaRules,
+    CommittedIsr, FollowerFetch, LeaderInput, LeaderOutput, LeaderSettings, LeadershipStart,
+    PartitionEpochState, PartitionLeader, ProposalId, ReplicaBroker, ReplicaRules,
 };
 use milena_cluster::time::MonotonicTime;
 use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset};
@@ -31,14 +31,18 @@ fn standing(partition_epoch: i32, isr: &[NodeId], follower_epoch: i64) -> Partit
 }
 
 fn fetched(broker_epoch: i64, fetch_offset: i64) -> LeaderInput {
-    LeaderInput::Fetched(FollowerFetch {
+    LeaderInput::Fetched(fetch(broker_epoch, fetch_offset))
+}
+
+fn fetch(broker_epoch: i64, fetch_offset: i64) -> FollowerFetch {
+    FollowerFetch {
         follower: FOLLOWER,
         broker_epoch: Some(BrokerEpoch(broker_epoch)),
         leader_epoch: EPOCH,
         fetch_offset: Offset(fetch_offset),
         log_start_offset: Offset::ZERO,
         leader_end_offset: Offset(9),
-    })
+    }
 }
 
 /// Two of two replicas must be in sync. The follower has all nine records and reports that in a
@@ -74,12 +78,38 @@ pub fn earlier_incarnation<R: ReplicaRules>() -> Result<(), Violation> {
     ensure(known == Offset(7), || format!("{known} is acknowledged, and the follower has seven"))
 }
 
+/// A follower still fetches in the previous leader epoch, in which its last four offsets hold other
+/// records than this leader's.
+pub fn fetch_of_an_older_epoch<R: ReplicaRules>() -> Result<(), Violation> {
+    let settings = LeaderSettings { min_insync_replicas: 2, max_lag: Duration::from_secs(30) };
+    let begin = LeadershipStart {
+        node: LEADER,
+        standing: standing(1, &[LEADER, FOLLOWER], 2),
+        log_end_offset: Offset(5),
+        high_watermark: Offset(5),
+        settings,
+    };
+    let (now, mut outputs) = (MonotonicTime(1), Vec::new());
+    let mut leader = PartitionLeader::<R>::begin(begin, now, &mut outputs);
+    leader.step(now, LeaderInput::Appended(Offset(9)), &mut outputs);
+    let fetch = FollowerFetch { leader_epoch: LeaderEpoch(EPOCH.0 - 1), ..fetch(2, 9) };
+    if leader.check_fetch(&fetch).is_ok() {
+        leader.step(now, LeaderInput::Fetched(fetch), &mut outputs);
+    }
+    let known = leader.high_watermark();
+    ensure(known == Offset(5), || format!("{known} is acknowledged, and the follower has five"))
+}
+
 /// The last replica standing (KIP-966). Two of three replicas must be in sync. The third one stops,
 /// and then the second, which has all acknowledged records. The first is in sync alone and
 /// acknowledges nothing more; it loses power and with it unsynced records. It returns before the
 /// others, and has to wait for the second.
-pub fn last_replica_standing(seed: u64, has_eligible: bool, bug: Bug) -> Result<(), Violation> {
-    let mut world = ReplicaSimulation::<KafkaReplicaRules>::scripted(seed, has_eligible, bug);
+pub fn last_replica_standing<R: ReplicaRules>(
+    seed: u64,
+    has_eligible: bool,
+    bug: Bug,
+) -> Result<(), Violation> {
+    let mut world = ReplicaSimulation::<R>::scripted(seed, has_eligible, bug);
     let [first, second, third] = [1, 2, 3].map(NodeId);
     for (gone, left) in [(third, 2), (second, 1)] {
         let count = world.acknowledged().len() + 10;

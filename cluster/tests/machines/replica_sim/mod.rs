@@ -121,7 +121,9 @@ fn planted_bugs_are_found() {
         found::<bugs::SmallerIsrCounts>("high watermark over the smaller ISR", Bug::None),
         found::<bugs::ProposedDoNotCount>("proposed replicas do not count", Bug::None),
         found::<bugs::AcknowledgedBelowMinimum>("acknowledge below min.insync", Bug::None),
-        found::<bugs::OldEpochCounts>("a fetch of an older epoch counts", Bug::None),
+        scripted("a fetch of an older epoch counts", |_| {
+            figures::fetch_of_an_older_epoch::<bugs::OldEpochCounts>()
+        }),
         found::<bugs::FailedProposalForgotten>("a failed proposal is forgotten", Bug::None),
         found::<KafkaReplicaRules>("a lossy restart keeps its place", Bug::LossyRestartKept),
         found::<KafkaReplicaRules>("a lossy restart is eligible", Bug::LossyEligible),
@@ -151,10 +153,10 @@ fn planted_bugs_are_found() {
             figures::earlier_incarnation::<bugs::OldIncarnationCounts>()
         }),
         scripted("the last one in sync stays so", |seed| {
-            figures::last_replica_standing(seed, false, Bug::None)
+            figures::last_replica_standing::<bugs::NeverYields>(seed, false, Bug::None)
         }),
         scripted("the last one in sync comes back as it was", |seed| {
-            figures::last_replica_standing(seed, true, Bug::LossyRestartKept)
+            figures::last_replica_standing::<KafkaReplicaRules>(seed, true, Bug::LossyRestartKept)
         }),
     ];
     assert!(found.iter().all(|found| *found), "a planted bug was not found");
@@ -178,7 +180,12 @@ fn a_late_fetch_of_an_earlier_incarnation_acknowledges_nothing() {
 #[test]
 fn the_last_replica_standing_waits_for_a_complete_one() {
     for seed in 0..20 {
-        let figure = || figures::last_replica_standing(seed, true, Bug::None);
+        let figure = || figures::last_replica_standing::<KafkaReplicaRules>(seed, true, Bug::None);
         assert_eq!(quietly(figure), Ok(()), "seed {seed}");
     }
+}
+
+#[test]
+fn a_fetch_of_an_older_leader_epoch_acknowledges_nothing() {
+    assert_eq!(figures::fetch_of_an_older_epoch::<KafkaReplicaRules>(), Ok(()));
 }
