@@ -134,12 +134,7 @@ impl FaultInjector {
                 self.rotating =
                     Some(ChildProcess::start(&command, &node.directory.join("ca.log"))?);
             }
-            Kind::NodeRemove => {
-                let id = victim.0.to_string();
-                let command = self.members.admin_command(&["cluster", "remove", &id])?;
-                let log = node.directory.join("remove.log");
-                self.removing = Some(ChildProcess::start(&command, &log)?);
-            }
+            Kind::NodeRemove => self.removing = Some(self.start_removal(victim)?),
             Kind::Clock => {
                 let seconds = CLOCK_JUMPS[random.position(CLOCK_JUMPS.len())];
                 clock::set_offset(&node, seconds)?;
@@ -228,7 +223,12 @@ impl FaultInjector {
         }
     }
 
-    /// Waits until the command has succeeded and the node has ended by itself, then empties its disk.
+    fn start_removal(&self, victim: NodeId) -> io::Result<ChildProcess> {
+        let command = self.members.admin_command(&["cluster", "remove", &victim.0.to_string()])?;
+        ChildProcess::start(&command, &self.members.node(victim)?.directory.join("remove.log"))
+    }
+
+    /// Waits until the removed node has ended by itself, then empties its disk.
     fn finish_removal(&mut self, victim: NodeId) -> io::Result<()> {
         let Some(mut command) = self.removing.take() else { return Ok(()) };
         let node = self.members.node(victim)?.clone();
@@ -240,9 +240,10 @@ impl FaultInjector {
             let process = self.members.process(victim);
             let is_running = process.map_or(Ok(false), |it| it.ended().map(|end| end.is_none()))?;
             match command.ended()? {
-                Some(status) if !status.success() => return Err(failure("the removal failed")),
-                Some(_) if !is_running => break,
-                _ if Instant::now() >= deadline => return Err(failure("the node is still there")),
+                Some(_) if !is_running && node.data().join("removed").exists() => break,
+                _ if Instant::now() >= deadline => return Err(failure("the node was not removed")),
+                // It gives up if an election takes long, and continues when it is run again.
+                Some(status) if !status.success() => command = self.start_removal(victim)?,
                 _ => std::thread::sleep(REMOVAL_PAUSE),
             }
         }
