@@ -132,6 +132,7 @@ fn records_without_a_topic_id_are_given_to_no_topic() {
     append(&mut log, &[vec![1]]).unwrap();
     drop(log);
     std::fs::remove_file(root.path().join("orders-0/partition.metadata")).unwrap();
+    std::fs::remove_file(root.path().join("orders-0/reached-offset")).unwrap();
     assert!(matches!(open(TOPIC_ID), Err(OpenLogError::TopicIdMissing { expected: TOPIC_ID })));
     // The topic of the metadata always has the same id.
     assert_eq!(read_all(&open(Uuid::METADATA_TOPIC).unwrap(), 100).len(), 1);
