@@ -202,7 +202,10 @@ impl<R: RepairRules> LogRepair<R> {
         let is_complete_there =
             base <= wanted && i64::from(batch.record_count()) == batch.next_offset().0 - base.0;
         let is_uncompacted_here = self.state.first_dirty_offset().is_none_or(|dirty| dirty <= base);
-        if !R::may_patch(is_same, is_complete_there, is_uncompacted_here) {
+        // A rebuild lowers the checkpoint to 0. It may have been interrupted, or have copied a
+        // compacted log, so only another rebuild is safe until the next compaction.
+        let was_rebuilt = self.state.first_dirty_offset() == Some(Offset::ZERO);
+        if was_rebuilt || !R::may_patch(is_same, is_complete_there, is_uncompacted_here) {
             return Err(match self.state.may_be_compacted() {
                 true => RepairError::CompactedDifferently,
                 false => RepairError::Rejected("it does not have these offsets"),

@@ -18,7 +18,8 @@ use milena_storage::{
     SafeRepairRules, SegmentScrub, inspect_damage,
 };
 
-const SEEDS: u64 = 50;
+/// With seed 52 a crash interrupts a rebuild, and the next repair could patch the log.
+const SEEDS: u64 = 60;
 const SEEDS_PER_BUG: u64 = 2_000;
 const RECORDS: u64 = 24;
 
