@@ -18,7 +18,9 @@ pub const ROOT: &str = "root";
 pub const LOGGERS: &[&str] = &[
     ROOT,
     "milena_broker",
+    "milena_broker::authority",
     "milena_broker::background",
+    "milena_broker::ca",
     "milena_broker::config",
     "milena_broker::debug",
     "milena_broker::drivers",
@@ -37,6 +39,7 @@ pub const LOGGERS: &[&str] = &[
     "milena_broker::security",
     "milena_broker::share",
     "milena_broker::system",
+    "milena_broker::telemetry",
     "milena_broker::traffic",
     "milena_http",
 ];

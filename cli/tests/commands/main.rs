@@ -2,6 +2,7 @@
 
 mod basics;
 mod dead_letters;
+mod manual;
 mod profiles;
 mod start;
 mod transactions;

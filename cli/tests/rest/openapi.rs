@@ -212,6 +212,7 @@ fn the_page_lists_what_is_served() {
     let listed: BTreeSet<String> = page
         .lines()
         .filter_map(|line| line.strip_prefix("| `"))
+        .filter(|row| row.starts_with('/'))
         .filter_map(|line| line.split_once("` | "))
         .flat_map(|(path, rest)| {
             let methods = rest.split(" | ").next().unwrap_or("").split(", ");

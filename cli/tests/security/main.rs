@@ -1,9 +1,16 @@
 //! Encryption, authentication, permissions and auditing on real nodes.
 
 mod acls;
+mod audit;
 mod audit_topic;
+mod certificate_files;
 mod cluster_encryption;
+mod delegation_tokens;
 mod http_authentication;
+mod nodes;
+mod oauth;
+mod revocation;
 mod sasl;
+mod secrets;
 mod secure_cluster;
 mod users;

@@ -12,7 +12,7 @@ use milena_broker::authority::SHARED_JOIN_PROTOCOL;
 use milena_broker::authority::protocol::{CA_PROTOCOL, CaRequest, CertificateRequest};
 use milena_harness::process::broker::until;
 
-use crate::secure_nodes::SecureNode;
+use crate::nodes::secure_nodes::SecureNode;
 
 /// Sends a request, and disconnects after the first byte of the response.
 fn send_and_disconnect(token: &JoinToken, protocol: &[u8], request: &[u8]) {

@@ -12,7 +12,7 @@ use milena_protocol::api::describe_cluster::DescribeClusterRequest;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 
-use crate::secure_nodes::{SecureNode, stdout};
+use crate::nodes::secure_nodes::{SecureNode, stdout};
 
 const BROKER: [&str; 2] = ["--set", "process.roles=broker"];
 

@@ -4,7 +4,7 @@ use std::process::Stdio;
 
 use milena_harness::process::broker::until;
 
-use crate::secure_nodes::{SecureNode, SteadyProducer};
+use crate::nodes::secure_nodes::{SecureNode, SteadyProducer};
 
 fn three_voters() -> [SecureNode; 3] {
     let first = SecureNode::founder(&[]);

@@ -6,7 +6,7 @@ use openssl::pkey::PKey;
 use openssl::x509::X509;
 use openssl::x509::extension::{BasicConstraints, KeyUsage};
 
-use crate::secure_nodes::{SecureNode, SteadyProducer};
+use crate::nodes::secure_nodes::{SecureNode, SteadyProducer};
 
 const RAISE: &str = "cluster features upgrade milena.version=2";
 

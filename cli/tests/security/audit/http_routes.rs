@@ -11,7 +11,7 @@ use super::caller_fixture::{ADMIN, AuditedNode};
 
 /// The name of a topic, two groups, and the start of transactional ids that the user may not see.
 const SECRET: &str = "classified";
-const CONSOLE_ROUTES: &str = include_str!("../../../http/src/console/mod.rs");
+const CONSOLE_ROUTES: &str = include_str!("../../../../http/src/console/mod.rs");
 /// The fields of all forms.
 const FORM: &str = "name=classified&partitions=&replicas=&value=1000&count=3&partition=0&key=k\
                     &topic=classified&to=EARLIEST&confirmed=yes&id=classified-0&node=&rate=1000\

@@ -1,7 +1,7 @@
 //! The matrix of docs/revocation.md: each credential, each way in, and each way of ending access.
 
 pub mod cluster;
-mod issuers;
+pub mod issuers;
 mod matrix;
 mod node_removal;
 mod reauthentication;

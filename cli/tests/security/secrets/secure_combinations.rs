@@ -12,7 +12,7 @@ use milena_harness::process::broker::until;
 use rdkafka::consumer::{BaseConsumer, Consumer as _};
 use serde_json::json;
 
-use crate::issuers::{CertificateAuthority, SigningKey, tomorrow};
+use crate::revocation::issuers::{CertificateAuthority, SigningKey, tomorrow};
 
 const LISTENERS: &str = "listeners=SASL_SSL://127.0.0.1:0,NODES://127.0.0.1:0";
 const WITH_CERTIFICATES: &str =

@@ -1,4 +1,0 @@
-//! Revoked credentials and ACLs end open sessions, on every node.
-
-mod delegation_tokens;
-mod revocation;

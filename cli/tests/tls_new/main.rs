@@ -1,3 +1,0 @@
-//! Certificates, keystores and revocation lists in a broker and on the command line.
-
-mod certificate_files;
