@@ -92,7 +92,10 @@ impl PresentedChain<'_> {
             PeerRole::Client => X509PurposeId::SSL_CLIENT,
             PeerRole::Server(_) => X509PurposeId::SSL_SERVER,
         })?;
-        parameters.set_hostflags(X509CheckFlags::NO_PARTIAL_WILDCARDS);
+        // OpenSSL 3 falls back to the common name by default, and 4.1 only on request.
+        let mut host_flags = X509CheckFlags::NO_PARTIAL_WILDCARDS;
+        host_flags.set(X509CheckFlags::ALWAYS_CHECK_SUBJECT, !has_dns_name(self.leaf));
+        parameters.set_hostflags(host_flags);
         match self.role {
             PeerRole::Server(Some(ServerName::IpAddress(address))) => {
                 parameters.set_ip(IpAddr::from(*address))?;
@@ -124,11 +127,9 @@ impl PresentedChain<'_> {
     /// Without DNS names, OpenSSL matches any common name, and Java only the most specific one.
     fn check_common_name(&self) -> Result<(), CertificateError> {
         let PeerRole::Server(Some(ServerName::DnsName(host))) = self.role else { return Ok(()) };
-        let names = self.leaf.subject_alt_names();
-        let has_dns_name = names.is_some_and(|all| all.iter().any(|one| one.dnsname().is_some()));
         let host = host.as_ref().trim_end_matches('.');
         match &common_names(self.leaf)[..] {
-            [_, .., last] if !has_dns_name && !last.eq_ignore_ascii_case(host) => {
+            [_, .., last] if !has_dns_name(self.leaf) && !last.eq_ignore_ascii_case(host) => {
                 Err(self.name_mismatch())
             }
             _ => Ok(()),
@@ -163,6 +164,11 @@ impl PresentedChain<'_> {
             _ => rejection(context.error().error_string()),
         }
     }
+}
+
+fn has_dns_name(certificate: &X509Ref) -> bool {
+    let names = certificate.subject_alt_names();
+    names.is_some_and(|all| all.iter().any(|one| one.dnsname().is_some()))
 }
 
 fn path(context: &X509StoreContextRef) -> Vec<X509> {
