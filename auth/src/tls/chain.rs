@@ -2,6 +2,7 @@
 //!
 //! OpenSSL builds and validates the path, and matches the host name. The rules here only narrow
 //! what it accepts, with one exception: as in Java, the dates of the trusted CA are not checked.
+//! A few of its rejections are left to `webpki_path`.
 
 use std::ffi::c_int;
 use std::fmt;
@@ -45,24 +46,45 @@ pub(super) struct PresentedChain<'a> {
     pub now: SystemTime,
 }
 
+/// Why a chain does not lead to one trusted certificate.
+pub(super) struct ChainFailure {
+    pub error: CertificateError,
+    /// Whether Java may accept the chain, so that webpki decides.
+    pub is_disputed: bool,
+}
+
+impl From<CertificateError> for ChainFailure {
+    fn from(error: CertificateError) -> Self {
+        Self { error, is_disputed: false }
+    }
+}
+
 impl PresentedChain<'_> {
     /// Returns the verified path, from the leaf to `anchor`.
-    pub fn verify(&self, anchor: &X509Ref) -> Result<Vec<X509>, CertificateError> {
+    pub fn verify(&self, anchor: &X509Ref) -> Result<Vec<X509>, ChainFailure> {
         let checks_dates = anchor == self.leaf || check_dates(anchor, self.now).is_ok();
         let outcome = self.store(anchor, checks_dates).and_then(|store| {
             X509StoreContext::new()?.init(&store, self.leaf, self.intermediates, |context| {
                 Ok(if context.verify_cert()? {
                     Ok(path(context))
                 } else {
-                    Err(self.error(context))
+                    let is_disputed = is_disputed(context, anchor);
+                    Err(ChainFailure { error: self.error(context), is_disputed })
                 })
             })
         });
         let path = outcome.map_err(|_| CertificateError::BadEncoding)??;
-        let (_anchor, issued) = path.split_last().ok_or(CertificateError::UnknownIssuer)?;
         if !checks_dates {
-            issued.iter().try_for_each(|certificate| check_dates(certificate, self.now))?;
+            let mut issued = path.iter().rev().skip(1);
+            issued.try_for_each(|certificate| check_dates(certificate, self.now))?;
         }
+        self.check_restrictions(&path)?;
+        Ok(path)
+    }
+
+    /// Applies Milena's own rules to a verified path.
+    pub fn check_restrictions(&self, path: &[X509]) -> Result<(), CertificateError> {
+        let (_anchor, issued) = path.split_last().ok_or(CertificateError::UnknownIssuer)?;
         if !issued.iter().all(|certificate| has_strong_signature(certificate)) {
             return Err(rejection("a certificate is signed with a hash weaker than SHA-256"));
         }
@@ -72,8 +94,7 @@ impl PresentedChain<'_> {
             return Err(rejection(format!("the key of a certificate is not {ACCEPTED_KEYS}")));
         }
         self.check_usage()?;
-        self.check_common_name()?;
-        Ok(path)
+        self.check_common_name()
     }
 
     /// The `openssl` crate takes the parameters of a verification only through its store.
@@ -166,6 +187,16 @@ impl PresentedChain<'_> {
     }
 }
 
+/// OpenSSL takes a certificate with its issuer's name and no key identifiers for self-signed (18,
+/// 19), and applies the purposes of the trusted CA (26). Java does neither.
+fn is_disputed(context: &X509StoreContextRef, anchor: &X509Ref) -> bool {
+    match context.error().as_raw() {
+        18 | 19 => true,
+        26 => context.current_cert() == Some(anchor),
+        _ => false,
+    }
+}
+
 fn has_dns_name(certificate: &X509Ref) -> bool {
     let names = certificate.subject_alt_names();
     names.is_some_and(|all| all.iter().any(|one| one.dnsname().is_some()))
@@ -193,7 +224,7 @@ fn check_dates(certificate: &X509Ref, now: SystemTime) -> Result<(), Certificate
     }
 }
 
-fn unix_time(time: SystemTime) -> UnixTime {
+pub(super) fn unix_time(time: SystemTime) -> UnixTime {
     UnixTime::since_unix_epoch(time.duration_since(UNIX_EPOCH).unwrap_or_default())
 }
 

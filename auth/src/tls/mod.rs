@@ -33,6 +33,7 @@ mod truststore;
 mod validity;
 mod verifier;
 mod watched_file;
+mod webpki_path;
 
 pub use chain::PeerRole;
 pub use client::{ClientTls, HostCheck, client_config, live_client_config};

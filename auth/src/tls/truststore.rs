@@ -11,11 +11,12 @@ use rustls::CertificateError;
 use rustls::pki_types::CertificateDer;
 
 use super::certificate::{self, MAX_CHAIN_LENGTH};
-use super::chain::{PeerRole, PresentedChain, rejection};
+use super::chain::{PeerRole, PresentedChain, rejection, unix_time};
 use super::crl::{CrlError, RevocationLists};
 use super::error::TlsError;
 use super::stores::CertificateStore;
 use super::subject::subject;
+use super::webpki_path;
 
 /// A parsed truststore. It does not change; see `LiveTruststore` for one that does.
 #[derive(Clone)]
@@ -99,7 +100,7 @@ impl Truststore {
     /// When the chain is malformed, untrusted, expired, revoked, weak, or not valid for the role.
     pub fn verify(
         &self,
-        leaf: &CertificateDer<'_>,
+        leaf_der: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         role: PeerRole<'_>,
         now: SystemTime,
@@ -108,7 +109,7 @@ impl Truststore {
             return Err(rejection(format!("the chain has over {MAX_CHAIN_LENGTH} certificates")));
         }
         // A client whose subject cannot be formatted would be anonymous.
-        let leaf = subject(leaf).and_then(|_| certificate::parse_cached(leaf));
+        let leaf = subject(leaf_der).and_then(|_| certificate::parse_cached(leaf_der));
         let leaf = leaf.ok_or(CertificateError::BadEncoding)?;
         let is_trusted_itself = self.named(leaf.subject_name_hash()).contains(&leaf);
         let mut issuers = Stack::new().map_err(|_| CertificateError::BadEncoding)?;
@@ -122,18 +123,30 @@ impl Truststore {
         }
         let chain = PresentedChain { leaf: &leaf, intermediates: &issuers, role, now };
         if is_trusted_itself {
-            return self.check_revocation(chain.verify(&leaf)?);
+            return self.check_revocation(chain.verify(&leaf).map_err(|failure| failure.error)?);
         }
         // OpenSSL tries only one of several CAs with the same name, so each gets its own attempt.
         let mut failure = CertificateError::UnknownIssuer;
+        let mut disputed = Vec::new();
         for anchor in names.into_iter().flat_map(|name| self.named(name)) {
-            match chain.verify(anchor) {
+            let rejected = match chain.verify(anchor) {
                 Ok(path) => return self.check_revocation(path),
-                Err(error) if is_inconclusive(&failure) => failure = error,
-                Err(_) => {}
+                Err(rejected) => rejected,
+            };
+            if rejected.is_disputed {
+                disputed.push(anchor);
+            }
+            if is_inconclusive(&failure) {
+                failure = rejected.error;
             }
         }
-        Err(failure)
+        if disputed.is_empty() {
+            return Err(failure);
+        }
+        let path = webpki_path::verify(leaf_der, intermediates, &disputed, role, unix_time(now))
+            .map_err(|error| webpki_path::specific_error(&error).unwrap_or(failure))?;
+        chain.check_restrictions(&path)?;
+        self.check_revocation(path)
     }
 
     fn named(&self, subject_hash: u32) -> &[X509] {

@@ -88,7 +88,9 @@ SUBJECT=/CN=ca root twin-ca "$CA"
 SUBJECT=/CN=localhost leaf of-twin twin-ca
 cat ca.crt twin-ca.crt > twins.pem
 SUBJECT=/CN=localhost root localhost-ca "$CA"
-SUBJECT=/CN=localhost leaf named-as-ca localhost-ca
+SUBJECT=/CN=localhost leaf v1-named-as-ca localhost-ca
+SUBJECT=/CN=localhost leaf named-as-ca localhost-ca "$HOSTS" subjectKeyIdentifier=none \
+  authorityKeyIdentifier=none
 intermediate middle ca "$CA,pathlen:0"
 leaf of-middle middle "$HOSTS"
 cp of-middle.key incomplete.key && cp of-middle.crt incomplete.chain && pkcs12 incomplete incomplete

@@ -8,11 +8,20 @@ use super::super::signing::certified_key;
 use super::*;
 
 const P521: &str = "ec -pkeyopt ec_paramgen_curve:P-521";
+/// The extensions that OpenSSL 1 writes when it is given only names.
+pub(super) const NO_KEY_IDS: &str =
+    "subjectAltName=DNS:a.example\nsubjectKeyIdentifier=none\nauthorityKeyIdentifier=none\n";
 const TLS12: TlsVersions = TlsVersions { tls12: true, tls13: false };
 
 /// Issues a certificate with these further options of `openssl x509`. It has only the `extensions`
 /// that are given, and without any is of version 1.
-fn issue(ca: &Authority, key: &str, subject: &str, extensions: &str, options: &str) -> Identity {
+pub(super) fn issue(
+    ca: &Authority,
+    key: &str,
+    subject: &str,
+    extensions: &str,
+    options: &str,
+) -> Identity {
     ca.openssl(&format!("req -newkey {key} -nodes -keyout one.key -out one.csr -subj {subject}"));
     std::fs::write(ca.path("extensions"), extensions).unwrap();
     let extensions = if extensions.is_empty() { "" } else { "-extfile extensions" };
@@ -74,6 +83,55 @@ fn each_of_two_cas_with_the_same_name_is_tried() {
     for ca in &cas {
         assert_accepted(&issue(ca, P256, "/CN=a.example", "", ""), &trusted);
     }
+}
+
+/// A CA with the subject `CN=a.example` and these extensions.
+fn authority_with(extensions: &str) -> Authority {
+    let ca = Authority::new();
+    std::fs::write(ca.path("extensions"), extensions).unwrap();
+    ca.openssl("req -new -key ca.key -out ca.csr -subj /CN=a.example");
+    ca.openssl("x509 -req -in ca.csr -signkey ca.key -extfile extensions -out ca.pem");
+    ca
+}
+
+#[test]
+fn a_certificate_with_the_subject_of_its_ca_is_accepted() {
+    let ca = authority_with("basicConstraints=CA:TRUE");
+    assert_accepted(&issue(&ca, P256, "/CN=a.example", NO_KEY_IDS, ""), &store(&ca));
+}
+
+#[test]
+fn a_certificate_with_the_subject_of_its_ca_is_still_verified() {
+    let [ca, namesake] = [(); 2].map(|()| authority_with("basicConstraints=CA:TRUE"));
+    for (issuer, extension, host, reason) in [
+        (&namesake, "", "a.example", "UnknownIssuer"),
+        (&ca, "", "b.example", "NotValidForName"),
+        (&ca, "extendedKeyUsage=clientAuth", "a.example", "InvalidPurpose"),
+        (&ca, "keyUsage=keyAgreement", "a.example", "InvalidPurpose"),
+    ] {
+        let identity = issue(issuer, P256, "/CN=a.example", &[NO_KEY_IDS, extension].concat(), "");
+        assert_eq!(verify(&identity, &store(&ca), host), Err(reason.to_owned()), "{extension}");
+    }
+}
+
+#[test]
+fn a_trusted_certificate_that_is_no_ca_cannot_issue_its_own_subject() {
+    for extensions in [
+        "basicConstraints=CA:FALSE",
+        "subjectKeyIdentifier=hash",
+        "basicConstraints=CA:TRUE\nkeyUsage=digitalSignature",
+    ] {
+        let ca = authority_with(extensions);
+        let identity = issue(&ca, P256, "/CN=a.example", NO_KEY_IDS, "");
+        assert!(verify(&identity, &store(&ca), "a.example").is_err(), "{extensions}");
+    }
+}
+
+#[test]
+fn the_purposes_of_a_trusted_ca_do_not_restrict_its_certificates() {
+    let ca = authority_with("basicConstraints=CA:TRUE\nextendedKeyUsage=clientAuth");
+    let identity = issue(&ca, P256, "/CN=broker", "subjectAltName=DNS:a.example", "");
+    assert_eq!(verify(&identity, &store(&ca), "a.example"), Ok(()));
 }
 
 #[test]

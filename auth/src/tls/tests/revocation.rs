@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use rustls::{ClientConfig, ServerConfig};
 
+use super::certificates::{NO_KEY_IDS, issue};
 use super::*;
 
 /// Writes `crl.pem`, which lists the certificates in these files and those revoked before.
@@ -56,6 +57,17 @@ fn a_revoked_client_is_rejected_also_if_it_was_connected_before() {
     assert!(!truststore.still_accepts_client(&alice.chain, SystemTime::now()));
     assert!(connect(&server, &of_alice).unwrap_err().contains("Revoked"));
     assert_eq!(connect(&server, &client(&node, &ca)), Ok(()));
+}
+
+#[test]
+fn a_certificate_with_the_subject_of_its_ca_can_be_revoked() {
+    let ca = Authority::new();
+    let chain = issue(&ca, P256, "/CN=authority", NO_KEY_IDS, "").chain;
+    for (revoked, is_accepted) in [(&[][..], true), (&["one.pem"], false)] {
+        revoke(&ca, revoked);
+        let truststore = watch(&ca, "ca.pem", "crl.pem").unwrap();
+        assert_eq!(truststore.still_accepts_client(&chain, SystemTime::now()), is_accepted);
+    }
 }
 
 #[test]
