@@ -47,68 +47,50 @@ pub const MAX_REPEATED_NAME_BYTES: usize = 16 << 20;
 const SPLICE_MIN_BYTES: usize = 512;
 
 /// Why bytes cannot be decoded as a message.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
     /// The frame ends inside a value.
+    #[error("the frame ends inside a value")]
     Truncated,
     /// A length or count is negative or larger than the remaining bytes.
+    #[error("a length is negative or larger than the bytes left")]
     BadLength,
     /// A field is null that may not be null in this version.
+    #[error("null where this version allows none")]
     UnexpectedNull,
     /// A variable-length integer is longer than its type.
+    #[error("a variable-length integer is too long")]
     BadVarint,
     /// More tagged fields than allowed, or out of order, or of the wrong size.
+    #[error("a tagged field is out of order, repeated or of a wrong size")]
     BadTaggedField,
     /// Decoding would take more memory than the frame justifies.
+    #[error("the arrays would take too much memory for this frame")]
     TooMuchMemory,
     /// The message has no such version.
+    #[error("the message has no such version")]
     UnsupportedVersion,
     /// Bytes are left over after the message.
+    #[error("bytes are left over after the message")]
     TrailingBytes,
     /// A value is outside what its field allows.
+    #[error("a value is outside what its field allows")]
     BadValue,
 }
 
-impl fmt::Display for DecodeError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Truncated => "the frame ends inside a value",
-            Self::BadLength => "a length is negative or larger than the bytes left",
-            Self::UnexpectedNull => "null where this version allows none",
-            Self::BadVarint => "a variable-length integer is too long",
-            Self::BadTaggedField => "a tagged field is out of order, repeated or of a wrong size",
-            Self::TooMuchMemory => "the arrays would take too much memory for this frame",
-            Self::UnsupportedVersion => "the message has no such version",
-            Self::TrailingBytes => "bytes are left over after the message",
-            Self::BadValue => "a value is outside what its field allows",
-        })
-    }
-}
-
-impl std::error::Error for DecodeError {}
-
 /// Why a message cannot be encoded in a version.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EncodeError {
     /// A field is null that may not be null in this version.
+    #[error("field {0} may not be null in this version")]
     NullField(&'static str),
     /// A string is longer than its length prefix can express.
+    #[error("a value is longer than its length prefix can say")]
     TooLong,
     /// The message has no such version.
+    #[error("the message has no such version")]
     UnsupportedVersion,
 }
-
-impl fmt::Display for EncodeError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NullField(field) => write!(f, "field {field} may not be null in this version"),
-            Self::TooLong => f.write_str("a value is longer than its length prefix can say"),
-            Self::UnsupportedVersion => f.write_str("the message has no such version"),
-        }
-    }
-}
-
-impl std::error::Error for EncodeError {}
 
 /// A UTF-8 string that shares the memory of the frame from which it was decoded.
 ///

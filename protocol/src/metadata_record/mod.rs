@@ -16,8 +16,6 @@ mod security;
 mod topic;
 mod transaction;
 
-use std::fmt;
-
 use bytes::Bytes;
 
 pub use broker::*;
@@ -33,13 +31,16 @@ use crate::message::{Message, Shape, Versions};
 const FRAME_VERSION: u32 = 1;
 
 /// Why bytes cannot be decoded as a metadata record.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MetadataRecordError {
     /// The framing has another version.
+    #[error("metadata record in unknown frame version {0}")]
     UnknownFrame(u32),
     /// No record type has this id.
+    #[error("unknown metadata record {0}")]
     UnknownRecord(u32),
     /// The record exists, but not in this version.
+    #[error("metadata record {id} in unknown version {version}")]
     UnknownVersion {
         /// The record's id.
         id: u32,
@@ -47,25 +48,9 @@ pub enum MetadataRecordError {
         version: u32,
     },
     /// The frame or the record itself is malformed.
+    #[error("malformed metadata record: {0}")]
     Malformed(DecodeError),
 }
-
-impl fmt::Display for MetadataRecordError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::UnknownFrame(version) => {
-                write!(f, "metadata record in unknown frame version {version}")
-            }
-            Self::UnknownRecord(id) => write!(f, "unknown metadata record {id}"),
-            Self::UnknownVersion { id, version } => {
-                write!(f, "metadata record {id} in unknown version {version}")
-            }
-            Self::Malformed(error) => write!(f, "malformed metadata record: {error}"),
-        }
-    }
-}
-
-impl std::error::Error for MetadataRecordError {}
 
 impl From<DecodeError> for MetadataRecordError {
     fn from(error: DecodeError) -> Self {

@@ -1,26 +1,15 @@
 //! The fields of a Protobuf message, which may come from anyone.
 
-use std::fmt;
-
 /// The bytes are no such message.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OtlpError {
     /// They end early, or have a field of a kind that does not exist.
+    #[error("the bytes are no metrics of OpenTelemetry in Protobuf")]
     Malformed,
     /// The result would exceed its limit.
+    #[error("the metrics are too large")]
     TooLarge,
 }
-
-impl fmt::Display for OtlpError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Malformed => "the bytes are no metrics of OpenTelemetry in Protobuf",
-            Self::TooLarge => "the metrics are too large",
-        })
-    }
-}
-
-impl std::error::Error for OtlpError {}
 
 /// What a field contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -20,8 +20,6 @@
 //! The checksum does not cover base offset and leader epoch, so a leader can set them without
 //! computing it again.
 
-use std::fmt;
-
 use bytes::Bytes;
 
 use crate::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
@@ -45,9 +43,10 @@ pub const ATTRIBUTES_POSITION: usize = 21;
 pub const MAX_TIMESTAMP_POSITION: usize = 35;
 
 /// Why bytes are not a record batch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BatchError {
     /// The bytes end before the batch does.
+    #[error("a record batch of {needed_bytes} bytes ends after {found_bytes}")]
     Truncated {
         /// The size of the batch in bytes, as far as known.
         needed_bytes: usize,
@@ -55,10 +54,13 @@ pub enum BatchError {
         found_bytes: usize,
     },
     /// The length field is smaller than a header.
+    #[error("a record batch cannot have length {0}")]
     BadLength(i32),
     /// The magic byte is not 2.
+    #[error("magic {0} is not supported, only 2")]
     BadMagic(i8),
     /// The checksum does not match.
+    #[error("checksum {computed:08x} does not match the stored {stored:08x}")]
     BadCrc {
         /// The checksum in the header.
         stored: u32,
@@ -66,23 +68,6 @@ pub enum BatchError {
         computed: u32,
     },
 }
-
-impl fmt::Display for BatchError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Truncated { needed_bytes, found_bytes } => {
-                write!(f, "a record batch of {needed_bytes} bytes ends after {found_bytes}")
-            }
-            Self::BadLength(length) => write!(f, "a record batch cannot have length {length}"),
-            Self::BadMagic(magic) => write!(f, "magic {magic} is not supported, only 2"),
-            Self::BadCrc { stored, computed } => {
-                write!(f, "checksum {computed:08x} does not match the stored {stored:08x}")
-            }
-        }
-    }
-}
-
-impl std::error::Error for BatchError {}
 
 /// The origin of a batch's timestamps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

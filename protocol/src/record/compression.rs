@@ -7,7 +7,6 @@
 //! | lz4 | one LZ4 frame, written with independent 64 KiB blocks |
 //! | zstd | zstd frames, window at most 8 MiB, or 128 MiB for contents of 32 MiB |
 
-use std::fmt;
 use std::io::{self, Read, Write};
 
 use super::{lz4, snappy};
@@ -70,29 +69,18 @@ impl Compression {
 }
 
 /// Why bytes cannot be decompressed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CompressionError {
     /// They are damaged, or not of this codec.
+    #[error("the records are not valid {}", .0.name())]
     Corrupt(Compression),
     /// The decompressed size exceeds the limit.
+    #[error("the records decompress to more than {limit_bytes} bytes")]
     TooLarge {
         /// The limit.
         limit_bytes: usize,
     },
 }
-
-impl fmt::Display for CompressionError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Corrupt(codec) => write!(f, "the records are not valid {}", codec.name()),
-            Self::TooLarge { limit_bytes } => {
-                write!(f, "the records decompress to more than {limit_bytes} bytes")
-            }
-        }
-    }
-}
-
-impl std::error::Error for CompressionError {}
 
 /// The level of LZ4's fast mode. It is the default, as in Kafka.
 const LZ4_FAST_LEVEL: i32 = 9;

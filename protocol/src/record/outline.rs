@@ -35,29 +35,14 @@ pub struct Outline {
 }
 
 /// Why the records of a batch cannot be read.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OutlineError {
     /// They cannot be decompressed, or exceed the limit.
+    #[error(transparent)]
     Compression(CompressionError),
     /// A record is invalid.
-    Record(RecordError),
-}
-
-impl std::fmt::Display for OutlineError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Compression(error) => error.fmt(f),
-            Self::Record(error) => error.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for OutlineError {}
-
-impl From<RecordError> for OutlineError {
-    fn from(error: RecordError) -> Self {
-        Self::Record(error)
-    }
+    #[error(transparent)]
+    Record(#[from] RecordError),
 }
 
 /// Iterates over the outlines of a batch's records, in order. Ends after the first error.

@@ -11,8 +11,6 @@
 //! | largest timestamp | the records' largest; on LogAppendTime it stays | stays |
 //! | record count | of those that are left | 0 |
 
-use std::fmt;
-
 use super::batch::{
     ATTRIBUTES_POSITION, Attributes, Batch, CRC_POSITION, HEADER_BYTES, LENGTH_POSITION,
     LOG_OVERHEAD_BYTES, MAX_TIMESTAMP_POSITION, TimestampType, crc32c,
@@ -27,27 +25,18 @@ const BASE_TIMESTAMP_POSITION: usize = 27;
 const RECORD_COUNT_POSITION: usize = 57;
 
 /// Why a batch cannot be rebuilt.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RebuildError {
     /// A record is invalid.
+    #[error(transparent)]
     Record(RecordError),
     /// The codec fails.
+    #[error(transparent)]
     Compression(CompressionError),
     /// The result would exceed the largest size of a batch.
+    #[error("the batch would be larger than a batch can be")]
     TooLarge,
 }
-
-impl fmt::Display for RebuildError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Record(error) => error.fmt(f),
-            Self::Compression(error) => error.fmt(f),
-            Self::TooLarge => f.write_str("the batch would be larger than a batch can be"),
-        }
-    }
-}
-
-impl std::error::Error for RebuildError {}
 
 /// Which records of a batch to keep.
 #[derive(Clone, Copy, Debug)]

@@ -8,27 +8,18 @@
 use std::borrow::Cow;
 
 /// Why bytes are not a valid record.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
     /// They end inside a record.
+    #[error("the batch ends inside a record")]
     Truncated,
     /// A variable-length integer is too long.
+    #[error("a variable-length integer in a record is too long")]
     BadVarint,
     /// A length is negative or does not fit.
+    #[error("a length in a record is negative or does not fit")]
     BadLength,
 }
-
-impl std::fmt::Display for RecordError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(match self {
-            Self::Truncated => "the batch ends inside a record",
-            Self::BadVarint => "a variable-length integer in a record is too long",
-            Self::BadLength => "a length in a record is negative or does not fit",
-        })
-    }
-}
-
-impl std::error::Error for RecordError {}
 
 /// Appends a zigzag varint or varlong.
 pub fn put_varint(out: &mut Vec<u8>, value: i64) {
