@@ -1,7 +1,6 @@
 //! The errors of storage, one enum per operation, with the facts in fields. The broker turns them
 //! into error codes; only the validation of records gives one itself.
 
-use std::fmt;
 use std::io;
 use std::path::PathBuf;
 
@@ -9,11 +8,13 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence};
 
 /// The disk refused.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StorageError {
     /// No space left. Nothing was changed; the same call may succeed later.
+    #[error("no space left on the disk of the log directory")]
     Full,
     /// Out of descriptors, maps or memory. Nothing was changed; the same call may succeed later.
+    #[error("{operation}: {reason}")]
     Exhausted {
         /// What was being done.
         operation: &'static str,
@@ -22,11 +23,13 @@ pub enum StorageError {
     },
     /// The directory or the log is offline until the process restarts: an I/O error, a write that
     /// would have contradicted the log, or a file that another program truncated.
+    #[error("the log is offline until the broker restarts: {reason}")]
     Offline {
         /// The first failure.
         reason: String,
     },
     /// The log was deleted.
+    #[error("the log was deleted")]
     Deleted,
 }
 
@@ -46,30 +49,17 @@ impl StorageError {
     }
 }
 
-impl fmt::Display for StorageError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Full => f.write_str("no space left on the disk of the log directory"),
-            Self::Exhausted { operation, reason } => write!(f, "{operation}: {reason}"),
-            Self::Offline { reason } => {
-                write!(f, "the log is offline until the broker restarts: {reason}")
-            }
-            Self::Deleted => f.write_str("the log was deleted"),
-        }
-    }
-}
-
-impl std::error::Error for StorageError {}
-
 /// Why nothing was appended.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AppendError {
     /// Not a record batch, or its checksum does not match.
+    #[error("corrupt batch: {reason}")]
     Corrupt {
         /// What was wrong.
         reason: String,
     },
     /// The batch is larger than `max.message.bytes`.
+    #[error("a batch of {batch_bytes} bytes; max.message.bytes allows {limit_bytes}")]
     TooLarge {
         /// Its size, header included.
         batch_bytes: usize,
@@ -77,6 +67,7 @@ pub enum AppendError {
         limit_bytes: usize,
     },
     /// The records are larger than a whole segment may be.
+    #[error("a batch of {batch_bytes} bytes; segment.bytes allows {segment_bytes}")]
     LargerThanSegment {
         /// Their size.
         batch_bytes: usize,
@@ -85,6 +76,7 @@ pub enum AppendError {
     },
     /// The batch breaks a rule; nothing of it was stored. The code is the one that Kafka gives
     /// for the broken rule (INVALID_RECORD, INVALID_TIMESTAMP, UNSUPPORTED_COMPRESSION_TYPE…).
+    #[error("{code}: {message}")]
     Invalid {
         /// The code to answer with.
         code: ErrorCode,
@@ -94,6 +86,7 @@ pub enum AppendError {
         record_errors: Vec<(i32, String)>,
     },
     /// The producer's sequence does not follow its last one.
+    #[error("producer {producer_id} sent sequence {found} after {last}")]
     OutOfOrderSequence {
         /// The producer.
         producer_id: ProducerId,
@@ -103,6 +96,7 @@ pub enum AppendError {
         found: Sequence,
     },
     /// A newer incarnation of the producer has written already.
+    #[error("producer {producer_id} has epoch {found}, but {current} is the newest")]
     InvalidProducerEpoch {
         /// The producer.
         producer_id: ProducerId,
@@ -112,16 +106,19 @@ pub enum AppendError {
         found: ProducerEpoch,
     },
     /// A transaction rule is broken: a plain write inside an open transaction.
+    #[error("producer {producer_id} has an open transaction")]
     InvalidTransactionState {
         /// The producer.
         producer_id: ProducerId,
     },
     /// A marker of an older coordinator.
+    #[error("an older coordinator wrote a marker for producer {producer_id}")]
     TransactionCoordinatorFenced {
         /// The producer.
         producer_id: ProducerId,
     },
     /// Offsets of a follower's batches do not continue the log.
+    #[error("a batch at {found} offered to a log that ends at {log_end_offset}")]
     UnexpectedOffset {
         /// Where the log ends.
         log_end_offset: Offset,
@@ -129,6 +126,7 @@ pub enum AppendError {
         found: Offset,
     },
     /// An older leader's batch was offered after a newer leader's.
+    #[error("a batch of leader epoch {found} after one of {latest}")]
     StaleLeaderEpoch {
         /// The newest epoch in the log.
         latest: LeaderEpoch,
@@ -136,55 +134,15 @@ pub enum AppendError {
         found: LeaderEpoch,
     },
     /// The disk refused.
-    Storage(StorageError),
-}
-
-impl fmt::Display for AppendError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Corrupt { reason } => write!(f, "corrupt batch: {reason}"),
-            Self::TooLarge { batch_bytes, limit_bytes } => {
-                write!(f, "a batch of {batch_bytes} bytes; max.message.bytes allows {limit_bytes}")
-            }
-            Self::LargerThanSegment { batch_bytes, segment_bytes } => {
-                write!(f, "a batch of {batch_bytes} bytes; segment.bytes allows {segment_bytes}")
-            }
-            Self::Invalid { code, message, .. } => write!(f, "{code}: {message}"),
-            Self::OutOfOrderSequence { producer_id, last, found } => {
-                write!(f, "producer {producer_id} sent sequence {found} after {last}")
-            }
-            Self::InvalidProducerEpoch { producer_id, current, found } => {
-                write!(f, "producer {producer_id} has epoch {found}, but {current} is the newest")
-            }
-            Self::InvalidTransactionState { producer_id } => {
-                write!(f, "producer {producer_id} has an open transaction")
-            }
-            Self::TransactionCoordinatorFenced { producer_id } => {
-                write!(f, "an older coordinator wrote a marker for producer {producer_id}")
-            }
-            Self::UnexpectedOffset { log_end_offset, found } => {
-                write!(f, "a batch at {found} offered to a log that ends at {log_end_offset}")
-            }
-            Self::StaleLeaderEpoch { latest, found } => {
-                write!(f, "a batch of leader epoch {found} after one of {latest}")
-            }
-            Self::Storage(error) => error.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for AppendError {}
-
-impl From<StorageError> for AppendError {
-    fn from(error: StorageError) -> Self {
-        Self::Storage(error)
-    }
+    #[error(transparent)]
+    Storage(#[from] StorageError),
 }
 
 /// Why nothing was read.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
     /// The offset is below the log's start or above its end.
+    #[error("offset {offset} is outside of {log_start_offset}..{log_end_offset}")]
     OutOfRange {
         /// The offset asked for.
         offset: Offset,
@@ -194,6 +152,7 @@ pub enum ReadError {
         log_end_offset: Offset,
     },
     /// The bytes in the file are not what was written. They are not returned.
+    #[error("segment {segment} is damaged at byte {position}")]
     Corrupt {
         /// Base offset of the damaged segment.
         segment: Offset,
@@ -201,7 +160,8 @@ pub enum ReadError {
         position: u64,
     },
     /// The disk refused.
-    Storage(StorageError),
+    #[error(transparent)]
+    Storage(#[from] StorageError),
 }
 
 impl ReadError {
@@ -212,33 +172,12 @@ impl ReadError {
     }
 }
 
-impl fmt::Display for ReadError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::OutOfRange { offset, log_start_offset, log_end_offset } => {
-                write!(f, "offset {offset} is outside of {log_start_offset}..{log_end_offset}")
-            }
-            Self::Corrupt { segment, position } => {
-                write!(f, "segment {segment} is damaged at byte {position}")
-            }
-            Self::Storage(error) => error.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for ReadError {}
-
-impl From<StorageError> for ReadError {
-    fn from(error: StorageError) -> Self {
-        Self::Storage(error)
-    }
-}
-
 /// Why a log was not compacted, or not to the end.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CompactError {
     /// The bytes in a segment are not what was written, or cannot be read. Trying again is of no
     /// use.
+    #[error("segment {segment} is damaged at byte {position}")]
     Damaged {
         /// Base offset of the damaged segment.
         segment: Offset,
@@ -246,41 +185,21 @@ pub enum CompactError {
         position: u64,
     },
     /// The new segment would be larger than a segment can be. Trying again is of no use.
+    #[error("segment {segment} would become larger than a segment can be")]
     TooLarge {
         /// Its base offset.
         segment: Offset,
     },
     /// The log was truncated, or lost its oldest segments, during the pass. The next pass will
     /// compact it.
+    #[error("the log was cut during the pass")]
     Disturbed,
     /// The caller told it to stop.
+    #[error("stopped")]
     Stopped,
     /// The disk refused.
-    Storage(StorageError),
-}
-
-impl fmt::Display for CompactError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Damaged { segment, position } => {
-                write!(f, "segment {segment} is damaged at byte {position}")
-            }
-            Self::TooLarge { segment } => {
-                write!(f, "segment {segment} would become larger than a segment can be")
-            }
-            Self::Disturbed => f.write_str("the log was cut during the pass"),
-            Self::Stopped => f.write_str("stopped"),
-            Self::Storage(error) => error.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for CompactError {}
-
-impl From<StorageError> for CompactError {
-    fn from(error: StorageError) -> Self {
-        Self::Storage(error)
-    }
+    #[error(transparent)]
+    Storage(#[from] StorageError),
 }
 
 impl From<ReadError> for CompactError {
@@ -294,14 +213,16 @@ impl From<ReadError> for CompactError {
 }
 
 /// Why a data directory cannot be used.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum OpenDirectoryError {
     /// Another process holds its lock.
+    #[error("{path} is in use by another process: stop it first")]
     InUse {
         /// The directory.
         path: PathBuf,
     },
     /// It belongs to another cluster or node.
+    #[error("{path} belongs to {key} {found}, not to {expected}")]
     Foreign {
         /// The directory.
         path: PathBuf,
@@ -313,6 +234,7 @@ pub enum OpenDirectoryError {
         expected: String,
     },
     /// `meta.properties` exists and cannot be understood.
+    #[error("{path}: {reason}")]
     Malformed {
         /// The file.
         path: PathBuf,
@@ -320,6 +242,7 @@ pub enum OpenDirectoryError {
         reason: String,
     },
     /// The system refused.
+    #[error("{path}: {error}")]
     Io {
         /// The file or directory.
         path: PathBuf,
@@ -328,29 +251,14 @@ pub enum OpenDirectoryError {
     },
 }
 
-impl fmt::Display for OpenDirectoryError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::InUse { path } => {
-                write!(f, "{} is in use by another process: stop it first", path.display())
-            }
-            Self::Foreign { path, key, found, expected } => {
-                write!(f, "{} belongs to {key} {found}, not to {expected}", path.display())
-            }
-            Self::Malformed { path, reason } => write!(f, "{}: {reason}", path.display()),
-            Self::Io { path, error } => write!(f, "{}: {error}", path.display()),
-        }
-    }
-}
-
-impl std::error::Error for OpenDirectoryError {}
-
 /// Why a log cannot be opened.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum OpenLogError {
     /// It is open already.
+    #[error("the log is open already")]
     AlreadyOpen,
     /// The directory of that name holds another topic id's log.
+    #[error("the directory holds topic id {found}, not {expected}")]
     TopicIdMismatch {
         /// The id in `partition.metadata`.
         found: milena_protocol::ids::Uuid,
@@ -358,13 +266,16 @@ pub enum OpenLogError {
         expected: milena_protocol::ids::Uuid,
     },
     /// The directory of that name holds records and does not say of which topic.
+    #[error("the directory has no topic id to tell its records to be {expected}'s")]
     TopicIdMissing {
         /// The id asked for.
         expected: milena_protocol::ids::Uuid,
     },
     /// The topic name cannot be a directory name.
+    #[error("the topic name cannot be a directory name")]
     InvalidName,
     /// A file could not be read; the directory as a whole may be fine.
+    #[error("{path}: {error}")]
     Io {
         /// The file or directory.
         path: PathBuf,
@@ -372,30 +283,6 @@ pub enum OpenLogError {
         error: io::Error,
     },
     /// The disk refused.
-    Storage(StorageError),
-}
-
-impl fmt::Display for OpenLogError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::AlreadyOpen => f.write_str("the log is open already"),
-            Self::TopicIdMismatch { found, expected } => {
-                write!(f, "the directory holds topic id {found}, not {expected}")
-            }
-            Self::TopicIdMissing { expected } => {
-                write!(f, "the directory has no topic id to tell its records to be {expected}'s")
-            }
-            Self::InvalidName => f.write_str("the topic name cannot be a directory name"),
-            Self::Io { path, error } => write!(f, "{}: {error}", path.display()),
-            Self::Storage(error) => error.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for OpenLogError {}
-
-impl From<StorageError> for OpenLogError {
-    fn from(error: StorageError) -> Self {
-        Self::Storage(error)
-    }
+    #[error(transparent)]
+    Storage(#[from] StorageError),
 }

@@ -1,17 +1,18 @@
 //! Why a move does not go on.
 
-use std::fmt;
-
 use crate::error::{AppendError, OpenLogError, ReadError, StorageError};
 
 /// Why a move does not go on.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum MoveError {
     /// The log cannot be read, is deleted, or its directory is out of service.
+    #[error("the log: {0}")]
     Log(ReadError),
     /// The new directory refuses, for now where the error is a passing one.
+    #[error("the new directory: {0}")]
     Target(StorageError),
     /// The copy cannot be opened or does not take what the log has. It has to begin anew.
+    #[error("the copy: {0}")]
     Copy(String),
 }
 
@@ -25,18 +26,6 @@ impl MoveError {
         }
     }
 }
-
-impl fmt::Display for MoveError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Log(error) => write!(f, "the log: {error}"),
-            Self::Target(error) => write!(f, "the new directory: {error}"),
-            Self::Copy(reason) => write!(f, "the copy: {reason}"),
-        }
-    }
-}
-
-impl std::error::Error for MoveError {}
 
 impl From<OpenLogError> for MoveError {
     fn from(error: OpenLogError) -> Self {
