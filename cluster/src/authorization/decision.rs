@@ -58,20 +58,9 @@ pub enum AuthorizationReason<'a> {
 }
 
 /// An element of `super.users` that is no principal.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0:?} in super.users is no principal; write User:name, with a semicolon between two")]
 pub struct InvalidSuperUser(pub String);
-
-impl fmt::Display for InvalidSuperUser {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{:?} in super.users is no principal; write User:name, with a semicolon between two",
-            self.0
-        )
-    }
-}
-
-impl std::error::Error for InvalidSuperUser {}
 
 impl StandardAuthorizer {
     /// Reads `super.users`, and `allow.everyone.if.no.acl.found`.

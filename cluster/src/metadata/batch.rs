@@ -22,24 +22,15 @@ use crate::quorum::{
 };
 
 /// The reason why a batch cannot be decoded.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum BadBatch {
     /// The batch is damaged.
+    #[error("a metadata batch is damaged: {0}")]
     Damaged(String),
     /// A record in it is malformed or of an unknown type.
+    #[error("a metadata record cannot be read: {0}")]
     Record(MetadataRecordError),
 }
-
-impl std::fmt::Display for BadBatch {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Damaged(reason) => write!(f, "a metadata batch is damaged: {reason}"),
-            Self::Record(error) => write!(f, "a metadata record cannot be read: {error}"),
-        }
-    }
-}
-
-impl std::error::Error for BadBatch {}
 
 /// The version without directory ids. Kafka 4.3.1 reads every such record as this version, whatever
 /// the level of `kraft.version` is, and does not start on a log with another one.

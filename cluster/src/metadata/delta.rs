@@ -5,7 +5,6 @@
 //! the batch, so that an image does not keep the batch in memory.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -23,38 +22,27 @@ use super::image::{
 use crate::sorted_map::SortedMap;
 
 /// A record that contradicts earlier ones: the log is damaged, or this is a bug.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReplayError {
     /// The record names a topic that does not exist.
+    #[error("no topic has the id {0}")]
     UnknownTopic(Uuid),
     /// The record creates a topic whose name or id exists.
+    #[error("topic {0} exists already")]
     DuplicateTopic(Text),
     /// The record names a partition that does not exist.
+    #[error("topic {0} has no partition {1}")]
     UnknownPartition(Uuid, PartitionIndex),
     /// The record names a broker that is not registered, or not with this epoch.
+    #[error("broker {0} is not registered with epoch {1}")]
     UnknownBroker(NodeId, BrokerEpoch),
     /// The record names a controller that is not registered.
+    #[error("controller {0} is not registered")]
     UnknownController(NodeId),
     /// A metadata transaction begins inside another one, or ends without a beginning.
+    #[error("metadata transactions are not properly nested")]
     Transaction,
 }
-
-impl fmt::Display for ReplayError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::UnknownTopic(id) => write!(f, "no topic has the id {id}"),
-            Self::DuplicateTopic(name) => write!(f, "topic {name} exists already"),
-            Self::UnknownPartition(id, index) => write!(f, "topic {id} has no partition {index}"),
-            Self::UnknownBroker(id, epoch) => {
-                write!(f, "broker {id} is not registered with epoch {epoch}")
-            }
-            Self::UnknownController(id) => write!(f, "controller {id} is not registered"),
-            Self::Transaction => f.write_str("metadata transactions are not properly nested"),
-        }
-    }
-}
-
-impl std::error::Error for ReplayError {}
 
 /// The changes between two images.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -42,27 +42,18 @@ pub struct MetadataSnapshot {
 }
 
 /// The reason why a checkpoint file cannot be read.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum BadSnapshot {
     /// A batch in it is damaged.
+    #[error(transparent)]
     Batch(BadBatch),
     /// The header or the footer is missing, or the file has trailing bytes.
+    #[error("the snapshot is incomplete")]
     NotWhole,
     /// A record contradicts earlier ones.
+    #[error("the snapshot is inconsistent: {0}")]
     Inconsistent(String),
 }
-
-impl std::fmt::Display for BadSnapshot {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Batch(error) => write!(f, "{error}"),
-            Self::NotWhole => f.write_str("the snapshot is incomplete"),
-            Self::Inconsistent(reason) => write!(f, "the snapshot is inconsistent: {reason}"),
-        }
-    }
-}
-
-impl std::error::Error for BadSnapshot {}
 
 /// The file name of a snapshot with this end offset and last epoch.
 #[must_use]

@@ -1,29 +1,18 @@
 //! The limit on the work for a regular expression.
 
-use std::fmt;
-
 /// Why a regular expression is rejected.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PatternError {
     /// Its syntax is invalid, for this reason.
+    #[error("{0}")]
     Invalid(String),
     /// Compiling or matching it exceeds the limit.
+    #[error(
+        "it is too complex to compile and match; use fewer repetitions, alternatives and Unicode \
+         classes"
+    )]
     TooComplex,
 }
-
-impl fmt::Display for PatternError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Invalid(reason) => reason,
-            Self::TooComplex => {
-                "it is too complex to compile and match; use fewer repetitions, alternatives and \
-                 Unicode classes"
-            }
-        })
-    }
-}
-
-impl std::error::Error for PatternError {}
 
 /// The steps that are left for compiling and matching. A step is about one visit of an automaton's
 /// state, and allocates a few bytes at most.

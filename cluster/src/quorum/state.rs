@@ -46,16 +46,9 @@ impl Default for QuorumState {
 
 /// The quorum state file is unreadable. Without its vote a member could vote twice, so it refuses
 /// to start.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the quorum state file is damaged")]
 pub struct BadQuorumState;
-
-impl std::fmt::Display for BadQuorumState {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("the quorum state file is damaged")
-    }
-}
-
-impl std::error::Error for BadQuorumState {}
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]

@@ -94,16 +94,9 @@ pub trait WireMessage: Sized {
 }
 
 /// The reason why a response cannot be used. It is treated like a lost one.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
 pub struct BadAnswer(String);
-
-impl std::fmt::Display for BadAnswer {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for BadAnswer {}
 
 /// The last epoch as sent: Apache Kafka uses 0 for an empty log and refuses lower values.
 fn sent_epoch(last: LeaderEpoch) -> LeaderEpoch {
