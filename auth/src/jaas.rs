@@ -41,17 +41,9 @@ impl fmt::Debug for JaasConfig {
 }
 
 /// What is wrong with a text. The message contains nothing of the text, which may be a password.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}; expected MODULE required username=\"…\" password=\"…\" ;")]
 pub struct JaasError(String);
-
-impl fmt::Display for JaasError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let reason = &self.0;
-        write!(f, "{reason}; expected MODULE required username=\"…\" password=\"…\" ;")
-    }
-}
-
-impl std::error::Error for JaasError {}
 
 impl JaasConfig {
     /// Reads a text with exactly one login module.

@@ -159,18 +159,9 @@ impl fmt::Display for JoinToken {
 }
 
 /// The text is not a whole token.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the token is cut off or mistyped; copy all that `milena cluster token` has printed")]
 pub struct MalformedToken;
-
-impl fmt::Display for MalformedToken {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(
-            "the token is cut off or mistyped; copy all that `milena cluster token` has printed",
-        )
-    }
-}
-
-impl std::error::Error for MalformedToken {}
 
 impl JoinToken {
     /// Whether a text is meant to be a token, and not an address.

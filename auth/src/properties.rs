@@ -27,32 +27,21 @@ pub struct PropertyEntry {
 }
 
 /// Why a file cannot be parsed. The text of the line is not shown, because it may hold a secret.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PropertyError {
     /// A `\u` without four hexadecimal digits.
+    #[error("line {line}: \\u must be followed by four hexadecimal digits")]
     Escape {
         /// The line, from 1.
         line: usize,
     },
     /// Bytes that are not text.
+    #[error("{}", EncodingError { line: *line })]
     Encoding {
         /// The line, from 1.
         line: usize,
     },
 }
-
-impl fmt::Display for PropertyError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Escape { line } => {
-                write!(f, "line {line}: \\u must be followed by four hexadecimal digits")
-            }
-            Self::Encoding { line } => fmt::Display::fmt(&EncodingError { line: *line }, f),
-        }
-    }
-}
-
-impl std::error::Error for PropertyError {}
 
 /// Parses a file. Entries are in the order of the lines, and a key may occur several times.
 ///

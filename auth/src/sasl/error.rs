@@ -1,28 +1,33 @@
 //! Why logins fail: for the log, and for the client.
 
-use std::fmt;
-
 use crate::token::TokenError;
 
 /// What a client is told whose token is refused, as Kafka does.
 pub(super) const INVALID_TOKEN: &str = r#"{"status":"invalid_token"}"#;
 
 /// Why a login fails. This is for the log; [`SaslError::for_client`] is what the client may know.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SaslError {
     /// A message does not follow the mechanism's format.
+    #[error("malformed SASL message: {0}")]
     Malformed(&'static str),
     /// The client sent an empty `username` or `password`.
+    #[error("the {0} is empty")]
     Missing(&'static str),
     /// The authorization id is not the user that logs in.
+    #[error("the authorization id is not the user name")]
     OtherIdentity,
     /// The user does not exist, or the password is wrong.
+    #[error("invalid credentials")]
     InvalidCredentials,
     /// The token is not accepted.
+    #[error(transparent)]
     InvalidToken(TokenError),
     /// The server did not prove that it knows the password.
+    #[error("the server did not prove that it knows the password: check that the address is right")]
     ServerNotProven,
     /// The system gives no random bytes.
+    #[error("the system gives no random bytes")]
     NoEntropy,
 }
 
@@ -46,22 +51,3 @@ impl SaslError {
         }
     }
 }
-
-impl fmt::Display for SaslError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Malformed(what) => write!(f, "malformed SASL message: {what}"),
-            Self::Missing(field) => write!(f, "the {field} is empty"),
-            Self::OtherIdentity => f.write_str("the authorization id is not the user name"),
-            Self::InvalidCredentials => f.write_str("invalid credentials"),
-            Self::InvalidToken(error) => error.fmt(f),
-            Self::NoEntropy => f.write_str("the system gives no random bytes"),
-            Self::ServerNotProven => f.write_str(
-                "the server did not prove that it knows the password: check that the address is \
-                 right",
-            ),
-        }
-    }
-}
-
-impl std::error::Error for SaslError {}

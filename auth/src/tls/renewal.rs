@@ -1,6 +1,5 @@
 //! Whether a certificate may replace another one while a node runs, as in Kafka.
 
-use std::fmt;
 use std::time::SystemTime;
 
 use super::certificate::{alternative_names, parse};
@@ -19,9 +18,13 @@ pub struct AllowedChanges {
 }
 
 /// Why a certificate does not replace another one.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RenewalError {
     /// The owner has another name. ACLs name nodes by it.
+    #[error(
+        "the new certificate is for {new}, the old one for {old}; ssl.allow.dn.changes=true allows \
+         that"
+    )]
     Subject {
         /// The subject in use.
         old: String,
@@ -29,37 +32,22 @@ pub enum RenewalError {
         new: String,
     },
     /// The new certificate lacks names under which clients reach this node.
+    #[error(
+        "the new certificate does not name {}; ssl.allow.san.changes=true allows that",
+        .0.join(", ")
+    )]
     AlternativeNames(Vec<String>),
     /// The trust store has the authority of the old certificate only.
+    #[error(
+        "the truststore (ssl.truststore.location) does not have the CA of the new certificate, or \
+         it is not valid now; other nodes would reject it. Add the CA to the truststore of every \
+         node first"
+    )]
     Authority,
     /// The new certificate is malformed.
+    #[error("the new certificate is malformed")]
     Malformed,
 }
-
-impl fmt::Display for RenewalError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Subject { old, new } => write!(
-                f,
-                "the new certificate is for {new}, the old one for {old}; \
-                 ssl.allow.dn.changes=true allows that"
-            ),
-            Self::AlternativeNames(names) => write!(
-                f,
-                "the new certificate does not name {}; ssl.allow.san.changes=true allows that",
-                names.join(", ")
-            ),
-            Self::Authority => f.write_str(
-                "the truststore (ssl.truststore.location) does not have the CA of the new \
-                 certificate, or it is not valid now; other nodes would reject it. Add the CA to \
-                 the truststore of every node first",
-            ),
-            Self::Malformed => f.write_str("the new certificate is malformed"),
-        }
-    }
-}
-
-impl std::error::Error for RenewalError {}
 
 /// Checks that a certificate may replace the one in use. Further alternative names are always fine.
 ///

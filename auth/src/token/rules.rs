@@ -1,6 +1,5 @@
 //! Which tokens are accepted. Nothing of a token's claims is read before its signature is checked.
 
-use std::fmt;
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -46,38 +45,25 @@ pub struct TokenOwner {
 }
 
 /// Why a token is rejected. The message has nothing of the token's content.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
     /// The text is not a signed token.
+    #[error("the token is malformed: {0}")]
     Malformed(&'static str),
     /// The key set has no key with this `kid`, which is empty if the token has none. A newer set
     /// may have it.
+    #[error("the token's signing key is not in the identity provider's key set")]
     UnknownKey(String),
     /// The key is not for the token's algorithm, which may be one that is never accepted.
+    #[error("the token is signed with an algorithm that its key is not for, or not signed")]
     Algorithm,
     /// The signature is invalid.
+    #[error("the token's signature is invalid")]
     Signature,
     /// The token is not valid now, not for this cluster, or lacks something.
+    #[error("{0}")]
     Claim(&'static str),
 }
-
-impl fmt::Display for TokenError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Malformed(what) => return write!(f, "the token is malformed: {what}"),
-            Self::UnknownKey(_) => {
-                "the token's signing key is not in the identity provider's key set"
-            }
-            Self::Algorithm => {
-                "the token is signed with an algorithm that its key is not for, or not signed"
-            }
-            Self::Signature => "the token's signature is invalid",
-            Self::Claim(what) => what,
-        })
-    }
-}
-
-impl std::error::Error for TokenError {}
 
 impl TokenRules {
     /// Rules with Kafka's defaults: 30 s clock skew, and the claims `sub` and `scope`.
