@@ -1,10 +1,10 @@
 //! Why a key or a value cannot be read with a schema.
 
 use std::borrow::Cow;
-use std::fmt::{self, Display, Formatter};
 
 /// The reason, as a clause: "it ends within the field total".
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
 pub struct Misfit(Cow<'static, str>);
 
 impl Misfit {
@@ -27,11 +27,5 @@ impl From<&'static str> for Misfit {
 impl From<String> for Misfit {
     fn from(reason: String) -> Self {
         Self(reason.into())
-    }
-}
-
-impl Display for Misfit {
-    fn fmt(&self, formatter: &mut Formatter<'_>) -> fmt::Result {
-        formatter.write_str(&self.0)
     }
 }
