@@ -1,6 +1,5 @@
 //! How identity providers are reached: their truststore, and the limits of requests to them.
 
-use std::fmt;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -23,30 +22,21 @@ const MAX_RESPONSE_BYTES: usize = 1 << 20;
 const MAX_HEADERS: usize = 100;
 
 /// Why [`ask`] has no response.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum HttpsError {
     /// The server cannot be reached, or its certificate is not accepted.
+    #[error("{0}")]
     Io(io::Error),
     /// The response did not arrive in time.
+    #[error("no response within {} s", TIMEOUT.as_secs())]
     TimedOut,
     /// The response is larger than any key set or token.
+    #[error("the response has more than {MAX_RESPONSE_BYTES} bytes")]
     TooLarge,
     /// The request is malformed.
+    #[error(transparent)]
     Http(HttpError),
 }
-
-impl fmt::Display for HttpsError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Io(error) => error.fmt(f),
-            Self::TimedOut => write!(f, "no response within {} s", TIMEOUT.as_secs()),
-            Self::TooLarge => write!(f, "the response has more than {MAX_RESPONSE_BYTES} bytes"),
-            Self::Http(error) => error.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for HttpsError {}
 
 /// Sends a serialized HTTP/1.1 request, such as [`HttpsUrl::get`], to the host and port of `url`.
 /// Returns the response, whatever its status is; redirects are not followed. New code should use

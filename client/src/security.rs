@@ -41,16 +41,9 @@ impl fmt::Debug for Security {
 }
 
 /// What is wrong with the properties. It names keys and files, and no secret.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
 pub struct SecurityError(String);
-
-impl fmt::Display for SecurityError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for SecurityError {}
 
 impl Security {
     /// Reads `security.protocol`, `ssl.*` and `sasl.*` as Kafka's clients do. Other keys are left

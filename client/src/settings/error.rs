@@ -3,7 +3,8 @@
 use std::fmt;
 
 /// Why the settings of a client cannot be used. Names files, variables and keys, and no secret.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
 pub struct SettingsError(String);
 
 impl SettingsError {
@@ -16,11 +17,3 @@ impl SettingsError {
         Self(format!("{place}: {error}"))
     }
 }
-
-impl fmt::Display for SettingsError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for SettingsError {}
