@@ -11,7 +11,6 @@
 //! # }
 //! ```
 
-use std::fmt;
 use std::fs::File;
 use std::io;
 use std::path::Path;
@@ -183,33 +182,24 @@ fn serve(
 }
 
 /// Why an embedded node does not run.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum EmbeddedError {
     /// A setting is not valid.
+    #[error(transparent)]
     Config(ConfigError),
     /// The node did not start.
+    #[error(transparent)]
     Start(StartError),
     /// The node ended by itself.
+    #[error(transparent)]
     Serve(ServeError),
     /// The node stopped at once, because its metadata log failed. Its log lines say why.
+    #[error(
+        "the node stopped because its metadata log failed; its log lines say why, and a new start \
+         recovers from what is on the disk"
+    )]
     Metadata,
     /// The operating system refused a thread.
+    #[error("the system refused: {0}")]
     System(io::Error),
 }
-
-impl fmt::Display for EmbeddedError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Config(error) => error.fmt(f),
-            Self::Start(error) => error.fmt(f),
-            Self::Serve(error) => error.fmt(f),
-            Self::Metadata => f.write_str(
-                "the node stopped because its metadata log failed; its log lines say why, and a \
-                 new start recovers from what is on the disk",
-            ),
-            Self::System(error) => write!(f, "the system refused: {error}"),
-        }
-    }
-}
-
-impl std::error::Error for EmbeddedError {}

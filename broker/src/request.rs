@@ -2,7 +2,6 @@
 
 pub mod refused_batches;
 
-use std::fmt;
 use std::future::Future;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -156,45 +155,35 @@ impl Mute {
 }
 
 /// Why a connection is closed instead of answered.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RequestRejection {
     /// There is no such API on this listener.
+    #[error("API key {0} is not served")]
     UnknownApi(i16),
     /// The API is not served in this version.
+    #[error("{0:?} is not served in version {1}")]
     UnsupportedVersion(ApiKey, i16),
     /// The bytes are no such request.
+    #[error("malformed request: {0}")]
     Malformed(DecodeError),
     /// The request exceeds a limit on its arrays.
+    #[error(
+        "the {0:?} request has too many array elements, or repeats long names for too many; split \
+         it into smaller requests (see docs/limits.md)"
+    )]
     TooLarge(ApiKey),
     /// The answer cannot be written in this version.
+    #[error("cannot write a {0:?} answer: {1}")]
     Unwritable(ApiKey, EncodeError),
     /// The client has to log in first.
+    #[error("{0:?} before the client has logged in")]
     NotLoggedIn(ApiKey),
     /// A produce with acks=0 failed: closing is the only way to tell the client.
+    #[error("a produce with acks=0 failed")]
     UnacknowledgedFailure,
     /// A segment became unreadable while its records were copied into the response.
+    #[error("a segment became unreadable")]
     UnreadableRecords,
-}
-
-impl fmt::Display for RequestRejection {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::UnknownApi(key) => write!(f, "API key {key} is not served"),
-            Self::UnsupportedVersion(key, version) => {
-                write!(f, "{key:?} is not served in version {version}")
-            }
-            Self::Malformed(error) => write!(f, "malformed request: {error}"),
-            Self::TooLarge(key) => write!(
-                f,
-                "the {key:?} request has too many array elements, or repeats long names for too \
-                 many; split it into smaller requests (see docs/limits.md)"
-            ),
-            Self::Unwritable(key, error) => write!(f, "cannot write a {key:?} answer: {error}"),
-            Self::NotLoggedIn(key) => write!(f, "{key:?} before the client has logged in"),
-            Self::UnacknowledgedFailure => f.write_str("a produce with acks=0 failed"),
-            Self::UnreadableRecords => f.write_str("a segment became unreadable"),
-        }
-    }
 }
 
 /// A request whose header was read.

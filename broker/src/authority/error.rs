@@ -4,7 +4,8 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 /// A file that cannot be read or written, or has wrong content.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("cannot use {path}: {why}")]
 pub struct AuthorityFileError {
     path: PathBuf,
     why: String,
@@ -17,11 +18,3 @@ impl AuthorityFileError {
         move |error| Self { path, why: error.to_string() }
     }
 }
-
-impl fmt::Display for AuthorityFileError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "cannot use {}: {}", self.path.display(), self.why)
-    }
-}
-
-impl std::error::Error for AuthorityFileError {}

@@ -1,7 +1,6 @@
 //! What a node that wants to join learns from the servers of a cluster: the cluster's id, the
 //! controllers, and from the active one a node id that is free.
 
-use std::fmt;
 use std::time::Duration;
 
 use milena_client::Refused;
@@ -32,9 +31,15 @@ pub(super) const CONTROLLERS: i8 = 2;
 const REST: Duration = Duration::from_millis(100);
 
 /// Why a node did not join.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum JoinError {
     /// None of the servers answers.
+    #[error(
+        "cannot join: no answer from {} ({why}); look whether a node runs there that listens on an \
+         address which this machine reaches (the first one listens on loopback unless it is \
+         started with --set listeners=PLAINTEXT://:9092)",
+        .servers.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+    )]
     Unreachable {
         /// The servers.
         servers: Vec<HostPort>,
@@ -42,6 +47,10 @@ pub enum JoinError {
         why: String,
     },
     /// The data directory belongs to another cluster.
+    #[error(
+        "cannot join: {server} belongs to cluster {theirs}, this data directory to cluster {ours}; \
+         set log.dirs to an empty directory, or name a server of {ours}"
+    )]
     OtherCluster {
         /// The server that was asked.
         server: String,
@@ -51,6 +60,7 @@ pub enum JoinError {
         ours: String,
     },
     /// The cluster refuses this node.
+    #[error("cannot join: {server} does not take this node: {code}")]
     Refused {
         /// The server that was asked.
         server: String,
@@ -58,16 +68,28 @@ pub enum JoinError {
         code: ErrorCode,
     },
     /// The node is no broker, and only brokers get an id from the cluster.
+    #[error(
+        "cannot join: only brokers are given an id, and process.roles has no broker: choose one \
+         that no other node has, such as --set node.id={free}"
+    )]
     NeedsNodeId {
         /// An id that no node has.
         free: NodeId,
     },
     /// Another node with this id votes already, and is alive.
+    #[error(
+        "cannot join: another node with node.id={id} votes in the metadata quorum and is alive; \
+         give this one a node.id that no other node has, and empty log.dirs"
+    )]
     NodeIdTaken {
         /// The id.
         id: NodeId,
     },
     /// Another new node of the same cluster has the same id.
+    #[error(
+        "cannot form a cluster: the node at {server} has node.id={id} too; give each node a \
+         node.id of its own"
+    )]
     NodeIdShared {
         /// The id.
         id: NodeId,
@@ -75,56 +97,9 @@ pub enum JoinError {
         server: String,
     },
     /// A file in the data directory cannot be read or written. The error names it.
+    #[error("cannot use the data directory: {0}; fix the cause and start the node again")]
     Io(std::io::Error),
 }
-
-impl fmt::Display for JoinError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Unreachable { servers, why } => {
-                let servers: Vec<String> = servers.iter().map(ToString::to_string).collect();
-                write!(
-                    f,
-                    "cannot join: no answer from {} ({why}); look whether a node runs there that \
-                     listens on an address which this machine reaches (the first one listens on \
-                     loopback unless it is started with --set listeners=PLAINTEXT://:9092)",
-                    servers.join(", ")
-                )
-            }
-            Self::OtherCluster { server, theirs, ours } => write!(
-                f,
-                "cannot join: {server} belongs to cluster {theirs}, this data directory to \
-                 cluster {ours}; set log.dirs to an empty directory, or name a server of {ours}"
-            ),
-            Self::Refused { server, code } => {
-                write!(f, "cannot join: {server} does not take this node: {code}")
-            }
-            Self::NeedsNodeId { free } => write!(
-                f,
-                "cannot join: only brokers are given an id, and process.roles has no broker: \
-                 choose one that no other node has, such as --set node.id={free}"
-            ),
-            Self::NodeIdTaken { id } => write!(
-                f,
-                "cannot join: another node with node.id={id} votes in the metadata quorum and is \
-                 alive; give this one a node.id that no other node has, and empty log.dirs"
-            ),
-            Self::NodeIdShared { id, server } => write!(
-                f,
-                "cannot form a cluster: the node at {server} has node.id={id} too; give each node \
-                 a node.id of its own"
-            ),
-            Self::Io(error) => {
-                write!(
-                    f,
-                    "cannot use the data directory: {error}; fix the cause and start the node again"
-                )
-            }
-        }
-    }
-}
-
-impl std::error::Error for JoinError {}
 
 /// A cluster, as one of its servers describes it.
 pub(super) struct DiscoveredCluster {

@@ -3,7 +3,6 @@
 //! and continues the moves that it finds.
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::time::{Duration, Instant};
 
 use milena_client::ClientError;
@@ -26,22 +25,20 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const MAX_IDLE_POLLS: usize = 20;
 
 /// Why a migration did not come to its end.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum MigrationError {
     /// A broker does not answer, or refuses.
-    Client(ClientError),
+    #[error(transparent)]
+    Client(#[from] ClientError),
     /// It is not possible in the current state. Says why and what to do.
+    #[error("{0}")]
     Cannot(String),
     /// The operator has stopped it. Its moves in progress are cancelled.
+    #[error("it was stopped")]
     Stopped,
     /// It failed and left something behind that the operator must know.
+    #[error("{0}; {1}")]
     LeftBehind(Box<Self>, String),
-}
-
-impl From<ClientError> for MigrationError {
-    fn from(error: ClientError) -> Self {
-        Self::Client(error)
-    }
 }
 
 impl From<ControllerOutage> for MigrationError {
@@ -49,19 +46,6 @@ impl From<ControllerOutage> for MigrationError {
         Self::Cannot(outage.to_string())
     }
 }
-
-impl fmt::Display for MigrationError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Client(error) => error.fmt(f),
-            Self::Cannot(text) => f.write_str(text),
-            Self::Stopped => f.write_str("it was stopped"),
-            Self::LeftBehind(error, left) => write!(f, "{error}; {left}"),
-        }
-    }
-}
-
-impl std::error::Error for MigrationError {}
 
 /// Receives the progress of a migration, for a terminal or the console.
 pub trait MigrationObserver {

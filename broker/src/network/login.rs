@@ -38,27 +38,20 @@ pub enum LoginStep {
 }
 
 /// Why a login failed, for the log.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum LoginError {
     /// The client wants a mechanism that is not enabled.
+    #[error("the mechanism is not in sasl.enabled.mechanisms")]
     Mechanism,
     /// The exchange failed.
+    #[error(transparent)]
     Exchange(SaslError),
     /// A renewal is for another user or in another mechanism than the first login.
+    #[error("a connection cannot change its user or mechanism")]
     OtherUser,
     /// The password was not checked, because the client's address has tried too many.
+    #[error("{THROTTLED}")]
     Throttled,
-}
-
-impl std::fmt::Display for LoginError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Mechanism => f.write_str("the mechanism is not in sasl.enabled.mechanisms"),
-            Self::Exchange(error) => error.fmt(f),
-            Self::OtherUser => f.write_str("a connection cannot change its user or mechanism"),
-            Self::Throttled => f.write_str(THROTTLED),
-        }
-    }
 }
 
 /// One login of a client.

@@ -1,7 +1,6 @@
 //! A node whose cluster makes its own certificates: what happens before its configuration is read,
 //! and what it does once it has its ports and the metadata.
 
-use std::fmt;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -40,53 +39,31 @@ use crate::system::private_file;
 const ITERATIONS: u32 = 8192;
 
 /// Why a node cannot be made secure.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum SecureError {
     /// The settings do not allow it.
-    Config(ConfigError),
+    #[error(transparent)]
+    Config(#[from] ConfigError),
     /// The node has joined a cluster that does not make its own certificates.
+    #[error(
+        "--secure is for the first node of a cluster, and {} belongs to a node that has joined \
+         one; set log.dirs to an empty directory, or secure the running cluster node by node with \
+         Kafka's settings (docs/security.md)",
+        .0.directory().display()
+    )]
     HasOpenCluster(SecureFiles),
     /// It is to join a secure cluster, and was given no token.
+    #[error(
+        "a node joins a secure cluster with a token: `milena cluster token` on one of its nodes \
+         prints it, then run `milena serve --join TOKEN` here"
+    )]
     WithoutToken,
     /// Its files cannot be used.
-    File(AuthorityFileError),
+    #[error(transparent)]
+    File(#[from] AuthorityFileError),
     /// It did not get the authority of the cluster.
+    #[error("{0}")]
     Join(TokenJoinError),
-}
-
-impl fmt::Display for SecureError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Config(error) => error.fmt(f),
-            Self::HasOpenCluster(files) => write!(
-                f,
-                "--secure is for the first node of a cluster, and {} belongs to a node that has \
-                 joined one; set log.dirs to an empty directory, or secure the running cluster \
-                 node by node with Kafka's settings (docs/security.md)",
-                files.directory().display()
-            ),
-            Self::WithoutToken => f.write_str(
-                "a node joins a secure cluster with a token: `milena cluster token` on one of its \
-                 nodes prints it, then run `milena serve --join TOKEN` here",
-            ),
-            Self::File(error) => error.fmt(f),
-            Self::Join(error) => error.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for SecureError {}
-
-impl From<ConfigError> for SecureError {
-    fn from(error: ConfigError) -> Self {
-        Self::Config(error)
-    }
-}
-
-impl From<AuthorityFileError> for SecureError {
-    fn from(error: AuthorityFileError) -> Self {
-        Self::File(error)
-    }
 }
 
 /// Makes the files of a secure node, unless it has them. [`Config::load`] then finds them.

@@ -1,6 +1,5 @@
 //! Connections to brokers by their ids.
 
-use std::fmt;
 use std::sync::Arc;
 
 use milena_client::client::{Client, ClientOptions};
@@ -25,27 +24,18 @@ pub struct BrokerConnector {
 }
 
 /// Why there is no connection to a broker.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum BrokerUnreachable {
     /// The metadata does not name it.
+    #[error("the broker is not registered")]
     NotRegistered,
     /// It has registered no endpoint.
+    #[error("the broker has no listener")]
     NoListener,
     /// It does not answer.
+    #[error(transparent)]
     Client(ClientError),
 }
-
-impl fmt::Display for BrokerUnreachable {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NotRegistered => f.write_str("the broker is not registered"),
-            Self::NoListener => f.write_str("the broker has no listener"),
-            Self::Client(error) => error.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for BrokerUnreachable {}
 
 impl BrokerConnector {
     /// Connects to the listener that brokers use among themselves.

@@ -22,29 +22,17 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(10);
 const BOOTSTRAP_RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Why a request got no answer.
+#[derive(Debug, thiserror::Error)]
 enum PeerRequestError {
     /// The connection failed.
-    Client(ClientError),
+    #[error(transparent)]
+    Client(#[from] ClientError),
     /// The answer cannot be understood.
+    #[error(transparent)]
     Answer(BadAnswer),
     /// The request has no form on the wire between members.
+    #[error("members of the quorum do not send this request")]
     NotCarried,
-}
-
-impl std::fmt::Display for PeerRequestError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Client(error) => error.fmt(f),
-            Self::Answer(error) => error.fmt(f),
-            Self::NotCarried => f.write_str("members of the quorum do not send this request"),
-        }
-    }
-}
-
-impl From<ClientError> for PeerRequestError {
-    fn from(error: ClientError) -> Self {
-        Self::Client(error)
-    }
 }
 
 /// Sends requests to one member.

@@ -23,7 +23,12 @@ pub enum JoinError {
 
 /// The controller does not know this run of a broker any more. Only a new registration helps, which
 /// every start makes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "broker {id} is forgotten: its registration {epoch} does not count any more. Start it again, \
+     and it registers anew; if another process has registered with node.id {id}, give one of them \
+     another"
+)]
 pub struct StaleRegistration {
     /// The broker.
     pub id: NodeId,
@@ -31,54 +36,27 @@ pub struct StaleRegistration {
     pub epoch: BrokerEpoch,
 }
 
-impl std::fmt::Display for StaleRegistration {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Self { id, epoch } = self;
-        write!(
-            f,
-            "broker {id} is forgotten: its registration {epoch} does not count any more. Start it \
-             again, and it registers anew; if another process has registered with node.id {id}, \
-             give one of them another"
-        )
-    }
-}
-
-impl std::error::Error for StaleRegistration {}
-
 /// Why a broker has to leave its cluster and end.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EndOfLife {
     /// The controller does not know this run of it.
+    #[error(transparent)]
     Forgotten(StaleRegistration),
     /// An operator has removed it from the cluster.
+    #[error("{0}")]
     Removed(RemovalNotice),
     /// It was removed from the cluster, and the notice cannot be written to its disk.
+    #[error("this node was removed from its cluster, which cannot be noted on its disk: {0}")]
     NotNoted(String),
     /// A data directory failed, and the controller did not hear of it within
     /// `log.dir.failure.timeout.ms`. It still counts on the replicas there.
+    #[error(
+        "data directories failed ({0:?}), and no controller could be told within \
+         log.dir.failure.timeout.ms. The broker ends so that other replicas take over. Repair the \
+         disk, or take it out of log.dirs, and start the broker again"
+    )]
     UnreportedFailure(Vec<PathBuf>),
 }
-
-impl std::fmt::Display for EndOfLife {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Forgotten(forgotten) => forgotten.fmt(f),
-            Self::Removed(removed) => removed.fmt(f),
-            Self::NotNoted(error) => write!(
-                f,
-                "this node was removed from its cluster, which cannot be noted on its disk: {error}"
-            ),
-            Self::UnreportedFailure(directories) => write!(
-                f,
-                "data directories failed ({directories:?}), and no controller could be told within \
-                 log.dir.failure.timeout.ms. The broker ends so that other replicas take over. \
-                 Repair the disk, or take it out of log.dirs, and start the broker again"
-            ),
-        }
-    }
-}
-
-impl std::error::Error for EndOfLife {}
 
 impl std::fmt::Display for JoinError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

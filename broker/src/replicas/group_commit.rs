@@ -18,30 +18,17 @@ use crate::system::blocking;
 const EVERY_RECORD: u64 = 1;
 
 /// Why records are not on stable storage.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotSynced {
     /// The disk refused.
-    Storage(StorageError),
+    #[error(transparent)]
+    Storage(#[from] StorageError),
     /// The log was cut, and they are not in it any more.
+    #[error("the log was cut below {end}")]
     Cut {
         /// Where they ended.
         end: Offset,
     },
-}
-
-impl std::fmt::Display for NotSynced {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Storage(error) => error.fmt(f),
-            Self::Cut { end } => write!(f, "the log was cut below {end}"),
-        }
-    }
-}
-
-impl From<StorageError> for NotSynced {
-    fn from(error: StorageError) -> Self {
-        Self::Storage(error)
-    }
 }
 
 /// The syncs of one partition.

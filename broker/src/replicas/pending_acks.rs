@@ -4,7 +4,6 @@
 //! leadership ends. So no request is missed, and only those are woken whose records count by then.
 
 use std::collections::VecDeque;
-use std::fmt;
 
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset};
@@ -36,11 +35,13 @@ impl AckRequirement {
 }
 
 /// Why an append does not count.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum NotAcknowledged {
     /// The disk failed.
+    #[error("the sync failed: {0}")]
     Storage(StorageError),
     /// It is not known to be on enough replicas.
+    #[error("it is not on enough replicas: {0}")]
     Refused(ErrorCode),
 }
 
@@ -50,15 +51,6 @@ impl From<NotSynced> for NotAcknowledged {
             NotSynced::Storage(error) => Self::Storage(error),
             // Another leader has put other records in their place.
             NotSynced::Cut { .. } => Self::Refused(ErrorCode::NOT_LEADER_OR_FOLLOWER),
-        }
-    }
-}
-
-impl fmt::Display for NotAcknowledged {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Storage(error) => write!(f, "the sync failed: {error}"),
-            Self::Refused(code) => write!(f, "it is not on enough replicas: {code}"),
         }
     }
 }

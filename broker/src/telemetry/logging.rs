@@ -5,7 +5,6 @@
 //!
 //! [`LoggerLevels`] changes the filter while the process runs.
 
-use std::fmt;
 use std::io::{self, IsTerminal};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -28,9 +27,13 @@ pub enum LogFormat {
 }
 
 /// Why logging cannot begin.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LoggingError {
     /// The filter is malformed.
+    #[error(
+        "log level {asked:?} is not valid ({reason}); legal: error, warn, info, debug, trace, or a \
+         filter such as info,milena_broker::handlers=debug"
+    )]
     Filter {
         /// The filter.
         asked: String,
@@ -38,23 +41,9 @@ pub enum LoggingError {
         reason: String,
     },
     /// Logging was set up before in this process.
+    #[error("logging was set up before")]
     Already,
 }
-
-impl fmt::Display for LoggingError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Filter { asked, reason } => write!(
-                f,
-                "log level {asked:?} is not valid ({reason}); legal: error, warn, info, debug, \
-                 trace, or a filter such as info,milena_broker::handlers=debug"
-            ),
-            Self::Already => f.write_str("logging was set up before"),
-        }
-    }
-}
-
-impl std::error::Error for LoggingError {}
 
 /// Lines at the levels `warn` and `error` since the start of the process.
 static PROBLEMS: AtomicU64 = AtomicU64::new(0);

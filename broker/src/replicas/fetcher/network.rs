@@ -1,6 +1,5 @@
 //! The way to leaders: over the wire in a cluster, by a call in tests.
 
-use std::fmt;
 use std::future::Future;
 
 use milena_client::connection::Connection;
@@ -10,14 +9,9 @@ use milena_protocol::ids::NodeId;
 use crate::peers::BrokerConnector;
 
 /// A leader that cannot be asked, and why.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
 pub struct LeaderUnreachable(pub String);
-
-impl fmt::Display for LeaderUnreachable {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
 
 /// The way to leaders.
 pub trait LeaderConnector: Send + Sync + 'static {
