@@ -4,7 +4,6 @@
 //! The users are those of Kafka's protocol: of PLAIN in the configuration, and of SCRAM in the
 //! metadata. A failed log-in is answered late, as there.
 
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -41,27 +40,20 @@ const BY_PASSWORD_OR_TOKEN: &str =
     r#"Basic realm="Milena", charset="UTF-8", Bearer realm="Milena""#;
 
 /// Why a log-in is refused.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 enum LoginRefusal {
     /// There are several headers, or one that is no text.
+    #[error("the header Authorization is there twice, or is no text")]
     Header,
     /// The client wants to log in in another way than those that are served.
+    #[error(
+        "the header Authorization needs Basic with user and password or, where OAUTHBEARER is \
+         enabled, Bearer with a token"
+    )]
     Scheme,
     /// The password is wrong, the token is not accepted, or they are malformed.
+    #[error(transparent)]
     Credentials(SaslError),
-}
-
-impl fmt::Display for LoginRefusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Header => f.write_str("the header Authorization is there twice, or is no text"),
-            Self::Scheme => f.write_str(
-                "the header Authorization needs Basic with user and password or, where OAUTHBEARER \
-                 is enabled, Bearer with a token",
-            ),
-            Self::Credentials(error) => error.fmt(f),
-        }
-    }
 }
 
 /// The user of a request.
