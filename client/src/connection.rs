@@ -24,6 +24,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::error::{ClientError, Refused};
 use crate::interceptor::SharedInterceptor;
+use crate::retirement::Retirement;
 use crate::security::Security;
 use crate::tcp::{self, TcpStream};
 use crate::throttle::Throttle;
@@ -95,6 +96,8 @@ pub struct Connection {
     features: Vec<Feature>,
     /// When the login is about to end.
     renew_at: Option<Instant>,
+    /// `None` without a client certificate.
+    retirement: Option<Retirement>,
     certificate: Option<Vec<u8>>,
     /// The broker that the peer has confirmed to be.
     pub(crate) verified_broker: OnceLock<NodeId>,
@@ -131,6 +134,7 @@ impl Connection {
         };
         stream.set_nodelay(true).map_err(|error| unreachable(error.to_string()))?;
         size_receive_buffer(&stream, transport.receive_buffer_bytes);
+        let retirement = transport.security.identity().map(Retirement::new);
         let secured = transport.security.encrypt(address, stream);
         let (read, write, certificate) = match timeout(options.connect_timeout, secured).await {
             Ok(secured) => secured.map_err(unreachable)?,
@@ -144,6 +148,7 @@ impl Connection {
             versions: BTreeMap::new(),
             features: Vec::new(),
             renew_at: None,
+            retirement,
             certificate,
             verified_broker: OnceLock::new(),
             interceptor: None,
@@ -200,10 +205,20 @@ impl Connection {
         self.wire.address()
     }
 
-    /// Whether the connection is lost, so that every further request fails.
+    /// Whether the connection is lost, or the broker is about to close it. Further requests need a
+    /// new one.
     #[must_use]
     pub fn is_lost(&self) -> bool {
-        self.wire.is_lost() || self.renew_at.is_some_and(|at| at <= Instant::now())
+        self.wire.is_lost()
+            || self.renew_at.is_some_and(|at| at <= Instant::now())
+            || self.is_retired()
+    }
+
+    /// Whether the connection uses a client key that has been replaced, and will soon be rejected.
+    /// Requests in flight still complete.
+    #[must_use]
+    pub fn is_retired(&self) -> bool {
+        self.retirement.as_ref().is_some_and(Retirement::is_due)
     }
 
     /// Closes the connection, and fails its requests in flight.

@@ -79,6 +79,7 @@ mod login;
 pub mod metadata;
 mod offsets;
 pub mod producer;
+mod retirement;
 pub mod security;
 mod security_keys;
 pub mod settings;

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Instant;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use rustls::SignatureScheme;
@@ -27,6 +28,7 @@ pub struct LiveIdentity {
     /// The hash of the file when it was last in use. Decrypting it again can take a second.
     loaded: ArcSwapOption<Fingerprint>,
     truststore: Option<Arc<LiveTruststore>>,
+    retired_at: ArcSwapOption<Instant>,
 }
 
 /// The file of a keystore, and its passwords.
@@ -81,7 +83,8 @@ impl LiveIdentity {
         truststore: Option<Arc<LiveTruststore>>,
     ) -> Result<Arc<Self>, TlsError> {
         let current = ArcSwap::from_pointee(CurrentIdentity::new(identity)?);
-        Ok(Arc::new(Self { current, file, loaded: ArcSwapOption::empty(), truststore }))
+        let (loaded, retired_at) = (ArcSwapOption::empty(), ArcSwapOption::empty());
+        Ok(Arc::new(Self { current, file, loaded, truststore, retired_at }))
     }
 
     /// The file of the keystore; `None` if the settings have key and certificate themselves.
@@ -94,6 +97,18 @@ impl LiveIdentity {
     #[must_use]
     pub fn validity(&self) -> Option<Validity> {
         Validity::of_chain(&self.current.load().identity.chain)
+    }
+
+    /// Tells clients to replace the connections that they have opened until now, because servers
+    /// will soon reject the key that these use.
+    pub fn retire_connections(&self) {
+        self.retired_at.store(Some(Arc::new(Instant::now())));
+    }
+
+    /// When [`Self::retire_connections`] was last called.
+    #[must_use]
+    pub fn retired_at(&self) -> Option<Instant> {
+        self.retired_at.load().as_deref().copied()
     }
 
     /// Reads the keystore again, and uses its key and certificate for new connections. True if

@@ -33,6 +33,9 @@ const RETRY_INTERVALS: (Duration, Duration) = (Duration::from_millis(50), Durati
 const QUERY_AFTER: Duration = Duration::from_secs(1);
 /// Failures are logged once they have lasted so long. Shorter ones are normal in an election.
 const LOG_AFTER: Duration = Duration::from_secs(10);
+/// How long a node keeps a new key to itself before it reports it, which ends the previous key. Its
+/// connections retire within 1.5 s, and a fetch that is in flight then waits up to 500 ms.
+const RECONNECT_PERIOD: Duration = Duration::from_secs(3);
 /// How long the start waits for a certificate.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -291,6 +294,8 @@ impl Pass<'_> {
             CaResponse::Certificate { ca, .. } => ca.signer().generation >= generation,
             _ => true,
         };
+        // A node that is starting has no clients, and its start waits for this pass.
+        let is_serving = self.broker.readiness.is_ready();
         let peers = self.peers(certificate);
         let response = peers.call(MemberRequest::Certify(request), is_usable).await?;
         if let CaResponse::Certificate { chain, ca, .. } = self.check(response)? {
@@ -303,6 +308,12 @@ impl Pass<'_> {
             self.use_files()?;
             let generation = ca.signer().generation;
             tracing::info!(ca = generation, needs_new_key, "this node has a new certificate");
+            if needs_new_key {
+                self.broker.config.identities().for_each(|it| it.retire_connections());
+                if is_serving && self.view.registry.nodes.len() > 1 {
+                    sleep(RECONNECT_PERIOD).await;
+                }
+            }
         }
         Ok(())
     }

@@ -32,6 +32,11 @@ pub trait LeaderChannel: Send + Sync + 'static {
         &self,
         request: &FetchRequest,
     ) -> impl Future<Output = Result<FetchResponse, LeaderUnreachable>> + Send;
+
+    /// Whether the next fetch needs a new channel, because this node has a new key.
+    fn is_retired(&self) -> bool {
+        false
+    }
 }
 
 impl LeaderConnector for BrokerConnector {
@@ -45,5 +50,9 @@ impl LeaderConnector for BrokerConnector {
 impl LeaderChannel for Connection {
     async fn fetch(&self, request: &FetchRequest) -> Result<FetchResponse, LeaderUnreachable> {
         self.ask(request).await.map_err(|error| LeaderUnreachable(error.to_string()))
+    }
+
+    fn is_retired(&self) -> bool {
+        Connection::is_retired(self)
     }
 }

@@ -206,8 +206,8 @@ impl<N: LeaderConnector> ReplicaFetcher<N> {
     async fn fetch(&mut self, due: &FetchPlan) -> Result<FetchResponse, LeaderUnreachable> {
         let shared = Arc::clone(&self.shared);
         let replica_epoch = shared.broker_epoch().await;
-        if self.channel.is_none() {
-            self.session.end();
+        if self.channel.as_ref().is_none_or(LeaderChannel::is_retired) {
+            self.disconnect();
             self.channel = Some(self.network.connect(self.leader()).await?);
             shared.absent().mark_found(self.leader());
         }

@@ -34,6 +34,17 @@ async fn no_record_fails_during_a_rotation_and_old_certificates_end() {
 }
 
 #[test]
+fn followers_reconnect_before_their_old_key_ends() {
+    let nodes = three_voters();
+    let producer = SteadyProducer::start(&nodes[0], "admin.properties", "orders", 3);
+    let failures = || nodes.each_ref().map(|it| it.log().matches("cannot fetch from").count());
+    let before = failures();
+    nodes[1].run("cluster ca rotate");
+    producer.finish(&nodes[0], "orders");
+    assert_eq!(failures(), before);
+}
+
+#[test]
 fn a_voter_that_missed_a_rotation_restores_the_quorum() {
     let [first, mut second, mut third] = three_voters();
     third.kill();
