@@ -32,7 +32,10 @@ impl IdentityFiles<'_> {
     pub fn ca_state(self) -> Result<Option<CaState>, AuthorityFileError> {
         let path = self.0.ca_state();
         let state = read_optional(&path)?.map(|text| serde_json::from_str(&text));
-        state.transpose().map_err(AuthorityFileError::at(&path))
+        let advise = |error: serde_json::Error| {
+            format!("{error}; delete the file, and the node restores it from the metadata")
+        };
+        state.transpose().map_err(advise).map_err(AuthorityFileError::at(&path))
     }
 
     /// Stores a committed CA state unless the one on disk is as new. Returns the newer one.

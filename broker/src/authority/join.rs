@@ -80,7 +80,7 @@ pub enum TokenJoinError {
 }
 
 /// Gets this node's certificate and the cluster's CAs. A node that has them keeps them, unless the
-/// cluster has revoked its certificate. `node_id` is the configured `node.id`.
+/// cluster has revoked its certificate or its key is lost. `node_id` is the configured `node.id`.
 ///
 /// # Errors
 /// [`TokenJoinError`]. If the token was used up before the error, only this directory can retry it.
@@ -89,9 +89,12 @@ pub fn join_by_token(
     token: &JoinToken,
     node_id: Option<i32>,
 ) -> Result<(), TokenJoinError> {
-    if files.exist() && !files.revocation_notice().exists() {
+    let has_lost_key = files.ca_state().exists() && IdentityFiles(files).identity().is_err();
+    if files.exist() && !files.revocation_notice().exists() && !has_lost_key {
         let is_same = match IdentityFiles(files).ca_state()? {
             Some(ca) => ca.fingerprints.contains(&token.authority.to_hex()),
+            // The state is lost, and the node gets it from its cluster again.
+            None if files.has_own_identity() => true,
             None => {
                 let ca = store::read(files)?;
                 [ca.fingerprint(), ca.key_fingerprint()].contains(&token.authority)
@@ -162,7 +165,7 @@ impl Joiner<'_> {
                 Ok(CaResponse::Certificate { chain, ca, token_secret: Some(secret) }) => {
                     files.store_token_secret(&secret)?;
                     files.install(&key, &chain)?;
-                    // The CA state marks the node as secure, so it comes after the others.
+                    // The CAs mark the node as secure, so they come after the others.
                     files.adopt(&ca)?;
                     files.set_revoked(false)?;
                     return Ok(files.forget_next_key(&key)?);

@@ -69,7 +69,7 @@ pub fn certificate_hosts(config: &Config) -> Vec<String> {
 }
 
 /// Gives this node a new key and a certificate with the identity that all nodes share below level 2
-/// of `milena.version`.
+/// of `milena.version`. A node that has its own identity keeps it.
 ///
 /// # Errors
 /// When a file cannot be read or written. The old certificate then remains.
@@ -77,6 +77,9 @@ pub fn renew_shared_certificate(
     config: &Config,
     files: &SecureFiles,
 ) -> Result<(), AuthorityFileError> {
+    if files.has_own_identity() {
+        return Ok(());
+    }
     let lifetime = config.get(broker_keys::MILENA_CERTIFICATE_LIFETIME_MS);
     certify_node(files, &read(files)?, &certificate_hosts(config), lifetime)
 }

@@ -7,6 +7,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use milena_auth::authority::{NODE_PRINCIPAL, common_secret};
+use milena_auth::node_certificate::NodeCertificate;
 
 use super::listeners::{self, HostPort};
 
@@ -137,7 +138,17 @@ impl SecureFiles {
     /// Whether the cluster of this node makes its own certificates.
     #[must_use]
     pub fn exist(&self) -> bool {
-        self.authority_key().exists() || self.ca_state().exists()
+        self.authority_key().exists()
+            || self.ca_state().exists()
+            || (self.authority_certificate().exists() && self.has_own_identity())
+    }
+
+    /// Whether the node's certificate names it, as from level 2 of `milena.version`. Unlike
+    /// [`Self::ca_state`], its key cannot be restored from the metadata.
+    #[must_use]
+    pub fn has_own_identity(&self) -> bool {
+        let pem = milena_auth::text::read(self.node_certificate()).ok();
+        pem.and_then(|pem| NodeCertificate::from_pem(&pem)).is_some_and(|it| it.node_id.is_some())
     }
 
     /// Whether the node was secure before an operator removed the authority's key to get another

@@ -3,5 +3,6 @@
 mod ca_rotation;
 mod identity_migration;
 mod join_tokens;
+mod lost_files;
 mod node_removal;
 mod secure_nodes;

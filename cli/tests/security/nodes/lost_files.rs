@@ -1,0 +1,46 @@
+//! Nodes that have lost a file of their identity.
+
+use milena_harness::process::broker::until;
+
+use crate::nodes::secure_nodes::SecureNode;
+
+const STATE: &str = "authority-state.json";
+const BROKER_ONLY: [&str; 2] = ["--set", "process.roles=broker"];
+
+/// Restarts a node without its CA state, and waits until it has restored that.
+fn restart_without_state(node: &mut SecureNode, arguments: &[&str]) {
+    node.kill();
+    let identity = node.read("node.pem");
+    std::fs::remove_file(node.file(STATE)).unwrap();
+    node.start(arguments);
+    until("the restored state", || node.file(STATE).exists());
+    let key = |pem: &str| pem.split("-----BEGIN CERTIFICATE").next().unwrap().to_owned();
+    assert!(key(&node.read("node.pem")) == key(&identity), "the registered key is replaced");
+}
+
+#[test]
+fn a_voter_without_its_ca_state_keeps_its_identity() {
+    let mut voter = SecureNode::founder(&[]);
+    voter.await_ca(1);
+    restart_without_state(&mut voter, &[]);
+    voter.await_healthy(1, 1);
+}
+
+#[test]
+fn a_broker_without_its_ca_state_creates_no_ca() {
+    let voter = SecureNode::founder(&[]);
+    let mut broker = voter.invite(&BROKER_ONLY);
+    restart_without_state(&mut broker, &[&["--secure"], &BROKER_ONLY[..]].concat());
+    assert_eq!(broker.read("authority.pem"), voter.read("authority.pem"));
+}
+
+#[test]
+fn a_new_token_replaces_a_lost_key() {
+    let voter = SecureNode::founder(&[]);
+    let mut broker = voter.invite(&BROKER_ONLY);
+    broker.kill();
+    std::fs::remove_file(broker.file("node.pem")).unwrap();
+    let token = voter.token();
+    broker.start(&[&["--join", token.as_str()], &BROKER_ONLY[..]].concat());
+    broker.await_healthy(2, 1);
+}
