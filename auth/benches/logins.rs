@@ -1,4 +1,4 @@
-//! How long logins take on one core: `cargo bench -p milena-auth`.
+//! Benchmarks of authentication on one core: `cargo bench -p milena-auth`.
 
 use std::hint::black_box;
 use std::sync::Arc;
@@ -47,8 +47,8 @@ fn main() {
     }
 }
 
-/// Repeats something that returns how long its parts took, and prints their medians. Other programs
-/// disturb a median less than a mean.
+/// Repeatedly calls `run`, which returns the duration of each of its parts, and prints the medians.
+/// Other processes affect a median less than a mean.
 fn measure<const PARTS: usize>(names: [String; PARTS], mut run: impl FnMut() -> [Duration; PARTS]) {
     let started = Instant::now();
     let mut samples = Vec::new();
@@ -135,7 +135,7 @@ fn handshakes(name: &str, identities: &[Identity], trusted: &CertificateStore, a
     }
 }
 
-/// The time that the server and the client need for one handshake.
+/// Measures the time that the server and the client spend on one handshake.
 fn handshake(server: &Arc<ServerConfig>, client: &Arc<ClientConfig>) -> [Duration; 2] {
     let name = "a.example".try_into().expect("a host name");
     let mut client = ClientConnection::new(client.clone(), name).expect("a connection");

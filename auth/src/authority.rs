@@ -138,7 +138,7 @@ impl Authority {
         Ok(Self { certificate, issuer: Issuer::new(ca_parameters(&key), key) })
     }
 
-    /// The certificate in PEM, for clients and nodes.
+    /// Returns the certificate in PEM, for clients and nodes.
     #[must_use]
     pub fn certificate_pem(&self) -> String {
         pem("CERTIFICATE", &self.certificate)
@@ -150,7 +150,7 @@ impl Authority {
         pem("PRIVATE KEY", self.issuer.key().serialized_der())
     }
 
-    /// The fingerprint of the certificate.
+    /// Returns the fingerprint of the certificate.
     #[must_use]
     pub fn fingerprint(&self) -> Fingerprint {
         Fingerprint::of(&self.certificate)

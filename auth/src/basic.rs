@@ -1,5 +1,5 @@
-//! Basic authentication of HTTP (RFC 7617): user and password come with every request. Without TLS
-//! both can be read on the way.
+//! HTTP Basic authentication (RFC 7617): every request carries the user and password. Without TLS,
+//! both can be read in transit.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -15,9 +15,9 @@ use crate::sasl::SaslError;
 use crate::sasl::plain::PlainLogin;
 use crate::sasl::scram::{ScramCredential, ScramMechanism};
 
-/// How long a password is remembered.
+/// How long a verified password is cached.
 const REMEMBERED_FOR: Duration = Duration::from_secs(300);
-/// The most users whose passwords are remembered.
+/// The maximum number of users whose passwords are cached.
 const MAX_REMEMBERED: usize = 10_000;
 
 /// The user and the password of a request.
@@ -35,7 +35,7 @@ impl fmt::Debug for BasicLogin {
 }
 
 impl BasicLogin {
-    /// Reads what follows the word `Basic` in the header `Authorization`.
+    /// Parses the text after `Basic` in the `Authorization` header.
     ///
     /// # Errors
     /// When it is malformed, or the user or the password is empty.
@@ -49,7 +49,7 @@ impl BasicLogin {
         Ok(Self { message, user_bytes: user.len() })
     }
 
-    /// The user.
+    /// Returns the user name.
     #[must_use]
     pub fn user(&self) -> &str {
         self.message.get(1..=self.user_bytes).unwrap_or_default()
@@ -59,7 +59,8 @@ impl BasicLogin {
         self.message.get(self.user_bytes + 2..).unwrap_or_default()
     }
 
-    /// Whether this is the user's password in plain text. It takes the same time without one.
+    /// Returns whether the password equals the user's plain-text password. Takes the same time if
+    /// `known` is `None`.
     #[must_use]
     pub fn has_password(&self, known: Option<&str>) -> bool {
         PlainLogin::read(self.message.as_bytes()).is_ok_and(|login| login.check(known).is_ok())
@@ -75,11 +76,11 @@ impl BasicLogin {
     }
 }
 
-/// Passwords that have fitted a credential of SCRAM a short while ago, so that they need not be
-/// hashed for each request. They are kept as digests with a key of this process, which include the
-/// credential: a new password of the user makes the old one wrong at once.
+/// A cache of passwords that recently matched a SCRAM credential, so that they need not be hashed
+/// for every request. Entries are digests under a per-process key and cover the credential, so
+/// changing a password invalidates the old one immediately.
 pub struct RememberedPasswords {
-    /// Nothing is remembered if the system gave no random bytes for a key.
+    /// `None`, which disables the cache, if no random key could be generated.
     key: Option<hmac::Key>,
     by_user: HashMap<String, RememberedPassword>,
 }
@@ -103,7 +104,7 @@ impl Default for RememberedPasswords {
 }
 
 impl RememberedPasswords {
-    /// Whether this password has fitted this credential a short while ago.
+    /// Returns whether this password recently matched this credential.
     #[must_use]
     pub fn has(&self, login: &BasicLogin, credential: &ScramCredential, now: Instant) -> bool {
         let (Some(key), Some(known)) = (&self.key, self.by_user.get(login.user())) else {
@@ -113,7 +114,7 @@ impl RememberedPasswords {
         now < known.until && hmac::verify(key, &text, known.digest.as_ref()).is_ok()
     }
 
-    /// Remembers a password that fits a credential.
+    /// Caches a password that matches a credential.
     pub fn add(&mut self, login: &BasicLogin, credential: &ScramCredential, now: Instant) {
         let Some(key) = &self.key else { return };
         if self.by_user.len() >= MAX_REMEMBERED {
@@ -127,7 +128,8 @@ impl RememberedPasswords {
     }
 }
 
-/// The stored key has a fixed length, and neither user nor password contains a zero byte.
+/// Builds the input of the digest. It is unambiguous, because the stored key has a fixed length and
+/// neither user nor password contains a zero byte.
 fn remembered_text(login: &BasicLogin, credential: &ScramCredential) -> Vec<u8> {
     [&credential.stored_key, login.message.as_bytes()].concat()
 }
@@ -146,7 +148,6 @@ mod tests {
         ScramCredential::of_salted_password(mechanism, &salted, b"salt", MIN_ITERATIONS)
     }
 
-    /// A user could not log in over HTTP, or a wrong password would do.
     #[test]
     fn only_the_right_password_fits() {
         let alice = login("alice:pen:cil ü");
@@ -164,7 +165,7 @@ mod tests {
         assert!(BasicLogin::read("alice:x").is_err());
     }
 
-    /// A password would go on working after it was changed, or memory would grow without end.
+    /// A changed password stops working immediately, and the cache is bounded.
     #[test]
     fn passwords_are_remembered_for_their_credential() {
         let mechanism = ScramMechanism::Sha256;

@@ -17,9 +17,7 @@ pub struct ClientProperties {
     pub bootstrap: String,
     /// The mechanism, such as `SCRAM-SHA-256`.
     pub mechanism: String,
-    /// The user.
     pub user: String,
-    /// The password.
     pub password: String,
     /// The trusted CA certificates, in PEM. Without any, the client trusts its system's.
     pub authorities: Option<String>,

@@ -9,7 +9,7 @@ use ring::digest;
 pub struct Fingerprint(pub [u8; 32]);
 
 impl Fingerprint {
-    /// The fingerprint of a certificate.
+    /// Computes the fingerprint of a certificate.
     #[must_use]
     pub fn of(certificate: &[u8]) -> Self {
         let mut bytes = [0; 32];

@@ -4,15 +4,14 @@
 
 use std::fmt;
 
-/// The largest number of header fields in an answer.
+/// The maximum number of header fields in a response.
 const MAX_FIELDS: usize = 100;
 
-/// An address `https://HOST[:PORT][/PATH]`.
+/// A URL of the form `https://HOST[:PORT][/PATH]`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HttpsUrl {
     /// The host's name or address, without brackets.
     pub host: String,
-    /// The port.
     pub port: u16,
     /// Host and port as they were written.
     authority: String,
@@ -20,14 +19,14 @@ pub struct HttpsUrl {
     target: String,
 }
 
-/// Why a request has no usable answer.
+/// The reason why a request got no usable response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum HttpError {
-    /// The text is not an address that begins with `https://`.
+    /// The text is not a URL that starts with `https://`.
     Url,
-    /// The answer is malformed or incomplete.
+    /// The response is malformed or incomplete.
     Malformed(&'static str),
-    /// The server answered with another status than 200.
+    /// The server responded with a status other than 200.
     Status(u16),
 }
 
@@ -47,7 +46,7 @@ impl fmt::Display for HttpError {
 impl std::error::Error for HttpError {}
 
 impl HttpsUrl {
-    /// Reads an address.
+    /// Parses a URL.
     ///
     /// # Errors
     /// [`HttpError::Url`].
@@ -79,7 +78,7 @@ impl HttpsUrl {
         })
     }
 
-    /// A request that reads the address.
+    /// Builds a GET request for the URL.
     #[must_use]
     pub fn get(&self) -> Vec<u8> {
         let Self { authority, target, .. } = self;
@@ -91,21 +90,20 @@ impl HttpsUrl {
     }
 }
 
-/// An answer.
+/// An HTTP response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HttpAnswer {
     /// The status, such as 200.
     pub status: u16,
-    /// The body.
     pub body: Vec<u8>,
 }
 
 impl HttpAnswer {
-    /// Reads an answer from everything that was received so far. `None` if more has to come;
-    /// `is_complete` says that the server has closed the connection.
+    /// Parses a response from the bytes received so far. Returns `None` if more are needed.
+    /// `is_complete` means that the server has closed the connection.
     ///
     /// # Errors
-    /// When the answer is malformed or ends too soon.
+    /// When the response is malformed or truncated.
     pub fn read(received: &[u8], is_complete: bool) -> Result<Option<Self>, HttpError> {
         let malformed = HttpError::Malformed;
         let missing = if is_complete { Err(malformed("it ends too soon")) } else { Ok(None) };
@@ -128,7 +126,7 @@ impl HttpAnswer {
         }
     }
 
-    /// The body of a successful answer.
+    /// Returns the body of a successful response.
     ///
     /// # Errors
     /// [`HttpError::Status`].
@@ -137,7 +135,7 @@ impl HttpAnswer {
     }
 }
 
-/// The body; `None` if more of it has to come.
+/// Returns the body; `None` if it is not complete yet.
 fn read_body(
     head: &httparse::Response<'_, '_>,
     body: &[u8],
@@ -159,7 +157,7 @@ fn read_body(
     Ok(body.get(..length).map(<[u8]>::to_vec))
 }
 
-/// Joins the chunks of a body; `None` if the last one has not come yet.
+/// Joins the chunks of a body; `None` if the last one has not arrived yet.
 fn unchunked(mut chunks: &[u8]) -> Result<Option<Vec<u8>>, HttpError> {
     let malformed = HttpError::Malformed("a chunk has no length");
     let mut body = Vec::new();
@@ -185,7 +183,7 @@ fn unchunked(mut chunks: &[u8]) -> Result<Option<Vec<u8>>, HttpError> {
 mod tests {
     use super::*;
 
-    /// Keys and tokens would be asked for at a wrong place, or without encryption.
+    /// Keys and tokens must be requested from the right server, and only over TLS.
     #[test]
     fn addresses_are_read() {
         for (text, host, port, target) in [
@@ -216,7 +214,7 @@ mod tests {
         }
     }
 
-    /// An answer could be taken before it is whole, or not at all.
+    /// A response is accepted once it is complete, and not before.
     #[test]
     fn answers_are_read_as_servers_send_them() {
         let answers = [

@@ -1,11 +1,11 @@
-//! Reads `sasl.jaas.config`, the text that names users and passwords in Kafka's configuration.
+//! Parses `sasl.jaas.config`, which holds users and passwords in Kafka's configuration.
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::iter::Peekable;
 use std::str::Chars;
 
-/// The login modules that are served. Classes are not loaded: each name stands for a mechanism.
+/// The supported login modules. No classes are loaded: each name just selects a mechanism.
 const MODULES: [(&str, LoginModule); 3] = [
     ("org.apache.kafka.common.security.plain.PlainLoginModule", LoginModule::Plain),
     ("org.apache.kafka.common.security.scram.ScramLoginModule", LoginModule::Scram),
@@ -15,21 +15,18 @@ const MODULES: [(&str, LoginModule); 3] = [
     ),
 ];
 
-/// The login module of a text, which tells the mechanism.
+/// A JAAS login module, which determines the mechanism.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LoginModule {
-    /// PLAIN.
     Plain,
     /// SCRAM-SHA-256 and SCRAM-SHA-512.
     Scram,
-    /// OAUTHBEARER.
     OAuthBearer,
 }
 
-/// The content of a text `module required key="value" … ;`.
+/// A parsed entry of the form `module required key="value" … ;`.
 #[derive(Clone, PartialEq, Eq)]
 pub struct JaasConfig {
-    /// The login module.
     pub module: LoginModule,
     options: BTreeMap<String, String>,
 }
@@ -40,16 +37,16 @@ impl fmt::Debug for JaasConfig {
     }
 }
 
-/// What is wrong with a text. The message contains nothing of the text, which may be a password.
+/// A parse error. The message never quotes the input, which may contain a password.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}; expected MODULE required username=\"…\" password=\"…\" ;")]
 pub struct JaasError(String);
 
 impl JaasConfig {
-    /// Reads a text with exactly one login module.
+    /// Parses a configuration with exactly one login module.
     ///
     /// # Errors
-    /// When the text is malformed, or its login module is not served.
+    /// When the text is malformed, or its login module is not supported.
     pub fn read(text: &str) -> Result<Self, JaasError> {
         let mut tokens = Tokens { text: text.chars().peekable() };
         let class = tokens.next()?;
@@ -88,24 +85,25 @@ impl JaasConfig {
         }
     }
 
-    /// The value of an option.
+    /// Returns the value of an option.
     #[must_use]
     pub fn option(&self, key: &str) -> Option<&str> {
         self.options.get(key).map(String::as_str)
     }
 
-    /// The user and password with which a node or a client logs in: `username` and `password`.
+    /// Returns the `username` and `password` with which a node or client authenticates.
     #[must_use]
     pub fn login(&self) -> Option<(&str, &str)> {
         Some((self.option("username")?, self.option("password")?))
     }
 
-    /// The users that may log in by PLAIN, with their passwords: each `user_NAME="password"`.
+    /// Returns the PLAIN users and their passwords, from the `user_NAME="password"` options.
     pub fn users(&self) -> impl Iterator<Item = (&str, &str)> {
         self.with_prefix("user_")
     }
 
-    /// What a client sends with its token by OAUTHBEARER: each `extension_NAME="value"`.
+    /// Returns the OAUTHBEARER extensions that a client sends with its token, from the
+    /// `extension_NAME="value"` options.
     pub fn extensions(&self) -> impl Iterator<Item = (&str, &str)> {
         self.with_prefix("extension_")
     }
@@ -138,7 +136,7 @@ fn malformed_option(before: usize) -> JaasError {
 }
 
 enum Token {
-    /// A word, or a text in quotation marks.
+    /// A word or a quoted string.
     Text(String),
     /// `=`
     Equals,
@@ -199,7 +197,8 @@ impl Tokens<'_> {
         }
     }
 
-    /// The rest of a quoted text. It ends in its line and has the escapes of C.
+    /// Reads the remainder of a quoted string, which must end on the same line and may contain C
+    /// escapes.
     fn quoted(&mut self, quote: char) -> Result<String, JaasError> {
         let mut out = String::new();
         loop {
@@ -243,7 +242,7 @@ fn is_of_word(sign: char) -> bool {
 mod tests {
     use super::*;
 
-    /// Users of Kafka could not log in with the same text.
+    /// A JAAS configuration that works with Kafka works here too.
     #[test]
     fn texts_are_read_as_kafka_reads_them() {
         let text = "org.apache.kafka.common.security.plain.PlainLoginModule REQUIRED // admin\n \
@@ -257,7 +256,7 @@ mod tests {
         assert!(!format!("{read:?}").contains("x y"));
     }
 
-    /// Users would be missing after a typing error, or the error would show a password.
+    /// A typo causes an error instead of missing users, and the error reveals no password.
     #[test]
     fn broken_texts_are_refused() {
         let scram = "org.apache.kafka.common.security.scram.ScramLoginModule";

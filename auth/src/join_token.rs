@@ -19,7 +19,7 @@ use crate::sasl::SaslError;
 
 /// How tokens begin, so that they are not mistaken for addresses.
 const PREFIX: &str = "milena-join-";
-/// The bytes of a checksum, which finds a token that was not copied whole.
+/// The length of the checksum, which detects incompletely copied tokens.
 const CHECKSUM_BYTES: usize = 4;
 
 /// The longest lifetime of a token.
@@ -45,10 +45,11 @@ impl fmt::Debug for JoinSecret {
 pub const SECRET_BYTES: usize = 32;
 
 impl JoinSecret {
-    /// A secret that is valid at one node, named by the id of its directory, for some time.
+    /// Creates a secret that is valid for a limited time at one node, identified by its directory
+    /// id.
     ///
     /// # Errors
-    /// When the system gives no random bytes.
+    /// When the system's random number generator fails.
     pub fn new(
         authority: &Authority,
         node: &str,
@@ -98,7 +99,7 @@ impl JoinSecret {
         Ok(())
     }
 
-    /// The secret as it is sent.
+    /// Encodes the secret for transmission.
     #[must_use]
     pub fn to_bytes(&self) -> [u8; SECRET_BYTES] {
         let mut bytes = [0; SECRET_BYTES];
@@ -107,7 +108,7 @@ impl JoinSecret {
         bytes
     }
 
-    /// The secret in bytes that were sent; none if there are too few or too many.
+    /// Decodes a secret; `None` if the length is wrong.
     #[must_use]
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         let (expires_at, rest) = bytes.split_first_chunk::<8>()?;
@@ -117,7 +118,7 @@ impl JoinSecret {
     }
 }
 
-/// Why a secret is not accepted.
+/// The reason why a secret is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InvalidSecret {
     /// It is of another node or CA, or was changed.
@@ -145,7 +146,7 @@ pub struct JoinToken {
     pub address: String,
     /// The fingerprint of the certificate or the key of the cluster's CA.
     pub authority: Fingerprint,
-    /// What the new node has to send.
+    /// The secret that the new node must send.
     pub secret: JoinSecret,
 }
 
@@ -158,13 +159,13 @@ impl fmt::Display for JoinToken {
     }
 }
 
-/// The text is not a whole token.
+/// The text is not a complete token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the token is cut off or mistyped; copy all that `milena cluster token` has printed")]
 pub struct MalformedToken;
 
 impl JoinToken {
-    /// Whether a text is meant to be a token, and not an address.
+    /// Returns whether a text looks like a token rather than an address.
     #[must_use]
     pub fn is_meant(text: &str) -> bool {
         text.starts_with(PREFIX)
@@ -204,8 +205,7 @@ mod tests {
 
     const HOUR: Duration = Duration::from_secs(3600);
 
-    /// A token would be refused after it was copied, or one that was cut would be taken for another
-    /// fault.
+    /// A copied token is accepted, and a truncated one is reported as such.
     #[test]
     fn tokens_survive_copying_and_cuts_are_found() {
         let now = SystemTime::now();
@@ -223,7 +223,7 @@ mod tests {
         assert!(!format!("{token:?}").contains("code"));
     }
 
-    /// A secret would open another cluster or another node, or be valid for ever.
+    /// A secret is not valid for another cluster or node, and it expires.
     #[test]
     fn secrets_are_for_one_node_and_end() {
         let now = SystemTime::now();

@@ -1,7 +1,7 @@
 //! TLS and SASL for both ends of a connection, and the format of their settings.
 //!
 //! Everything here takes bytes and returns bytes. The broker and the client own the sockets and the
-//! clock, and use the same code for their ends of a connection.
+//! clock, and share this code for their ends of a connection.
 
 #![forbid(unsafe_code)]
 

@@ -1,4 +1,4 @@
-//! Java's properties format, in which Kafka's servers and clients have their settings.
+//! Java's properties format, which Kafka's servers and clients use for their settings.
 //!
 //! A natural line ends with `\n`, `\r` or `\r\n`. An odd number of backslashes before that
 //! continues the logical line on the next natural line, whose leading white space is dropped. `#`
@@ -18,11 +18,10 @@ use crate::text::{self, EncodingError};
 /// One key and its value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PropertyEntry {
-    /// The key.
     pub key: String,
     /// The value; empty where the line has none.
     pub value: String,
-    /// The line on which the key stands, from 1.
+    /// The line number of the key, starting at 1.
     pub line: usize,
 }
 
@@ -32,13 +31,13 @@ pub enum PropertyError {
     /// A `\u` without four hexadecimal digits.
     #[error("line {line}: \\u must be followed by four hexadecimal digits")]
     Escape {
-        /// The line, from 1.
+        /// The line number, starting at 1.
         line: usize,
     },
     /// Bytes that are not text.
     #[error("{}", EncodingError { line: *line })]
     Encoding {
-        /// The line, from 1.
+        /// The line number, starting at 1.
         line: usize,
     },
 }
@@ -102,11 +101,11 @@ fn property(text: &str, line: usize) -> Option<PropertyEntry> {
     Some(PropertyEntry { key: key.into_string(), value: value.into_string(), line })
 }
 
-/// Writes an entry, which [`parse`] reads as this key and this value. Lines of a value stay lines,
-/// so that a certificate can be read and compared.
+/// Writes an entry that [`parse`] reads back as this key and value. A multi-line value keeps its
+/// line breaks, so that a certificate stays readable and comparable.
 ///
 /// # Errors
-/// When the output refuses.
+/// When writing to `out` fails.
 pub fn write_entry(out: &mut impl fmt::Write, key: &str, value: &str) -> fmt::Result {
     for next in key.chars() {
         match next {
@@ -144,8 +143,8 @@ fn write_escaped(out: &mut impl fmt::Write, next: char) -> fmt::Result {
     next.encode_utf16(&mut units).iter().try_for_each(|unit| write!(out, "\\u{unit:04x}"))
 }
 
-/// The key for which an environment variable stands whose name ends like this, as in the container
-/// images of Kafka: in upper case, with `___` for `-`, `__` for `_`, and `_` for `.`.
+/// Converts the suffix of an environment variable's name to a key. As in Kafka's container images,
+/// names are upper case, with `___` for `-`, `__` for `_`, and `_` for `.`.
 #[must_use]
 pub fn key_of_variable(name: &str) -> String {
     let name = name.to_lowercase().replace("___", "-").replace("__", "\0");
@@ -161,7 +160,7 @@ fn is_space(c: char) -> bool {
 struct Utf16Units(Vec<u16>);
 
 impl Utf16Units {
-    /// Reads one character or one escape; none if an escape is malformed.
+    /// Reads one character or escape; `None` if an escape is malformed.
     fn push_from(&mut self, rest: &mut Peekable<Chars<'_>>) -> Option<()> {
         let taken = match rest.next()? {
             '\\' => match rest.next() {
@@ -208,7 +207,7 @@ mod tests {
         all.remove(0)
     }
 
-    /// Files would have another meaning than in Kafka.
+    /// A file must mean the same as it does in Kafka.
     #[test]
     fn separators_are_those_of_java() {
         for text in ["a.b=1", "a.b = 1", "a.b:1", "a.b : 1", "  a.b 1", "a.b\t1", "a.b \t= 1"] {
@@ -223,7 +222,6 @@ mod tests {
         assert_eq!(one("listeners=PLAINTEXT://:9092").1, "PLAINTEXT://:9092");
     }
 
-    /// A commented key would be set, or a setting would be taken for a comment.
     #[test]
     fn comments_and_blank_lines_are_ignored() {
         assert_eq!(pairs("# a=1\n! b=2\n\n   \t\n  # c=3\r\n"), []);
@@ -231,7 +229,6 @@ mod tests {
         assert_eq!(pairs("# ends with a backslash \\\na=1"), [("a".into(), "1".into())]);
     }
 
-    /// A long list of listeners would be cut at its first line.
     #[test]
     fn lines_continue_after_an_odd_number_of_backslashes() {
         assert_eq!(one("a=1,\\\n   2,\\\r\n\t3").1, "1,2,3");
@@ -245,7 +242,7 @@ mod tests {
         assert_eq!(pairs("\\\n\n# t\na=1\n\\"), [("a".into(), "1".into())]);
     }
 
-    /// A password with an escaped character would be wrong.
+    /// Passwords may contain escaped characters.
     #[test]
     fn escapes_are_those_of_java() {
         assert_eq!(one(r"a=\t\n\r\f\\\q\=").1, "\t\n\r\u{c}\\q=");
@@ -256,7 +253,7 @@ mod tests {
         assert_eq!(parse(b"a=\\u12"), Err(PropertyError::Escape { line: 1 }));
     }
 
-    /// A password would change when a file is written again.
+    /// Rewriting a file must not change a password.
     #[test]
     fn what_is_written_is_read_again() {
         for (key, value) in [
@@ -273,7 +270,7 @@ mod tests {
         }
     }
 
-    /// A node would start with defaults if an editor had saved its file in UTF-16.
+    /// A node must not silently start with defaults because an editor saved its file as UTF-16.
     #[test]
     fn every_encoding_is_read_or_refused() {
         let text = "num.partitions=3\r\nbroker.rack=é😀\r\n";
@@ -296,7 +293,7 @@ mod tests {
         assert_eq!(read(b"\xff\xfe", cut), Err(PropertyError::Encoding { line: 3 }));
     }
 
-    /// An error would name the wrong line.
+    /// Errors must name the right line.
     #[test]
     fn lines_are_counted_as_in_an_editor() {
         let read = parse(b"\r\n# one\r\na=1,\\\r\n2\r\nb=3\rc=4").unwrap();
@@ -304,7 +301,7 @@ mod tests {
         assert_eq!(lines, [3, 5, 6]);
     }
 
-    /// Some bytes would cause a panic instead of an error.
+    /// Arbitrary input never causes a panic.
     #[test]
     fn any_bytes_are_read_or_refused() {
         let mut state = 7u32;

@@ -1,4 +1,4 @@
-//! The one reader of text files that people write: properties, users, passwords, tokens, PEM.
+//! The single reader for hand-written text files: properties, users, passwords, tokens, PEM.
 //!
 //! A file means the same in UTF-8, with or without a byte-order mark, and in UTF-16 with one, and
 //! with LF, CRLF or CR line ends. The decoded text has no mark, and its lines end with `\n`. Errors
@@ -8,7 +8,7 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
-/// The size of the largest file that is read.
+/// The maximum size of a file that is read, in bytes.
 pub const MAX_BYTES: u64 = 16 << 20;
 
 const BYTE_ORDER_MARK: char = '\u{feff}';
@@ -17,7 +17,7 @@ const BYTE_ORDER_MARK: char = '\u{feff}';
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}: the text has an unknown encoding; save the file as UTF-8")]
 pub struct EncodingError {
-    /// The first line that cannot be decoded, from 1.
+    /// The first line that cannot be decoded, starting at 1.
     pub line: usize,
 }
 
@@ -46,7 +46,7 @@ pub fn read_from(input: impl Read) -> io::Result<String> {
 /// Reads a file without decoding it, for content that may be binary, such as a keystore.
 ///
 /// # Errors
-/// The system's, and `FileTooLarge` beyond [`MAX_BYTES`].
+/// I/O errors, and `FileTooLarge` beyond [`MAX_BYTES`].
 pub fn read_bytes(path: impl AsRef<Path>) -> io::Result<Vec<u8>> {
     read_bounded(File::open(path)?)
 }
@@ -115,7 +115,7 @@ fn decode_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, Encodi
     if odd_byte.is_empty() { Ok(text) } else { Err(error_after(&text)) }
 }
 
-/// A NUL character means UTF-16 without a mark, UTF-32, or binary data.
+/// Rejects NUL characters, which indicate UTF-16 without a byte-order mark, UTF-32, or binary data.
 fn reject_nul(text: String) -> Result<String, EncodingError> {
     match text.split_once('\0') {
         Some((before, _)) => Err(error_after(before)),
@@ -127,7 +127,8 @@ fn error_after(valid: &str) -> EncodingError {
     EncodingError { line: normalize_lines(valid).split('\n').count() }
 }
 
-/// A mark at the start of a later line remains from concatenating files.
+/// Normalises line endings, and removes byte-order marks at the start of later lines, which come
+/// from concatenated files.
 fn normalize_lines(text: &str) -> String {
     text.replace("\r\n", "\n").replace('\r', "\n").replace("\n\u{feff}", "\n")
 }

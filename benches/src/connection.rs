@@ -1,5 +1,5 @@
-//! A connection with little overhead: it sends frames that were encoded before, and decodes only
-//! the necessary parts of the answers.
+//! A low-overhead connection: it sends pre-encoded frames, and decodes only the necessary parts of
+//! the responses.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -23,9 +23,8 @@ use crate::BenchError;
 
 const PRODUCE_VERSION: i16 = 9;
 const FETCH_VERSION: i16 = 12;
-/// The position of the error code in an answer of version 9 with one topic, without the bytes of
-/// the topic's name. Before it are the header, two array lengths, the name's length and the
-/// partition's index.
+/// The position of the error code in a version 9 response with one topic, not counting the topic
+/// name. It follows the header, two array lengths, the name's length and the partition index.
 const ERROR_BEHIND_NAME: usize = 4 + 1 + 1 + 1 + 1 + 4;
 
 /// Encodes a batch of records.
@@ -94,14 +93,13 @@ fn fetch_request(topic: &str, offset: i64, max_wait_ms: i32) -> FetchRequest {
     }
 }
 
-/// A socket with a buffer for the last answer.
+/// A socket with a buffer for the last response.
 pub struct RawConnection {
     stream: TcpStream,
     answer: Vec<u8>,
 }
 
 impl RawConnection {
-    /// Connects.
     pub fn open(address: &str) -> Result<Self, BenchError> {
         let stream = TcpStream::connect(address)
             .map_err(|error| format!("cannot connect to {address}: {error}"))?;
@@ -114,7 +112,7 @@ impl RawConnection {
         Ok(self.stream.write_all(frame)?)
     }
 
-    /// Reads an answer.
+    /// Reads a response.
     pub fn receive(&mut self) -> Result<(), BenchError> {
         let mut length = [0; 4];
         self.stream.read_exact(&mut length)?;
@@ -122,7 +120,7 @@ impl RawConnection {
         Ok(self.stream.read_exact(&mut self.answer)?)
     }
 
-    /// Reads the answer to a produce request with one batch, and checks only its error code.
+    /// Reads the response to a produce request with one batch, and checks only its error code.
     pub fn check_produced(&mut self) -> Result<(), BenchError> {
         self.receive()?;
         let name = self.answer.get(6).copied().unwrap_or(1) as usize - 1;
@@ -134,7 +132,7 @@ impl RawConnection {
         }
     }
 
-    /// Sends a request and reads its answer.
+    /// Sends a request and reads its response.
     pub fn request<R: Request>(
         &mut self,
         request: &R,
@@ -148,7 +146,7 @@ impl RawConnection {
         Ok(R::Response::read(&mut reader, version)?)
     }
 
-    /// Asks for the records from an offset of partition 0 on, and waits up to a minute for them.
+    /// Sends a fetch for partition 0 from an offset, with a maximum wait of one minute.
     pub fn ask_for_records(&mut self, topic: &str, offset: i64) -> Result<(), BenchError> {
         let frame = frame(&fetch_request(topic, offset, 60_000), FETCH_VERSION)?;
         self.send(&frame)
@@ -202,7 +200,7 @@ impl RawConnection {
         }
     }
 
-    /// The partitions of a topic that have a leader, with its address.
+    /// Returns the partitions of a topic that have a leader, with the leader's address.
     pub fn partition_leaders(&mut self, topic: &str) -> Result<Vec<(i32, String)>, BenchError> {
         let request = MetadataRequest {
             topics: Some(vec![MetadataRequestTopic {

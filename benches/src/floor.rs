@@ -1,5 +1,5 @@
-//! What the kernel alone takes for the work of a broker: receiving batches, checking their checksum
-//! and writing them to a file that has space, and sending bytes from the page cache.
+//! Measures the kernel's cost alone for a broker's work: receiving batches, verifying their
+//! checksums, writing them to a preallocated file, and sending bytes from the page cache.
 
 use std::fs::File;
 use std::io::{Read, Write};
@@ -15,20 +15,20 @@ use crate::BenchError;
 use crate::connection;
 use crate::process::ProcessUsage;
 
-/// Records in a batch, and what the load is called.
+/// The records per batch and the name of each load.
 const PRODUCES: [(usize, &str); 4] = [
     (8000, "batches of 900 kB"),
     (590, "batches of 64 kB"),
     (147, "batches of 16 kB"),
     (1, "one record a request"),
 ];
-/// The size of a request to fetch, and of an answer to a produce.
+/// The size of a fetch request and of a produce response.
 const SMALL_BYTES: usize = 60;
-/// What one fetch answers.
+/// The size of one fetch response.
 const FETCH_BYTES: usize = 1 << 20;
-/// The bytes that are sent again and again.
+/// The size of the data that is sent repeatedly.
 const FETCHED_BYTES: usize = 512 << 20;
-/// The space of the file that is written.
+/// The preallocated size of the file that is written.
 const FILE_BYTES: u64 = 8 << 30;
 
 /// Runs each load on a file in a directory, and prints a line for each.
@@ -76,7 +76,7 @@ pub fn run(directory: &Path, seconds: f64) -> Result<(), BenchError> {
     Ok(std::fs::remove_file(path)?)
 }
 
-/// Answers the requests of one client, and reports the CPU time of the answering thread alone.
+/// Serves the requests of one client, and reports the CPU time of the serving thread alone.
 fn measure(
     name: &str,
     bytes: usize,

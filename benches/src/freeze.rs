@@ -1,4 +1,4 @@
-//! Measures for how long `acks=all` writes stop when one of three nodes gets SIGSTOP.
+//! Measures how long `acks=all` writes stall when one of three nodes gets SIGSTOP.
 //!
 //! It starts its own cluster with default settings and one partition led by each node. A pause
 //! lasts from the signal to the first acknowledgement. The writer sends nothing to the frozen node:
@@ -28,16 +28,16 @@ type BenchResult<T = ()> = Result<T, Box<dyn std::error::Error>>;
 
 const NODES: [i32; 3] = [1, 2, 3];
 const POLL_PAUSE: Duration = Duration::from_millis(10);
-/// The limit of every wait.
+/// The timeout of every wait.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Freezes one of three nodes again and again, and prints how long writes stop.
+/// Repeatedly freezes one of three nodes, and prints how long writes stall.
 #[derive(Debug, Parser)]
 struct Arguments {
     /// The `milena` binary: one for all nodes, or one for each.
     #[arg(required = true, num_args = 1..=3)]
     programs: Vec<PathBuf>,
-    /// Freezes; every second one hits the active controller.
+    /// The number of freezes. Every second one hits the active controller.
     #[arg(long, default_value_t = 200)]
     freezes: u32,
     /// The first of six ports on 127.0.0.1.
@@ -57,7 +57,7 @@ struct Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         for process in &mut self.processes {
-            // It may have ended already.
+            // It may have exited already.
             let _ = process.kill();
             let _ = process.wait();
         }
@@ -145,7 +145,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// How long after `frozen_at` a partition acknowledges a write.
+    /// Measures how long after `frozen_at` a partition acknowledges a write.
     async fn measure_pause(
         &self,
         (topic, index): (&str, i32),

@@ -17,19 +17,19 @@ const PAUSE: Duration = Duration::from_millis(1);
 /// Starts a group of librdkafka consumers and measures how long its assignment takes.
 #[derive(Debug, Parser)]
 struct Line {
-    /// The broker.
+    /// The address of the bootstrap broker.
     #[arg(short, long, default_value = "127.0.0.1:9092")]
     bootstrap: String,
     /// The topic, which must exist.
     #[arg(short, long, default_value = "group")]
     topic: String,
-    /// Its partitions.
+    /// The number of partitions of the topic.
     #[arg(short, long, default_value_t = 100)]
     partitions: usize,
-    /// The number of first members.
+    /// The initial number of members.
     #[arg(short, long, default_value_t = 50)]
     members: usize,
-    /// The group.
+    /// The group id.
     #[arg(short, long, default_value = "fifty")]
     group: String,
 }

@@ -1,5 +1,5 @@
-//! What a broker takes as it grows to ten times the usual size. Each step runs in ten equal parts;
-//! where the last one takes more CPU time than the first, something grows faster than its job.
+//! Measures a broker's resource use as it grows to ten times the usual size. Each step runs in ten
+//! equal parts. If the last takes more CPU time than the first, some cost grows superlinearly.
 
 use std::time::Instant;
 
@@ -20,13 +20,14 @@ use crate::process::ProcessUsage;
 use crate::transactions::TransactionalProducer;
 use crate::{BenchError, Line, retry_until_ready};
 
-/// The parts of each step.
+/// The number of parts per step.
 const PARTS: usize = 10;
-/// Partitions of a topic with offsets.
+/// The number of partitions for which each group commits offsets.
 const OFFSETS_OF_A_GROUP: usize = 100;
-/// Members of one group, consumers of one partition, and transactional producers.
+/// The number of members of one group, of consumers of one partition, and of transactional
+/// producers.
 const CONSUMERS: usize = 1_000;
-/// The topic for what needs one.
+/// The topic for the steps that need one.
 const TOPIC: &str = "growth";
 
 /// Grows a broker without data, and prints a line for each step.
@@ -100,8 +101,8 @@ pub fn run(line: &Line, partitions: usize, groups: usize, idle: usize) -> Result
     Ok(())
 }
 
-/// Runs a step in its parts. Prints how long they took, what the broker paid for one of `count` in
-/// the first and in the last part, and how much more memory it has for each afterwards.
+/// Runs a step in its parts. Prints their duration, the broker's cost per item of `count` in the
+/// first and the last part, and its memory growth per item.
 fn step(
     line: &Line,
     name: &str,
@@ -157,7 +158,7 @@ fn commit(connection: &mut RawConnection, group: &str) -> Result<(), BenchError>
     }
 }
 
-/// A member of the group, as the broker last answered it.
+/// A group member's state, as of the broker's last response.
 struct GroupMember {
     id: String,
     epoch: i32,

@@ -19,10 +19,10 @@ use process::ProcessUsage;
 
 type BenchError = Box<dyn std::error::Error + Send + Sync>;
 
-/// Sends requests that were encoded before to a broker, and measures it.
+/// Benchmarks a broker with pre-encoded requests.
 #[derive(Debug, Parser)]
 struct Line {
-    /// The broker.
+    /// The address of the bootstrap broker.
     #[arg(short, long, default_value = "127.0.0.1:9092")]
     bootstrap: String,
     /// The process ids of the brokers, to report their total CPU time and memory.
@@ -36,53 +36,54 @@ struct Line {
 enum Command {
     /// Create a topic and wait until every partition has a leader.
     Create {
-        /// The topic.
+        /// The topic to write to.
         topic: String,
-        /// How many partitions.
+        /// The number of partitions.
         #[arg(short, long, default_value_t = 1)]
         partitions: i32,
-        /// Replicas of each.
+        /// The replication factor.
         #[arg(short, long, default_value_t = 1)]
         replicas: i16,
-        /// A setting of the topic, such as `flush.messages=1`.
+        /// A topic config, such as `flush.messages=1`.
         #[arg(short, long)]
         config: Vec<String>,
     },
     /// Produce batches, one in flight on each connection.
     Produce {
-        /// The topic.
+        /// The topic to write to.
         topic: String,
-        /// Connections.
+        /// The number of connections.
         #[arg(short, long, default_value_t = 1)]
         connections: usize,
         /// The number of partitions to write to; connection n writes to partition n modulo this.
         #[arg(short, long, default_value_t = 1)]
         partitions: i32,
-        /// Records in a request.
+        /// The number of records per request.
         #[arg(short, long, default_value_t = 1)]
         records: usize,
-        /// Bytes of a record's value.
+        /// The size of a record's value, in bytes.
         #[arg(short, long, default_value_t = 100)]
         size: usize,
-        /// The acknowledgement: −1 from all replicas in sync, 1 from the leader, 0 none.
+        /// The required acknowledgements: −1 for all in-sync replicas, 1 for the leader, 0 for
+        /// none.
         #[arg(short, long, default_value_t = -1, allow_hyphen_values = true)]
         acks: i16,
         /// The duration in seconds.
         #[arg(long, default_value_t = 5.0)]
         seconds: f64,
     },
-    /// Fetch partition 0 of a topic from the beginning, again and again.
+    /// Repeatedly fetch partition 0 of a topic from the beginning.
     Fetch {
-        /// The topic.
+        /// The topic to write to.
         topic: String,
-        /// Connections.
+        /// The number of connections.
         #[arg(short, long, default_value_t = 1)]
         connections: usize,
         /// The duration in seconds.
         #[arg(long, default_value_t = 5.0)]
         seconds: f64,
     },
-    /// Measure what the kernel alone takes for the same work, without a broker.
+    /// Measure the kernel's cost alone for the same work, without a broker.
     Floor {
         /// A directory on the disk to write to.
         directory: PathBuf,
@@ -93,21 +94,21 @@ enum Command {
     /// Grow a broker without data to many partitions, groups and connections, and measure each
     /// step.
     Growth {
-        /// Partitions, in ten topics.
+        /// The total number of partitions, spread over ten topics.
         #[arg(long, default_value_t = 100_000)]
         partitions: usize,
-        /// Groups, with 100 offsets each.
+        /// The number of groups, with 100 offsets each.
         #[arg(long, default_value_t = 10_000)]
         groups: usize,
-        /// Connections without requests.
+        /// The number of idle connections.
         #[arg(long, default_value_t = 10_000)]
         connections: usize,
     },
     /// Write one record to every partition of a topic.
     Touch {
-        /// The topic.
+        /// The topic to write to.
         topic: String,
-        /// How many partitions it has.
+        /// The number of partitions of the topic.
         #[arg(short, long)]
         partitions: i32,
     },
@@ -229,7 +230,7 @@ where
     Ok(())
 }
 
-/// Repeats a call that fails because the partition has no leader yet.
+/// Retries a call that fails because the partition has no leader yet.
 fn retry_until_ready<T>(
     mut attempt: impl FnMut() -> Result<T, BenchError>,
 ) -> Result<T, BenchError> {
@@ -244,7 +245,7 @@ fn retry_until_ready<T>(
     }
 }
 
-/// The address of a partition's leader, from the metadata of the first broker.
+/// Returns the address of a partition's leader, from the first broker's metadata.
 fn leader_address(line: &Line, topic: &str, partition: i32) -> Result<String, BenchError> {
     let leaders = RawConnection::open(&line.bootstrap)?.partition_leaders(topic)?;
     let found = leaders.into_iter().find(|(of, _)| *of == partition);

@@ -14,7 +14,7 @@ const TICKS: f64 = 100.0;
 const PAGE_BYTES: u64 = 4096;
 
 impl ProcessUsage {
-    /// The total of several processes; none if there are none, or one has ended.
+    /// Sums the usage of several processes. Returns `None` if there are none or one has exited.
     pub fn of(pids: &[u32]) -> Option<Self> {
         pids.iter().map(|pid| Self::read(&pid.to_string())).reduce(|all, one| {
             let (all, one) = (all?, one?);
@@ -25,12 +25,13 @@ impl ProcessUsage {
         })?
     }
 
-    /// The usage of the calling thread.
+    /// Returns the usage of the calling thread.
     pub fn of_this_thread() -> Option<Self> {
         Self::read("thread-self")
     }
 
-    /// The usage of a process or thread, by its name in `/proc`; none if it has ended.
+    /// Reads the usage of a process or thread by its name in `/proc`. Returns `None` if it has
+    /// exited.
     fn read(name: &str) -> Option<Self> {
         let text = std::fs::read_to_string(format!("/proc/{name}/stat")).ok()?;
         // The name in parentheses may contain spaces.

@@ -11,7 +11,6 @@ use milena_protocol::record::{BatchBuilder, BatchOptions};
 use crate::connection::RawConnection;
 use crate::{BenchError, retry_until_ready};
 
-/// A transactional producer.
 pub struct TransactionalProducer {
     name: String,
     id: ProducerId,
@@ -23,7 +22,7 @@ fn checked(what: &str, code: ErrorCode) -> Result<(), BenchError> {
 }
 
 impl TransactionalProducer {
-    /// Asks for a producer id.
+    /// Requests a producer id.
     pub fn new(connection: &mut RawConnection, name: String) -> Result<Self, BenchError> {
         let request = InitProducerIdRequest {
             transactional_id: Some(name.as_str().into()),

@@ -1,11 +1,11 @@
-//! How well the console's marks for unusual figures do on recorded series with labelled events: how
-//! many events they find, and how often they are wrong. The same code as in a node judges sample
-//! after sample.
+//! Evaluates the console's anomaly detection on recorded series with labelled events: how many
+//! events it finds, and how many false alarms it raises. It feeds each sample to the same code that
+//! a node runs.
 //!
 //! `unusual DIRECTORY WINDOWS.json` takes the format of the Numenta Anomaly Benchmark:
-//! `{"PATH.csv": [["FROM", "TO"], …]}`, and in each file a line for a sample, with the time and one
-//! or more values. A column's name may end with the difference that does not count: `write time
-//! ~2`, or `behind >100` where only more than usual counts.
+//! `{"PATH.csv": [["FROM", "TO"], …]}`, and in each file one line per sample, with the time and one
+//! or more values. A column's name may end with a tolerance: `write time ~2`, or `behind >100` if
+//! only values above normal count.
 
 #[path = "../../http/src/trend.rs"]
 mod trend;
@@ -19,25 +19,25 @@ use clap::Parser;
 
 use trend::Trend;
 
-/// Alarms of a column with fewer samples in between are one.
+/// Alarms in one column that are fewer samples apart than this count as one.
 const APART: usize = 30;
 
 #[derive(Parser)]
 #[command(about = "Replays recorded series through the detector of unusual figures")]
 struct Arguments {
-    /// Where the files are.
+    /// The directory of the recorded series.
     directory: PathBuf,
-    /// The events in each file, as JSON.
+    /// A JSON file with the labelled events of each series.
     windows: PathBuf,
-    /// The part of each file at its start that does not count, from 0 to 1.
+    /// The fraction at the start of each file that is not scored, from 0 to 1.
     #[arg(long, default_value_t = 0.0)]
     probation: f64,
-    /// Only every second file: `odd` or `even`.
+    /// Use only every second file: `odd` or `even`.
     #[arg(long)]
     half: Option<String>,
 }
 
-/// What the detector has done on some series.
+/// The detector's results on some series.
 #[derive(Debug, Default, PartialEq)]
 struct Outcome {
     events: usize,
@@ -72,7 +72,7 @@ impl Column {
     }
 }
 
-/// Replays a file. Times compare as texts.
+/// Replays a file. Times are compared as strings.
 fn replay(text: &str, windows: &[Vec<String>], probation: f64) -> Outcome {
     let mut lines = text.lines();
     let names = lines.next().unwrap_or_default();
@@ -146,8 +146,8 @@ fn main() -> Result<(), Box<dyn Error>> {
 mod tests {
     use super::*;
 
-    /// Operators would not see that a disk is slow or a group has stopped, or they would be alarmed
-    /// by restarts of clients, bursts and the wave of a day.
+    /// A slow disk and a stalled group must be detected. Client restarts, bursts and the daily
+    /// cycle must not raise alarms.
     #[test]
     fn the_faults_of_a_recorded_load_are_found() {
         let windows: BTreeMap<String, Vec<Vec<String>>> =

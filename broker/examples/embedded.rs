@@ -1,4 +1,4 @@
-//! A broker inside another program: starts one, writes a record, reads it, and stops the broker.
+//! Embeds a broker in an application: starts it, produces and consumes a record, and stops it.
 //!
 //! `cargo run -p milena-broker --example embedded`
 

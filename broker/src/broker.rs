@@ -57,67 +57,63 @@ impl Deref for Broker {
 
 /// The subsystems of a broker.
 pub struct Subsystems {
-    /// The configuration at start.
+    /// The configuration at startup.
     pub config: Config,
-    /// The broker's id.
     pub node_id: NodeId,
-    /// The cluster's id.
     pub cluster_id: Text,
     /// The metadata that is in effect.
     pub metadata: Arc<MetadataCache>,
     /// The partitions of which this broker has a replica.
     pub replicas: Arc<ReplicaManager>,
-    /// The controller on this node.
+    /// The controller on this node, which need not be the active one.
     pub controller: ControllerHandle,
-    /// The active controller, for requests of clients.
+    /// The connection to the active controller for client requests.
     pub active_controller: ActiveController,
-    /// Clients of other brokers.
+    /// Clients for requests to other brokers.
     pub broker_clients: InterBrokerClients,
-    /// The cluster id and the listener in messages of the quorum.
+    /// The cluster id and listener name used in quorum messages.
     pub quorum_link: WireContext,
     /// The current block of producer ids.
     pub producer_ids: ProducerIds,
-    /// The coordinators of groups.
+    /// The group coordinators.
     pub groups: CoordinatorShards<group::GroupCoordinator>,
-    /// The coordinators of transactions.
+    /// The transaction coordinators.
     pub transactions: CoordinatorShards<transaction::TransactionCoordinator>,
-    /// The coordinators of the states of share partitions.
+    /// The share coordinators, which store the state of share partitions.
     pub share_coordinators: Arc<CoordinatorShards<ShareCoordinator>>,
     /// Reads and writes the states of share partitions.
     pub share_states: Arc<SharePersister>,
     /// The share partitions that this broker leads.
     pub share_partitions: Arc<SharePartitions>,
-    /// The sessions of members of share groups.
+    /// The sessions of share group members.
     pub share_sessions: ShareSessions,
     /// Incremental fetch sessions.
     pub sessions: FetchSessionCache,
-    /// The addresses that clients get for brokers.
+    /// The broker addresses advertised to clients.
     pub endpoints: AdvertisedEndpoints,
-    /// The key for the secrets of delegation tokens; none if there are no tokens.
+    /// The key for delegation token secrets; `None` if tokens are disabled.
     pub token_key: Option<TokenKey>,
-    /// Decides which principal may do what.
+    /// Authorizes the operations of principals.
     pub authorizer: Authorizer,
-    /// Tells who was refused what, and who changed what.
+    /// Records denied requests and changes, with their principals.
     pub audit: AuditLog,
     /// The authenticated sessions, which end when their credentials do.
     pub users: Arc<Sessions>,
-    /// Limits of connections.
+    /// Connection limits.
     pub limits: Arc<ClientLimits>,
-    /// Memory for requests on all connections.
+    /// The memory budget for requests, shared by all connections.
     pub request_budget: MemoryBudget,
-    /// Counters.
     pub metrics: Metrics,
-    /// Records spans of requests; none without a collector.
+    /// Records request spans; `None` without a collector.
     pub tracer: Option<Arc<Tracer>>,
-    /// The programs that are connected.
+    /// The connected clients.
     pub clients: ClientRegistry,
-    /// The last requests, and those that are not answered yet.
+    /// Recent and in-flight requests.
     pub requests: FlightRecorder,
-    /// The tasks that run as long as the node.
+    /// The tasks that run for the lifetime of the node.
     pub tasks: TaskBoard,
     /// Whether clients are served.
     pub readiness: Readiness,
-    /// The wall clock.
     pub clock: WallClock,
 }
 
@@ -127,7 +123,7 @@ impl Broker {
         Arc::new_cyclic(|broker| Self(Box::new(subsystems(broker))))
     }
 
-    /// Resolves dynamic configurations in an image.
+    /// Returns a resolver for the dynamic configurations in an image.
     #[must_use]
     pub fn resolver<'a>(&'a self, image: &'a MetadataImage) -> ConfigResolver<'a> {
         ConfigResolver { node: self.node_id, static_values: self.config.static_values(), image }

@@ -1,7 +1,7 @@
 //! Diagnoses a cluster: what is wrong with it, and what to do about it.
 //!
-//! HTTP and the metrics use it with a node's metadata, the command line with the answers of
-//! brokers. Only this module decides what counts as wrong.
+//! HTTP and the metrics call it with a node's metadata, the command line with broker responses.
+//! Only this module decides what counts as a problem.
 
 mod clocks;
 mod damage;
@@ -34,16 +34,16 @@ pub use offline_storage::OfflineStorage;
 pub use replica_losses::ReplicaLosses;
 pub use unavailable::{UnavailableBroker, UnavailableBrokers};
 
-/// Stalls of one node that are told. Others mostly follow from them.
+/// The maximum number of stalls reported per node. Further ones are usually consequences of these.
 const MAX_STALLS: usize = 3;
-/// A node on which something has stood still for so long hangs: its clients' requests time out.
+/// A node counts as hung once a stall lasts this long: its clients' requests time out.
 const HANGS_AFTER: Duration = Duration::from_secs(30);
-/// A transaction that is open for longer holds up its readers.
+/// A transaction that stays open for longer than this blocks its consumers.
 pub const LONG_TRANSACTION: Duration = Duration::from_secs(120);
-/// A voter that has lacked records for so long is behind.
+/// A voter counts as lagging once it has not been caught up for this long.
 pub const LAGGING_VOTER_AFTER: Duration = Duration::from_secs(5);
-/// A voter that has not fetched for so long does not count for a majority. A running voter fetches
-/// at least every half second.
+/// A voter that has not fetched for this long does not count towards a majority. A running voter
+/// fetches at least every half second.
 const SILENT_VOTER_AFTER: Duration = Duration::from_secs(1);
 
 /// The replicas of a partition, and how many are in sync.
@@ -53,7 +53,8 @@ pub struct PartitionHealth {
     pub has_leader: bool,
     /// The number of replicas, including those that a reassignment adds.
     pub replicas: usize,
-    /// How many of them a reassignment adds. They need not be in sync before it ends (KIP-455).
+    /// How many replicas a reassignment is adding. They need not be in sync until it completes
+    /// (KIP-455).
     pub adding: usize,
     /// The number of replicas in sync.
     pub in_sync: usize,
@@ -89,19 +90,19 @@ impl PartitionHealth {
         self.in_sync < self.expected_in_sync()
     }
 
-    /// Whether writes with acks=all are refused.
+    /// Whether writes with acks=all are rejected.
     #[must_use]
     pub fn is_under_min_isr(&self) -> bool {
         self.in_sync < self.required_in_sync()
     }
 
-    /// Whether writes with acks=all would be refused after the loss of one more replica.
+    /// Whether writes with acks=all would be rejected after the loss of one more replica.
     #[must_use]
     pub fn is_at_min_isr(&self) -> bool {
         self.in_sync == self.required_in_sync()
     }
 
-    /// The number of replicas in sync that acks=all needs: not more than the partition has.
+    /// The number of in-sync replicas that acks=all requires, capped at the number of replicas.
     fn required_in_sync(&self) -> usize {
         configs::min_in_sync(self.min_in_sync, self.replicas)
     }
@@ -112,17 +113,17 @@ impl PartitionHealth {
 pub struct Diagnosis {
     /// Whether there are no problems.
     pub healthy: bool,
-    /// The problems.
+    /// The problems that make the cluster unhealthy.
     pub findings: Vec<Finding>,
-    /// Things that need someone, while the cluster works.
+    /// Conditions that need attention although the cluster works.
     pub warnings: Vec<Finding>,
-    /// Partitions that are being reassigned, which is no problem.
+    /// The number of partitions being reassigned, which is not a problem.
     pub reassignments: usize,
-    /// Things that are no problem and could be better.
+    /// Suggestions for improvement that are not problems.
     pub hints: Vec<Finding>,
 }
 
-/// A number of things that the caller expects.
+/// A minimum count that the caller expects.
 #[derive(Clone, Copy, Debug)]
 pub struct ExpectedCount {
     /// The name of the problem if there are fewer.
@@ -131,7 +132,7 @@ pub struct ExpectedCount {
     pub count: usize,
     /// The actual number.
     pub there: usize,
-    /// What to do if there are fewer.
+    /// What to do if the count is too low.
     pub advice: &'static str,
 }
 
@@ -157,7 +158,7 @@ pub struct ClusterHealthCheck {
     full_disks: AffectedItems,
     damage: damage::ClusterDamage,
     offline_storage: offline_storage::OfflineStorageCheck,
-    /// For each broker, the partitions with missing replicas in which it is not in sync.
+    /// For each broker, the number of under-replicated partitions in which it is out of sync.
     out_of_sync: BTreeMap<NodeId, usize>,
     moving: usize,
     few_copies: AffectedItems,
@@ -174,7 +175,7 @@ pub struct ClusterHealthCheck {
     losses: replica_losses::ClusterLosses,
     /// By follower and leader.
     slow_followers: BTreeMap<(NodeId, NodeId), SlowFollower>,
-    /// By how many milliseconds the clocks of nodes are ahead of the one here.
+    /// How far each node's clock is ahead of the local one, in milliseconds.
     clocks: Vec<(NodeId, i64)>,
 }
 
@@ -187,22 +188,22 @@ pub enum ObservedName<'a> {
     Group(&'a str),
 }
 
-/// The things that one finding is about.
+/// The items that one finding affects.
 #[derive(Debug, Default)]
 struct AffectedItems {
     which: Vec<String>,
-    /// Things that the caller may not know by name.
+    /// The number of items whose names the caller is not authorized to see.
     unnamed: usize,
 }
 
 impl ClusterHealthCheck {
-    /// Takes the ids of transactions that have been open for minutes.
+    /// Records the ids of transactions that have been open for minutes.
     pub fn note_open_transactions(&mut self, ids: Vec<String>) {
         self.open_transactions.which = ids;
     }
 
-    /// Takes what a node has noticed about itself. Things that the caller may not know by name are
-    /// counted only.
+    /// Records a node's own observations. Items whose names the caller is not authorized to see are
+    /// only counted.
     pub fn note_observations(
         &mut self,
         node: NodeId,
@@ -259,8 +260,8 @@ impl ClusterHealthCheck {
         }
     }
 
-    /// Checks a partition. `topic` is none if the caller may not know the name. Each partition is
-    /// in one finding only, the worst.
+    /// Checks a partition. `topic` is `None` if the caller is not authorized to see the name. Each
+    /// partition appears only in its most severe finding.
     pub fn check_partition(
         &mut self,
         topic: Option<&str>,
@@ -281,7 +282,7 @@ impl ClusterHealthCheck {
     }
 
     /// Checks whether a topic has fewer replicas than the active brokers could hold. `fewest` is
-    /// the number of replicas of the partition that has the fewest.
+    /// the lowest replica count among its partitions.
     pub fn check_replication_factor(
         &mut self,
         topic: Option<&str>,
@@ -293,8 +294,8 @@ impl ClusterHealthCheck {
         }
     }
 
-    /// Notes which brokers are out of sync in a partition with missing replicas, and whether its
-    /// preferred leader could lead it and does not.
+    /// Records which brokers are out of sync in an under-replicated partition, and whether its
+    /// preferred leader could lead but does not.
     pub fn check_replicas(
         &mut self,
         topic: Option<&str>,
@@ -334,8 +335,8 @@ impl ClusterHealthCheck {
         Some(of_disks(self.full_disks)).filter(|finding| finding.count > 0)
     }
 
-    /// The diagnosis of what was checked, of the brokers, and of the metadata quorum. `quorum` is
-    /// none if no leader answers.
+    /// Builds the diagnosis from the checks so far, the brokers and the metadata quorum. `quorum`
+    /// is `None` if no leader responds.
     #[must_use]
     pub fn diagnose(self, missed: &UnavailableBrokers, quorum: Option<&QuorumStatus>) -> Diagnosis {
         let mut findings = Vec::from(missed.findings(quorum));
@@ -443,7 +444,7 @@ impl ClusterHealthCheck {
 }
 
 impl Diagnosis {
-    /// Adds a problem if there are fewer things than expected.
+    /// Adds a problem if a count is lower than expected.
     pub fn require_count(&mut self, expected: &ExpectedCount) {
         let ExpectedCount { kind, count, there, advice } = *expected;
         if there < count {
@@ -455,7 +456,7 @@ impl Diagnosis {
 }
 
 impl AffectedItems {
-    /// Adds a thing; `name` is none if the caller may not know it.
+    /// Adds an item; `name` is `None` if the caller is not authorized to see it.
     fn add(&mut self, name: Option<String>) {
         match name {
             Some(name) => self.which.push(name),
@@ -488,7 +489,7 @@ fn of_disks(full: AffectedItems) -> Finding {
     )
 }
 
-/// The number of voters that are not behind.
+/// Returns the number of voters that are not lagging.
 #[must_use]
 pub fn active_voters(quorum: &QuorumStatus) -> usize {
     quorum.voters.len() - quorum.behind(LAGGING_VOTER_AFTER).len()
@@ -589,7 +590,7 @@ mod tests {
         assert!(!diagnosis.healthy);
     }
 
-    /// A caller without rights would learn the names of all topics, or not that some have problems.
+    /// A caller without permission learns that topics have problems, but not their names.
     #[test]
     fn hidden_topics_are_counted_without_names() {
         let mut seen = ClusterHealthCheck::default();
@@ -601,8 +602,7 @@ mod tests {
         assert_eq!((finding.count, finding.which.as_slice()), (2, &["t-1".to_owned()][..]));
     }
 
-    /// A cluster without a controller, or with dead brokers or voters, would be reported as
-    /// healthy.
+    /// A cluster without a controller, or with dead brokers or voters, is not healthy.
     #[test]
     fn missing_brokers_and_voters_are_reported() {
         let missed = |id, host: &str| UnavailableBroker {
@@ -630,7 +630,7 @@ mod tests {
         assert_eq!(told([9_000, -1, 3_999])[0].which, ["2", "3"]);
     }
 
-    /// A quorum whose voters have just died would be reported as healthy until its leader resigns.
+    /// Voters that have just died are reported without waiting for the leader to resign.
     #[test]
     fn a_silent_majority_is_reported() {
         let told = |fetched| {
@@ -644,8 +644,8 @@ mod tests {
         assert_eq!(told([9_000, 7_999, 7_999]), [silent]);
     }
 
-    /// Operators would not learn that a topic has one replica, or a script that waits for a healthy
-    /// cluster would wait for ever.
+    /// A low replication factor is reported, but does not block a script that waits for a healthy
+    /// cluster.
     #[test]
     fn hints_are_no_problems() {
         let mut seen = ClusterHealthCheck::default();
@@ -666,8 +666,8 @@ mod tests {
         assert_eq!(hints, ["1-on-2 2-on-3", "t-1"]);
     }
 
-    /// The command would call a cluster healthy whose certificates end tomorrow, a script that
-    /// waits for it would wait for ever, or a caller would learn names that he may not know.
+    /// Conditions such as expiring certificates are reported without making the cluster unhealthy
+    /// or revealing names that the caller may not see.
     #[test]
     fn what_nodes_notice_is_a_warning() {
         let noticed = NodeObservations {
@@ -706,7 +706,7 @@ mod tests {
         assert_eq!(warnings, expected.map(|(count, which)| (count, which.to_owned())));
     }
 
-    /// A cluster with a partition that nothing can be written to would be healthy for ever.
+    /// A cluster with a partition that cannot be written to must not stay healthy.
     #[test]
     fn a_stall_that_lasts_is_a_problem() {
         let diagnose = |stalled_seconds| {
@@ -722,8 +722,8 @@ mod tests {
         assert_eq!((diagnosis.healthy, diagnosis.warnings), (false, Vec::new()));
     }
 
-    /// An operator would have to search for the brokers of missing replicas, or be sent to one that
-    /// a reassignment has only begun to fill.
+    /// The finding names the lagging brokers, but not one that a reassignment has only started to
+    /// fill.
     #[test]
     fn brokers_out_of_sync_are_named() {
         let ids = |ids: &[i32]| ids.iter().copied().map(NodeId).collect::<Vec<_>>();
@@ -762,7 +762,7 @@ mod tests {
         assert!(!diagnosis.healthy);
     }
 
-    /// A script that waits for a cluster to form would go on after its first node.
+    /// A script that waits for a cluster to form must not continue after the first node.
     #[test]
     fn fewer_than_expected_is_a_problem() {
         let mut diagnosis = ClusterHealthCheck::default()
@@ -780,7 +780,7 @@ mod tests {
         assert_eq!((diagnosis.healthy, diagnosis.findings[0].count), (false, 2));
     }
 
-    /// Every reassignment would raise the alarm that a replica is lost.
+    /// A reassignment must not raise the alarm for a lost replica.
     #[test]
     fn a_reassignment_is_no_problem() {
         let mut seen = ClusterHealthCheck::default();
@@ -790,7 +790,7 @@ mod tests {
         assert_eq!((diagnosis.healthy, diagnosis.reassignments), (true, 1));
     }
 
-    /// A topic whose `min.insync.replicas` exceeds its replicas could never be written to.
+    /// A topic stays writable even if its `min.insync.replicas` exceeds its replication factor.
     #[test]
     fn all_replicas_are_enough() {
         let single = PartitionHealth { replicas: 1, in_sync: 1, min_in_sync: 3, ..WELL };

@@ -1,4 +1,5 @@
-//! A whole node inside another program, such as a test: no process, no port to choose.
+//! Runs a complete node inside another application, such as a test, with no process to manage and
+//! no port to choose.
 //!
 //! ```no_run
 //! # fn main() -> Result<(), milena_broker::embedded::EmbeddedError> {
@@ -26,10 +27,10 @@ use crate::config::{Config, ConfigError, ConfigSources, Secret};
 use crate::node::{Node, ServeError, StartError};
 use crate::system::environment::NodeEnvironment;
 
-/// How long a stopped node waits for its threads, of which one may wait for a slow disk.
+/// How long a stopping node waits for its threads, which may be blocked on a slow disk.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How often a stopped node looks whether its directories are free.
+/// How often a stopping node checks whether its directories are released.
 const RELEASE_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// A broker and controller that runs on threads of this process. It stops when it is dropped.
@@ -58,11 +59,11 @@ pub struct EmbeddedNode {
 }
 
 impl EmbeddedNode {
-    /// Starts a node on a data directory, which is made if need be, and returns once it serves
-    /// clients: within milliseconds on an empty directory.
+    /// Starts a node on a data directory, creating it if necessary, and returns once the node
+    /// serves clients. On an empty directory this takes milliseconds.
     ///
-    /// `settings` are `key=value`, with the keys of `docs/configuration.md`. By default the node is
-    /// a cluster of its own, listens on a free port of the loopback interface, and serves no HTTP.
+    /// `settings` are `key=value` pairs, with the keys of `docs/configuration.md`. By default the
+    /// node forms a single-node cluster, listens on a free loopback port, and does not serve HTTP.
     ///
     /// # Errors
     /// When a setting is not valid, or the node cannot start.
@@ -92,16 +93,16 @@ impl EmbeddedNode {
         Ok(node)
     }
 
-    /// Where clients connect to, as `host:port`.
+    /// Returns the address for clients, as `host:port`.
     #[must_use]
     pub fn bootstrap_servers(&self) -> &str {
         &self.bootstrap_servers
     }
 
-    /// Stops the node and waits until its data directory is free for another one.
+    /// Stops the node and waits until it has released its data directory.
     ///
     /// # Errors
-    /// The reason, if the node had ended by itself.
+    /// The cause, if the node had already stopped on its own.
     pub fn stop(mut self) -> Result<(), EmbeddedError> {
         self.end()
     }
@@ -109,7 +110,7 @@ impl EmbeddedNode {
     fn wait_until_ready(&mut self, is_ready: &Receiver<String>) -> Result<String, EmbeddedError> {
         match is_ready.recv() {
             Ok(bootstrap_servers) => Ok(bootstrap_servers),
-            // The thread has ended, and its result says why.
+            // The thread has exited, and its result holds the cause.
             Err(_) => Err(self.end().err().unwrap_or_else(ended_early)),
         }
     }
@@ -132,14 +133,14 @@ fn ended_early() -> EmbeddedError {
     EmbeddedError::System(io::Error::other("the thread of the node ended early"))
 }
 
-/// Runs a node until it is told to stop. `ready` gets the address for clients.
+/// Runs a node until `stop` is notified. `ready` receives the address for clients.
 fn run(config: Config, stop: &Notify, ready: &SyncSender<String>) -> Result<(), EmbeddedError> {
     let runtime =
         Builder::new_multi_thread().enable_all().build().map_err(EmbeddedError::System)?;
     let mut locks = Vec::new();
     let served = serve(&runtime, config, stop, ready, &mut locks);
     runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
-    // Threads that hold a directory end on their own, and only then its lock is free.
+    // Threads that hold a directory exit on their own, and only then is its lock released.
     let deadline = Instant::now() + SHUTDOWN_TIMEOUT;
     while locks.iter().any(|lock| lock.strong_count() > 0) && Instant::now() < deadline {
         std::thread::sleep(RELEASE_POLL_INTERVAL);
@@ -168,7 +169,7 @@ fn serve(
     };
     let served = node.serve_until(stopped, |banner| {
         let address = banner.listeners.first().map(|(_, endpoint)| endpoint.to_string());
-        // The receiver waits until the node serves or has ended.
+        // The receiver waits until the node is serving or has stopped.
         let _ = ready.send(address.unwrap_or_default());
     });
     let served = runtime.block_on(async {
@@ -181,7 +182,7 @@ fn serve(
     served
 }
 
-/// Why an embedded node does not run.
+/// Why an embedded node failed to start or stopped.
 #[derive(Debug, thiserror::Error)]
 pub enum EmbeddedError {
     /// A setting is not valid.
@@ -190,16 +191,17 @@ pub enum EmbeddedError {
     /// The node did not start.
     #[error(transparent)]
     Start(StartError),
-    /// The node ended by itself.
+    /// The node stopped on its own.
     #[error(transparent)]
     Serve(ServeError),
-    /// The node stopped at once, because its metadata log failed. Its log lines say why.
+    /// The node stopped immediately because its metadata log failed. See its log output for the
+    /// cause.
     #[error(
         "the node stopped because its metadata log failed; its log lines say why, and a new start \
          recovers from what is on the disk"
     )]
     Metadata,
-    /// The operating system refused a thread.
+    /// The operating system could not create a thread.
     #[error("the system refused: {0}")]
     System(io::Error),
 }

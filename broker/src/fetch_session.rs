@@ -1,5 +1,5 @@
-//! Incremental fetch sessions (KIP-227): the broker remembers what a client fetches, so that a
-//! request lists only what changed and an answer only what is new.
+//! Incremental fetch sessions (KIP-227): the broker remembers what a client fetches, so that
+//! requests and responses list only what has changed.
 //!
 //! Session epochs: −1 no session; 0 a new session, which closes the one that is named; n ≥ 1 the
 //! n-th request of a session, wrapping from 2³¹−1 to 1. The cache is bounded: when it is full, new
@@ -24,16 +24,15 @@ pub struct FetchPartitionKey {
     pub topic_id: Uuid,
     /// The topic's name; empty if the request has its id.
     pub topic: Text,
-    /// The partition.
     pub partition: PartitionIndex,
 }
 
-/// What a client wants of a partition.
+/// A client's fetch parameters for a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PartitionFetchParams {
     /// The offset to read from.
     pub fetch_offset: Offset,
-    /// The leader epoch that the client knows; −1 if it does not say.
+    /// The leader epoch that the client knows; −1 if not provided.
     pub current_leader_epoch: LeaderEpoch,
     /// The epoch of the record before the fetch offset; −1 if unknown.
     pub last_fetched_epoch: LeaderEpoch,
@@ -41,16 +40,15 @@ pub struct PartitionFetchParams {
     pub max_bytes: i32,
     /// The start of a follower's log.
     pub log_start_offset: Offset,
-    /// The high watermark that a follower knows; the largest offset if it does not say (KIP-1166).
+    /// The high watermark that a follower knows; the largest offset if not provided (KIP-1166).
     pub high_watermark: Offset,
 }
 
-/// The offsets that an answer has for a partition.
+/// The offsets that a response reports for a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SentOffsets {
-    /// The high watermark. −1 forces the partition into the next answer.
+    /// The high watermark. −1 forces the partition into the next response.
     pub high_watermark: Offset,
-    /// The log start offset.
     pub log_start_offset: Offset,
 }
 
@@ -116,7 +114,6 @@ impl FetchSession {
         }
     }
 
-    /// The session's id.
     #[must_use]
     pub fn id(&self) -> i32 {
         self.id
@@ -128,8 +125,8 @@ impl FetchSession {
         self.order.values().map(|cached| (cached.key.clone(), cached.wanted)).collect()
     }
 
-    /// Notes what an answer has for a partition. True if that has changed since the last answer, so
-    /// that the partition must be in this one.
+    /// Records a partition's state for a response. Returns true if it has changed since the last
+    /// response, so that the partition must be included.
     pub fn update(&mut self, key: &FetchPartitionKey, update: PartitionUpdate) -> bool {
         let Some(place) = self.places.get(key).copied() else {
             return true;
@@ -155,7 +152,7 @@ impl FetchSession {
     }
 }
 
-/// What an answer has for a partition.
+/// A partition's state in a response.
 #[derive(Clone, Copy, Debug)]
 pub struct PartitionUpdate {
     /// The current offsets.
@@ -169,11 +166,11 @@ pub struct PartitionUpdate {
 /// The session of a fetch, and the partitions to read.
 #[derive(Debug)]
 pub enum FetchContext {
-    /// No session. The answer has all partitions, and session id 0.
+    /// No session. The response has all partitions, and session id 0.
     Sessionless(Vec<(FetchPartitionKey, PartitionFetchParams)>),
-    /// A new session. The answer has all partitions.
+    /// A new session. The response has all partitions.
     Full(Arc<Mutex<FetchSession>>, Vec<(FetchPartitionKey, PartitionFetchParams)>),
-    /// An existing session. The answer has the partitions that have changed.
+    /// An existing session. The response has only the partitions that have changed.
     Incremental(Arc<Mutex<FetchSession>>, Vec<(FetchPartitionKey, PartitionFetchParams)>),
 }
 
@@ -218,7 +215,7 @@ struct CachedFetchSession {
 }
 
 impl FetchSessionCache {
-    /// A cache of this many sessions.
+    /// Creates a cache for up to `slots` sessions.
     #[must_use]
     pub fn new(slots: usize) -> Self {
         Self { slots, state: Mutex::default() }
@@ -233,7 +230,7 @@ impl FetchSessionCache {
     /// Finds the session of a request, or opens one.
     ///
     /// # Errors
-    /// The code for the whole answer.
+    /// The top-level error code for the response.
     pub fn resolve(
         &self,
         asked: FetchSessionRequest,
@@ -295,7 +292,7 @@ impl FetchSessionCache {
             return Ok(FetchContext::Sessionless(wanted));
         }
         if !state.count(asked.id, wanted.len()) {
-            // The client goes on without a session.
+            // The client continues without a session.
             state.remove(asked.id);
             return Err(ErrorCode::FETCH_SESSION_ID_NOT_FOUND);
         }

@@ -1,7 +1,7 @@
-//! What a node does: sockets, handlers, drivers of the machines.
+//! The runtime of a node: sockets, request handlers and the drivers of the state machines.
 //!
-//! All the IO is here and none of the rules: what may happen is decided in `milena_cluster`, what a
-//! log keeps in `milena_storage`, what bytes mean in `milena_protocol`.
+//! This crate has all the I/O and none of the rules: `milena_cluster` decides what may happen,
+//! `milena_storage` what a log keeps, and `milena_protocol` what bytes mean.
 
 #![forbid(unsafe_code)]
 
@@ -13,6 +13,7 @@ pub mod config;
 pub mod debug;
 pub mod diagnosis;
 pub mod drivers;
+#[warn(missing_docs)]
 pub mod embedded;
 pub mod fetch_session;
 pub mod handlers;

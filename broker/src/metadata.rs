@@ -19,8 +19,8 @@ use crate::telemetry::names::{PartitionName, TruncatedList};
 #[derive(Debug)]
 pub struct MetadataCache {
     image: ArcSwap<MetadataImage>,
-    /// Wakes the tasks that wait for the next image, in the order in which they began to wait: a
-    /// `watch` channel has no such order, and no simulation would be the same twice.
+    /// Wakes the tasks that wait for the next image, in FIFO order. A `watch` channel has no such
+    /// order, which would make simulations non-deterministic.
     replaced: Notify,
     /// The number of unclean elections since the start.
     unclean_elections: AtomicU64,
@@ -33,16 +33,14 @@ pub struct MetadataCache {
 /// An election of a leader that may lack acknowledged records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UncleanElection {
-    /// The topic.
     pub topic: Text,
-    /// The partition.
     pub partition: PartitionIndex,
     /// The new leader.
     pub leader: NodeId,
 }
 
 impl MetadataCache {
-    /// A cache that holds an image.
+    /// Creates a cache with an initial image.
     #[must_use]
     pub fn new(image: Arc<MetadataImage>) -> Self {
         Self {
@@ -54,13 +52,13 @@ impl MetadataCache {
         }
     }
 
-    /// The current image, to be read at once. The guard must not be held across an await.
+    /// Returns the current image for immediate use. The guard must not be held across an await.
     #[must_use]
     pub fn image(&self) -> Guard<Arc<MetadataImage>> {
         self.image.load()
     }
 
-    /// The current image, to be kept as long as needed.
+    /// Returns the current image as an owned reference.
     #[must_use]
     pub fn image_owned(&self) -> Arc<MetadataImage> {
         self.image.load_full()
@@ -120,7 +118,8 @@ impl MetadataCache {
     /// Waits for an image that meets a condition.
     pub async fn until(&self, holds: impl Fn(&MetadataImage) -> bool) {
         loop {
-            // Made before the look, so that an image between the look and the wait is not missed.
+            // Registered before the check, so that no image between the check and the wait is
+            // missed.
             let replaced = self.replaced.notified();
             if holds(&self.image()) {
                 return;
@@ -153,8 +152,8 @@ impl UncleanElection {
             leader == before.leader || others.any(|id| *id == leader)
         };
         // A leader that was not in sync before may still have all records: at the end of a
-        // reassignment a replica gets in sync and becomes the leader in one change. The recovery
-        // state tells.
+        // reassignment a replica joins the ISR and becomes the leader in one change. The recovery
+        // state distinguishes the cases.
         let is_unclean = led.leader_recovery_state != 0
             && leader != NodeId::NONE
             && !before.partition(topic_id, partition).is_some_and(had_all);
@@ -231,7 +230,7 @@ mod tests {
         published.publish(Arc::new(image), &changes)
     }
 
-    /// The metric that tells of lost records would stay 0, or count elections that lost none.
+    /// The metric counts exactly the elections that may have lost records.
     #[test]
     fn elections_that_may_lose_records_are_counted() {
         let published = MetadataCache::new(Arc::new(MetadataImage::default()));
@@ -261,7 +260,7 @@ mod tests {
         std::io::read_to_string(said).unwrap()
     }
 
-    /// No log would name the partitions that lost records, or the logs of all nodes would.
+    /// Exactly one node logs the partitions that may have lost records.
     #[test]
     fn the_new_leader_logs_an_unclean_election() {
         let published = MetadataCache::new(Arc::new(MetadataImage::default()));

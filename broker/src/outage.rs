@@ -1,5 +1,5 @@
-//! Detects that no controller is active. A broker that needs one for a request looks for it for
-//! half a minute, and then only answers that it is not the controller itself.
+//! Detects that no controller is active. A broker that needs one for a request searches for half a
+//! minute, and then only responds that it is not the controller itself.
 
 use std::fmt;
 use std::pin::pin;
@@ -37,10 +37,11 @@ impl RequestFailure for ClientError {
     }
 }
 
-/// Waits for a decision of the active controller. Gives up with a diagnosis if there is none.
+/// Waits for a decision of the active controller. Fails with a diagnosis if no controller is
+/// active.
 ///
 /// # Errors
-/// That of the request, or the [`ControllerOutage`].
+/// The request's error, or the [`ControllerOutage`].
 pub async fn await_controller<T, E, F>(
     admin: &Admin,
     asked: impl Future<Output = Result<T, E>>,
@@ -72,15 +73,15 @@ where
 /// # Errors
 /// When no controller is active.
 pub async fn quorum(admin: &Admin) -> Result<Option<QuorumStatus>, ControllerOutage> {
-    // Over a connection of its own, because a request that the broker holds back blocks every later
-    // one on its connection.
+    // Use a separate connection, because a request that the broker delays blocks all later ones on
+    // its connection.
     let apart = Admin::new(admin.client().apart());
     let led = async {
         loop {
             match apart.describe_quorum().await {
                 Ok(quorum) if has_majority(&quorum) => return Some(quorum),
                 Err(error) if !is_of_no_controller(&error) => return None,
-                // A newly elected leader has not heard from the other voters yet.
+                // A newly elected leader has had no contact with the other voters yet.
                 _ => sleep(RETRY_INTERVAL).await,
             }
         }
@@ -97,12 +98,12 @@ pub struct ControllerOutage {
     /// The number of voters. `None` if controllers have a listener of their own, because brokers do
     /// not report those.
     voters: Option<usize>,
-    /// The nodes that do not answer, with their addresses.
+    /// The unresponsive nodes, with their addresses.
     silent: Vec<(NodeId, String)>,
 }
 
 impl ControllerOutage {
-    /// Finds the nodes that do not answer.
+    /// Finds the unresponsive nodes.
     async fn diagnose(admin: &Admin) -> Self {
         let apart = Admin::new(admin.client().apart());
         let known = timeout(ELECTION_TIMEOUT, apart.known_voters()).await;
@@ -184,8 +185,7 @@ impl std::error::Error for ControllerOutage {}
 mod tests {
     use super::*;
 
-    /// An operator would read that no broker can be reached although one answers, or not learn how
-    /// many must run.
+    /// The message names the unresponsive nodes and says how many must run.
     #[test]
     fn missing_nodes_are_named_with_the_next_step() {
         let at = |id: i32| (NodeId(id), format!("host{id}:9092"));

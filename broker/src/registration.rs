@@ -1,5 +1,5 @@
-//! The life of a broker in the cluster: it registers, is unfenced once it has read the metadata up
-//! to its registration, and sends heartbeats (KIP-631).
+//! A broker's lifecycle: it registers, is unfenced once it has read the metadata up to its
+//! registration, and sends heartbeats (KIP-631).
 
 mod error;
 mod failed_directories;
@@ -34,19 +34,19 @@ pub use error::{EndOfLife, JoinError, StaleRegistration};
 
 /// The pause before the next heartbeat while the broker is fenced, or finds no controller.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
-/// How often a broker that stops asks whether all of its partitions have other leaders.
+/// How often a stopping broker checks whether all its partitions have new leaders.
 const HAND_OVER_INTERVAL: Duration = Duration::from_millis(20);
-/// How long a registration may fail before the broker logs it. After a restart the session of the
-/// run before has to expire first.
+/// How long registration may fail before it is logged. After a restart the previous run's session
+/// must expire first.
 const FIRST_LOG_AFTER: Duration = Duration::from_secs(2);
 /// How often it is logged from then on.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The epoch of a broker that was never registered.
 const NO_EPOCH: BrokerEpoch = BrokerEpoch(-1);
-/// How long to look in the committed metadata for the reason why a registration is gone.
+/// How long to search the committed metadata for the reason why a registration is gone.
 const REASON_TIMEOUT: Duration = Duration::from_secs(5);
-/// The pause between two looks.
+/// The polling interval of that search.
 const REASON_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Registers a broker, and keeps it registered.
@@ -55,7 +55,6 @@ pub struct BrokerLifecycle {
     pub registration: BrokerRegistration,
     /// The features that it supports.
     pub features: Vec<features::FeatureRange>,
-    /// The cluster's id.
     pub cluster_id: Text,
     /// The active controller, on a connection of its own, so that heartbeats do not wait for other
     /// requests.
@@ -110,8 +109,8 @@ impl BrokerLifecycle {
         Ok(epoch)
     }
 
-    /// Writes to every data directory. The broker goes on without those that are offline, except
-    /// the one of the metadata log.
+    /// Writes to every data directory. The broker continues without offline directories, unless one
+    /// holds the metadata log.
     fn write_to_directories(
         &self,
         write: impl Fn(&LogDirectory) -> Result<(), StorageError>,
@@ -131,7 +130,8 @@ impl BrokerLifecycle {
 
     async fn register(&self) -> Result<BrokerEpoch, JoinError> {
         if !self.is_alone().await {
-            // If this run ends before the answer comes, the next run takes the registration over.
+            // If this run exits before the response arrives, the next run takes over the
+            // registration.
             let incarnation_id = self.registration.incarnation_id;
             self.write_to_directories(|directory| directory.persist_incarnation(incarnation_id))?;
         }
@@ -150,7 +150,7 @@ impl BrokerLifecycle {
                         return Err(JoinError::Ended(self.write_removal_notice()));
                     }
                     Ok(Err(ErrorCode::NOT_CONTROLLER | ErrorCode::BROKER_NOT_AVAILABLE)) => {}
-                    // After another error the registration itself will succeed or be refused.
+                    // After any other error, the registration itself will succeed or be rejected.
                     Ok(Ok(_) | Err(_)) => may_register = true,
                     Err(_) => tracing::debug!("this node has not read the metadata yet"),
                 }
@@ -254,9 +254,8 @@ impl BrokerLifecycle {
         }
     }
 
-    /// Registers with the controller on this node, and has the broker unfenced in the same batch:
-    /// the answer comes after this broker has applied the metadata. So the start of a run needs one
-    /// sync.
+    /// Registers with the controller on this node and unfences the broker in the same batch, so
+    /// that startup needs only one sync. Returns once this broker has applied the metadata.
     async fn register_here(&self) -> Result<BrokerEpoch, ErrorCode> {
         let registration = self.registration.clone();
         let (id, incarnation_id) = (self.registration.id, self.registration.incarnation_id);
@@ -273,9 +272,9 @@ impl BrokerLifecycle {
         registered
     }
 
-    /// Sends heartbeats. A new controller gets one at once, because it notices the end of a process
-    /// by the heartbeat connection. Returns when the controller does not know this run any more, or
-    /// did not hear of a failed data directory in time.
+    /// Sends heartbeats. A new controller gets one immediately, because it detects a process exit
+    /// through the heartbeat connection. Returns when the controller no longer knows this run, or
+    /// could not be notified of a failed data directory in time.
     pub async fn run_heartbeats(self: Arc<Self>, epoch: BrokerEpoch) -> EndOfLife {
         let mut view = self.local().watch();
         let mut informed = (view.borrow().leader, view.borrow().epoch);

@@ -1,4 +1,4 @@
-//! A request on its way to its handler, and the answer on its way back.
+//! The types that carry a request to its handler and the response back.
 
 pub mod refused_batches;
 
@@ -31,7 +31,7 @@ pub struct ConnectionPeer {
     pub local: SocketAddr,
     /// The client's address.
     pub remote: SocketAddr,
-    /// For whom the client makes requests.
+    /// The principal and address on whose behalf the client makes requests.
     pub requester: Requester,
     /// The client's session, if it has authenticated with a credential that can be revoked. For a
     /// forwarded request it is the session of the forwarding node.
@@ -49,18 +49,16 @@ pub struct ConnectionPeer {
     pub share_sessions: OnceLock<u64>,
     /// The client's library, once it has named it.
     pub named_software: OnceLock<ClientSoftware>,
-    /// Whether the connection is read.
+    /// The connection's throttling state.
     pub muted: Arc<Mute>,
-    /// The batches that the client was told to send again.
+    /// The batches that the client must retry.
     pub refused_batches: RefusedBatches,
 }
 
 /// The library of a client (KIP-511).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientSoftware {
-    /// Its name.
     pub name: String,
-    /// Its version.
     pub version: String,
 }
 
@@ -70,7 +68,7 @@ static UNKNOWN_SOFTWARE: LazyLock<ClientSoftware> = LazyLock::new(|| {
     ClientSoftware { name: unknown(), version: unknown() }
 });
 
-/// Until when a connection is not read, because its client has exceeded a quota.
+/// The time until which a connection is not read, because its client has exceeded a quota.
 #[derive(Debug, Default)]
 pub struct Mute {
     is_set: AtomicBool,
@@ -80,16 +78,16 @@ pub struct Mute {
 /// The APIs that a listener serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ListenerScope {
-    /// Those that brokers answer, for clients and other brokers.
+    /// The broker APIs, for clients and other brokers.
     Brokers,
-    /// Those that controllers answer, for brokers and other controllers.
+    /// The controller APIs, for brokers and other controllers.
     Controllers,
     /// All of them: controllers have no listener of their own.
     All,
 }
 
 impl ConnectionPeer {
-    /// A peer that did not authenticate.
+    /// Creates an unauthenticated peer.
     #[must_use]
     pub fn anonymous(
         listener: Arc<str>,
@@ -154,7 +152,7 @@ impl Mute {
     }
 }
 
-/// Why a connection is closed instead of answered.
+/// Why a connection is closed without a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RequestRejection {
     /// There is no such API on this listener.
@@ -163,7 +161,7 @@ pub enum RequestRejection {
     /// The API is not served in this version.
     #[error("{0:?} is not served in version {1}")]
     UnsupportedVersion(ApiKey, i16),
-    /// The bytes are no such request.
+    /// The bytes are not a valid request of this API.
     #[error("malformed request: {0}")]
     Malformed(DecodeError),
     /// The request exceeds a limit on its arrays.
@@ -172,13 +170,13 @@ pub enum RequestRejection {
          it into smaller requests (see docs/limits.md)"
     )]
     TooLarge(ApiKey),
-    /// The answer cannot be written in this version.
+    /// The response cannot be encoded in this version.
     #[error("cannot write a {0:?} answer: {1}")]
     Unwritable(ApiKey, EncodeError),
-    /// The client has to log in first.
+    /// The client must authenticate first.
     #[error("{0:?} before the client has logged in")]
     NotLoggedIn(ApiKey),
-    /// A produce with acks=0 failed: closing is the only way to tell the client.
+    /// A produce with acks=0 failed: closing is the only way to notify the client.
     #[error("a produce with acks=0 failed")]
     UnacknowledgedFailure,
     /// A segment became unreadable while its records were copied into the response.
@@ -189,17 +187,16 @@ pub enum RequestRejection {
 /// A request whose header was read.
 #[derive(Debug)]
 pub struct IncomingRequest {
-    /// What the handler learns beside the body.
+    /// The request's details other than its body.
     pub context: RequestContext,
-    /// The API.
     pub key: ApiKey,
-    /// The body.
+    /// The body, not yet decoded.
     pub body: Reader,
 }
 
 impl IncomingRequest {
-    /// Whether it may begin while the ones before it wait for their acknowledgement: a produce, or
-    /// what another broker writes of share groups.
+    /// Whether it may start while earlier requests await acknowledgement: a produce, or another
+    /// broker's write of share group state.
     #[must_use]
     pub fn may_overlap(&self) -> bool {
         matches!(self.key, ApiKey::Produce | ApiKey::WriteShareGroupState)
@@ -219,16 +216,15 @@ impl IncomingRequest {
     }
 }
 
-/// What every handler is told about its request.
+/// The details of a request that every handler receives.
 #[derive(Clone, Debug)]
 pub struct RequestContext {
     /// The client.
     pub peer: Arc<ConnectionPeer>,
-    /// The API.
     pub api: ApiKey,
     /// The API's version.
     pub version: i16,
-    /// The client's number for the request, which the answer repeats.
+    /// The client's number for the request, which the response echoes.
     pub correlation_id: i32,
     /// The client's id; empty if it sends none.
     pub client_id: Text,
@@ -262,7 +258,7 @@ impl ResponseAction {
         }
     }
 
-    /// Lets a span last until the answer is sent, if there is one.
+    /// Keeps a span open until the response is sent, if there is one.
     #[must_use]
     pub fn traced(self, span: Option<OpenSpan>) -> Self {
         match (self, span) {
@@ -275,21 +271,21 @@ impl ResponseAction {
     }
 }
 
-/// An answer that is not there yet.
+/// A response that is not ready yet.
 pub type ResponseFuture = Pin<Box<dyn Future<Output = ResponseAction> + Send>>;
 
 /// A request whose handler was started.
 pub enum StartedRequest {
-    /// It is answered.
+    /// The response is ready.
     Done(ResponseAction),
-    /// It has begun, and waits for the acknowledgement of what it appended.
+    /// It has appended its records and awaits their acknowledgement.
     Produce(ResponseFuture),
     /// Any other request that may wait. Its handler runs when the future is polled.
     Other(ResponseFuture),
 }
 
 impl RequestContext {
-    /// Who asks, and for what.
+    /// Returns the requester and the API.
     #[must_use]
     pub fn origin(&self) -> RequestOrigin<'_> {
         RequestOrigin { requester: &self.peer.requester, api: self.api.into() }
@@ -306,13 +302,13 @@ impl RequestContext {
         })
     }
 
-    /// The frame of an answer in the version of the request.
+    /// Frames a response in the request's version.
     #[must_use]
     pub fn answer<R: Request>(&self, response: &R::Response) -> ResponseAction {
         self.frame(R::KEY, response, self.version, response_header_version::<R>(self.version))
     }
 
-    /// The frame of an answer in a given version.
+    /// Frames a response in a given version.
     #[must_use]
     pub fn frame<M: Message>(
         &self,

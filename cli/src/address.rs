@@ -13,7 +13,8 @@ pub fn with_port(text: &str) -> Result<String, String> {
     if text.contains('@') || milena_auth::redact::may_contain_secret(text) {
         return Err("an address is HOST:PORT; credentials belong in --command-config".to_owned());
     }
-    // The start screen and `listeners` write it with the protocol.
+    // Users may copy the address from the start screen or from `listeners`, which include the
+    // protocol.
     let given = text.trim().strip_prefix("PLAINTEXT://").unwrap_or(text.trim());
     if given.parse::<Ipv6Addr>().is_ok() {
         return Ok(format!("[{given}]:{PORT}"));
@@ -44,7 +45,6 @@ pub fn bootstrap(text: &str) -> Result<String, String> {
 mod tests {
     use super::*;
 
-    /// A host without a port would not be found, or an invalid address would be tried.
     #[test]
     fn a_missing_port_is_the_default_one() {
         for (given, expected) in [

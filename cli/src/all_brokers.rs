@@ -1,4 +1,4 @@
-//! Requests to all brokers, for lists of which each broker has a part.
+//! Requests sent to all brokers, for listings of which each broker holds a part.
 
 use std::time::{Duration, Instant};
 
@@ -11,26 +11,26 @@ use tokio::time::timeout;
 
 use crate::output::{CliError, of_one_broker, print_failure};
 
-/// How long to retry a silent broker. Within that time the others notice that it is gone and take
-/// over its part.
+/// How long to retry an unresponsive broker. Within this time the other brokers detect the failure
+/// and take over its part.
 const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(2);
-/// Time limit for the answer of each broker.
+/// The timeout for each broker's response.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The delay between retries.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The answers of all brokers.
+/// The results of a request sent to several brokers.
 #[derive(Debug)]
 pub struct BrokerResponses<T> {
-    /// The answer of each broker.
+    /// The response of each broker that responded.
     pub responses: Vec<(NodeId, T)>,
-    /// The brokers that did not answer, each with the reason.
+    /// The brokers that did not respond, each with the reason.
     pub failures: Vec<(NodeId, String)>,
 }
 
 impl<T> BrokerResponses<T> {
-    /// Reports brokers that did not answer, and fails if there is one. `missing` says what the
-    /// output lacks.
+    /// Reports the brokers that did not respond, and fails if there are any. `missing` describes
+    /// what the output lacks.
     pub fn ensure_complete(&self, missing: &str) -> Result<(), CliError> {
         for (node_id, why) in &self.failures {
             print_failure(format_args!("broker {node_id} does not answer, so {missing}: {why}"));
@@ -42,7 +42,7 @@ impl<T> BrokerResponses<T> {
 /// Sends a request to every live broker.
 ///
 /// # Errors
-/// When a broker refuses, or none answers.
+/// When a broker rejects the request, or no broker responds.
 pub async fn ask_all<T>(
     admin: &Admin,
     ask: impl AsyncFn(NodeId) -> Result<T, ClientError>,
@@ -61,7 +61,7 @@ pub async fn ask_all<T>(
 /// Sends a request to each of these brokers in parallel.
 ///
 /// # Errors
-/// When a broker refuses.
+/// When a broker rejects the request.
 pub async fn ask_each<T>(
     nodes: impl Iterator<Item = NodeId>,
     ask: impl AsyncFn(NodeId) -> Result<T, ClientError>,

@@ -23,8 +23,8 @@ use milena_broker::config::{
 /// The arguments of `milena config explain`.
 #[derive(Args, Clone, Debug)]
 pub struct ConfigExplain {
-    /// The key to explain; all keys by default. With an option that names a cluster, its values
-    /// there are shown, instead of that of a broker started here.
+    /// The key to explain; all keys by default. If an option selects a cluster, shows the key's
+    /// values in that cluster instead of the value for a broker started here.
     pub key: Option<String>,
     /// The configuration file to read, as for `milena serve`.
     #[arg(long, value_name = "FILE")]
@@ -35,12 +35,12 @@ pub struct ConfigExplain {
     /// Prints JSON.
     #[arg(long)]
     pub json: bool,
-    /// The cluster, if an option names one.
+    /// The cluster to query, if an option selects one.
     #[command(flatten)]
     pub connect: Connect,
 }
 
-/// What subscriptions to the metrics of clients are called.
+/// The display name for client metrics subscriptions.
 const CLIENT_METRICS: &str = "client metrics";
 
 /// Why a key cannot be explained.
@@ -95,7 +95,7 @@ impl From<io::Error> for ExplainError {
 /// running cluster.
 ///
 /// # Errors
-/// When the configuration is invalid, the key does not exist, or a broker does not answer.
+/// When the configuration is invalid, the key does not exist, or a broker does not respond.
 pub fn run(arguments: ConfigExplain, out: &mut impl Write) -> Result<(), CliError> {
     let ConfigExplain { key, config, set, json, connect } = arguments;
     if connect.is_named() {
@@ -175,7 +175,7 @@ pub fn explain(
     Ok(())
 }
 
-/// The explanations of a key, which may belong to several kinds of resources at the same time.
+/// Returns the explanations of a key, which may apply to several resource types.
 fn explanations<'a>(
     config: &Config,
     key: &'a str,
@@ -248,7 +248,7 @@ fn all_keys(config: &Config, json: bool, out: &mut impl Write) -> Result<(), Exp
     Ok(())
 }
 
-/// A value as text, with a visible form for an empty one.
+/// Formats a value, with a visible placeholder for an empty one.
 fn display_value<'a>(value: Option<&'a str>, unset: &'static str) -> &'a str {
     match value {
         Some("") => "(empty)",
@@ -315,7 +315,7 @@ impl<'a> KeyExplanation<'a> {
         }
     }
 
-    /// The explanation of a topic or group key, whose value comes from the broker key.
+    /// Explains a topic or group key that inherits its value from a broker key.
     fn inheriting(
         config: &Config,
         resource: &'static str,

@@ -4,7 +4,7 @@ use std::io::{BufRead, IsTerminal, Write};
 
 use crate::output::CliError;
 
-/// Asks the user to type a phrase.
+/// Prompts the user to type a confirmation phrase.
 ///
 /// # Errors
 /// When something else is typed, or the command does not run in a terminal. The error then names

@@ -1,4 +1,4 @@
-//! The options for connecting to a broker, and the time limits of a command.
+//! The options for connecting to a broker, and the timeouts of a command.
 
 use std::path::PathBuf;
 use std::sync::OnceLock;
@@ -17,40 +17,39 @@ use crate::local_node;
 use crate::output::CliError;
 use crate::wait_notice::await_first_answer;
 
-/// Time limit for an answer. Requests to the controller are given up earlier if none is active
+/// The timeout for a response. Requests to the controller fail earlier if no controller is active
 /// ([`super::outage`]).
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long to wait for a missing topic, leader or coordinator. A takeover is faster, unless a
-/// machine has just stopped answering without closing its connections.
+/// How long to wait for a missing topic, leader or coordinator. Failover is faster than this,
+/// unless a machine has just stopped responding without closing its connections.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(8);
-/// Time limit for a connection.
+/// The timeout for establishing a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// The broker that is asked if none is named.
+/// The default bootstrap broker.
 pub const THIS_MACHINE: &str = "127.0.0.1:9092";
 
-/// The file with which the command of this process has asked. Its errors arise in many places, and
-/// all of them should name it.
+/// The properties file that this process's command connected with. It is global because errors
+/// arise in many places, and all of them should name the file.
 static USED_FILE: OnceLock<PropertiesFile> = OnceLock::new();
 
-/// The file or profile with which the command has asked, if it needed one.
+/// Returns the properties file or profile that the command connected with, if any.
 pub fn used_file() -> Option<&'static PropertiesFile> {
     USED_FILE.get()
 }
 
-/// The broker to ask.
+/// Options for connecting to a cluster.
 #[derive(Args, Clone, Debug)]
 pub struct Connect {
-    // The variables are read by `ClientSettings`, for which an option is worth more than all of
+    // `ClientSettings` reads the environment variables, and gives any option precedence over all of
     // them.
-    /// Bootstrap brokers, separated by commas; one that answers is enough. The default port is
-    /// 9092. By default those of the profile, else the broker on this machine.
+    /// Bootstrap brokers, separated by commas; one reachable broker is enough. The default port is
+    /// 9092. Defaults to the profile's brokers, or else the broker on this machine.
     ///
     /// [env: MILENA_BOOTSTRAP]
     #[arg(short, long, global = true, value_name = "HOST:PORT", value_parser = bootstrap)]
     bootstrap: Option<String>,
-    /// How long to wait, in seconds. By default 30 seconds for an answer, and 8 for a missing
-    /// leader.
+    /// The timeout, in seconds. By default 30 for a response and 8 for a missing leader.
     #[arg(long, global = true, value_name = "SECONDS",
         value_parser = clap::value_parser!(u64).range(1..=86_400))]
     timeout: Option<u64>,
@@ -60,8 +59,8 @@ pub struct Connect {
     /// [env: MILENA_COMMAND_CONFIG]
     #[arg(long, global = true, value_name = "FILE")]
     command_config: Option<PathBuf>,
-    /// A profile, which has brokers and log-in of a cluster; see `milena profile`. By default the
-    /// one in use.
+    /// The profile that holds a cluster's brokers and credentials; see `milena profile`. Defaults
+    /// to the current profile.
     ///
     /// [env: MILENA_PROFILE]
     #[arg(long, global = true, value_name = "NAME")]
@@ -80,12 +79,12 @@ impl Connect {
         Self { bootstrap: None, timeout: None, command_config: Some(file), profile: None }
     }
 
-    /// Whether an option names the cluster.
+    /// Returns whether an option selects the cluster.
     pub fn is_named(&self) -> bool {
         self.bootstrap.is_some() || self.command_config.is_some() || self.profile.is_some()
     }
 
-    /// The same options for another cluster.
+    /// Returns the same options with different bootstrap brokers.
     pub fn instead_to(&self, bootstrap: &str) -> Self {
         Self { bootstrap: Some(bootstrap.to_owned()), ..self.clone() }
     }
@@ -93,7 +92,7 @@ impl Connect {
     /// Connects to the cluster.
     ///
     /// # Errors
-    /// When no broker answers, or the one that does cannot join its cluster because no controller
+    /// When no broker responds, or the one that does cannot join its cluster because no controller
     /// is active.
     pub async fn client(&self) -> Result<Client, CliError> {
         let settings = self.settings()?;
@@ -104,7 +103,7 @@ impl Connect {
         }
         let transport = Transport { security, ..Transport::default() };
         if let Some(file) = &settings.file {
-            // A second connection of the command has the same one.
+            // Any later connection of the command uses the same file.
             let _ = USED_FILE.set(file.clone());
         }
         let bootstrap = match settings.bootstrap() {
@@ -121,11 +120,11 @@ impl Connect {
         connected.map_err(CliError::of_first_connection)
     }
 
-    /// Where and how this command connects. If nothing names a cluster, it is the secure node on
-    /// this machine, if there is one.
+    /// Resolves the connection settings. If nothing selects a cluster, they are those of the local
+    /// secure node, if there is one.
     ///
     /// # Errors
-    /// When a file cannot be read, or what is named contradicts itself.
+    /// When a file cannot be read, or the options conflict.
     pub fn settings(&self) -> Result<ClientSettings, CliError> {
         let named = NamedCluster {
             bootstrap: self.bootstrap.clone(),
@@ -143,7 +142,7 @@ impl Connect {
         Ok(ClientSettings::read(PropertiesFile { profile: None, path: local })?)
     }
 
-    /// The time limit for an answer.
+    /// Returns the timeout for a response.
     pub fn answer_timeout(&self) -> Duration {
         self.limit().unwrap_or(REQUEST_TIMEOUT)
     }
@@ -153,7 +152,7 @@ impl Connect {
     }
 }
 
-/// Runs one command to its end on a runtime of its own.
+/// Runs a command to completion on its own runtime.
 pub fn block_on<T>(command: impl Future<Output = Result<T, CliError>>) -> Result<T, CliError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(command)

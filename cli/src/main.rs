@@ -1,4 +1,4 @@
-//! The program `milena`: broker, controller, HTTP server and command line.
+//! The `milena` binary: broker, controller, HTTP server and command line.
 //!
 //! Every command except `serve`, `debug`, `config explain`, `profile`, `quorum recover` and `log
 //! dump` is built on the `client` crate and works with any broker that speaks Kafka's protocol.
@@ -77,7 +77,7 @@ use milena_http::StartupServer;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// An event-streaming broker that speaks Kafka's protocol. Without a command, it runs a broker.
+/// A Kafka-compatible event streaming broker. Without a command, runs a broker.
 #[derive(Debug, Parser)]
 #[command(
     version,
@@ -97,8 +97,8 @@ struct Line {
     command: Option<Command>,
     #[command(flatten)]
     serve: Serve,
-    /// The profile of a cluster, for the commands that ask one. They have the option too; here it
-    /// may stand before their names.
+    /// The profile for commands that connect to a cluster. They accept the option too; this one
+    /// lets it precede the command name.
     #[arg(long, value_name = "NAME", global = true, hide = true)]
     profile: Option<ProfileName>,
 }
@@ -107,7 +107,7 @@ struct Line {
 #[derive(Debug, Parser)]
 #[command(disable_help_flag = true)]
 struct ServeLine {
-    /// The word `serve`, which options may stand before and behind.
+    /// The word `serve`. Options may come before or after it.
     #[arg(value_parser = ["serve"])]
     _command: Option<String>,
     #[command(flatten)]
@@ -115,8 +115,9 @@ struct ServeLine {
 }
 
 impl Line {
-    /// Reads the program's arguments, or ends it with help or an error. The parser of all commands
-    /// takes 0.7 MB of memory that a broker would keep, so it runs only if they are not a broker's.
+    /// Parses the process's arguments, or exits with help or an error. The full parser takes 0.7 MB
+    /// of memory that a broker would never release, so it runs only if the arguments do not start a
+    /// broker.
     fn of_process() -> Self {
         match ServeLine::try_parse() {
             Ok(line) => Self { command: None, serve: line.serve, profile: None },
@@ -134,13 +135,13 @@ Examples:
   milena serve --secure
   milena serve --set log.dirs=/data --join kafka1")]
     Serve(Serve),
-    /// Run a broker in another process, and start it again when it fails or hangs.
+    /// Run a broker in a child process, and restart it when it fails or hangs.
     #[command(after_help = "\
 Examples:
   milena watch -- milena serve --config server.properties
   milena watch --patience 60 --bootstrap localhost:9093 -- milena serve --config other.properties")]
     Watch(Watch),
-    /// Write down what a broker on this machine does, also if it does not answer.
+    /// Report what a broker on this machine is doing, even if it does not respond.
     #[command(after_help = "\
 Examples:
   milena debug
@@ -149,37 +150,37 @@ Examples:
     /// Topics: create, list, describe, alter, delete, produce, consume, trim.
     #[command(subcommand)]
     Topic(TopicCommand),
-    /// Groups: list, describe with their lag, set offsets and settings, delete.
+    /// Groups: list, describe with consumer lag, reset offsets, configure, delete.
     #[command(subcommand)]
     Group(GroupCommand),
-    /// Clients: who is connected, who waits, and their metrics.
+    /// Clients: connections, wait times and metrics.
     #[command(subcommand)]
     Client(ClientCommand),
     /// Transactions: list, describe, find hanging ones, abort.
     #[command(subcommand)]
     Txn(TxnCommand),
-    /// Users that log in with a password: add, list, remove, change the password.
+    /// Users that authenticate with a password: add, list, remove, change the password.
     #[command(subcommand)]
     User(UserCommand),
-    /// Limits for users, client ids and addresses: list, set, remove.
+    /// Quotas for users, client ids and IP addresses: list, set, remove.
     #[command(subcommand)]
     Quota(QuotaCommand),
-    /// Tokens, with which programs log in for a limited time: create, list, renew, expire.
+    /// Delegation tokens for time-limited authentication: create, list, renew, expire.
     #[command(subcommand)]
     Token(TokenCommand),
-    /// Access control: list, add, remove, check who may do what.
+    /// ACLs: list, add, remove, check permissions.
     #[command(subcommand)]
     Acl(AclCommand),
     /// The cluster: health, brokers, leaders, settings, features, voters.
     #[command(subcommand)]
     Cluster(ClusterCommand),
-    /// Profiles, each with the brokers and the log-in of a cluster: add, list, show, use, remove.
+    /// Profiles that store a cluster's brokers and credentials: add, list, show, use, remove.
     #[command(subcommand)]
     Profile(ProfileCommand),
     /// Recovery of the metadata quorum after the loss of its majority.
     #[command(subcommand)]
     Quorum(QuorumCommand),
-    /// Log files, without a broker.
+    /// Inspection of log files, without a broker.
     #[command(subcommand)]
     Log(LogCommand),
     /// Benchmarks for any broker that speaks Kafka's protocol.
@@ -191,7 +192,7 @@ Examples:
 }
 
 impl Command {
-    /// Whether the command asks a cluster, which a profile can name.
+    /// Returns whether the command connects to a cluster, which a profile can select.
     fn takes_profile(&self) -> bool {
         !matches!(
             self,
@@ -215,16 +216,16 @@ struct Serve {
     /// A configuration file in the format of Kafka's server.properties.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// A setting, such as `log.dirs=/data`. A later one replaces an earlier one.
+    /// A setting, such as `log.dirs=/data`. Later values override earlier ones.
     #[arg(long, value_name = "KEY=VALUE")]
     set: Vec<String>,
-    /// A node of the cluster to join, or what `milena cluster token` printed there. By default,
-    /// this node starts a cluster of its own or returns to its cluster.
+    /// The address of a node in the cluster to join, or a token that `milena cluster token` printed
+    /// there. By default, this node starts a new cluster or rejoins its existing one.
     #[arg(long, value_name = "HOST:PORT|TOKEN", env = "MILENA_JOIN", hide_env_values = true,
         value_parser = JoinTarget::parse)]
     join: Option<JoinTarget>,
-    /// Encrypts every connection, and has every client log in. The first start makes certificates
-    /// and an administrator.
+    /// Encrypts all connections and requires all clients to authenticate. The first start creates
+    /// certificates and an administrator.
     #[arg(long, env = "MILENA_SECURE", value_parser = FalseyValueParser::new())]
     secure: bool,
     /// The format of log lines.
@@ -236,7 +237,7 @@ struct Serve {
 }
 
 impl Serve {
-    /// These options with those that stand behind the command, which win.
+    /// Merges these options with those given after the command, which take precedence.
     fn followed_by(self, later: Self) -> Self {
         Self {
             config: later.config.or(self.config),
@@ -251,7 +252,7 @@ impl Serve {
 /// The format of log lines.
 #[derive(Clone, Copy, Debug, Default, ValueEnum)]
 enum LogFormat {
-    /// Text.
+    /// Plain text.
     #[default]
     Text,
     /// One JSON object per line.
@@ -268,7 +269,7 @@ impl From<LogFormat> for logging::LogFormat {
 }
 
 fn main() -> ExitCode {
-    // This allocator asks for huge pages, of which a small heap fills little: 14 MB instead of 3.
+    // This allocator requests huge pages, which a small heap barely uses: 14 MB instead of 3.
     #[cfg(target_env = "musl")]
     let _ = nix::sys::prctl::set_thp_disable(true);
     let began = Instant::now();
@@ -320,8 +321,8 @@ fn main() -> ExitCode {
     }
 }
 
-/// Whether an option that only a broker uses stands before a command. The parsed values cannot
-/// tell: some may come from variables, which a broker in another process has too.
+/// Returns whether a broker-only option precedes the command. The parsed values do not show this,
+/// because some may come from environment variables that are meant for a broker in another process.
 fn has_broker_option_before(command: &str) -> bool {
     std::env::args_os().skip(1).take_while(|word| word != command).any(|word| {
         let word = word.to_string_lossy();
@@ -329,7 +330,7 @@ fn has_broker_option_before(command: &str) -> bool {
     })
 }
 
-/// The exit code of a client command. A closed pipe, as after `head`, is not a failure.
+/// Returns the exit code of a client command. A closed pipe, as after `head`, is not a failure.
 fn exit_code_of(result: Result<(), CliError>) -> ExitCode {
     match result {
         Ok(()) => ExitCode::SUCCESS,
@@ -346,8 +347,8 @@ fn exit_code_of(result: Result<(), CliError>) -> ExitCode {
     }
 }
 
-/// How long the process of a removed node waits before it ends, so that a supervisor that restarts
-/// it does not fill the log.
+/// How long a removed node waits before it exits, so that a supervisor that keeps restarting it
+/// does not flood the log.
 const REMOVED_NODE_DELAY: Duration = Duration::from_secs(60);
 
 fn serve(line: Serve, began: Instant) -> Result<(), String> {
@@ -386,7 +387,7 @@ fn serve(line: Serve, began: Instant) -> Result<(), String> {
     let show = |screen: &StartupBanner| {
         signals.defer_to_node();
         service_manager::notify_ready();
-        // The node also runs if its output is closed.
+        // The node keeps running even if its output is closed.
         let mut out = std::io::stdout();
         let _ = write!(out, "{screen}").and_then(|()| match first_login {
             Some(login) => write!(out, "{login}"),

@@ -1,4 +1,4 @@
-//! What brokers have noticed about themselves.
+//! Fetches the observations that brokers report about themselves.
 
 use std::time::Duration;
 
@@ -10,10 +10,11 @@ use tokio::time::timeout;
 use milena_broker::diagnosis::NodeObservations;
 use milena_broker::telemetry::observations::OBSERVATIONS_KEY;
 
-/// How long a broker may take to answer.
+/// The timeout for a broker's response.
 const BROKER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What the brokers have noticed about themselves. Apache Kafka and older versions have nothing.
+/// Returns each broker's observations about itself. Apache Kafka and older Milena versions report
+/// none.
 pub async fn observations(
     admin: &Admin,
     cluster: &ClusterDescription,

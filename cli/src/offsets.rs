@@ -11,8 +11,7 @@ use milena_client::{ClientError, Refused};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex};
 
-/// How long to retry leaders that do not answer. By then another replica has taken over, if one
-/// can.
+/// How long to retry unresponsive leaders. By then another replica has taken over, if one can.
 const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The delay between retries.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
@@ -32,13 +31,13 @@ pub type PartitionEnds = BTreeMap<PartitionIndex, Result<OffsetRange, ClientErro
 /// Looks up the first and the end offset of partitions of a topic.
 ///
 /// # Errors
-/// When no broker answers, or there is no such topic.
+/// When no broker responds, or the topic does not exist.
 pub async fn partition_ends(
     admin: &Admin,
     topic: &Topic,
     partitions: &[PartitionIndex],
 ) -> Result<PartitionEnds, ClientError> {
-    // The first offset is looked up first, so that it is never after the end.
+    // Look up the first offset before the end offset, so that it never exceeds the end.
     let first = find_offsets(admin, topic, partitions, OffsetSpec::Earliest).await?;
     let led: Vec<_> = first.iter().filter(|one| one.1.is_ok()).map(|(index, _)| *index).collect();
     let mut end = find_offsets(admin, topic, &led, OffsetSpec::Latest).await?;
@@ -60,7 +59,7 @@ pub async fn partition_ends(
 /// Looks up an offset in partitions of a topic.
 ///
 /// # Errors
-/// When no broker answers, or there is no such topic.
+/// When no broker responds, or the topic does not exist.
 pub async fn find_offsets(
     admin: &Admin,
     topic: &Topic,

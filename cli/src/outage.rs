@@ -1,4 +1,4 @@
-//! Waits for decisions of the active controller, and says so if there is none.
+//! Waits for decisions of the active controller, and reports when no controller is active.
 
 use milena_broker::outage::{self, RequestFailure};
 use milena_client::ClientError;
@@ -8,7 +8,8 @@ use crate::output::CliError;
 
 pub use milena_broker::outage::{ControllerOutage, quorum};
 
-/// Waits for a decision of the active controller. Gives up with a diagnosis if there is none.
+/// Waits for a decision of the active controller. Fails with a diagnosis if no controller is
+/// active.
 pub async fn await_controller<T, E: RequestFailure>(
     admin: &Admin,
     asked: impl Future<Output = Result<T, E>>,

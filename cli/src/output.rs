@@ -1,4 +1,4 @@
-//! The output of commands: tables for people, JSON for scripts, and errors with the next step.
+//! Command output: tables for people, JSON for scripts, and errors that suggest a next step.
 
 use std::fmt;
 use std::io::{self, Write};
@@ -15,17 +15,17 @@ pub use milena_broker::text::counts::{counted, shown_count};
 pub enum CliError {
     /// None of the bootstrap brokers can be reached.
     NoBroker(ClientError),
-    /// A broker does not answer, or refuses.
+    /// A broker did not respond, or rejected a request.
     Client(ClientError),
-    /// An error of standard input, standard output or a file.
+    /// An I/O error on standard input, standard output or a file.
     Io(io::Error),
     /// Invalid arguments.
     Usage(String),
     /// The command is not possible in the current state. Says why and what to do.
     Cannot(String),
-    /// A part of the command failed. Its errors are already printed.
+    /// Part of the command failed. The errors have already been printed.
     PartialFailure,
-    /// The command failed and left something behind that the user must know.
+    /// The command failed and left state behind that the user must know about.
     LeftBehind(Box<Self>, String),
 }
 
@@ -61,7 +61,7 @@ impl CliError {
         }
     }
 
-    /// Whether the reader of the output has closed it, which is not a failure.
+    /// Returns whether the reader closed the output, which is not a failure.
     #[must_use]
     pub fn is_closed_pipe(&self) -> bool {
         matches!(self, Self::Io(error) if error.kind() == io::ErrorKind::BrokenPipe)
@@ -73,13 +73,13 @@ impl CliError {
         Self::LeftBehind(Box::new(self), left)
     }
 
-    /// Whether everything is already printed.
+    /// Returns whether the error has already been printed.
     #[must_use]
     pub fn is_reported(&self) -> bool {
         matches!(self, Self::PartialFailure)
     }
 
-    /// The exit code: 2 for invalid arguments, as for those that cannot be parsed, else 1.
+    /// Returns the exit code: 2 for invalid arguments, as for parse errors, otherwise 1.
     #[must_use]
     pub fn exit_code(&self) -> u8 {
         match self {
@@ -123,7 +123,7 @@ pub fn print_failure(what: impl fmt::Display) {
     print_stderr(format_args!("milena: {what}"));
 }
 
-/// An error about one of several brokers, while others answer.
+/// Formats the error of a single broker, for when the others respond.
 pub fn of_one_broker(error: &ClientError) -> String {
     let ClientError::Unreachable { tried } = error else { return error.to_string() };
     let each = tried.iter().map(|(address, why)| format!("{address} cannot be reached: {why}"));
@@ -134,7 +134,7 @@ pub fn of_one_broker(error: &ClientError) -> String {
 const LOOK_AT_HEALTH: &str =
     "`milena cluster health` shows what is wrong; --bootstrap HOST:PORT asks another broker";
 
-/// The next step after an error.
+/// Returns the suggested next step for an error.
 fn next_step(error: &ClientError) -> Option<&'static str> {
     match error {
         ClientError::Unreachable { .. }
@@ -145,7 +145,7 @@ fn next_step(error: &ClientError) -> Option<&'static str> {
     }
 }
 
-/// The next step after an error code.
+/// Returns the suggested next step for an error code.
 pub fn next_step_of(code: ErrorCode) -> Option<&'static str> {
     match code {
         ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {
@@ -209,7 +209,7 @@ pub fn write_json(value: &impl Serialize, out: &mut impl Write) -> io::Result<()
     writeln!(out)
 }
 
-/// A size as text.
+/// Formats a size in binary units.
 pub fn shown_bytes(bytes: i64) -> String {
     const UNITS: [&str; 5] = ["B", "KiB", "MiB", "GiB", "TiB"];
     let Ok(bytes) = u64::try_from(bytes) else {
@@ -234,7 +234,8 @@ mod tests {
 
     use super::*;
 
-    /// Without a majority of the voters, every command would fail without a hint where to look.
+    /// Timeouts, such as when the quorum has no majority, point the user to `milena cluster
+    /// health`.
     #[test]
     fn what_never_came_points_to_the_health() {
         let after = Duration::from_secs(30);
@@ -247,7 +248,6 @@ mod tests {
         }
     }
 
-    /// An operator would misread sizes.
     #[test]
     fn sizes_are_for_people() {
         assert_eq!(shown_bytes(0), "0 B");

@@ -1,5 +1,5 @@
-//! `milena profile …`: named files of client properties, one for each cluster that a person works
-//! with. `milena_client::settings` finds them; here they are made, shown and removed.
+//! `milena profile …`: named client properties files, one for each cluster that a user works with.
+//! `milena_client::settings` locates them; this module creates, shows and removes them.
 
 use std::fmt::Write as _;
 use std::io::Write;
@@ -38,7 +38,7 @@ const SHOWN: &[&str] = &[
 /// The subcommands for profiles.
 #[derive(Clone, Debug, Subcommand)]
 pub enum ProfileCommand {
-    /// Add the profile of a cluster, from a file of client properties or for an address.
+    /// Add a profile for a cluster, from a client properties file or an address.
     #[command(after_help = "\
 Examples:
   milena profile add prod --from app.properties
@@ -51,7 +51,7 @@ Examples:
     /// Show a profile without its secrets.
     #[command(after_help = "Example:\n  milena profile show prod")]
     Show(Show),
-    /// Use a profile for all commands that name no cluster.
+    /// Use a profile by default for commands that do not specify a cluster.
     #[command(after_help = "Examples:\n  milena profile use prod\n  milena profile use --none")]
     Use(Use),
     /// Remove profiles.
@@ -62,12 +62,12 @@ Examples:
 /// The arguments of `milena profile add`.
 #[derive(Args, Clone, Debug)]
 pub struct Add {
-    /// The name: letters, digits, - and _.
+    /// The profile name: letters, digits, - and _.
     name: ProfileName,
-    /// The file of client properties, which is copied.
+    /// The client properties file to copy.
     #[arg(long, value_name = "FILE")]
     from: Option<PathBuf>,
-    /// Bootstrap brokers, separated by commas. By default those in the file.
+    /// Bootstrap brokers, separated by commas. Defaults to those in the file.
     #[arg(short, long, value_name = "HOST:PORT", value_parser = bootstrap,
         required_unless_present = "from")]
     bootstrap: Option<String>,
@@ -87,7 +87,7 @@ pub struct List {
 /// The arguments of `milena profile show`.
 #[derive(Args, Clone, Debug)]
 pub struct Show {
-    /// The profile.
+    /// The profile to show.
     name: ProfileName,
     /// Prints JSON.
     #[arg(long)]
@@ -97,10 +97,10 @@ pub struct Show {
 /// The arguments of `milena profile use`.
 #[derive(Args, Clone, Debug)]
 pub struct Use {
-    /// The profile.
+    /// The profile to use by default.
     #[arg(required_unless_present = "none", conflicts_with = "none")]
     name: Option<ProfileName>,
-    /// Uses none, as before the first profile.
+    /// Stops using a profile by default.
     #[arg(long)]
     none: bool,
 }
@@ -108,12 +108,12 @@ pub struct Use {
 /// The arguments of `milena profile remove`.
 #[derive(Args, Clone, Debug)]
 pub struct Remove {
-    /// The profiles.
+    /// The profiles to remove.
     #[arg(required = true)]
     names: Vec<ProfileName>,
 }
 
-/// Runs a command about profiles.
+/// Runs a profile command.
 ///
 /// # Errors
 /// When a file cannot be read or written, or there is no such profile.
@@ -140,7 +140,7 @@ fn add(profiles: &Profiles, arguments: &Add, out: &mut impl Write) -> Result<(),
         Some(path) => ClientSettings::read(PropertiesFile { profile: None, path: path.clone() })?,
         None => ClientSettings::default(),
     };
-    // What is wrong is easier to correct now than when the profile is needed.
+    // Validate now: errors are easier to fix than when the profile is needed.
     settings.security()?;
     let servers = match (named, settings.bootstrap()) {
         (Some(named), _) => named.clone(),
@@ -155,7 +155,7 @@ fn add(profiles: &Profiles, arguments: &Add, out: &mut impl Write) -> Result<(),
     let mut text = String::new();
     for (key, value) in &settings.properties {
         let written = if key.ends_with(".location") && !value.trim().is_empty() {
-            // The profile is used in other directories too.
+            // The profile must work from any working directory.
             let path = std::path::absolute(value.trim())?;
             write_entry(&mut text, key, &path.to_string_lossy())
         } else {
@@ -187,7 +187,7 @@ fn list(profiles: &Profiles, is_json: bool, out: &mut impl Write) -> Result<(), 
         let file = PropertiesFile { profile: Some(name.clone()), path: path.clone() };
         let (brokers, user) = match ClientSettings::read(file) {
             Ok(settings) => (settings.bootstrap().map(str::to_owned), user(&settings)),
-            // The others can still be used.
+            // One broken profile does not affect the others.
             Err(error) => (Some(error.to_string()), None),
         };
         told.push(json!({
@@ -208,7 +208,7 @@ fn list(profiles: &Profiles, is_json: bool, out: &mut impl Write) -> Result<(), 
     Ok(table.write("", out)?)
 }
 
-/// The user that logs in by password.
+/// Returns the user name, if the profile authenticates with a password.
 fn user(settings: &ClientSettings) -> Option<String> {
     let jaas = JaasConfig::read(settings.properties.get("sasl.jaas.config")?).ok()?;
     jaas.login().map(|(user, _)| user.to_owned())

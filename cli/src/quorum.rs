@@ -1,4 +1,4 @@
-//! `milena quorum recover`: recovers a cluster when a majority of its voters is gone for good.
+//! `milena quorum recover`: recovers a cluster that has permanently lost a majority of its voters.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -22,7 +22,7 @@ const SEGMENT_BYTES: u32 = 1 << 30;
 /// Recovery of the metadata quorum after the loss of its majority.
 #[derive(Clone, Debug, Subcommand)]
 pub enum QuorumCommand {
-    /// Make a stopped node the only voter, when the others are gone for good.
+    /// Make a stopped node the only voter, after the others are permanently lost.
     #[command(after_help = "Example:\n  milena quorum recover --log-dir /data --dry-run")]
     Recover(Recover),
 }
@@ -30,24 +30,23 @@ pub enum QuorumCommand {
 /// The arguments of `milena quorum recover`.
 #[derive(Args, Clone, Debug)]
 pub struct Recover {
-    /// The data directory with the metadata log of the node. If several nodes are left, take the
-    /// one whose last record has the highest epoch, and if these are equal, the highest offset;
-    /// --dry-run shows both.
+    /// The data directory that holds the node's metadata log. If several nodes survive, choose the
+    /// one whose last record has the highest epoch, and among those the highest offset; --dry-run
+    /// shows both.
     #[arg(long, value_name = "DIR")]
     log_dir: PathBuf,
-    /// Confirms without a question that metadata of the lost majority is given up if this node does
-    /// not have it.
+    /// Confirms, without prompting, that any metadata that only the lost majority had is discarded.
     #[arg(long)]
     i_accept_that_metadata_may_be_lost: bool,
-    /// Only shows the metadata of this node.
+    /// Shows this node's metadata without changing anything.
     #[arg(long, conflicts_with = "i_accept_that_metadata_may_be_lost")]
     dry_run: bool,
-    /// Prints JSON. Cannot ask for confirmation.
+    /// Prints JSON. Cannot prompt for confirmation.
     #[arg(long)]
     json: bool,
 }
 
-/// Runs a command about a quorum that has lost its majority.
+/// Runs a recovery command for a quorum that has lost its majority.
 ///
 /// # Errors
 /// When the directory is in use or damaged, or the user does not confirm.

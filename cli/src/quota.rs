@@ -1,4 +1,4 @@
-//! `milena quota …`: limits for users, client ids and addresses.
+//! `milena quota …`: quotas for users, client ids and IP addresses.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -19,7 +19,7 @@ pub enum QuotaCommand {
     /// List quotas.
     #[command(after_help = "Example:\n  milena quota list")]
     List(List),
-    /// Set limits of a user, a client id, both together, or an address, on each broker.
+    /// Set per-broker quotas for a user, a client id, both together, or an IP address.
     #[command(after_help = "\
 Limits:
   producer_byte_rate        bytes per second
@@ -33,7 +33,7 @@ Examples:
   milena quota set consumer_byte_rate=1048576 --default-user --client-id report
   milena quota set connection_creation_rate=20 --default-ip")]
     Set(Set),
-    /// Remove limits.
+    /// Remove quotas.
     #[command(after_help = "\
 Examples:
   milena quota remove --user alice
@@ -51,12 +51,12 @@ pub struct List {
 /// The arguments of `milena quota set`.
 #[derive(Args, Clone, Debug)]
 pub struct Set {
-    /// The limits.
+    /// The limits to set.
     #[arg(value_name = "LIMIT=VALUE", value_parser = limit, required = true)]
     limits: Vec<(String, f64)>,
     #[command(flatten)]
     clients: LimitedClients,
-    /// Only checks whether they can be set.
+    /// Validates the quotas without applying them.
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -66,7 +66,7 @@ pub struct Set {
 /// The arguments of `milena quota remove`.
 #[derive(Args, Clone, Debug)]
 pub struct Remove {
-    /// The limits; without any, all that these clients have.
+    /// The limits to remove; by default, all that these clients have.
     #[arg(value_name = "LIMIT")]
     limits: Vec<String>,
     #[command(flatten)]
@@ -84,26 +84,26 @@ struct Shared {
     connect: Connect,
 }
 
-/// The clients to which limits apply.
+/// The clients to which a quota applies.
 #[derive(Args, Clone, Debug, Default)]
 #[group(required = true, multiple = true)]
 struct LimitedClients {
-    /// A user.
+    /// A user name.
     #[arg(long, value_name = "NAME", conflicts_with = "default_user")]
     user: Option<String>,
-    /// Each user that has no limit of its own.
+    /// The default for every user without a quota of its own.
     #[arg(long)]
     default_user: bool,
     /// A client id.
     #[arg(long, value_name = "ID", conflicts_with = "default_client_id")]
     client_id: Option<String>,
-    /// Each client id that has no limit of its own.
+    /// The default for every client id without a quota of its own.
     #[arg(long)]
     default_client_id: bool,
-    /// The address of a client.
+    /// A client's IP address.
     #[arg(long, value_name = "ADDRESS", conflicts_with = "default_ip")]
     ip: Option<String>,
-    /// Each address that has no limit of its own.
+    /// The default for every IP address without a quota of its own.
     #[arg(long)]
     default_ip: bool,
 }
@@ -129,10 +129,10 @@ fn limit(text: &str) -> Result<(String, f64), String> {
     Ok((name, value))
 }
 
-/// Runs a command about quotas.
+/// Runs a quota command.
 ///
 /// # Errors
-/// When no broker answers, or one refuses.
+/// When no broker responds, or a broker rejects the request.
 pub fn run(command: QuotaCommand, out: &mut impl Write) -> Result<(), CliError> {
     block_on(async {
         match command {
@@ -218,13 +218,13 @@ impl Shared {
     }
 }
 
-/// Names by subject; null stands for the default.
+/// Converts an entity to a JSON object of names by entity type. Null stands for the default.
 fn entity_json(entity: &QuotaEntity) -> Value {
     let parts = entity.0.iter().map(|(subject, name)| (subject.name().to_owned(), json!(name)));
     Value::Object(parts.collect())
 }
 
-/// A limit with its unit.
+/// Formats a limit with its unit.
 fn shown_limit(name: &str, value: f64) -> String {
     match name {
         "producer_byte_rate" | "consumer_byte_rate" => format!("{}/s", shown_bytes(value as i64)),

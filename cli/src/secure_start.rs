@@ -1,5 +1,5 @@
-//! `milena serve --secure` and `--join TOKEN`: what these options mean for the start of a node, and
-//! what its first screen says about them.
+//! `milena serve --secure` and `--join TOKEN`: how these options affect a node's startup and its
+//! start screen.
 
 use std::fmt;
 use std::io::{IsTerminal as _, stdout};
@@ -11,17 +11,17 @@ use milena_broker::node::{SecureError, check_secure, make_secure, make_secure_by
 
 use crate::address::with_port;
 
-/// What `--join` names.
+/// The argument of `--join`.
 #[derive(Clone, Debug)]
 pub enum JoinTarget {
     /// A node of the cluster.
     Server(HostPort),
-    /// A node of a secure cluster, and the secret that it asks for.
+    /// A node of a secure cluster, and the secret that it requires.
     Token(Box<JoinToken>),
 }
 
 impl JoinTarget {
-    /// Parses an address, to which the default port is added if it has none, or a token.
+    /// Parses a token or an address, adding the default port if the address has none.
     ///
     /// # Errors
     /// When it is neither.
@@ -36,17 +36,17 @@ impl JoinTarget {
     }
 }
 
-/// Reads the configuration of a node, after making the node secure if that is wanted.
+/// Loads a node's configuration, first setting up security if requested.
 ///
 /// # Errors
-/// When the configuration is not valid, or the node cannot be made secure.
+/// When the configuration is invalid, or security cannot be set up.
 pub fn load(
     sources: &ConfigSources,
     is_secure: bool,
     join: Option<JoinTarget>,
 ) -> Result<Config, SecureError> {
     match &join {
-        // The token brings the authority.
+        // Joining with the token provides the certificate authority.
         Some(JoinTarget::Token(_)) => {}
         Some(JoinTarget::Server(_)) if is_secure => check_secure(sources)?,
         None if is_secure => make_secure(sources)?,
@@ -65,14 +65,14 @@ pub fn load(
     Ok(config)
 }
 
-/// How the administrator of a new cluster logs in.
+/// The credentials of a new cluster's administrator, for the start screen.
 pub struct FirstLogin {
     files: SecureFiles,
     administrator: NewAdministrator,
 }
 
 impl FirstLogin {
-    /// The administrator, if the node is the first one of a new secure cluster.
+    /// Returns the administrator, if this is the first node of a new secure cluster.
     pub fn find(config: &Config) -> Option<Self> {
         let files = config.secure.clone()?;
         let administrator = NewAdministrator::find(&files)?;
@@ -84,7 +84,7 @@ impl fmt::Display for FirstLogin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let file = self.files.administrator();
         let file = file.display();
-        // The output of a service goes to a log, which is no place for a password.
+        // A service's output goes to a log, which must not contain the password.
         if stdout().is_terminal() {
             let password = self.administrator.password.reveal();
             writeln!(f, "  log in   user {ADMINISTRATOR}, password {password}")?;

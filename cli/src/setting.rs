@@ -10,7 +10,7 @@ pub fn setting(text: &str) -> Result<(String, String), String> {
     }
 }
 
-/// The value of a setting as text; secrets are masked.
+/// Formats the value of a setting, masking secrets.
 pub fn shown_value(entry: &ConfigEntry) -> String {
     match (&entry.value, entry.is_sensitive) {
         (_, true) => "[hidden]".to_owned(),
@@ -19,7 +19,7 @@ pub fn shown_value(entry: &ConfigEntry) -> String {
     }
 }
 
-/// The source of a broker's setting as text.
+/// Describes the source of a broker's setting.
 pub fn set_where(source: ConfigSource) -> &'static str {
     match source {
         ConfigSource::Broker => "for one broker",

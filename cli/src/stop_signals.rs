@@ -1,4 +1,5 @@
-//! SIGTERM and SIGINT for `milena serve`, from before its configuration is read until it ends.
+//! Handles SIGTERM and SIGINT for `milena serve`, from before the configuration is read until the
+//! process exits.
 //!
 //! The first process of a container receives only the signals for which it has a handler, so the
 //! default action cannot be relied on at any stage.
@@ -10,7 +11,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Notify;
 
-/// Ends the process on a signal, or passes the signal to the node once that serves.
+/// A signal handler that exits the process, or forwards the signal to the node once that is
+/// serving.
 #[derive(Debug, Default)]
 pub struct StopSignals {
     is_serving: AtomicBool,
@@ -45,12 +47,13 @@ impl StopSignals {
         Ok(signals)
     }
 
-    /// From now on a signal completes [`StopSignals::next`], so that the node can hand over.
+    /// Makes later signals complete [`StopSignals::next`] instead of exiting, so that the node can
+    /// shut down gracefully.
     pub fn defer_to_node(&self) {
         self.is_serving.store(true, Ordering::SeqCst);
     }
 
-    /// Waits for a signal. One that came while nothing waited counts too.
+    /// Waits for a signal. Returns immediately if one arrived while nothing was waiting.
     pub async fn next(&self) {
         self.received.notified().await;
     }

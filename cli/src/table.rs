@@ -1,14 +1,14 @@
-//! Text tables: columns as wide as their cells, numbers aligned to the right.
+//! Text tables with columns sized to their contents and right-aligned numbers.
 
 use std::io::{self, Write};
 
 use milena_broker::text::controls::escape_controls;
 
-/// A table.
+/// A text table for terminal output.
 #[derive(Debug)]
 pub struct Table {
     rows: Vec<Vec<String>>,
-    /// Which columns are aligned to the right.
+    /// Which columns are right-aligned.
     right: Vec<bool>,
 }
 
@@ -21,7 +21,8 @@ impl Table {
         Self { rows: vec![head.collect()], right }
     }
 
-    /// Adds a row. Control characters are shown, so that text of others cannot steer the terminal.
+    /// Adds a row. Control characters are escaped, so that untrusted text cannot control the
+    /// terminal.
     pub fn row(&mut self, cells: impl IntoIterator<Item = String>) {
         self.rows.push(cells.into_iter().map(printable).collect());
     }
@@ -44,7 +45,7 @@ impl Table {
     }
 }
 
-/// A text with its control characters shown.
+/// Escapes the control characters in a string.
 pub fn printable(text: String) -> String {
     escape_controls(&text, "").into_owned()
 }
@@ -53,7 +54,7 @@ pub fn printable(text: String) -> String {
 mod tests {
     use super::*;
 
-    /// The name of a group could clear the screen, or write a line of its own.
+    /// A group name must not be able to clear the screen or inject a line.
     #[test]
     fn control_characters_are_shown() {
         let mut table = Table::new(&["NAME"]);
@@ -63,7 +64,6 @@ mod tests {
         assert_eq!(String::from_utf8(out).unwrap(), "NAME\na\\u{1b}[2J\\nb\n");
     }
 
-    /// Cells would not be aligned with their titles.
     #[test]
     fn columns_are_as_wide_as_their_cells() {
         let mut table = Table::new(&["NAME", ">RECORDS", "NOTE"]);

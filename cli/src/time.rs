@@ -1,16 +1,16 @@
-//! Times and durations as text.
+//! Formatting and parsing of times and durations.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use milena_protocol::ids::Timestamp;
 
-/// The current time.
+/// Returns the current time.
 pub fn now() -> Timestamp {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     Timestamp(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
 }
 
-/// How long ago something was; a dash if unknown.
+/// Formats the time elapsed since `at`, or a dash if it is unknown.
 pub fn shown_age(at: Timestamp, now: Timestamp) -> String {
     if at.0 < 0 {
         return "–".to_owned();
@@ -18,7 +18,7 @@ pub fn shown_age(at: Timestamp, now: Timestamp) -> String {
     shown(Duration::from_millis(u64::try_from(now.0 - at.0).unwrap_or_default()))
 }
 
-/// A duration in its two largest units.
+/// Formats a duration in its two largest units.
 pub fn shown(span: Duration) -> String {
     let seconds = span.as_secs();
     let (days, hours, minutes) = (seconds / 86_400, seconds / 3600 % 24, seconds / 60 % 60);
@@ -37,7 +37,7 @@ pub fn shown(span: Duration) -> String {
 /// Parses a duration such as `15m`.
 ///
 /// # Errors
-/// When it is none; the text says how to write one.
+/// When the text is not a duration. The message explains the syntax.
 pub fn span(text: &str) -> Result<Duration, String> {
     let found = || {
         let unit = text.chars().last()?;
@@ -58,7 +58,6 @@ pub fn span(text: &str) -> Result<Duration, String> {
 mod tests {
     use super::*;
 
-    /// A transaction that has hung for days would look recent.
     #[test]
     fn spans_are_for_people() {
         let shown = |seconds| shown(Duration::from_secs(seconds));
@@ -70,7 +69,6 @@ mod tests {
         assert_eq!(shown_age(Timestamp(3000), Timestamp(1000)), "0 ms", "clocks differ");
     }
 
-    /// A command would act on another time than requested.
     #[test]
     fn durations_are_read() {
         assert_eq!(span("15m"), Ok(Duration::from_secs(900)));

@@ -1,4 +1,5 @@
-//! `milena token …`: delegation tokens, with which programs log in as a user for a limited time.
+//! `milena token …`: delegation tokens, which let applications authenticate as a user for a limited
+//! time.
 
 use std::io::Write;
 use std::time::Duration;
@@ -20,7 +21,7 @@ use crate::time::{now, shown, span};
 /// The subcommands for delegation tokens.
 #[derive(Clone, Debug, Subcommand)]
 pub enum TokenCommand {
-    /// Create a token for the user of this command, or for another one.
+    /// Create a delegation token for yourself or for another user.
     #[command(after_help = "\
 A client logs in by SCRAM with the token as user name, its secret as password, and the extension
 tokenauth=true.
@@ -31,10 +32,10 @@ Example:
     /// List tokens, without their secrets.
     #[command(after_help = "Example:\n  milena token list")]
     List(List),
-    /// Let a token expire later.
+    /// Extend the validity of a token.
     #[command(after_help = "Example:\n  milena token renew vcOhXIfQT0uF1zLcKJMdDg --for 12h")]
     Renew(Renew),
-    /// Let a token expire at once, or earlier.
+    /// Expire a token now, or shorten its validity.
     #[command(after_help = "Example:\n  milena token expire vcOhXIfQT0uF1zLcKJMdDg")]
     Expire(Expire),
 }
@@ -42,13 +43,15 @@ Example:
 /// The arguments of `milena token create`.
 #[derive(Args, Clone, Debug)]
 pub struct Create {
-    /// The user that programs log in as. Another user than your own needs the right CreateTokens.
+    /// The user that the token authenticates as. Any user other than yourself requires the
+    /// CreateTokens permission.
     #[arg(long, value_name = "USER")]
     owner: Option<String>,
-    /// A user that may renew the token too.
+    /// An additional user that may renew the token.
     #[arg(long = "renewer", value_name = "USER")]
     renewers: Vec<String>,
-    /// How long it can be renewed, such as 12h or 7d. The brokers' own limit applies too.
+    /// The maximum lifetime including renewals, such as 12h or 7d. The brokers' own limit also
+    /// applies.
     #[arg(long, value_name = "SPAN", value_parser = span)]
     max_lifetime: Option<Duration>,
     #[command(flatten)]
@@ -58,7 +61,7 @@ pub struct Create {
 /// The arguments of `milena token list`.
 #[derive(Args, Clone, Debug)]
 pub struct List {
-    /// Only tokens that belong to this user or that it may renew.
+    /// Lists only the tokens that this user owns or may renew.
     #[arg(long = "owner", value_name = "USER")]
     owners: Vec<String>,
     #[command(flatten)]
@@ -68,9 +71,9 @@ pub struct List {
 /// The arguments of `milena token renew`.
 #[derive(Args, Clone, Debug)]
 pub struct Renew {
-    /// The token, as `milena token list` shows it.
+    /// The token id, as shown by `milena token list`.
     token: String,
-    /// How long it is valid from now on, such as 12h. By default, as long as the brokers say.
+    /// How long the token stays valid from now, such as 12h. By default the brokers decide.
     #[arg(long = "for", value_name = "SPAN", value_parser = span)]
     period: Option<Duration>,
     #[command(flatten)]
@@ -80,9 +83,9 @@ pub struct Renew {
 /// The arguments of `milena token expire`.
 #[derive(Args, Clone, Debug)]
 pub struct Expire {
-    /// The token, as `milena token list` shows it.
+    /// The token id, as shown by `milena token list`.
     token: String,
-    /// How long it is still valid, such as 15m.
+    /// How long the token stays valid from now, such as 15m.
     #[arg(long = "in", value_name = "SPAN", value_parser = span)]
     period: Option<Duration>,
     #[command(flatten)]
@@ -98,10 +101,10 @@ struct Shared {
     connect: Connect,
 }
 
-/// Runs a command about delegation tokens.
+/// Runs a delegation token command.
 ///
 /// # Errors
-/// When no broker answers, or one refuses.
+/// When no broker responds, or a broker rejects the request.
 pub fn run(command: TokenCommand, out: &mut impl Write) -> Result<(), CliError> {
     block_on(async {
         match command {
@@ -168,7 +171,8 @@ async fn list(arguments: &List, out: &mut impl Write) -> Result<(), CliError> {
     Ok(table.write("", out)?)
 }
 
-/// Finds a token by its id. Requests name it by its secret, which is not for typing.
+/// Finds a token by its id. Requests identify a token by its secret, which users should not have to
+/// type.
 async fn find(admin: &Admin, id: &str) -> Result<DelegationToken, CliError> {
     let found = admin.tokens(&[]).await?.into_iter().find(|token| token.id == id);
     found.ok_or_else(|| {
@@ -201,13 +205,13 @@ impl Shared {
     }
 }
 
-/// The time until an instant, to the second.
+/// Formats the time remaining until an instant, rounded up to seconds.
 fn left(until: Timestamp, now: Timestamp) -> String {
     let millis = u64::try_from(until.0.saturating_sub(now.0)).unwrap_or_default();
     shown(Duration::from_secs(millis.div_ceil(1000)))
 }
 
-/// A token without its secret.
+/// Converts a token to JSON, without its secret.
 fn token_json(token: &DelegationToken) -> Value {
     json!({
         "token": token.id,

@@ -10,11 +10,11 @@ use tokio::time::timeout;
 use crate::outage;
 use crate::output::{CliError, print_failure};
 
-/// How long to wait before the report.
+/// How long to wait before printing a notice.
 const SILENT_WAIT: Duration = Duration::from_millis(1500);
-/// Time limit for finding out whether a controller is active.
+/// The timeout for checking whether a controller is active.
 const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(12);
-/// The pause between two such checks.
+/// The interval between such checks.
 const DIAGNOSIS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Waits for an operation of the replicas.
@@ -31,8 +31,8 @@ pub async fn await_replicas<T>(
     await_with_notice(admin, notice, awaited).await
 }
 
-/// Waits for the first answer of a broker. A node that has not joined its cluster yet only answers
-/// requests about the quorum. `admin` must not share connections with `awaited`.
+/// Waits for a broker's first response. A node that has not joined its cluster yet responds only to
+/// quorum requests. `admin` must not share connections with `awaited`.
 ///
 /// # Errors
 /// If it takes long and no controller is active.

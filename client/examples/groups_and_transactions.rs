@@ -19,7 +19,7 @@ use milena_client::producer::{NewRecord, Producer, ProducerOptions};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::PartitionIndex;
 
-/// Time limit for each check.
+/// The timeout for each check.
 const PATIENCE: Duration = Duration::from_secs(60);
 /// How long one poll waits for records.
 const POLL: Duration = Duration::from_millis(50);
@@ -67,7 +67,7 @@ impl GroupReader {
     }
 }
 
-/// Every group protocol and assignor that the client supports.
+/// Returns options for every group protocol and assignor that the client supports.
 fn kinds() -> [(&'static str, GroupOptions); 3] {
     let with = |name, protocol, assignors: &[ClassicAssignor]| {
         let heartbeat_interval = Duration::from_millis(300);
@@ -117,7 +117,7 @@ fn is_even(all: &[&mut GroupReader]) -> bool {
 }
 
 impl ExampleCluster {
-    /// A topic of four partitions with ten records each.
+    /// Creates a topic of four partitions with ten records each.
     async fn topic(&self, name: &str) -> ExampleResult {
         let topic = NewTopic::new(name).partitions(4);
         for (_, outcome) in self.admin.create_topics(&[topic], false).await? {
@@ -177,7 +177,7 @@ impl ExampleCluster {
         same(&says("the positions are committed"), &vec![20; 4], &offsets)
     }
 
-    /// Whether the admin API shows which member reads what.
+    /// Checks that the admin API shows each member's assignment.
     async fn is_described(
         &self,
         name: &str,

@@ -31,7 +31,7 @@ const RETRIES: RetryPolicy = RetryPolicy {
 /// How long a failed renewal is not repeated while the current token is still valid.
 const RENEWAL_PAUSE_MS: i64 = 5_000;
 
-/// Where the tokens of a client come from, and the current one.
+/// A client's source of access tokens, with the current token.
 pub struct AccessTokens {
     source: TokenSource,
     extensions: BTreeMap<String, String>,
@@ -44,7 +44,7 @@ struct CachedToken {
 }
 
 enum TokenSource {
-    /// Another program renews the file.
+    /// A file that another process renews.
     File(PathBuf),
     Provider(Box<TokenEndpoint>),
 }
@@ -78,7 +78,7 @@ impl AccessTokens {
     /// or the older options `clientId`, `clientSecret` and `scope` of `sasl.jaas.config`.
     ///
     /// # Errors
-    /// When a property is missing or not valid. The text names the property.
+    /// When a property is missing or invalid. The message names the property.
     pub fn from_properties(
         properties: &BTreeMap<String, String>,
         jaas: &JaasConfig,
@@ -125,7 +125,7 @@ impl AccessTokens {
     /// no new one is available, until it expires.
     ///
     /// # Errors
-    /// When there is no token, with the reason. The text has no secrets.
+    /// When no token can be obtained. The message gives the reason and contains no secrets.
     pub async fn token(&self) -> Result<String, String> {
         let mut current = self.current.lock().await;
         if let Some(cached) = current.as_ref().filter(|cached| now_ms() < cached.renew_at_ms) {
@@ -193,8 +193,7 @@ mod tests {
         AccessTokens::from_properties(&pairs.collect(), &jaas)
     }
 
-    /// Clients could not use the properties that they have for Kafka, or an error would show a
-    /// secret.
+    /// Existing Kafka client properties work, and errors reveal no secrets.
     #[test]
     fn properties_are_kafkas() {
         let url = (ENDPOINT, "https://id.example/token");
@@ -226,7 +225,7 @@ mod tests {
         }
     }
 
-    /// A client would go on with a token that another program has renewed.
+    /// The client picks up a token that another process has renewed.
     #[tokio::test]
     async fn files_are_read_again() {
         let file = tempfile::NamedTempFile::new().unwrap();

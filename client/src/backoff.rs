@@ -23,7 +23,7 @@ pub struct Backoff {
 }
 
 impl Backoff {
-    /// The next delay.
+    /// Returns the next delay.
     pub fn next_delay(&mut self) -> Duration {
         let wait = INITIAL_DELAY.saturating_mul(1 << self.failures.min(10)).min(MAX_DELAY);
         self.failures += 1;
@@ -31,8 +31,8 @@ impl Backoff {
         wait.mul_f64(0.8 + jitter)
     }
 
-    /// The next delay after an error. Transaction markers are written within milliseconds, so
-    /// waiting for them uses shorter delays.
+    /// Returns the next delay after an error. Transaction markers are written within milliseconds,
+    /// so waiting for them uses shorter delays.
     pub fn next_delay_after(&mut self, error: &ClientError) -> Duration {
         let wait = self.next_delay();
         match error.code() {
@@ -41,7 +41,7 @@ impl Backoff {
         }
     }
 
-    /// Starts again with the first delay, after a success.
+    /// Returns to the initial delay, after a success.
     pub fn reset(&mut self) {
         self.failures = 0;
     }
@@ -51,7 +51,7 @@ impl Backoff {
 mod tests {
     use super::*;
 
-    /// A broker that is down would be asked without a pause, or not for minutes.
+    /// A broker that is down is retried neither in a tight loop nor only after minutes.
     #[test]
     fn waits_double_up_to_their_bound() {
         let mut backoff = Backoff::default();

@@ -1,8 +1,8 @@
 //! A cluster as a client sees it: connections to its brokers, and metadata about topics.
 //!
 //! A [`Client`] is a handle: clones share connections and metadata. A request that a broker may
-//! hold back, such as a fetch, delays every later request on its connection. Use [`Client::apart`]
-//! for such requests: it returns a client with connections of its own.
+//! delay, such as a fetch, blocks every later request on its connection. Use [`Client::apart`] for
+//! such requests: it returns a client with its own connections.
 //!
 //! A client stays with the cluster that it reached first. An address that leads to another cluster,
 //! or to another broker than intended, counts as unreachable.
@@ -36,7 +36,7 @@ const TRANSACTION_KEY_TYPE: i8 = 1;
 /// Where and how to connect.
 #[derive(Clone, Debug)]
 pub struct ClientOptions {
-    /// Bootstrap brokers as `HOST:PORT`; one that answers is enough.
+    /// Bootstrap brokers as `HOST:PORT`; one reachable broker is enough.
     pub bootstrap: Vec<String>,
     /// How long to wait for a topic, a leader or a coordinator that does not exist yet.
     pub patience: Duration,
@@ -57,7 +57,7 @@ impl ClientOptions {
     }
 }
 
-/// The topics that a metadata request asks for.
+/// The topics to include in a metadata request.
 #[derive(Clone, Copy, Debug)]
 pub enum Topics<'a> {
     /// No topics, only the brokers.
@@ -66,7 +66,7 @@ pub enum Topics<'a> {
     All,
     /// Topics by name.
     Named(&'a [&'a str]),
-    /// Topics by id. Unknown ids are left out of the answer.
+    /// Topics by id. Unknown ids are omitted from the response.
     WithIds(&'a BTreeSet<Uuid>),
 }
 
@@ -75,9 +75,9 @@ pub enum Topics<'a> {
 pub struct Leader {
     /// The leader's node id.
     pub node_id: NodeId,
-    /// Its epoch; −1 if the broker does not report it.
+    /// The leader epoch; −1 if the broker does not report it.
     pub epoch: LeaderEpoch,
-    /// A connection to it.
+    /// An open connection to the leader.
     pub connection: Arc<Connection>,
 }
 
@@ -98,8 +98,8 @@ pub struct Leader {
 #[derive(Clone, Debug)]
 pub struct Client(Arc<ClientInner>);
 
-// The settings of TLS hold trait objects, which hide this from the compiler. A panic cannot leave
-// them half changed, and programs pass clients to `catch_unwind`.
+// The TLS settings hold trait objects, so the compiler cannot infer this. A panic cannot leave them
+// half modified, and applications pass clients to `catch_unwind`.
 impl std::panic::RefUnwindSafe for ClientInner {}
 
 #[derive(Debug)]
@@ -125,7 +125,7 @@ impl Client {
         Self::connect_over(options, Transport::default()).await
     }
 
-    /// The same over connections that are secured as `transport` says.
+    /// Like [`Client::connect`], but secures connections as `transport` specifies.
     ///
     /// # Errors
     /// As [`Client::connect`].
@@ -151,13 +151,14 @@ impl Client {
         Ok(client)
     }
 
-    /// A client that connects with its first request. It does not check the addresses before.
+    /// Creates a client that connects on its first request. The addresses are not checked
+    /// beforehand.
     #[must_use]
     pub fn unconnected(options: ClientOptions) -> Self {
         Self::unconnected_over(options, Transport::default())
     }
 
-    /// As [`Client::unconnected`], with secured connections.
+    /// Like [`Client::unconnected`], but secures connections as `transport` specifies.
     #[must_use]
     pub fn unconnected_over(options: ClientOptions, transport: Transport) -> Self {
         Self(Arc::new(ClientInner {
@@ -170,7 +171,7 @@ impl Client {
         }))
     }
 
-    /// A client with connections of its own, which starts with this one's metadata.
+    /// Returns a client with its own connections, initialised with this client's metadata.
     #[must_use]
     pub fn apart(&self) -> Self {
         self.apart_with(self.0.interceptor.clone())
@@ -193,19 +194,19 @@ impl Client {
         }))
     }
 
-    /// The options of this client.
+    /// Returns the options of this client.
     #[must_use]
     pub fn options(&self) -> &ClientOptions {
         &self.0.options
     }
 
-    /// How its connections are made.
+    /// Returns the transport settings of this client's connections.
     #[must_use]
     pub fn transport(&self) -> &Transport {
         &self.0.transport
     }
 
-    /// The metadata as of the last update.
+    /// Returns the metadata as of the last update.
     #[must_use]
     pub fn metadata(&self) -> Arc<Metadata> {
         Arc::clone(&self.0.metadata.lock().unwrap_or_else(PoisonError::into_inner))
@@ -214,7 +215,7 @@ impl Client {
     /// Requests metadata and stores it. With `create`, brokers that allow it create missing topics.
     ///
     /// # Errors
-    /// When no broker answers. A missing topic is not an error: it is listed in
+    /// When no broker responds. A missing topic is not an error: it is listed in
     /// [`Metadata::troubles`].
     pub async fn refresh(
         &self,
@@ -239,7 +240,7 @@ impl Client {
         Ok(self.learn(&answer, matches!(topics, Topics::All)))
     }
 
-    /// Merges an answer into the stored metadata, or replaces the metadata with it.
+    /// Merges a response into the stored metadata, or replaces the metadata with it.
     pub(crate) fn learn(&self, answer: &MetadataResponse, replaces: bool) -> Arc<Metadata> {
         let mut known = self.0.metadata.lock().unwrap_or_else(PoisonError::into_inner);
         let learned =
@@ -260,8 +261,8 @@ impl Client {
     /// Returns a topic, waiting while it is being created or has no usable metadata yet.
     ///
     /// # Errors
-    /// When the topic is not there within [`ClientOptions::patience`], or the broker refuses for
-    /// good.
+    /// When the topic does not appear within [`ClientOptions::patience`], or the broker returns a
+    /// non-retriable error.
     pub async fn topic(&self, name: &str, create: bool) -> Result<Arc<Topic>, ClientError> {
         if let Some(topic) = self.metadata().topic(name) {
             return Ok(Arc::clone(topic));
@@ -271,7 +272,7 @@ impl Client {
             match self.look_for_topic(name, create).await {
                 Ok(Some(topic)) => return Ok(topic),
                 Ok(None) => patience.wait(None).await?,
-                // The broker's refusal is final; a failure to reach a broker is retried.
+                // An error from the broker is final; a failure to reach a broker is retried.
                 Err(error) if error.code().is_some() => return Err(error),
                 Err(error) => patience.wait(Some(error)).await?,
             }
@@ -326,7 +327,7 @@ impl Client {
                 Ok(None) => patience.wait(None).await?,
                 Err(error) => patience.wait(Some(error)).await?,
             }
-            // If no broker answers, the stored metadata stays as it is.
+            // If no broker responds, the stored metadata stays as it is.
             if let Err(error) = self.refresh(Topics::Named(&[topic]), false).await
                 && !error.is_retriable()
             {
@@ -426,7 +427,7 @@ impl Client {
         }
     }
 
-    /// Addresses of brokers in the order in which to try them.
+    /// Returns broker addresses in the order in which to try them.
     fn addresses(&self) -> Vec<String> {
         let known = self.metadata();
         let known = known.brokers.values().map(|broker| broker.address.clone());
@@ -476,7 +477,7 @@ impl Client {
         self.controller().await?.ask(request).await
     }
 
-    /// A connection to the broker that [`Client::ask_controller`] uses.
+    /// Returns a connection to the broker that [`Client::ask_controller`] uses.
     pub(crate) async fn controller(&self) -> Result<Arc<Connection>, ClientError> {
         let Some(node_id) = self.metadata().controller else { return self.any().await };
         match self.broker(node_id).await {
@@ -512,7 +513,7 @@ impl Client {
         key: &str,
         what: String,
     ) -> Result<(NodeId, Arc<Connection>), ClientError> {
-        // Versions before 4 ask for one key, later ones for several.
+        // Versions before 4 take one key, later ones several.
         let request = FindCoordinatorRequest {
             key: key.into(),
             key_type,
@@ -542,7 +543,7 @@ impl Client {
         Arc::clone(slots.entry(address.to_owned()).or_default())
     }
 
-    /// The connection to a broker, if it is open.
+    /// Returns the connection to a broker, if it is open.
     fn open_connection(&self, address: &str) -> Option<Arc<Connection>> {
         let slot = self.slot(address);
         // The slot is locked while another task dials.
@@ -555,13 +556,13 @@ impl Client {
         Some(Arc::clone(connection))
     }
 
-    /// A connection to whichever broker of this cluster has an address.
+    /// Returns a connection to whichever broker of this cluster listens at `address`.
     pub(crate) async fn connect_to(&self, address: &str) -> Result<Arc<Connection>, ClientError> {
         self.checked_connection(address, &self.metadata(), None).await
     }
 
-    /// The connection to an address, if it leads to the cluster of `known`, and there to `broker`.
-    /// Otherwise it is dropped, so that the next attempt resolves the name again.
+    /// Returns the connection to an address, if it leads to the cluster of `known` and to `broker`.
+    /// Otherwise drops the connection, so that the next attempt resolves the name again.
     async fn checked_connection(
         &self,
         address: &str,
@@ -638,7 +639,7 @@ impl RetryDeadline {
 mod tests {
     use super::*;
 
-    /// Every request would wait for a dead broker before it tries a live one.
+    /// Otherwise every request would wait for a dead broker before trying a live one.
     #[test]
     fn recently_unreachable_brokers_are_tried_last() {
         let client = Client::unconnected(ClientOptions::new("a:1,b:1,c:1"));

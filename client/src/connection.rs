@@ -1,8 +1,8 @@
-//! One connection to one broker: any request of the protocol, pipelined and answered in order.
+//! A connection to one broker, which pipelines requests and receives their responses in order.
 //!
-//! A connection begins with ApiVersions (KIP-35, KIP-511), so that each request uses the highest
-//! version that both sides know. A request that gets no answer in time closes the connection: every
-//! later answer would come after the missing one.
+//! A connection starts with ApiVersions (KIP-35, KIP-511), so that each request uses the highest
+//! version that both sides support. A request that times out closes the connection, since every
+//! later response would be queued behind the missing one.
 
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
@@ -31,7 +31,7 @@ use crate::throttle::Throttle;
 use crate::wire::{FramedTransport, ResponseReceiver};
 
 /// The version of ApiVersions to try first. Version 5 only adds the node that the client means to
-/// reach, and brokers before Apache Kafka 4.4 refuse it.
+/// reach, and brokers before Apache Kafka 4.4 reject it.
 const INITIAL_API_VERSIONS: i16 = 4;
 
 /// Options of a connection.
@@ -39,21 +39,21 @@ const INITIAL_API_VERSIONS: i16 = 4;
 pub struct ConnectionOptions {
     /// The client id, which the broker uses in logs and quotas.
     pub client_id: String,
-    /// Time limit for connecting and for the first answer.
+    /// The timeout for connecting and for the first response.
     pub connect_timeout: Duration,
-    /// Time limit for an answer.
+    /// The timeout for a response.
     pub request_timeout: Duration,
-    /// The largest accepted answer, in bytes.
+    /// The maximum size of a response, in bytes.
     pub max_answer_bytes: usize,
 }
 
-/// What a connection runs over. Nothing of it changes what can be asked.
+/// The socket and security settings of a connection. They do not affect which requests can be sent.
 #[derive(Clone, Debug, Default)]
 pub struct Transport {
-    /// The size of the socket's receive buffer; none leaves it to the system, which sizes it by
-    /// what the connection carries.
+    /// The size of the socket's receive buffer. With `None`, the operating system sizes it
+    /// automatically.
     pub receive_buffer_bytes: Option<usize>,
-    /// How the connection is encrypted, and who logs in.
+    /// The encryption and authentication settings.
     pub security: Security,
 }
 
@@ -70,7 +70,7 @@ impl Default for ConnectionOptions {
 
 fn size_receive_buffer(stream: &TcpStream, bytes: Option<usize>) {
     if let (Some(system), Some(bytes)) = (tcp::of_system(stream), bytes) {
-        // If the system refuses, it keeps its own size.
+        // If this fails, the socket keeps its default size.
         let _ = SockRef::from(system).set_recv_buffer_size(bytes);
     }
 }
@@ -78,7 +78,7 @@ fn size_receive_buffer(stream: &TcpStream, bytes: Option<usize>) {
 /// A feature of the cluster: the versions that the broker supports and the finalized level.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Feature {
-    /// Its name, such as `metadata.version`.
+    /// The feature name, such as `metadata.version`.
     pub name: String,
     /// The versions that the broker supports.
     pub supported: Versions,
@@ -94,12 +94,12 @@ pub struct Connection {
     throttle: Arc<Throttle>,
     versions: BTreeMap<i16, Versions>,
     features: Vec<Feature>,
-    /// When the login is about to end.
+    /// When the authenticated session is about to expire.
     renew_at: Option<Instant>,
     /// `None` without a client certificate.
     retirement: Option<Retirement>,
     certificate: Option<Vec<u8>>,
-    /// The broker that the peer has confirmed to be.
+    /// The broker id that the peer has confirmed.
     pub(crate) verified_broker: OnceLock<NodeId>,
     pub(crate) interceptor: Option<SharedInterceptor>,
 }
@@ -113,12 +113,12 @@ impl Connection {
         Self::open_over(address, options, &Transport::default()).await
     }
 
-    /// Connects to `HOST:PORT`, encrypts the connection and logs in where `transport` says so, and
-    /// learns what the broker there serves.
+    /// Connects to `HOST:PORT`, encrypts and authenticates as `transport` specifies, and requests
+    /// the broker's API versions.
     ///
     /// # Errors
-    /// As [`Connection::open`]; and when one side does not accept the certificate or the login of
-    /// the other.
+    /// As [`Connection::open`], and when either side rejects the other's certificate or
+    /// credentials.
     pub async fn open_over(
         address: &str,
         options: ConnectionOptions,
@@ -155,13 +155,13 @@ impl Connection {
         };
         connection.negotiate_versions().await?;
         let lifetime = connection.log_in(&transport.security).await?;
-        // A new connection takes over before the broker ends this one (KIP-368).
+        // Replace the connection before the broker closes it on session expiry (KIP-368).
         connection.renew_at = lifetime.map(|lifetime| Instant::now() + lifetime.mul_f32(0.85));
         Ok(connection)
     }
 
-    /// Logs in, if the security settings name a user. Returns how long the login is valid; `None`
-    /// if it does not end.
+    /// Authenticates, if the security settings have credentials. Returns the session lifetime, or
+    /// `None` if the session does not expire.
     async fn log_in(&self, security: &Security) -> Result<Option<Duration>, ClientError> {
         let Some(login) = security.login() else { return Ok(None) };
         let refused = |code, message: Option<&str>| {
@@ -199,7 +199,7 @@ impl Connection {
         self.certificate.as_deref()
     }
 
-    /// The address that was dialled.
+    /// Returns the address that was dialled.
     #[must_use]
     pub fn address(&self) -> &str {
         self.wire.address()
@@ -227,19 +227,20 @@ impl Connection {
         self.wire.close(ClientError::Disconnected { address, why });
     }
 
-    /// The features of the cluster, as this broker reported them.
+    /// Returns the features of the cluster, as this broker reported them.
     #[must_use]
     pub fn features(&self) -> &[Feature] {
         &self.features
     }
 
-    /// The versions in which the broker serves an API; `None` if it does not serve it.
+    /// Returns the versions of an API that the broker supports; `None` if it does not support the
+    /// API.
     #[must_use]
     pub fn served(&self, key: ApiKey) -> Option<Versions> {
         self.versions.get(&key.number()).copied()
     }
 
-    /// The highest version of a request that both sides know.
+    /// Returns the highest version of a request that both sides support.
     ///
     /// # Errors
     /// [`ClientError::Unsupported`] if there is none.
@@ -250,7 +251,7 @@ impl Connection {
             .ok_or_else(|| self.unsupported::<R>())
     }
 
-    /// The error for a request that no common version can express in full.
+    /// Returns the error for a request that no common version can express in full.
     pub(crate) fn unsupported<R: Request>(&self) -> ClientError {
         ClientError::Unsupported {
             address: self.address().to_owned(),
@@ -260,17 +261,17 @@ impl Connection {
         }
     }
 
-    /// Sends a request in the highest common version and waits for the answer.
+    /// Sends a request in the highest common version and waits for the response.
     ///
     /// # Errors
-    /// When there is no answer, or it cannot be decoded. Error codes inside the answer are left to
-    /// the caller.
+    /// When there is no response, or it cannot be decoded. Error codes inside the response are left
+    /// to the caller.
     pub async fn ask<R: Request>(&self, request: &R) -> Result<R::Response, ClientError> {
         self.submit(request, self.version_of::<R>()?)?.wait().await
     }
 
-    /// Sends a request and returns a handle to its answer without waiting. Requests are sent, and
-    /// answered, in the order of these calls.
+    /// Sends a request and returns a handle to its response without waiting. Requests are sent, and
+    /// their responses arrive, in the order of these calls.
     ///
     /// # Errors
     /// When the connection is lost, or the request cannot be encoded in that version.
@@ -278,8 +279,8 @@ impl Connection {
         self.submit_frame(request, version, true)
     }
 
-    /// Sends a request that the broker does not answer, such as a produce with `acks=0`. The
-    /// returned handle resolves to the response type's default once the request is written.
+    /// Sends a request that has no response, such as a produce with `acks=0`. The returned handle
+    /// resolves to the response type's default once the request is written.
     ///
     /// # Errors
     /// As [`Connection::submit`].
@@ -330,8 +331,9 @@ impl Connection {
         })
     }
 
-    /// Requests the API versions. A broker that does not know this version of ApiVersions answers
-    /// in version 0 with UNSUPPORTED_VERSION; newer brokers include the versions that they know.
+    /// Requests the API versions. A broker that does not support this version of ApiVersions
+    /// responds in version 0 with UNSUPPORTED_VERSION; newer brokers include the versions that they
+    /// support.
     async fn negotiate_versions(&mut self) -> Result<(), ClientError> {
         let mut version = INITIAL_API_VERSIONS;
         loop {
@@ -361,8 +363,8 @@ impl Connection {
         bytes: Bytes,
         version: i16,
     ) -> Result<ApiVersionsResponse, ClientError> {
-        // The error code follows the correlation id of four bytes. With UNSUPPORTED_VERSION the
-        // rest of the answer is encoded in version 0.
+        // The error code follows the four-byte correlation id. With UNSUPPORTED_VERSION, the rest
+        // of the response is encoded in version 0.
         let code = bytes.get(4..6).map(|mut code| ErrorCode(code.get_i16()));
         let refused = code == Some(ErrorCode::UNSUPPORTED_VERSION);
         let version = if refused { 0 } else { version };
@@ -391,7 +393,7 @@ impl Connection {
     }
 }
 
-/// A pending answer. Dropping it discards the answer; the broker still carries out the request.
+/// A pending response. Dropping it discards the response; the broker still carries out the request.
 #[derive(Debug)]
 pub struct Answer<R> {
     wire: Arc<FramedTransport>,
@@ -404,16 +406,16 @@ pub struct Answer<R> {
 }
 
 impl<R: Request> Answer<R> {
-    /// Waits for the answer, up to the connection's request timeout.
+    /// Waits for the response, up to the connection's request timeout.
     ///
     /// # Errors
-    /// When no answer comes in time, or it cannot be decoded.
+    /// When the response does not arrive in time, or cannot be decoded.
     pub async fn wait(self) -> Result<R::Response, ClientError> {
         let limit = self.limit;
         self.wait_at_most(limit).await
     }
 
-    /// Waits for the answer up to `limit`, for requests that the broker holds back.
+    /// Waits for the response up to `limit`, for requests that the broker may delay.
     ///
     /// # Errors
     /// As [`Answer::wait`].
@@ -453,7 +455,7 @@ fn garbled(wire: &FramedTransport, api: ApiKey, why: impl std::fmt::Display) -> 
     ClientError::Garbled { address, why: format!("answer to {api:?}: {why}") }
 }
 
-/// The highest version in both ranges.
+/// Returns the highest version in both ranges.
 fn highest_common_version(ours: Versions, theirs: Versions) -> Option<i16> {
     let highest = ours.max.min(theirs.max);
     (highest >= ours.min.max(theirs.min)).then_some(highest)
@@ -477,7 +479,7 @@ mod tests {
 
     use super::*;
 
-    /// `milena group list` would fail where there are thousands of groups with short names.
+    /// `milena group list` must work with thousands of groups that have short names.
     #[test]
     fn a_list_of_many_short_names_is_read() {
         let group = |number: i32| ListGroupsGroup {
@@ -493,7 +495,7 @@ mod tests {
         assert_eq!(read_answer::<ListGroupsRequest>(bytes, 3), Ok(answer));
     }
 
-    /// A user who gives the port of an HTTP server would read of an answer of a billion bytes.
+    /// The error identifies an HTTP server instead of reporting a response of a billion bytes.
     #[tokio::test]
     async fn a_port_of_http_is_told() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -1,8 +1,9 @@
-//! Records that a program could not process and put aside in a topic of their own, and sending them
-//! back to where they came from.
+//! Dead letters: records that an application could not process and wrote to a separate topic. This
+//! module reads them and sends them back to their original topics.
 //!
-//! What was sent back is noted in the topic [`NOTES_TOPIC`], in the same transaction that writes
-//! the records. So none is sent twice, whatever fails in between.
+//! The offsets of records that were sent back are recorded in the topic [`NOTES_TOPIC`], in the
+//! same transaction that writes the records. No record is therefore sent twice, even after a
+//! failure.
 //!
 //! | written by | headers |
 //! | --- | --- |
@@ -33,22 +34,22 @@ use crate::error::ClientError;
 use crate::metadata::Topic;
 use crate::producer::{NewRecord, Producer, ProducerOptions};
 
-/// The header that names the dead letter of a record that was sent back.
+/// The header on a resent record that identifies the dead letter it came from.
 pub const SENT_BACK: &str = "milena.sent-back";
-/// Records that are sent back in one transaction.
+/// The number of records sent back in one transaction.
 const BATCH: usize = 500;
 
-/// A record that a program has put aside.
+/// A record that an application wrote to a dead-letter topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeadLetter {
-    /// The record.
+    /// The record as stored in the dead-letter topic.
     pub record: ConsumedRecord,
-    /// Where it came from.
+    /// The record's original location, and why it failed.
     pub origin: Origin,
 }
 
 impl DeadLetter {
-    /// Whether the key, the value or the reason has this text.
+    /// Returns whether the key, the value or the reason contains this text.
     #[must_use]
     pub fn contains(&self, text: &str) -> bool {
         let has = |bytes: &Option<Bytes>| {
@@ -60,8 +61,8 @@ impl DeadLetter {
             || self.origin.reason.contains(text)
     }
 
-    /// Whether it has the record. A share group copies key and value only if its setting
-    /// `errors.deadletterqueue.copy.record.enable` is true.
+    /// Returns whether the dead letter contains the original record. A share group copies the key
+    /// and value only if its setting `errors.deadletterqueue.copy.record.enable` is true.
     #[must_use]
     pub fn has_copy(&self) -> bool {
         let ConsumedRecord { key, value, headers, .. } = &self.record;
@@ -88,7 +89,7 @@ impl DeadLetter {
         self
     }
 
-    /// The record as it was, for the partition that it came from.
+    /// Rebuilds the original record, addressed to its original partition.
     fn resent(&self, partitions: usize) -> NewRecord {
         let ConsumedRecord { topic, partition, offset, key, value, headers, .. } = &self.record;
         let known = self
@@ -108,13 +109,14 @@ impl DeadLetter {
     }
 }
 
-/// What became of the dead letters that were chosen to be sent back.
+/// The result of sending dead letters back.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SentBack {
-    /// How many were sent.
+    /// The number of records sent back.
     pub sent: usize,
-    /// How many were not, because they [have no copy](DeadLetter::has_copy) of their record.
+    /// The number of dead letters skipped because they [have no copy](DeadLetter::has_copy) of
+    /// their record.
     pub without_copy: usize,
     /// Whether a [limit](DeadLetterLimits) was reached, so that more may be waiting.
     pub is_incomplete: bool,
@@ -142,7 +144,7 @@ impl DeadLetterLimits {
     };
 }
 
-/// A topic with dead letters.
+/// A dead-letter topic.
 #[derive(Clone, Debug)]
 pub struct DeadLetterTopic {
     client: Client,
@@ -152,7 +154,7 @@ pub struct DeadLetterTopic {
 }
 
 impl DeadLetterTopic {
-    /// The topic of this name.
+    /// Creates a handle to the dead-letter topic with this name.
     #[must_use]
     pub fn new(client: &Client, name: &str) -> Self {
         let (limits, consumer) = (DeadLetterLimits::NONE, notes::consumer_options());
@@ -175,8 +177,8 @@ impl DeadLetterTopic {
         format!("milena-dead-letters-{topic}")
     }
 
-    /// The chosen dead letters that were not sent back yet, at most `limit`, partition by
-    /// partition. Records without a known origin are left out.
+    /// Returns up to `limit` selected dead letters that have not been sent back yet, partition by
+    /// partition. Records without a known origin are omitted.
     ///
     /// # Errors
     /// When the topic cannot be read.
@@ -199,11 +201,12 @@ impl DeadLetterTopic {
         Ok(found)
     }
 
-    /// Sends the chosen dead letters back to the topics that they came from, each once. Another
-    /// program that does the same at this moment is stopped.
+    /// Sends the selected dead letters back to their original topics, each exactly once. Another
+    /// process that is doing the same at the time is fenced.
     ///
     /// # Errors
-    /// When a record cannot be written. Those that were sent before stay sent, and are noted.
+    /// When a record cannot be written. Records sent before the failure remain sent and are
+    /// recorded as such.
     pub async fn send_back(
         &self,
         mut is_chosen: impl FnMut(&DeadLetter) -> bool,
@@ -215,7 +218,7 @@ impl DeadLetterTopic {
             ..ProducerOptions::default()
         };
         let producer = Producer::new(self.client.clone(), options);
-        // What another program has sent is committed or aborted now, so the notes are complete.
+        // Any other process's transaction is now committed or aborted, so the notes are complete.
         producer.init_transactions().await?;
         let topic = self.client.topic(&self.name, false).await?;
         let mut sent = notes::read(&self.client, &self.consumer, topic.id).await?;
@@ -257,7 +260,7 @@ impl DeadLetterTopic {
     ) -> Result<(), ClientError> {
         producer.begin_transaction()?;
         let written = async {
-            // The result of each record counts at the commit.
+            // The commit reports the result of each record.
             for letter in letters {
                 let topic = self.client.topic(&letter.origin.topic, false).await?;
                 drop(producer.send(letter.resent(topic.partitions.len())).await?);
@@ -272,14 +275,14 @@ impl DeadLetterTopic {
         };
         let written = written.await;
         if written.is_err() {
-            // The next run aborts it in any case, so its own error adds nothing.
+            // The next run aborts the transaction anyway, so this error can be ignored.
             let _ = producer.abort_transaction().await;
         }
         written
     }
 
-    /// Passes the dead letters that were not sent back to `take`, until it returns false or all
-    /// were read that are there now.
+    /// Passes the dead letters that have not been sent back to `take`, until it returns false or
+    /// the current end of the topic is reached.
     async fn read(
         &self,
         topic: &Topic,

@@ -4,7 +4,7 @@ use std::hash::{BuildHasher, RandomState};
 
 use milena_protocol::ids::Uuid;
 
-/// An id that a client generates for itself (KIP-1082).
+/// Generates an id that a client assigns to itself (KIP-1082).
 pub(crate) fn fresh_id() -> String {
     loop {
         let mut bytes = [0; 16];
@@ -17,12 +17,12 @@ pub(crate) fn fresh_id() -> String {
     }
 }
 
-/// A source of random numbers with a seed of its own.
+/// A randomly seeded source of random numbers.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct JitterSource(RandomState);
 
 impl JitterSource {
-    /// A random number for this place. Sources differ from each other.
+    /// Returns the random number for index `place`. Different sources return different numbers.
     pub fn draw(&self, place: u64) -> u64 {
         #[cfg(feature = "simulation")]
         if let Some(number) = crate::simulation::draw() {

@@ -8,28 +8,28 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::PartitionIndex;
 use milena_protocol::message::Versions;
 
-/// Why a request has no usable answer.
+/// An error from a client operation.
 #[derive(Clone, Debug)]
 pub enum ClientError {
     /// An address that is not `HOST:PORT`.
     BadAddress {
-        /// The given text.
+        /// The invalid address.
         given: String,
     },
     /// No broker can be reached.
     Unreachable {
-        /// Each address with its error.
+        /// Each address that was tried, with its error.
         tried: Vec<(String, String)>,
     },
-    /// A connection was lost, or was closed because an earlier request on it got no answer. The
-    /// broker may or may not have carried out the request.
+    /// A connection was lost, or was closed because an earlier request on it timed out. The broker
+    /// may or may not have carried out the request.
     Disconnected {
         /// The broker's address.
         address: String,
-        /// What happened.
+        /// The cause of the disconnection.
         why: String,
     },
-    /// A broker did not answer in time.
+    /// A broker did not respond in time.
     TimedOut {
         /// The broker's address.
         address: String,
@@ -42,74 +42,74 @@ pub enum ClientError {
     Unsupported {
         /// The broker's address.
         address: String,
-        /// The API.
+        /// The API without a common version.
         api: ApiKey,
-        /// The versions that this client knows.
+        /// The versions that this client supports.
         ours: Versions,
-        /// The versions that the broker serves; `None` if it does not serve the API at all.
+        /// The versions that the broker supports; `None` if it does not support the API at all.
         theirs: Option<Versions>,
     },
-    /// An answer that does not follow the protocol.
+    /// A response violates the protocol.
     Garbled {
         /// The broker's address.
         address: String,
-        /// What is wrong.
+        /// A description of the violation.
         why: String,
     },
-    /// The bytes of a partition are not readable as records.
+    /// The bytes of a partition cannot be decoded as records.
     Unreadable {
-        /// The topic.
+        /// The topic name.
         topic: String,
-        /// The partition.
+        /// The partition index.
         partition: PartitionIndex,
-        /// The offset and what is wrong there.
+        /// The offset and a description of the problem.
         why: String,
     },
-    /// A request cannot be expressed in the version that the broker knows.
+    /// A request cannot be encoded in the version that the broker supports.
     Unwritable {
         /// The API of the request.
         api: ApiKey,
-        /// The reason.
+        /// Why encoding failed.
         why: String,
     },
-    /// The broker refused.
+    /// The broker rejected the request.
     Refused {
-        /// The operation.
+        /// The operation that was rejected.
         what: String,
-        /// The broker's answer.
+        /// The error that the broker returned.
         refused: Refused,
     },
     /// The topic has no such partition.
     NoSuchPartition {
-        /// The topic.
+        /// The topic name.
         topic: String,
-        /// The partition.
+        /// The partition index.
         partition: PartitionIndex,
         /// The number of partitions of the topic.
         count: usize,
     },
-    /// The time for an operation is up.
+    /// An operation did not succeed within its time limit.
     GaveUp {
-        /// What was waited for.
+        /// A description of what the client was waiting for.
         what: String,
         /// The time limit.
         after: Duration,
-        /// The last error.
+        /// The error of the last attempt, if any.
         last: Option<String>,
     },
     /// A group has no committed offset for a partition, and its consumer has no reset policy for
     /// that.
     NoOffset {
-        /// The group.
+        /// The group id.
         group: String,
-        /// The topic.
+        /// The topic name.
         topic: String,
-        /// The partition.
+        /// The partition index.
         partition: PartitionIndex,
     },
     /// A method was called in a state that does not allow it.
     Misused {
-        /// The reason.
+        /// A description of the misuse.
         what: &'static str,
     },
     /// The transaction was aborted before this record was sent.
@@ -119,7 +119,7 @@ pub enum ClientError {
 }
 
 impl ClientError {
-    /// Whether the same request may succeed later.
+    /// Returns whether the same request may succeed later.
     #[must_use]
     pub fn is_retriable(&self) -> bool {
         match self {
@@ -139,9 +139,9 @@ impl ClientError {
         }
     }
 
-    /// Whether a commit was refused because the group rebalanced without this member. The
-    /// uncommitted records go to the partition's new owner, and the next poll tells the member what
-    /// it lost.
+    /// Returns whether a commit was rejected because the group rebalanced without this member. The
+    /// uncommitted records go to the partition's new owner, and the next poll reports the lost
+    /// partitions.
     #[must_use]
     pub fn is_of_the_past(&self) -> bool {
         matches!(
@@ -157,8 +157,8 @@ impl ClientError {
         )
     }
 
-    /// Whether a transactional producer is unusable after this error: another producer has fenced
-    /// it, or it lacks the right to write. After other errors it can still abort.
+    /// Returns whether this error is fatal for a transactional producer: another producer has
+    /// fenced it, or it is not authorized to write. After other errors it can still abort.
     #[must_use]
     pub fn ends_producer(&self) -> bool {
         match self {
@@ -176,7 +176,7 @@ impl ClientError {
         }
     }
 
-    /// The error code of a refusal.
+    /// Returns the broker's error code, if the broker rejected the request.
     #[must_use]
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
@@ -241,10 +241,10 @@ impl fmt::Display for ClientError {
 
 impl std::error::Error for ClientError {}
 
-/// A broker's refusal: the error code and, if the API carries one, the broker's message.
+/// An error returned by a broker: the error code and, if the API carries one, a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refused {
-    /// The error code.
+    /// The Kafka error code.
     pub code: ErrorCode,
     /// The broker's message.
     pub message: Option<String>,
@@ -263,7 +263,7 @@ impl Refused {
         Err(Self { code, message })
     }
 
-    /// Turns this refusal into the error of an operation, named by `what`.
+    /// Converts this into the [`ClientError`] of the operation named by `what`.
     #[must_use]
     pub fn of(self, what: impl Into<String>) -> ClientError {
         ClientError::Refused { what: what.into(), refused: self }

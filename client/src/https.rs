@@ -96,12 +96,12 @@ pub fn provider_client(url: &HttpUrl, jaas: Option<&JaasConfig>) -> Result<HttpC
     Ok(HttpClient::new(tls, TIMEOUT, MAX_RESPONSE_BYTES))
 }
 
-/// The TLS configuration for an identity provider. It trusts the authorities of the system, or
-/// those in the trust store that `sasl.jaas.config` names by `ssl.truststore.location` or
-/// `ssl.truststore.certificates`, as in Kafka.
+/// Builds the TLS configuration for an identity provider. It trusts the system's certificate
+/// authorities or, as in Kafka, those in the truststore that `sasl.jaas.config` specifies with
+/// `ssl.truststore.location` or `ssl.truststore.certificates`.
 ///
 /// # Errors
-/// When the trust store cannot be used, with the reason.
+/// When the truststore cannot be used. The message gives the reason.
 pub fn provider_tls(jaas: Option<&JaasConfig>) -> Result<Arc<ClientConfig>, String> {
     let option = |key| jaas.and_then(|jaas| jaas.option(key));
     let store = match (option("ssl.truststore.certificates"), option("ssl.truststore.location")) {
@@ -131,7 +131,8 @@ mod tests {
 
     use super::*;
 
-    /// Starts a server that gives every connection the same answer and leaves it open, and asks it.
+    /// Starts a server that sends the same response on every connection and leaves it open, then
+    /// sends it a request.
     async fn answer_of(
         answer: Vec<u8>,
         host: &str,
@@ -173,8 +174,7 @@ mod tests {
         answer
     }
 
-    /// Key sets and tokens could not be fetched, or would be taken from a server that is not
-    /// trusted.
+    /// Key sets and tokens are fetched from trusted servers only.
     #[tokio::test]
     async fn trusted_servers_are_asked() {
         let hello = b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello".to_vec();
@@ -186,7 +186,7 @@ mod tests {
         assert!(matches!(other_name, Err(HttpsError::Io(_))), "{other_name:?}");
     }
 
-    /// A broken identity provider could take all the memory of a node.
+    /// A broken identity provider must not be able to exhaust a node's memory.
     #[tokio::test]
     async fn large_answers_are_cut() {
         let mut answer = b"HTTP/1.1 200 OK\r\n\r\n".to_vec();

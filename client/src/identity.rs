@@ -17,8 +17,8 @@ const NAMES_BROKER: i16 = 5;
 
 impl Connection {
     /// Checks that the peer is this broker of this cluster. Brokers before Apache Kafka 4.4 cannot
-    /// confirm their node id; of them only the cluster is checked. A connection that has passed the
-    /// check sends no further request for it.
+    /// confirm their node id, so only their cluster is checked. Once a connection has passed the
+    /// check, repeating it sends no request.
     ///
     /// # Errors
     /// [`ClientError::Unreachable`] if the peer is another broker; otherwise as

@@ -1,4 +1,4 @@
-//! A client of Milena, and of every other broker that speaks Kafka's protocol.
+//! A client for Milena and any other broker that speaks the Kafka protocol.
 //!
 //! | Module | Purpose |
 //! | --- | --- |
@@ -16,7 +16,7 @@
 //! | [`tcp`] | the sockets underneath |
 //!
 //! All methods are `async` on tokio; their futures may be dropped at any await. Each request uses
-//! the highest version that client and broker have in common. A refusal by the broker is returned
+//! the highest version that client and broker have in common. An error from the broker is returned
 //! as [`Refused`], with the protocol's error code and the broker's message; every other error is a
 //! [`ClientError`].
 //!
@@ -44,6 +44,7 @@
 //! # Ok(())
 //! # }
 //! ```
+#![warn(missing_docs)]
 #![forbid(unsafe_code)]
 
 /// `tokio::select!`, which polls its branches in random order. In a simulation every random choice

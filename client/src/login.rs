@@ -1,4 +1,4 @@
-//! The messages with which a client logs in by SASL.
+//! The client side of SASL authentication.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,7 +9,7 @@ use milena_auth::sasl::{self, SaslError, oauthbearer, plain};
 
 use crate::access_tokens::AccessTokens;
 
-/// The user of a client, and how it proves who it is.
+/// A client's SASL mechanism and credentials.
 pub(crate) struct Login {
     mechanism: Mechanism,
     secret: LoginSecret,
@@ -22,7 +22,7 @@ enum LoginSecret {
         /// Whether the user is the id of a delegation token, and the password its secret.
         is_token: bool,
     },
-    /// The tokens of OAUTHBEARER.
+    /// The token source for OAUTHBEARER.
     Tokens(Box<AccessTokens>),
 }
 
@@ -33,11 +33,11 @@ enum Mechanism {
     OAuthBearer,
 }
 
-/// The steps of one login. They follow the answers of the broker.
+/// The state of one SASL exchange, which the broker's responses advance.
 pub(crate) enum LoginExchange {
-    /// PLAIN: the answer has no content.
+    /// PLAIN: the response is empty.
     Plain,
-    /// OAUTHBEARER: the answer is empty, or refuses the token.
+    /// OAUTHBEARER: the response is empty, or rejects the token.
     Token,
     /// SCRAM: the broker's challenge comes next.
     Challenge(ScramClient),
@@ -51,7 +51,7 @@ impl Login {
     /// Reads `sasl.mechanism` and `sasl.jaas.config`.
     ///
     /// # Errors
-    /// When a value is missing or not valid. The text names keys and no secret.
+    /// When a value is missing or invalid. The message names keys but no secrets.
     pub(crate) fn from_properties(properties: &BTreeMap<String, String>) -> Result<Self, String> {
         let get = |key: &str| {
             let value = properties.get(key).map(|value| value.trim());
@@ -93,7 +93,7 @@ impl Login {
         Ok(Self { mechanism, secret })
     }
 
-    /// The name of the mechanism.
+    /// Returns the name of the mechanism.
     pub(crate) fn mechanism(&self) -> &'static str {
         match self.mechanism {
             Mechanism::Plain => "PLAIN",
@@ -102,10 +102,10 @@ impl Login {
         }
     }
 
-    /// Begins a login. Returns the first message.
+    /// Starts an exchange and returns the first message.
     ///
     /// # Errors
-    /// When there is no token, or the system gives no random bytes.
+    /// When no token can be obtained, or the system's random number generator fails.
     pub(crate) async fn begin(&self) -> Result<(LoginExchange, Vec<u8>), String> {
         let failed = |error: SaslError| error.to_string();
         match (&self.secret, self.mechanism) {
@@ -129,13 +129,14 @@ impl Login {
 }
 
 impl LoginExchange {
-    /// Handles an answer of the broker. Returns the next message; `None` if the login is complete.
+    /// Handles a response from the broker. Returns the next message, or `None` if authentication is
+    /// complete.
     ///
     /// # Errors
-    /// When the broker does not follow the mechanism, or does not know the password.
+    /// When the broker violates the mechanism, or cannot prove that it knows the password.
     pub(crate) fn answer(&mut self, answer: &[u8]) -> Result<Option<Vec<u8>>, SaslError> {
         match std::mem::replace(self, Self::Over) {
-            // The broker answers the acknowledgement with the reason, as an error.
+            // The broker responds to the acknowledgement with an error that gives the reason.
             Self::Token if !answer.is_empty() => Ok(Some(oauthbearer::ACKNOWLEDGEMENT.to_vec())),
             Self::Challenge(mut scram) => {
                 let proof = scram.prove(answer)?;

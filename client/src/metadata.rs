@@ -1,4 +1,4 @@
-//! What a client knows of a cluster: brokers, topics and leaders. An immutable snapshot; each
+//! A client's view of a cluster: brokers, topics and leaders. It is an immutable snapshot; each
 //! update creates a new one.
 
 use std::collections::BTreeMap;
@@ -8,23 +8,23 @@ use milena_protocol::api::metadata::{MetadataPartition, MetadataResponse, Metada
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, PartitionIndex, Uuid};
 
-/// A broker.
+/// The metadata of a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Broker {
-    /// Its id.
+    /// The broker's node id.
     pub node_id: NodeId,
-    /// The address that it advertises, as `HOST:PORT`.
+    /// The advertised address, as `HOST:PORT`.
     pub address: String,
-    /// Its rack.
+    /// The broker's rack, if one is configured.
     pub rack: Option<String>,
 }
 
-/// A partition.
+/// The metadata of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Partition {
-    /// Its number.
+    /// The partition index.
     pub index: PartitionIndex,
-    /// Its leader; `None` while it has none.
+    /// The leader; `None` while there is none.
     pub leader: Option<NodeId>,
     /// The leader's epoch; −1 if the broker does not report it.
     pub leader_epoch: LeaderEpoch,
@@ -36,16 +36,16 @@ pub struct Partition {
     pub offline: Vec<NodeId>,
 }
 
-/// A topic.
+/// The metadata of a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Topic {
-    /// Its name.
+    /// The topic name.
     pub name: Arc<str>,
-    /// Its id; zero if the broker does not report it.
+    /// The topic id; zero if the broker does not report it.
     pub id: Uuid,
     /// Whether it is an internal topic of the broker.
     pub is_internal: bool,
-    /// Its partitions by index, without gaps.
+    /// The partitions, ordered by index and without gaps.
     pub partitions: Vec<Partition>,
 }
 
@@ -57,22 +57,22 @@ pub struct Metadata {
     /// The broker that the metadata names as controller. In Kafka 4, any broker forwards requests
     /// to the controller.
     pub controller: Option<NodeId>,
-    /// The brokers.
+    /// The brokers, by node id.
     pub brokers: BTreeMap<NodeId, Broker>,
-    /// The known topics.
+    /// The known topics, by name.
     pub topics: BTreeMap<Arc<str>, Arc<Topic>>,
     /// Topics that were requested and cannot be used now, with the error.
     pub troubles: BTreeMap<Arc<str>, ErrorCode>,
 }
 
 impl Metadata {
-    /// A known topic.
+    /// Looks up a topic by name.
     #[must_use]
     pub fn topic(&self, name: &str) -> Option<&Arc<Topic>> {
         self.topics.get(name)
     }
 
-    /// The leader of a partition and its epoch, if both are known.
+    /// Returns the leader of a partition and its epoch, if both are known.
     #[must_use]
     pub fn leader(&self, topic: &str, partition: PartitionIndex) -> Option<(NodeId, LeaderEpoch)> {
         let index = usize::try_from(partition.0).ok()?;
@@ -80,8 +80,8 @@ impl Metadata {
         Some((partition.leader?, partition.leader_epoch))
     }
 
-    /// Returns a copy updated with an answer: its brokers replace all others, its topics those of
-    /// the same name.
+    /// Returns a copy updated with a response. Its brokers replace all known brokers, and its
+    /// topics replace those of the same name.
     #[must_use]
     pub fn learn(&self, answer: &MetadataResponse) -> Self {
         let mut learned = self.clone();
@@ -142,7 +142,7 @@ fn known(node: NodeId) -> Option<NodeId> {
     (node.0 >= 0).then_some(node)
 }
 
-/// An address in the form in which it is dialled: IPv6 in brackets.
+/// Formats an address for dialling, with IPv6 addresses in brackets.
 #[must_use]
 pub fn host_and_port(host: &str, port: i32) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
@@ -177,7 +177,7 @@ mod tests {
         }
     }
 
-    /// Records would go to a former leader, or to a deleted topic.
+    /// Records must not go to a former leader or a deleted topic.
     #[test]
     fn newer_answers_replace_older_ones() {
         let none = ErrorCode::NONE;
@@ -193,7 +193,7 @@ mod tests {
         assert_eq!(gone.troubles["a"], ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
     }
 
-    /// A partition would be looked up under the index of another one.
+    /// With gaps, a partition would be looked up under another partition's index.
     #[test]
     fn an_answer_with_gaps_is_not_used() {
         let learned = Metadata::default().learn(&answer("a", ErrorCode::NONE, &[(0, 7), (2, 7)]));

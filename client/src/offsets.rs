@@ -12,15 +12,15 @@ use crate::error::{ClientError, Refused};
 /// Which records a consumer returns.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Isolation {
-    /// All up to the high watermark.
+    /// All records up to the high watermark.
     #[default]
     ReadUncommitted,
-    /// Only those outside of transactions or in committed ones.
+    /// Only records that are non-transactional or belong to a committed transaction.
     ReadCommitted,
 }
 
 impl Isolation {
-    /// The isolation level as requests encode it.
+    /// Returns the wire value of the isolation level.
     #[must_use]
     pub const fn number(self) -> i8 {
         match self {
@@ -48,7 +48,7 @@ pub enum OffsetSpec {
 }
 
 impl OffsetSpec {
-    /// The timestamp as requests encode it; negative values stand for positions.
+    /// Returns the wire value of the timestamp; negative values stand for special positions.
     #[must_use]
     pub const fn timestamp(self) -> Timestamp {
         match self {

@@ -1,4 +1,4 @@
-//! TLS and SASL for connections, set by the properties that Kafka's own clients take.
+//! TLS and SASL for connections, configured with the same properties as Kafka's own clients.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -20,7 +20,7 @@ use crate::security_keys;
 use crate::stream::{ReadHalf, WriteHalf};
 use crate::tcp::TcpStream;
 
-/// How connections are encrypted, and who logs in. The default is neither.
+/// The encryption and authentication settings of connections. The default has neither.
 #[derive(Clone, Default)]
 pub struct Security {
     tls: Option<Arc<ClientConfig>>,
@@ -40,7 +40,7 @@ impl fmt::Debug for Security {
     }
 }
 
-/// What is wrong with the properties. It names keys and files, and no secret.
+/// An error in the security properties. The message names keys and files, but no secrets.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct SecurityError(String);
@@ -51,7 +51,7 @@ impl Security {
     /// revocation lists. Files are read here, once.
     ///
     /// # Errors
-    /// When a value is not valid, or a file cannot be used.
+    /// When a value is invalid, or a file cannot be used.
     pub fn from_properties(properties: &BTreeMap<String, String>) -> Result<Self, SecurityError> {
         Self::read(&Properties(properties))
             .map_err(|error| SecurityError(security_keys::scrub(error.0, properties)))
@@ -84,7 +84,7 @@ impl Security {
         Ok(Self { login, ..tls })
     }
 
-    /// The client's own key and certificate, which can be replaced while connections are made.
+    /// Returns the client's own key and certificate, which can be replaced at runtime.
     #[must_use]
     pub fn identity(&self) -> Option<&Arc<LiveIdentity>> {
         self.identity.as_ref()
@@ -146,7 +146,7 @@ impl Security {
         Ok((ReadHalf::Tls(read), WriteHalf::Tls(write), certificate))
     }
 
-    /// The login that the broker expects, if there is one.
+    /// Returns the SASL credentials, if any are configured.
     pub(crate) fn login(&self) -> Option<&Login> {
         self.login.as_deref()
     }
@@ -159,7 +159,8 @@ impl Properties<'_> {
         self.0.get(key).map(|value| value.trim()).filter(|value| !value.is_empty())
     }
 
-    /// The text of a store: inline under one key, or in the file that another one names.
+    /// Reads a keystore or truststore, either inline from the key `inline` or from the file that
+    /// the key `location` names.
     fn store(&self, inline: &str, location: &str) -> Result<Option<Vec<u8>>, SecurityError> {
         if let Some(text) = self.get(inline) {
             return Ok(Some(text.as_bytes().to_vec()));
@@ -253,7 +254,7 @@ mod tests {
     const JAAS: &str = "org.apache.kafka.common.security.scram.ScramLoginModule required \
                         username=\"alice\" password=\"hidden\";";
 
-    /// A client would log in without what was asked for, or its error show the password.
+    /// The configured security is never silently dropped, and errors do not reveal the password.
     #[test]
     fn properties_are_kafkas() {
         let scram = [

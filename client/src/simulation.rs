@@ -11,7 +11,7 @@ pub fn seed(seed: u64) {
     STATE.set(seed);
 }
 
-/// The next number (SplitMix64); `None` outside of a simulation.
+/// Returns the next number (SplitMix64); `None` outside of a simulation.
 #[must_use]
 pub fn draw() -> Option<u64> {
     if !turmoil::in_simulation() {

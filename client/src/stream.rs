@@ -11,14 +11,14 @@ use crate::tcp::{OwnedReadHalf, OwnedWriteHalf};
 
 type TcpHalves = Join<OwnedReadHalf, OwnedWriteHalf>;
 
-/// Answers come from here.
+/// The read half of a connection.
 #[derive(Debug)]
 pub(crate) enum ReadHalf {
     Plain(OwnedReadHalf),
     Tls(tokio::io::ReadHalf<TlsStream<TcpHalves>>),
 }
 
-/// Requests go here.
+/// The write half of a connection.
 #[derive(Debug)]
 pub(crate) enum WriteHalf {
     Plain(OwnedWriteHalf),

@@ -1,4 +1,4 @@
-//! The waits that a broker imposes on a client that has exceeded a quota (KIP-219).
+//! The throttling that a broker imposes on a client that has exceeded a quota (KIP-219).
 
 use std::future::Future;
 use std::pin::pin;
@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout_at};
 
-/// Until when the broker reads no requests from a connection.
+/// The time until which the broker reads no requests from a connection.
 #[derive(Debug, Default)]
 pub struct Throttle(Mutex<Option<Instant>>);
 
 impl Throttle {
-    /// Notes the wait in an answer, in milliseconds.
+    /// Records the throttle time of a response, in milliseconds.
     pub fn note(&self, throttle_time_ms: i32) {
         if let Ok(wait_ms @ 1..) = u64::try_from(throttle_time_ms) {
             let until = Instant::now() + Duration::from_millis(wait_ms);
@@ -21,8 +21,8 @@ impl Throttle {
         }
     }
 
-    /// Waits for a future for at most `limit`, without the time in which the broker does not read.
-    /// `None` if that is over.
+    /// Waits for a future for at most `limit`, not counting time during which the connection is
+    /// throttled. Returns `None` on timeout.
     pub async fn within<F: Future>(&self, limit: Duration, future: F) -> Option<F::Output> {
         let mut future = pin!(future);
         let mut deadline = Instant::now() + limit;
@@ -44,12 +44,12 @@ mod tests {
 
     use super::*;
 
-    /// Ends after this time, which tokio's paused clock skips.
+    /// Waits for `time`, which tokio's paused clock skips.
     async fn pass(time: Duration) {
         let _ = timeout(time, pending::<()>()).await;
     }
 
-    /// A client would give up on a broker that only makes it wait, or never give up.
+    /// A client does not time out while it is throttled, but still does afterwards.
     #[tokio::test(start_paused = true)]
     async fn the_time_limit_begins_when_the_broker_reads_again() {
         let throttle = Throttle::default();

@@ -1,5 +1,5 @@
-//! The frames of one connection: requests are written in the order of their submission, and answers
-//! are matched in the same order. This layer knows lengths and correlation ids, not the content of
+//! The frames of one connection: requests are written in submission order, and responses are
+//! matched in the same order. This layer knows lengths and correlation ids, not the content of
 //! frames.
 //!
 //! ```text
@@ -21,20 +21,20 @@ use tokio::task::AbortHandle;
 use crate::error::ClientError;
 use crate::stream::{ReadHalf, WriteHalf};
 
-/// The most buffers in one vectored write.
+/// The maximum number of buffers in one vectored write.
 const MAX_WRITE_CHUNKS: usize = 64;
 /// The smallest read buffer, in bytes.
 const READ_BYTES: usize = 64 * 1024;
 
-/// The length that an HTTP answer seems to announce: its first four bytes.
+/// The length that an HTTP response appears to announce: its first four bytes.
 const HTTP: i32 = i32::from_be_bytes(*b"HTTP");
-/// The first two bytes of an alert of TLS, with which a server refuses requests without encryption.
+/// The first two bytes of a TLS alert, with which a server rejects unencrypted requests.
 const TLS_ALERT: i32 = 0x1503;
 
-/// Why a connection is lost that the broker has closed.
+/// The reason given when the broker closes a connection.
 const CLOSED: &str = "the broker closed it";
 
-/// Receives the answer to a submitted frame.
+/// A receiver for the response to a submitted frame.
 pub type ResponseReceiver = oneshot::Receiver<Result<Bytes, ClientError>>;
 
 /// One socket with its reader and writer tasks.
@@ -62,12 +62,12 @@ struct PipelineState {
 #[derive(Debug)]
 struct RequestFrame {
     chunks: Vec<Bytes>,
-    /// Resolved as soon as the request is written, for requests without an answer.
+    /// Resolved as soon as the request is written, for requests without a response.
     written: Option<oneshot::Sender<Result<Bytes, ClientError>>>,
 }
 
 impl FramedTransport {
-    /// Takes over a socket.
+    /// Takes ownership of a socket and starts its reader and writer tasks.
     pub fn new(address: String, read: ReadHalf, write: WriteHalf, max_answer_bytes: usize) -> Self {
         let shared = Arc::new(TransportShared { address, state: Mutex::default() });
         let (frames, queue) = mpsc::unbounded_channel();
@@ -76,12 +76,12 @@ impl FramedTransport {
         Self { shared, frames, tasks: [reader.abort_handle(), writer.abort_handle()] }
     }
 
-    /// The address that was dialled.
+    /// Returns the address that was dialled.
     pub fn address(&self) -> &str {
         &self.shared.address
     }
 
-    /// Whether the connection is lost, so that every further request fails.
+    /// Returns whether the connection is lost, so that every further request fails.
     pub fn is_lost(&self) -> bool {
         self.shared.state().lost.is_some()
     }
@@ -110,7 +110,8 @@ impl FramedTransport {
         } else {
             Some(sender)
         };
-        // Sent under the lock, so that the queue has the same order as the list of pending answers.
+        // Send under the lock, so that the queue has the same order as the list of pending
+        // responses.
         let sent = self.frames.send(RequestFrame { chunks, written });
         drop(state);
         sent.map_err(|_| self.shared.disconnected("it was closed"))?;
@@ -143,7 +144,7 @@ impl TransportShared {
         ClientError::Garbled { address: self.address.clone(), why: why.to_string() }
     }
 
-    /// Only the first reason is kept.
+    /// Marks the connection as lost and fails all pending requests. Only the first reason is kept.
     fn disconnect(&self, why: ClientError) {
         let mut state = self.state();
         let why = state.lost.get_or_insert(why).clone();
@@ -167,7 +168,8 @@ async fn read_answers(shared: Arc<TransportShared>, mut read: ReadHalf, max_byte
                     return shared.disconnect(why);
                 }
             }
-            // A broker that requires a login answers ApiVersions, and closes at the next request.
+            // A broker that requires authentication responds to ApiVersions and closes the
+            // connection at the next request.
             Err(ClientError::Disconnected { why, .. }) if answers == 1 && why == CLOSED => {
                 return shared.disconnect(shared.disconnected(
                     "the broker closed it after the first answer; if it requires a login, set \
@@ -179,7 +181,7 @@ async fn read_answers(shared: Arc<TransportShared>, mut read: ReadHalf, max_byte
     }
 }
 
-/// Reads one whole answer, without its length.
+/// Reads one whole response, without its length prefix.
 async fn read_answer(
     shared: &TransportShared,
     read: &mut ReadHalf,
@@ -220,7 +222,7 @@ async fn fill(
     Ok(())
 }
 
-/// Passes an answer to the oldest pending request, whose correlation id it must have.
+/// Passes a response to the oldest pending request, whose correlation id it must have.
 fn deliver(shared: &TransportShared, frame: Bytes) -> Result<(), ClientError> {
     let mut peek = frame.clone();
     let got = peek.try_get_i32().map_err(|_| shared.garbled("an answer without an id"))?;

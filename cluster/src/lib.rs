@@ -1,9 +1,9 @@
-//! What the cluster decides: the metadata quorum, the controller, the metadata image, partition
+//! The cluster's decision logic: the metadata quorum, the controller, the metadata image, partition
 //! replication, groups and transactions. No IO, clock, entropy, hash order or async.
 //!
-//! A change of metadata: a method of [`controller::Controller`] decides records and an answer →
-//! [`metadata::batch::encode_records_at`] encodes them → [`quorum::KraftMember`] assigns their
-//! offsets and says what to append ([`metadata::batch::encode_batch`]) →
+//! The path of a metadata change: a method of [`controller::Controller`] returns records and a
+//! response → [`metadata::batch::encode_records_at`] encodes them → [`quorum::KraftMember`] assigns
+//! their offsets and outputs the batch to append ([`metadata::batch::encode_batch`]) →
 //! [`controller::Controller::replay`] applies them → the driver writes and syncs
 //! `__cluster_metadata-0` → the quorum commits → [`metadata::delta::MetadataDelta`] builds the next
 //! [`metadata::image::MetadataImage`] and lists what changed.
@@ -11,8 +11,8 @@
 //! At start the image is rebuilt from [`metadata::snapshot::read`] and
 //! [`metadata::batch::decode_records`] of each batch that follows the snapshot in the log.
 //!
-//! [`configs::ConfigResolver`] gives the effective value of a setting and its source; `describe_*`
-//! in [`configs`] answer DescribeConfigs.
+//! [`configs::ConfigResolver`] returns the effective value of a setting and its source; the
+//! `describe_*` functions in [`configs`] implement DescribeConfigs.
 
 #![forbid(unsafe_code)]
 

@@ -1,8 +1,9 @@
 //! Which brokers check that a broker can be reached at its advertised address.
 //!
-//! A broker cannot find that out by itself: its own connections work whatever it advertises. So the
-//! live brokers that follow it in the ring of node ids connect to it. Both sides derive who does
-//! from the metadata. Apache Kafka's brokers and earlier releases take no part.
+//! A broker cannot determine this by itself, because its outgoing connections work whatever it
+//! advertises. Instead, the live brokers that follow it in the ring of node ids connect to it. Both
+//! sides derive these brokers from the metadata. Apache Kafka brokers and earlier releases do not
+//! take part.
 
 use milena_protocol::ids::NodeId;
 

@@ -1,26 +1,28 @@
-//! Limits on what one request may ask of the controller or of a coordinator, which each decide one
-//! request at a time. `docs/limits.md` lists them with their errors.
+//! Limits on the work that one request can cause in the controller or a coordinator, which each
+//! handle one request at a time. `docs/limits.md` lists them with their errors.
 
-/// The most topics, partitions, ACLs or configured resources that a request may create or change.
-/// Apache Kafka's controller writes at most this many records for a request.
+/// The maximum number of topics, partitions, ACLs or config resources that a request may create or
+/// change. Apache Kafka's controller writes at most this many records per request.
 pub const MAX_CHANGES: usize = 10_000;
-/// The most partitions that a request may name for elections, reassignments or a group's offsets.
+/// The maximum number of partitions in a request for elections, reassignments or a group's offsets.
 pub const MAX_NAMED_PARTITIONS: usize = 250_000;
-/// The most bytes of group ids and topic names, counted for each partition, in such a request.
+/// The maximum total size of group ids and topic names in such a request, counted once per
+/// partition.
 pub const MAX_PARTITION_KEY_BYTES: usize = 32 << 20;
-/// The most comparisons of a filter with an ACL in a DeleteAcls request.
+/// The maximum number of filter-to-ACL comparisons in a DeleteAcls request.
 pub const MAX_ACL_COMPARISONS: usize = 10_000_000;
-/// The most brokers whose configuration a request may describe or change.
+/// The maximum number of brokers whose configuration a request may describe or change.
 pub const MAX_BROKER_RESOURCES: usize = 500;
-/// The most client metrics subscriptions that a request may change. Each has regular expressions.
+/// The maximum number of client metrics subscriptions that a request may change. Each contains
+/// regular expressions.
 pub const MAX_METRICS_RESOURCES: usize = 32;
-/// The most groups and client metrics subscriptions whose configuration a request may describe.
-/// They have one under any name, so the cluster's size does not bound the response.
+/// The maximum number of groups and client metrics subscriptions whose configuration a request may
+/// describe. Any name has a configuration, so the cluster's size does not bound the response.
 pub const MAX_DESCRIBED_GROUPS: usize = 20_000;
-/// The most states or types in the filter of a ListGroups or ListTransactions request.
+/// The maximum number of states or types in the filter of a ListGroups or ListTransactions request.
 pub const MAX_FILTER_NAMES: usize = 100;
-/// The most different regular expressions in a consumer group. All of them are matched again when
-/// the metadata changes.
+/// The maximum number of distinct regular expressions in a consumer group. All of them are
+/// re-evaluated when the metadata changes.
 pub const MAX_GROUP_EXPRESSIONS: usize = 32;
 
 /// Checks the partitions of a request, given as the length of a topic's name and a count, against

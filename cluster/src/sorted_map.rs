@@ -1,4 +1,4 @@
-//! An ordered map whose copies share unchanged entries.
+//! An ordered map whose clones share unchanged entries.
 //!
 //! Sorted entries are kept in leaves of at most `LEAF_ENTRIES`, and the map is a list of leaves.
 //! Copying the map copies the list only; a change copies one leaf. With 10,000 entries a copy
@@ -16,7 +16,7 @@ const LEAF_ENTRIES: usize = 128;
 /// A leaf: a sorted run of entries.
 type SharedLeaf<K, V> = Arc<Vec<(K, V)>>;
 
-/// A sorted map with cheap copies.
+/// A sorted map that is cheap to clone.
 #[derive(Clone, Debug)]
 pub struct SortedMap<K, V> {
     leaves: Vec<SharedLeaf<K, V>>,
@@ -37,13 +37,11 @@ impl<K: PartialEq, V: PartialEq> PartialEq for SortedMap<K, V> {
 }
 
 impl<K, V> SortedMap<K, V> {
-    /// The number of entries.
     #[must_use]
     pub fn len(&self) -> usize {
         self.count
     }
 
-    /// Whether the map is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.count == 0
@@ -54,8 +52,8 @@ impl<K, V> SortedMap<K, V> {
         SortedMapIter { leaves: self.leaves.iter(), leaf: [].iter(), left: self.count }
     }
 
-    /// The entries from the first one on whose key is not before the place sought. `is_before` must
-    /// hold for a beginning of the map and for nothing after it.
+    /// Iterates from the first entry for which `is_before` is false. `is_before` must be true for a
+    /// prefix of the map and false for the rest.
     pub fn from(&self, is_before: impl Fn(&K) -> bool) -> impl Iterator<Item = (&K, &V)> {
         let is_whole_before =
             |leaf: &SharedLeaf<K, V>| leaf.last().is_some_and(|(key, _)| is_before(key));
@@ -136,7 +134,7 @@ impl<K: Ord + Clone, V: Clone> SortedMap<K, V> {
         Some(value)
     }
 
-    /// The value of a key, mutable. Copies of the map keep the old value.
+    /// Returns a mutable reference to the value of a key. Clones of the map keep the old value.
     pub fn get_mut(&mut self, key: &K) -> Option<&mut V> {
         let at = self.leaf_of(&|other: &K| other.cmp(key));
         let leaf = self.leaves.get_mut(at)?;
@@ -186,7 +184,7 @@ mod tests {
 
     use super::*;
 
-    /// A topic would be missing or found twice after its leaf was split or removed.
+    /// Compares the map with a `BTreeMap` across leaf splits and removals.
     #[test]
     fn it_is_a_map() {
         let mut map = SortedMap::default();
@@ -211,7 +209,7 @@ mod tests {
         map.check_invariants();
     }
 
-    /// A published image would change while it is being read.
+    /// A published image must not change while it is being read.
     #[test]
     fn a_copy_keeps_its_entries() {
         let mut map = SortedMap::default();

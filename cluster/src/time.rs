@@ -1,6 +1,6 @@
 //! The clock readings that every step of a state machine gets as input.
 //!
-//! Timers use [`MonotonicTime`], which never goes back. Timestamps in the log and in answers use
+//! Timers use [`MonotonicTime`], which never goes back. Timestamps in the log and in responses use
 //! the wall clock, which can.
 
 use std::time::Duration;

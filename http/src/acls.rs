@@ -1,5 +1,5 @@
-//! Access control entries, as in Confluent's API. Without an authorizer every request is refused
-//! with SECURITY_DISABLED.
+//! ACL resources, as in Confluent's API. Without an authorizer, every request fails with
+//! SECURITY_DISABLED.
 
 use std::fmt::Write as _;
 
@@ -27,23 +27,23 @@ use crate::path::{ClusterPath, ClusterRequest};
 use crate::request_context::HttpRequestContext;
 use crate::resource::{List, encode_path_segment};
 
-/// What an access control entry says.
+/// The fields of an ACL.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AclFields {
     /// `TOPIC`, `GROUP`, `CLUSTER`, `TRANSACTIONAL_ID`, `DELEGATION_TOKEN` or `USER`.
     #[schema(example = "TOPIC")]
     resource_type: String,
-    /// The name, `*` for all, or the beginning of names. The cluster is called `kafka-cluster`.
+    /// The resource name, a prefix of names, or `*` for all. The cluster is called `kafka-cluster`.
     #[schema(example = "orders")]
     resource_name: String,
     /// `LITERAL` or `PREFIXED`.
     #[schema(example = "LITERAL")]
     pattern_type: String,
-    /// The principal; `User:*` for everyone.
+    /// The principal; `User:*` for all users.
     #[schema(example = "User:alice")]
     principal: String,
-    /// The address of the client; `*` for all.
+    /// The client's IP address; `*` for all.
     #[schema(example = "*")]
     host: String,
     /// The operation, such as `READ`.
@@ -54,14 +54,14 @@ pub struct AclFields {
     permission: String,
 }
 
-/// Several entries to create.
+/// A batch of ACLs to create.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewAcls {
     data: Vec<AclFields>,
 }
 
-/// An access control entry.
+/// An access control entry (ACL).
 #[derive(Debug, Serialize, ToSchema)]
 pub struct KafkaAcl {
     /// `KafkaAcl`.
@@ -73,21 +73,21 @@ pub struct KafkaAcl {
     fields: AclFields,
 }
 
-/// The link to an entry.
+/// The link to an ACL.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct AclMetadata {
-    /// The address at which it is the only one.
+    /// The URL that selects exactly this ACL.
     #[serde(rename = "self")]
     itself: String,
 }
 
-/// Deleted entries.
+/// The ACLs that were deleted.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct DeletedAcls {
     data: Vec<KafkaAcl>,
 }
 
-/// Selects access control entries.
+/// A filter for ACLs.
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
@@ -119,13 +119,13 @@ struct AclSelection {
     host: Option<Text>,
 }
 
-/// The code of a name, or why there is none.
+/// Returns the code for a name, or a 400 failure if the name is unknown.
 fn code(field: &str, name: &str, known: Option<i8>) -> Result<i8, Failure> {
     known.ok_or_else(|| Failure::bad_request(format!("{field} cannot be {name:?}")))
 }
 
 impl AclQuery {
-    /// Reads the query; `default` is the name of the types that it leaves out.
+    /// Parses the query. `default` is the value for type fields that it omits.
     fn read(self, default: Option<&str>) -> Result<AclSelection, Failure> {
         let restriction = |field: &str, name: Option<String>, known: fn(&str) -> Option<i8>| {
             let Some(name) = name.as_deref().filter(|name| !name.is_empty()).or(default) else {
@@ -183,7 +183,7 @@ impl AclFields {
         })
     }
 
-    /// The path below the cluster at which this entry is the only one.
+    /// Returns the path, relative to the cluster, that selects exactly this ACL.
     fn path(&self) -> String {
         let mut path = "/acls".to_owned();
         for (at, (name, value)) in [
@@ -214,12 +214,12 @@ impl AclFields {
     }
 }
 
-/// The name of a code; the code itself if a newer version of Kafka has made it.
+/// Returns the name for a code, or the number itself if a newer Kafka version introduced it.
 fn name(code: i8, known: Option<&'static str>) -> String {
     known.map_or_else(|| code.to_string(), str::to_owned)
 }
 
-/// An entry from the codes and texts of Kafka's protocol.
+/// Builds an ACL from the codes and strings of the Kafka protocol.
 fn fields(
     (resource_type, resource_name, pattern_type): (i8, &Text, i8),
     (principal, host): (&Text, &Text),
@@ -238,7 +238,7 @@ fn fields(
     }
 }
 
-/// Lists the access control entries that a query selects.
+/// Lists the ACLs that match a filter.
 #[utoipa::path(get, path = "/v3/clusters/{cluster_id}/acls",
     operation_id = "listAcls", tag = "ACLs", params(ClusterPath, AclQuery),
     responses((status = 200, description = "The entries.", body = List<KafkaAcl>), Failure))]
@@ -272,7 +272,7 @@ pub async fn list(
     Ok(Json(at.list("KafkaAclList", "/acls", data)))
 }
 
-/// Creates an access control entry. One that exists already is no error.
+/// Creates an ACL. Succeeds if it already exists.
 #[utoipa::path(post, path = "/v3/clusters/{cluster_id}/acls",
     operation_id = "createAcl", tag = "ACLs", params(ClusterPath), request_body = AclFields,
     responses((status = 201, description = "Created; `Location` names it."), Failure))]
@@ -285,7 +285,7 @@ pub async fn create(
     Ok((StatusCode::CREATED, [(LOCATION, location)]).into_response())
 }
 
-/// Creates access control entries.
+/// Creates several ACLs.
 #[utoipa::path(post, path = "/v3/clusters/{cluster_id}/acls:batch",
     operation_id = "createAcls", tag = "ACLs", params(ClusterPath), request_body = NewAcls,
     responses((status = 204, description = "Created."), Failure))]
@@ -307,8 +307,8 @@ async fn create_all(at: &HttpRequestContext, new: &[AclFields]) -> Result<(), Fa
     results.try_for_each(|it| at.check_answer(it.error_code, it.error_message.as_ref(), right))
 }
 
-/// Deletes the access control entries that a query selects. It must name all four types, which may
-/// be `ANY`.
+/// Deletes the ACLs that match a filter. `resource_type`, `pattern_type`, `operation` and
+/// `permission` are required, but may be `ANY`.
 #[utoipa::path(delete, path = "/v3/clusters/{cluster_id}/acls",
     operation_id = "deleteAcls", tag = "ACLs", params(ClusterPath, AclQuery),
     responses((status = 200, description = "The deleted entries.", body = DeletedAcls), Failure))]

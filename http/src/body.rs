@@ -16,11 +16,11 @@ use crate::error::Failure;
 use milena_broker::broker::Broker;
 use milena_broker::limits::memory_budget::MemoryReservation;
 
-/// The largest body with records, and the largest record in a stream, in bytes.
+/// The maximum size of a body with records, and of one record in a stream, in bytes.
 pub const MAX_RECORD_BODY_BYTES: usize = 16 << 20;
-/// The largest body without records, in bytes.
+/// The maximum size of a body without records, in bytes.
 const MAX_PLAIN_BYTES: usize = 1 << 20;
-/// Time limit for receiving a body.
+/// The timeout for receiving a body.
 const RECEIVE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A JSON body of at most `MAX` bytes.
@@ -37,8 +37,8 @@ impl<T: DeserializeOwned, const MAX: usize> FromRequest<Arc<Broker>> for JsonBod
     }
 }
 
-/// Refuses any media type but JSON. A browser does not send JSON to another host without a
-/// preflight request, so this keeps foreign web pages from writing here.
+/// Rejects any media type but JSON. Browsers do not send JSON cross-origin without a preflight
+/// request, so this prevents other websites from writing here.
 ///
 /// # Errors
 /// 415 for another media type or none.
@@ -61,8 +61,8 @@ pub fn check_media_type(headers: &HeaderMap) -> Result<(), Failure> {
 /// Receives a whole body. It counts towards the memory budget as long as `share` lives.
 ///
 /// # Errors
-/// 400 if the body breaks off, 408 if it takes too long, 413 if it is too large, 503 if the budget
-/// is used up.
+/// 400 if the body is truncated, 408 on timeout, 413 if it is too large, 503 if the budget is
+/// exhausted.
 pub async fn collect(
     body: Raw,
     max_bytes: usize,
@@ -93,7 +93,7 @@ pub async fn collect(
 /// Reserves more of the memory budget.
 ///
 /// # Errors
-/// 503 if the budget is used up.
+/// 503 if the budget is exhausted.
 pub async fn reserve_budget(
     share: &mut MemoryReservation<'_>,
     bytes: usize,
@@ -105,12 +105,12 @@ pub async fn reserve_budget(
     Err(Failure::plain(StatusCode::SERVICE_UNAVAILABLE, message))
 }
 
-/// The failure for a body that broke off.
+/// Returns the failure for a truncated body.
 pub fn incomplete_body(error: &axum::Error) -> Failure {
     Failure::bad_request(format!("the body cannot be read: {error}"))
 }
 
-/// The failure for a body, or a record in it, that is too large.
+/// Returns the failure for a body, or a record in it, that is too large.
 #[must_use]
 pub fn too_large(max_bytes: usize) -> Failure {
     let message = format!("the body, or a record in it, has more than {max_bytes} bytes");
@@ -120,7 +120,7 @@ pub fn too_large(max_bytes: usize) -> Failure {
 /// Parses JSON.
 ///
 /// # Errors
-/// 400 with the reason and the place.
+/// 400 with the reason and the position.
 pub fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Failure> {
     if bytes.iter().all(u8::is_ascii_whitespace) {
         return Err(Failure::bad_request("the body is empty; it must be a JSON object"));
@@ -134,7 +134,7 @@ pub fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Failure> {
     serde_json::from_slice(bytes).map_err(|error| invalid_json(&error))
 }
 
-/// The failure for invalid JSON.
+/// Returns the failure for invalid JSON.
 pub fn invalid_json(error: &serde_json::Error) -> Failure {
     Failure::bad_request(format!("the JSON cannot be read: {}", without_value(&error.to_string())))
 }

@@ -22,7 +22,7 @@ use crate::resource::{List, Relationship, ResourceMetadata};
 use milena_broker::handlers::controller_decision;
 use milena_broker::security::{AclOperation, AclResource};
 
-/// A broker.
+/// The metadata of a broker.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Broker {
     kind: &'static str,
@@ -33,11 +33,11 @@ pub struct Broker {
     host: String,
     /// The port that Kafka clients connect to.
     port: i32,
-    /// Its rack, if one is configured.
+    /// The broker's rack, if one is configured.
     rack: Option<String>,
-    /// Its listeners, as registered.
+    /// The broker's registered listeners.
     endpoints: Vec<BrokerEndpoint>,
-    /// The epoch of its registration; grows with each registration.
+    /// The broker epoch, which increases with each registration.
     broker_epoch: i64,
     /// Whether it is fenced: dead or just started, so it leads no partition and is in no ISR.
     is_fenced: bool,
@@ -47,7 +47,7 @@ pub struct Broker {
     is_controller: bool,
     /// The number of partitions that it leads.
     leaders_count: usize,
-    /// The number of partitions of which it has a replica.
+    /// The number of partition replicas that it hosts.
     replicas_count: usize,
     configs: Relationship,
     partition_replicas: Relationship,
@@ -56,7 +56,7 @@ pub struct Broker {
 /// A listener of a broker.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct BrokerEndpoint {
-    /// The listener's name.
+    /// The listener name.
     name: String,
     host: String,
     port: u16,
@@ -128,7 +128,7 @@ impl Broker {
     }
 }
 
-/// The failure for a broker that does not exist.
+/// Returns the failure for a broker that does not exist.
 #[must_use]
 pub fn broker_not_found(id: i32) -> Failure {
     Failure::not_found(format!("there is no live broker {id}"))
@@ -143,7 +143,7 @@ pub struct BrokerFilter {
     include_fenced_brokers: bool,
 }
 
-/// Lists the live brokers, or all.
+/// Lists the live brokers, and optionally the fenced ones.
 #[utoipa::path(get, path = "/v3/clusters/{cluster_id}/brokers", operation_id = "listBrokers",
     tag = "Brokers", params(ClusterPath, BrokerFilter),
     responses((status = 200, description = "The brokers.", body = List<Broker>), Failure))]
@@ -192,8 +192,8 @@ pub async fn unregister(at: ClusterRequest<BrokerPath>) -> Result<StatusCode, Fa
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// A live broker must not be removed: it would register again by itself, or keep serving clients
-/// without a registration.
+/// Rejects the removal of a live broker, which would register again by itself or keep serving
+/// clients without a registration.
 fn check_fenced(broker: &BrokerImage) -> Result<(), Failure> {
     if broker.fenced {
         return Ok(());

@@ -17,17 +17,17 @@ use crate::path::{ClientPath, ClusterPath, ClusterRequest};
 use crate::request_context::HttpRequestContext;
 use crate::resource::{List, encode_path_segment};
 
-/// The clients of all nodes that answer, and the nodes that do not.
+/// The clients of all nodes that respond, and the nodes that do not.
 #[derive(Debug, Default)]
 pub struct ClusterClients {
-    /// The clients, those that wait for longest first.
+    /// The clients, those with the longest waits first.
     pub clients: Vec<ClientSummary>,
-    /// The nodes that do not answer.
+    /// The nodes that did not respond.
     pub silent: Vec<NodeId>,
 }
 
 impl HttpRequestContext {
-    /// The clients that are connected to any node.
+    /// Returns the clients that are connected to any node.
     pub async fn cluster_clients(&self) -> ClusterClients {
         let nodes = self.live_brokers();
         let answers = join_all(nodes.iter().map(|node| {
@@ -49,7 +49,7 @@ impl HttpRequestContext {
         ClusterClients { clients, silent }
     }
 
-    /// All metrics of the clients with this client id or instance id.
+    /// Returns all metrics of the clients with this client id or instance id.
     async fn client_details(&self, client: &str) -> Vec<ClientDetails> {
         let key = format!("{CLIENT_KEY}{client}");
         let nodes = self.live_brokers();
@@ -61,11 +61,10 @@ impl HttpRequestContext {
     }
 }
 
-/// Lists the clients that are connected to any broker, those that wait for longest first.
+/// Lists the clients that are connected to any broker, those with the longest waits first.
 ///
-/// There are 2,000 at most.
-/// Clients of Kafka 3.7 and later, librdkafka 2.5 and later and others report how long they wait,
-/// and for which broker.
+/// Returns at most 2,000 clients. Kafka 3.7 and later, librdkafka 2.5 and later and some other
+/// clients report how long they wait, and for which broker.
 #[utoipa::path(get, path = "/v3/clusters/{cluster_id}/clients", operation_id = "listClients",
     tag = "Clients", params(ClusterPath),
     responses((status = 200, description = "The clients.", body = List<ClientSummary>), Failure))]
@@ -76,7 +75,7 @@ pub async fn list(at: ClusterRequest<ClusterPath>) -> Result<Json<List<ClientSum
     Ok(Json(at.list("KafkaClientList", "/clients", clients)))
 }
 
-/// Returns all metrics of a client that it has sent last.
+/// Returns the latest metrics that a client has sent.
 ///
 /// Several clients may have the same client id.
 #[utoipa::path(get, path = "/v3/clusters/{cluster_id}/clients/{client}",

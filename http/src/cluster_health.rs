@@ -33,22 +33,22 @@ use milena_broker::peers::takes_connections;
 use milena_broker::security::{AclOperation, AclResource, RequestedApi};
 use milena_broker::telemetry::observations::OBSERVATIONS_KEY;
 
-/// How long a broker may take to answer a program before it counts as silent.
+/// How long an API request waits for a broker before counting it as unresponsive.
 const BROKER_TIMEOUT: Duration = Duration::from_millis(1500);
 /// The resource type of brokers in Kafka's protocol.
 const BROKER: i8 = 4;
 
-/// The last answers of the brokers about themselves.
+/// The latest status reports of the brokers.
 #[derive(Default)]
 pub struct BrokerReports {
-    /// The brokers without an answer now.
+    /// The brokers that are currently not responding.
     pub missed: UnavailableBrokers,
-    /// What each broker said last.
+    /// The latest report of each broker.
     pub reports: Vec<(NodeId, Arc<NodeReport>)>,
 }
 
 impl BrokerReports {
-    /// The brokers' log directories.
+    /// Returns the brokers' log directories.
     pub fn directories(&self) -> impl Iterator<Item = (NodeId, &DescribeLogDirsResult)> {
         self.reports
             .iter()
@@ -57,12 +57,12 @@ impl BrokerReports {
 }
 
 impl HttpRequestContext {
-    /// Asks every unfenced broker about itself, and waits for `patience` at most. This finds
-    /// brokers that died a moment ago and are not fenced yet, those that hang, and those that stay
+    /// Queries every unfenced broker for its status, waiting at most `patience`. This detects
+    /// brokers that have just died and are not fenced yet, brokers that hang, and brokers that stay
     /// unfenced because no controller is left.
     ///
     /// # Errors
-    /// If the caller lacks the right to describe the cluster.
+    /// If the caller is not authorized to describe the cluster.
     pub async fn query_brokers(&self, patience: Duration) -> Result<BrokerReports, Failure> {
         let (fenced, active): (Vec<_>, Vec<_>) =
             self.registered_brokers().await?.into_iter().partition(|broker| broker.is_fenced);
@@ -102,7 +102,7 @@ impl HttpRequestContext {
         Ok(heard)
     }
 
-    /// Asks a broker about itself.
+    /// Queries a broker for its status.
     async fn report_of(&self, node: NodeId) -> Option<NodeReport> {
         // Disks only, without the partitions on them.
         let request = DescribeLogDirsRequest { topics: Some(Vec::new()) };
@@ -160,7 +160,7 @@ impl HttpRequestContext {
         serde_json::from_str(&text).ok()
     }
 
-    /// The metadata quorum; none if no leader answers in time.
+    /// Returns the status of the metadata quorum; `None` if no leader responds in time.
     pub async fn known_quorum(&self, patience: Duration) -> Option<Arc<QuorumStatus>> {
         let at = self.clone();
         let asked = self.nodes.quorum.ask((), patience, move || {
@@ -171,10 +171,10 @@ impl HttpRequestContext {
         last.answer.filter(|_| last.silent_for.is_none())
     }
 
-    /// Finds out what is wrong with the cluster. Waits for `patience` for the answers of others.
+    /// Diagnoses the cluster, waiting at most `patience` for other nodes to respond.
     ///
     /// # Errors
-    /// If the caller lacks the right to describe the cluster.
+    /// If the caller is not authorized to describe the cluster.
     pub async fn diagnose(&self, patience: Duration) -> Result<Diagnosis, Failure> {
         self.check(
             RequestedApi::Http("/v3/clusters/{cluster_id}/health"),
@@ -235,8 +235,8 @@ impl HttpRequestContext {
             let min_in_sync = resolver.topic(topic.name(), topic_keys::MIN_INSYNC_REPLICAS);
             let mut fewest = usize::MAX;
             for (index, partition) in topic.partitions() {
-                // Without a majority of controllers, no other broker takes over from a silent
-                // leader.
+                // Without a majority of controllers, no other broker takes over from an
+                // unresponsive leader.
                 let has_leader = self.broker.is_leader_available(&image, partition.leader)
                     && !is_silent(partition.leader);
                 let standing =
@@ -257,7 +257,7 @@ impl HttpRequestContext {
     }
 }
 
-/// The free space of a directory's volume, if the broker reports it.
+/// Returns the free space of a directory's volume, if the broker reports it.
 fn space(directory: &DescribeLogDirsResult) -> Option<DiskSpace> {
     Some(DiskSpace {
         total_bytes: u64::try_from(directory.total_bytes).ok()?,
@@ -267,8 +267,8 @@ fn space(directory: &DescribeLogDirsResult) -> Option<DiskSpace> {
 
 /// Reports what is wrong with the cluster and how to fix it.
 ///
-/// Any node can answer. It asks every broker and the leader of the metadata quorum; one that does
-/// not answer within two seconds becomes a finding.
+/// Any node can serve this request. It queries every broker and the leader of the metadata quorum,
+/// and reports those that do not respond within two seconds.
 #[utoipa::path(get, path = "/v3/clusters/{cluster_id}/health", operation_id = "getClusterHealth",
     tag = "Clusters", params(ClusterPath),
     responses((status = 200, description = "The findings.", body = Diagnosis), Failure))]

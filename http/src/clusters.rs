@@ -16,7 +16,7 @@ pub struct Cluster {
     kind: &'static str,
     metadata: ResourceMetadata,
     cluster_id: String,
-    /// The broker that takes administrative requests; left out if there is none.
+    /// The broker that handles administrative requests; omitted if there is none.
     #[serde(skip_serializing_if = "Option::is_none")]
     controller: Option<Relationship>,
     acls: Relationship,
@@ -50,7 +50,7 @@ impl Cluster {
     }
 }
 
-/// Lists the clusters that this node knows, which is its own.
+/// Lists the clusters. The list contains only this node's own cluster.
 #[utoipa::path(get, path = "/v3/clusters", operation_id = "listClusters", tag = "Clusters",
     responses((status = 200, description = "The cluster.", body = List<Cluster>), Failure))]
 pub async fn list(call: HttpRequestContext) -> Result<Json<List<Cluster>>, Failure> {

@@ -1,4 +1,4 @@
-//! What a request knows about the connection on which it came, and about its user.
+//! The connection and the user of a request.
 
 use std::fmt;
 use std::io;
@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 /// The listener name of HTTP requests.
 pub const LISTENER: &str = "HTTP";
 
-/// The two ends of a connection.
+/// The local and remote addresses of a connection.
 #[derive(Clone, Copy, Debug)]
 pub struct SocketEndpoints {
     /// The address that the client connected to.
@@ -22,7 +22,7 @@ pub struct SocketEndpoints {
 }
 
 impl SocketEndpoints {
-    /// The addresses of a connection.
+    /// Reads the addresses of a connection.
     ///
     /// # Errors
     /// If the client has already disconnected.
@@ -40,29 +40,29 @@ impl fmt::Display for SocketEndpoints {
 /// The connection of a client.
 #[derive(Clone, Debug)]
 pub struct ClientConnection {
-    /// Its two ends.
+    /// The local and remote addresses.
     pub ends: SocketEndpoints,
     /// Whether it uses TLS.
     pub is_encrypted: bool,
-    /// Whether requests need a user.
+    /// Whether requests must be authenticated.
     pub requires_login: bool,
-    /// The owner of the client's certificate, if it has sent one.
+    /// The principal of the client certificate, if the client sent one.
     pub certificate_owner: Option<Principal>,
     /// Notified when it must close, because others need the memory of its response.
     pub evicted: Arc<Notify>,
 }
 
-/// The user for whom a request is made.
+/// The user on whose behalf a request is made.
 #[derive(Clone, Debug)]
 pub struct Caller {
-    /// The user.
     pub principal: Principal,
-    /// Whether the user may know the state of the node: it has logged in, or need not.
+    /// Whether the user may see the node's state: the user is authenticated, or authentication is
+    /// not required.
     pub is_admitted: bool,
 }
 
 impl ClientConnection {
-    /// `http` or `https`, for links.
+    /// Returns `http` or `https`, for links.
     #[must_use]
     pub fn scheme(&self) -> &'static str {
         if self.is_encrypted { "https" } else { "http" }

@@ -1,4 +1,4 @@
-//! Errors in Confluent's form: `{"error_code": 40403, "message": "…"}`.
+//! Errors in Confluent's format: `{"error_code": 40403, "message": "…"}`.
 //!
 //! The first three digits of a long code are the HTTP status; a short code is the status itself.
 
@@ -35,9 +35,9 @@ pub struct Failure {
 
 /// Error codes that are longer than a status.
 mod code {
-    /// The caller lacks the right.
+    /// The caller is not authorized.
     pub const NOT_AUTHORIZED: u32 = 40301;
-    /// Kafka's handler refuses the request.
+    /// The Kafka handler rejected the request.
     pub const BAD_REQUEST: u32 = 40002;
     /// The topic has no such partition.
     pub const NO_PARTITION: u32 = 40402;
@@ -47,13 +47,13 @@ mod code {
     pub const FOREIGN_HOST: u32 = 42101;
     /// The caller is throttled.
     pub const THROTTLED: u32 = 42901;
-    /// An error of the broker.
+    /// An internal broker error.
     pub const FAULT: u32 = 50002;
-    /// A transient error of the broker.
+    /// A transient broker error.
     pub const RETRIABLE: u32 = 50003;
     /// The node does not serve clients now.
     pub const NOT_READY: u32 = 50301;
-    /// The broker that has to answer is not available.
+    /// The broker that must handle the request is not available.
     pub const BROKER_NOT_AVAILABLE: u32 = 50302;
 }
 
@@ -62,7 +62,7 @@ impl Failure {
         Self { status, body: ErrorBody { error_code, message: message.into() } }
     }
 
-    /// A failure whose code is its status.
+    /// Creates a failure whose error code equals its status.
     pub fn plain(status: StatusCode, message: impl Into<String>) -> Self {
         Self::new(status, u32::from(status.as_u16()), message)
     }
@@ -79,12 +79,12 @@ impl Failure {
         Self::bad_request(format!("the query: {}", reason.unwrap_or(&text)))
     }
 
-    /// 422: valid JSON that asks for something impossible.
+    /// 422: valid JSON that requests something impossible.
     pub fn unprocessable(message: impl Into<String>) -> Self {
         Self::plain(StatusCode::UNPROCESSABLE_ENTITY, message)
     }
 
-    /// 403: the user lacks a right.
+    /// 403: the user lacks a permission.
     pub fn forbidden(message: impl Into<String>) -> Self {
         Self::new(StatusCode::FORBIDDEN, code::NOT_AUTHORIZED, message)
     }
@@ -94,7 +94,7 @@ impl Failure {
         Self::new(StatusCode::TOO_MANY_REQUESTS, code::THROTTLED, message)
     }
 
-    /// The request has lost its connection, which is a bug.
+    /// 500: the request has no connection attached, which is a bug.
     pub fn without_connection() -> Self {
         let message = "the request came over no connection";
         Self::plain(StatusCode::INTERNAL_SERVER_ERROR, message)
@@ -105,19 +105,19 @@ impl Failure {
         Self::plain(StatusCode::NOT_FOUND, message)
     }
 
-    /// The topic has no such partition.
+    /// 404: the topic has no such partition.
     pub fn no_partition(topic: &str, index: i32) -> Self {
         let message = format!("there is no partition {index} of topic {topic}");
         Self::new(StatusCode::NOT_FOUND, code::NO_PARTITION, message)
     }
 
-    /// The `Host` header does not name this node.
+    /// 421: the `Host` header does not name this node.
     pub fn foreign_host(name: &str) -> Self {
         let message = format!("this node does not answer to the name {name}; use its address");
         Self::new(StatusCode::MISDIRECTED_REQUEST, code::FOREIGN_HOST, message)
     }
 
-    /// The node does not serve clients now.
+    /// 503: the node is not serving clients at the moment.
     pub fn not_ready(message: impl Into<String>) -> Self {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, code::NOT_READY, message)
     }
@@ -171,14 +171,14 @@ impl Failure {
         self.status
     }
 
-    /// The body to send.
+    /// Returns the response body.
     #[must_use]
     pub fn into_body(self) -> ErrorBody {
         self.body
     }
 }
 
-/// A message for an error code, if the answer has none.
+/// Returns the message for an error code whose response carries none.
 fn default_message(error_code: ErrorCode) -> String {
     match error_code {
         ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::UNKNOWN_TOPIC_ID => {
@@ -205,7 +205,7 @@ impl IntoResponse for Failure {
     }
 }
 
-/// In the OpenAPI document, every operation can fail with this form.
+/// Documents in OpenAPI that every operation can fail with this body.
 impl IntoResponses for Failure {
     fn responses() -> BTreeMap<String, RefOr<utoipa::openapi::Response>> {
         let answer = |description: &str| {
@@ -222,13 +222,13 @@ impl IntoResponses for Failure {
     }
 }
 
-/// The answer for an unknown path.
+/// Handles requests for an unknown path.
 pub async fn no_such_route(OriginalUri(uri): OriginalUri) -> Failure {
     let path = uri.path();
     Failure::not_found(format!("there is nothing at {path}; GET /openapi.json lists the paths"))
 }
 
-/// The answer for a method that a route does not have. The router adds `Allow`.
+/// Handles requests with a method that the route does not support. The router adds `Allow`.
 pub async fn no_such_method(method: Method, OriginalUri(uri): OriginalUri) -> Failure {
     let message = format!("{} does not support {method}; see the header Allow", uri.path());
     Failure::plain(StatusCode::METHOD_NOT_ALLOWED, message)

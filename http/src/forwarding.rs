@@ -1,5 +1,5 @@
-//! Requests that another broker has to answer: the coordinator of a group, or the leader of a
-//! partition.
+//! Forwards requests that another broker must handle: the coordinator of a group, or the leader of
+//! a partition.
 
 use std::collections::BTreeSet;
 use std::future::Future;
@@ -20,26 +20,25 @@ use milena_broker::security::{AclOperation, AclResource};
 /// A request and the version in which to send it.
 #[derive(Debug)]
 pub struct VersionedRequest<R> {
-    /// The request.
     pub request: R,
-    /// The highest version to use; lower if the other broker does not know it.
+    /// The highest version to use. A lower one is used if the other broker does not support it.
     pub version: i16,
 }
 
 impl<R: api::Request> VersionedRequest<R> {
-    /// A request in its newest version.
+    /// Wraps a request with its latest version.
     pub fn newest(request: R) -> Self {
         Self { request, version: R::VERSIONS.max }
     }
 }
 
 impl HttpRequestContext {
-    /// Sends a request to a broker: to the local handler `here` if it is this node, else over the
-    /// network. The other broker sees this node as the caller, so the HTTP caller's rights are
-    /// checked here.
+    /// Sends a request to a broker: to the local handler `here` if it is this node, otherwise over
+    /// the network. The other broker sees this node as the caller, so the HTTP caller is authorized
+    /// here.
     ///
     /// # Errors
-    /// If the caller lacks the right, or the broker does not answer.
+    /// If the caller is not authorized, or the broker does not respond.
     pub async fn send_to_broker<R: api::Request, F: Future<Output = R::Response>>(
         &self,
         to: NodeId,
@@ -74,7 +73,7 @@ impl HttpRequestContext {
         query_unfiltered(&self.broker, to, &request, version).await.ok_or_else(|| no_response(to))
     }
 
-    /// The leader of a partition.
+    /// Returns the leader of a partition.
     ///
     /// # Errors
     /// If there is no such partition, or it has no leader until one of its replicas returns.
@@ -98,7 +97,7 @@ impl HttpRequestContext {
     /// Sends a request to the coordinator of a group.
     ///
     /// # Errors
-    /// If the caller lacks the right, or the coordinator does not answer.
+    /// If the caller is not authorized, or the coordinator does not respond.
     pub async fn send_to_coordinator<R: api::Request, F: Future<Output = R::Response>>(
         &self,
         (operation, group): (AclOperation, &str),
@@ -109,15 +108,15 @@ impl HttpRequestContext {
         self.send_to_broker(self.coordinator(group), right, asked, here).await
     }
 
-    /// The coordinator of a group. If there is none, this node, whose handler returns the right
-    /// error.
+    /// Returns the coordinator of a group. If there is none, returns this node, whose handler
+    /// produces the correct error.
     #[must_use]
     pub fn coordinator(&self, group: &str) -> NodeId {
         let leader = self.broker.groups.leader_of(group);
         leader.filter(|leader| *leader != NodeId::NONE).unwrap_or(self.broker.node_id)
     }
 
-    /// All brokers that coordinate groups. Includes [`NodeId::NONE`] if some groups have no
+    /// Returns all brokers that coordinate groups. Includes [`NodeId::NONE`] if some groups have no
     /// coordinator.
     #[must_use]
     pub fn coordinators(&self) -> BTreeSet<NodeId> {
@@ -128,7 +127,7 @@ impl HttpRequestContext {
     }
 }
 
-/// The failure for a broker that does not answer.
+/// Returns the failure for a broker that does not respond.
 #[must_use]
 pub fn no_response(broker: NodeId) -> Failure {
     let message = Text::from(format!("broker {broker} does not answer"));

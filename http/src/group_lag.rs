@@ -1,14 +1,14 @@
-//! How far a group is behind in a partition: in offsets, and in time.
+//! The consumer lag of a group in a partition, in offsets and in time.
 //!
 //! | | from | to |
 //! | --- | --- | --- |
-//! | offsets | the committed offset, or the log's start where records before it are gone | where the records end that the group may read |
-//! | time | when the first record from there on was written | now |
+//! | offsets | the committed offset, or the log start offset if that is higher | the end of the records that the group may read |
+//! | time | the timestamp of the first record from there on | now |
 //!
-//! Offsets are counted, as every tool counts them: what compaction took away and the markers of
-//! transactions count too. Time is that of a record which the group would be given, so a group that
-//! has only markers left is not behind in time. It costs one batch of the log, or its header alone
-//! where the group is at the beginning of a batch.
+//! As in other tools, lag counts offsets, including those of compacted records and transaction
+//! markers. The time lag is based on a record that the group would actually receive, so a group
+//! with only markers left has none. Computing it reads one batch from the log, or only its header
+//! if the group is at the start of a batch.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,40 +25,38 @@ use milena_broker::replicas::partition::Partition;
 /// Which records a group may read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum IsolationLevel {
-    /// All that are acknowledged.
+    /// All acknowledged records.
     #[default]
     ReadUncommitted,
-    /// Those of no transaction, or of a committed one.
+    /// Records that are non-transactional or belong to a committed transaction.
     ReadCommitted,
 }
 
 /// An offset that a group has committed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupOffset {
-    /// The topic.
     pub topic: Text,
-    /// The topic's id when it was committed; zero where nobody said.
+    /// The topic's id at the time of the commit; zero if unknown.
     pub topic_id: Uuid,
-    /// The partition.
     pub partition: PartitionIndex,
     /// The offset of the next record that the group will read.
     pub offset: Offset,
 }
 
-/// How far a group is behind in a partition.
+/// The consumer lag of a group in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GroupLag {
-    /// Where the records end that the group may read.
+    /// The end offset of the records that the group may read.
     pub end: Offset,
-    /// Where it will go on.
+    /// The next offset that the group will read.
     next: Offset,
     isolation: IsolationLevel,
 }
 
 impl GroupOffset {
-    /// The partition itself, if this broker leads or follows it: a follower knows a moment later
-    /// where its records end. A topic that has been deleted has none, and one that was made anew
-    /// under its name is another.
+    /// Returns the local partition, if this broker leads or follows it. A follower learns the end
+    /// offset slightly later. Returns `None` if the topic was deleted, even if it was recreated
+    /// under the same name.
     #[must_use]
     pub fn find(&self, broker: &Broker) -> Option<Arc<Partition>> {
         let image = broker.metadata.image();
@@ -67,7 +65,8 @@ impl GroupOffset {
         if self.is_there(&image) { hosted() } else { None }
     }
 
-    /// Whether there is such a partition of the topic that was meant.
+    /// Returns whether the partition exists and belongs to the topic for which the offset was
+    /// committed.
     #[must_use]
     pub fn is_there(&self, image: &MetadataImage) -> bool {
         image.topic(&self.topic).is_some_and(|topic| {
@@ -78,7 +77,7 @@ impl GroupOffset {
 }
 
 impl GroupLag {
-    /// How far behind a group is that will go on at `next`. Costs nothing.
+    /// Computes the lag of a group whose next offset is `next`, without reading the log.
     #[must_use]
     pub fn of(partition: &Partition, next: Offset, isolation: IsolationLevel) -> Self {
         let offsets = partition.reader().offsets();
@@ -89,24 +88,23 @@ impl GroupLag {
         Self { end, next: next.max(offsets.log_start_offset), isolation }
     }
 
-    /// The same of a partition that another broker leads, which has told where its records begin
-    /// and end.
+    /// Computes the lag from the start and end offsets reported by a remote leader.
     #[must_use]
     pub fn told((start, end): (Offset, Offset), next: Offset, isolation: IsolationLevel) -> Self {
         Self { end, next: next.max(start), isolation }
     }
 
-    /// Offsets that are left; never negative.
+    /// Returns the lag in offsets, which is never negative.
     #[must_use]
     pub fn offsets(&self) -> i64 {
         self.end.0.saturating_sub(self.next.0).max(0)
     }
 
-    /// How long the first of the records that are left has been there by its timestamp; zero where
-    /// none is left, nothing where it has no timestamp. May block.
+    /// Returns the age of the first unconsumed record, by its timestamp: zero if none is left,
+    /// `None` if it has no timestamp. May block.
     ///
     /// # Errors
-    /// When the log cannot be read there.
+    /// When the log cannot be read at that offset.
     pub fn age(
         &self,
         partition: &Partition,

@@ -2,7 +2,7 @@
 //! within a time limit and a row limit, and reports how much it left out.
 //!
 //! Coordinators are loaded if needed and queried one page at a time, so that other requests do not
-//! wait long. The ages of lags are looked up in the log while time remains.
+//! wait long. The time lag is looked up in the log while time remains.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,20 +21,20 @@ use milena_broker::broker::Broker;
 use milena_broker::system::blocking;
 use milena_broker::telemetry::state::{GroupPartitionState, GroupState, GroupsState};
 
-/// The most rows in a scrape: one per committed offset, and one per group without any.
+/// The maximum number of rows in a scrape: one per committed offset, and one per group without any.
 const MAX_ROWS: usize = 10_000;
-/// The most bytes of names in these rows. A name can have 32 KiB and appears in several metrics of
-/// its row.
+/// The maximum total size of the names in these rows, in bytes. A name can be 32 KiB long and
+/// appears in several metrics of its row.
 const MAX_NAME_BYTES: usize = 2 << 20;
 /// Rows per request to a coordinator.
 const PAGE_ROWS: usize = 500;
-/// Time limit for loading and querying all coordinators.
+/// The timeout for loading and querying all coordinators.
 const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(1);
-/// Time limit for the answers of leaders of partitions without a local replica.
+/// The timeout for responses from the leaders of partitions without a local replica.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time limit for looking up ages.
 const LAG_AGE_TIMEOUT: Duration = Duration::from_millis(500);
-/// Scrapes that may read logs at the same time.
+/// Limits how many scrapes read logs at the same time.
 static SCRAPE_PERMITS: Semaphore = Semaphore::const_new(1);
 
 /// The rows of a scrape.
@@ -62,7 +62,7 @@ impl ScrapeRows {
     }
 }
 
-/// The current state of all groups that this broker coordinates.
+/// Returns the current state of all groups that this broker coordinates.
 pub(super) async fn groups(broker: &Arc<Broker>) -> GroupsState {
     let deadline = tokio::time::Instant::now() + COORDINATOR_TIMEOUT;
     // Continues after a timeout, so that the next scrape finds the coordinators loaded.
@@ -106,7 +106,7 @@ pub(super) async fn groups(broker: &Arc<Broker>) -> GroupsState {
     let Ok(turn) = SCRAPE_PERMITS.acquire().await else { return state };
     let broker = Arc::clone(broker);
     let measured = blocking::spawn(move || {
-        // Continues after a timeout, so the permit moves in here.
+        // This task keeps running after a timeout, so it must own the permit.
         let _turn = turn;
         add_group_states((&broker, &ranges), rows.rows, &mut state);
         state
@@ -114,7 +114,7 @@ pub(super) async fn groups(broker: &Arc<Broker>) -> GroupsState {
     measured.await.unwrap_or_default()
 }
 
-/// The number of group coordinators that this broker should run.
+/// Returns the number of group coordinators that this broker should run.
 fn expected_coordinators(broker: &Broker) -> usize {
     let image = broker.metadata.image();
     let topic = image.topic(broker.groups.topic());
@@ -122,7 +122,7 @@ fn expected_coordinators(broker: &Broker) -> usize {
     partitions.filter(|(_, partition)| partition.leader == broker.node_id).count()
 }
 
-/// The partitions in these rows of which this broker has no replica.
+/// Returns the partitions in these rows that have no replica on this broker.
 fn remote_partitions(broker: &Broker, rows: &[GroupProgress]) -> BTreeSet<PartitionKey> {
     let image = broker.metadata.image_owned();
     let committed = rows.iter().filter_map(|row| row.committed.as_ref().map(committed));
@@ -168,8 +168,8 @@ fn add_group_states(
     state.groups = groups.into_values().collect();
 }
 
-/// The state of a group in one partition, from the local log or from its leader, which does not
-/// report ages.
+/// Returns the state of a group in one partition, from the local log or from the leader, which does
+/// not report ages.
 fn partition_state(
     (broker, ranges): (&Broker, &OffsetRanges),
     committed: GroupOffset,
@@ -215,7 +215,7 @@ mod tests {
         GroupProgress { group: group.into(), members: 0, generation: 0, committed: Some(committed) }
     }
 
-    /// Long names would make a page of gigabytes.
+    /// Long names must not inflate a scrape to gigabytes or crowd out other groups.
     #[test]
     fn long_names_leave_others_their_place() {
         let mut rows = ScrapeRows::default();

@@ -34,16 +34,16 @@ pub struct Health {
 pub struct Ready {
     /// `ready`.
     status: &'static str,
-    /// Problems with its disks. With a full disk the node stays ready, but refuses records that do
-    /// not fit.
+    /// Problems with the node's disks. With a full disk the node stays ready, but rejects records
+    /// that do not fit.
     findings: Vec<Finding>,
 }
 
 impl HttpRequestContext {
-    /// What is wrong with the disks of this node, which can do its work.
+    /// Checks that the node is ready, and returns any problems with its disks.
     ///
     /// # Errors
-    /// Why it cannot do its work.
+    /// The reason why the node is not ready.
     async fn readiness(&self) -> Result<Vec<Finding>, String> {
         let broker = &self.broker;
         let is_broker = broker.config.process_roles.broker;
@@ -92,18 +92,18 @@ impl HttpRequestContext {
     }
 }
 
-/// Whether the process answers.
+/// Checks whether the process is alive.
 #[utoipa::path(get, path = "/healthz", operation_id = "healthz", tag = "Node",
     responses((status = 200, description = "Alive.", body = Health)))]
 pub async fn healthz() -> Json<Health> {
     Json(Health { status: "alive" })
 }
 
-/// Whether the node can do its work.
+/// Checks whether the node is ready.
 ///
-/// Its log directories are online and it is in contact with the leader of the metadata quorum. A
-/// broker is also registered, not fenced, and reached by other brokers at its advertised address.
-/// Only callers who may describe the cluster see details.
+/// A node is ready if its log directories are online and it is in contact with the leader of the
+/// metadata quorum. A broker must also be registered, unfenced, and reachable by other brokers at
+/// its advertised address. Only callers who may describe the cluster see details.
 #[utoipa::path(get, path = "/readyz", operation_id = "readyz", tag = "Node",
     responses((status = 200, description = "Ready.", body = Ready), Failure))]
 pub async fn readyz(call: HttpRequestContext) -> Result<Json<Ready>, Failure> {
@@ -123,9 +123,9 @@ pub async fn status_ready(call: HttpRequestContext) -> Result<Json<Ready>, Failu
     readyz(call).await
 }
 
-/// The metrics of the node.
+/// Returns the node's metrics.
 ///
-/// In Prometheus' text format, or in OpenMetrics if the header `Accept` asks for it.
+/// Uses the Prometheus text format, or OpenMetrics if the `Accept` header requests it.
 #[utoipa::path(get, path = "/metrics", operation_id = "metrics", tag = "Node",
     responses((status = 200, description = "The metrics.",
         content((String = "text/plain"), (String = "application/openmetrics-text"))), Failure))]
@@ -136,9 +136,9 @@ pub async fn metrics(
     page(call, &headers, "/metrics", Metrics::encode).await
 }
 
-/// The metrics that dashboards and alerts for Redpanda know.
+/// Returns the metrics that dashboards and alerts for Redpanda expect.
 ///
-/// In the same formats as `/metrics`.
+/// Uses the same formats as `/metrics`.
 #[utoipa::path(get, path = "/public_metrics", operation_id = "publicMetrics", tag = "Node",
     responses((status = 200, description = "The metrics.",
         content((String = "text/plain"), (String = "application/openmetrics-text"))), Failure))]
@@ -161,9 +161,9 @@ async fn page(
     // The header may be repeated.
     let accepted = headers.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok());
     let format = ExpositionFormat::accepted(&accepted.collect::<Vec<_>>().join(","));
-    // Encoding the metrics of many partitions and groups takes long.
+    // Encoding the metrics of many partitions and groups is slow.
     let text = blocking::spawn(move || {
-        // Continues if the client disconnects, so the permit moves in here.
+        // This task keeps running if the client disconnects, so it must own the permit.
         let _permit = permit;
         let (page, view) = (encode(&call.broker.metrics, state, format), call.visibility());
         if view.sees_all() {

@@ -1,4 +1,4 @@
-//! Partitions whose readers of committed records wait for a transaction that stays open.
+//! Tracks partitions whose `read_committed` consumers are blocked by a long-running transaction.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -7,17 +7,17 @@ use milena_broker::broker::Broker;
 use milena_protocol::ids::Offset;
 use parking_lot::Mutex;
 
-/// Transactions that are open for a shorter time are as they should be.
+/// Transactions that are open for less than this are normal.
 const USUAL: Duration = Duration::from_secs(60);
-/// The most partitions that are remembered.
+/// The maximum number of tracked partitions.
 const MAX_PARTITIONS: usize = 1_000;
 
-/// Since when the readers of partitions wait, and at which offset.
+/// For each blocked partition, the offset at which consumers are blocked, and since when.
 #[derive(Debug, Default)]
 pub struct HeldReaders(Mutex<BTreeMap<String, (Offset, Instant)>>);
 
 impl HeldReaders {
-    /// Looks at the partitions that this node leads.
+    /// Samples the partitions that this node leads.
     pub fn look(&self, broker: &Broker) {
         let partitions = broker.replicas.all();
         let led = partitions.iter().filter(|partition| partition.leader() == broker.node_id);
@@ -29,7 +29,7 @@ impl HeldReaders {
         self.note(held.take(MAX_PARTITIONS), Instant::now());
     }
 
-    /// Takes the partitions whose readers wait now, and at which offset.
+    /// Records the partitions that are blocked now, each with its offset.
     fn note(&self, found: impl Iterator<Item = (String, Offset)>, now: Instant) {
         let mut held = self.0.lock();
         let before = std::mem::take(&mut *held);
@@ -39,7 +39,7 @@ impl HeldReaders {
         }));
     }
 
-    /// The partitions where they have waited for more than a minute, and for how long.
+    /// Returns the partitions that have been blocked for more than a minute, with the duration.
     pub fn long(&self, now: Instant) -> Vec<(String, Duration)> {
         let held = self.0.lock();
         let waits = held.iter().map(|(name, (_, since))| (name.clone(), now - *since));
@@ -51,7 +51,7 @@ impl HeldReaders {
 mod tests {
     use super::*;
 
-    /// A partition with one short transaction after the other would be told, or a hanging one not.
+    /// A hanging transaction is reported, but a series of short ones is not.
     #[test]
     fn only_those_that_stand_still_are_held() {
         let readers = HeldReaders::default();

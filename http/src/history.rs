@@ -1,5 +1,5 @@
-//! The last hour of the figures that show whether a node is as it usually is. A sample every ten
-//! seconds, kept in a few hundred kilobytes.
+//! The last hour of a node's key metrics, for anomaly detection. Sampled every ten seconds and kept
+//! in a few hundred kilobytes.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -20,39 +20,39 @@ use crate::trend::{Trend, Unusual};
 
 /// The time between two samples.
 pub const INTERVAL: Duration = Duration::from_secs(10);
-/// Groups are asked once in so many samples: their coordinators have to look them up.
+/// Groups are sampled only once per this many samples, because their coordinators must look them
+/// up.
 const SAMPLES_PER_GROUPS: usize = 3;
-/// The most groups with a history.
+/// The maximum number of groups with a history.
 const MAX_GROUPS: usize = 200;
 
-/// The generations of a group that are kept, over two minutes.
+/// The number of generation samples kept per group, which covers two minutes.
 const GENERATIONS: usize = 5;
-/// So many rebalances in these two minutes leave a group hardly any time to read.
+/// This many rebalances in two minutes leave a group hardly any time to consume.
 const MANY_REBALANCES: i32 = 6;
 
-/// A figure of the node.
+/// A sampled metric of the node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum NodeFigure {
-    /// Records that clients wrote, per second.
+    /// Records produced per second.
     RecordsWritten,
-    /// Bytes that clients wrote, per second.
+    /// Bytes produced per second.
     BytesWritten,
-    /// Bytes that clients read, per second.
+    /// Bytes consumed per second.
     BytesRead,
-    /// The time until a write is answered, in milliseconds.
+    /// Produce latency, in milliseconds.
     WriteTime,
-    /// Requests that failed, per second.
+    /// Failed requests per second.
     FailedRequests,
     /// Open connections.
     Connections,
-    /// Partitions that this node leads and that lack replicas.
+    /// Under-replicated partitions that this node leads.
     MissingReplicas,
-    /// Lines that the node logged as warnings or errors, per minute.
+    /// Warnings and errors logged per minute.
     LoggedProblems,
 }
 
 impl NodeFigure {
-    /// All figures.
     pub const ALL: [Self; 8] = [
         Self::RecordsWritten,
         Self::BytesWritten,
@@ -64,7 +64,7 @@ impl NodeFigure {
         Self::LoggedProblems,
     ];
 
-    /// Its name, for people.
+    /// Returns the display name.
     pub fn name(self) -> &'static str {
         match self {
             Self::RecordsWritten => "Records written per second",
@@ -78,7 +78,7 @@ impl NodeFigure {
         }
     }
 
-    /// A difference that is too small to matter.
+    /// Returns the deviation that is too small to count as an anomaly.
     fn tolerance(self) -> f64 {
         match self {
             Self::RecordsWritten => 10.0,
@@ -92,7 +92,7 @@ impl NodeFigure {
     }
 }
 
-/// Counters at one moment.
+/// A snapshot of the node's counters.
 #[derive(Clone, Copy, Debug, Default)]
 struct Counters {
     records: u64,
@@ -126,9 +126,9 @@ impl Counters {
 /// The history of a group.
 #[derive(Debug, Default)]
 struct GroupHistory {
-    /// The records that it has not read.
+    /// The consumer lag, in records.
     behind: Trend,
-    /// Its last generations.
+    /// The most recent samples of the group's generation.
     generations: VecDeque<i32>,
 }
 
@@ -141,8 +141,8 @@ impl GroupHistory {
         self.generations.push_back(generation);
     }
 
-    /// How often it has shared out its partitions in the last minutes, if that is often and has not
-    /// ended.
+    /// Returns the number of recent rebalances, if there were many and the group is still
+    /// rebalancing.
     fn rebalances(&self) -> Option<i32> {
         let (first, last) = (self.generations.front()?, self.generations.back()?);
         let has_settled = self.generations.iter().nth_back(1) == Some(last);
@@ -155,26 +155,26 @@ impl GroupHistory {
 pub struct History {
     figures: Mutex<BTreeMap<NodeFigure, Trend>>,
     groups: Mutex<BTreeMap<String, GroupHistory>>,
-    /// The partitions whose readers wait for a transaction.
+    /// The partitions whose consumers are blocked by a transaction.
     held_readers: HeldReaders,
-    /// What the node knows of the others.
+    /// The cached state of the other nodes.
     pub nodes: Arc<KnownNodes>,
-    /// The migrations that pages have started.
+    /// The reassignments started from the console.
     pub migrations: Arc<Migrations>,
 }
 
 impl History {
-    /// The samples of a figure, the oldest first.
+    /// Returns the samples of a metric, oldest first.
     pub fn of(&self, figure: NodeFigure) -> Vec<f64> {
         self.figures.lock().get(&figure).map(Trend::samples).unwrap_or_default()
     }
 
-    /// How far a group was behind, in records, the oldest sample first.
+    /// Returns the samples of a group's lag in records, oldest first.
     pub fn of_group(&self, group: &str) -> Vec<f64> {
         self.groups.lock().get(group).map(|one| one.behind.samples()).unwrap_or_default()
     }
 
-    /// The figures that are far from what they usually are.
+    /// Returns the metrics that are far from their usual values.
     pub fn unusual(&self) -> Vec<(NodeFigure, Unusual)> {
         let figures = self.figures.lock();
         let unusual = figures
@@ -183,7 +183,7 @@ impl History {
         unusual.collect()
     }
 
-    /// The groups that are further behind than usually.
+    /// Returns the groups whose lag is unusually high.
     pub fn unusual_groups(&self) -> Vec<(String, Unusual)> {
         let groups = self.groups.lock();
         let unusual = groups.iter().filter_map(|(group, history)| {
@@ -193,7 +193,7 @@ impl History {
         unusual.collect()
     }
 
-    /// What the node has noticed about itself.
+    /// Returns the node's observations about itself.
     fn noticed(&self, broker: &Broker) -> NodeObservations {
         let groups = self.groups.lock();
         let often =
@@ -249,7 +249,7 @@ impl History {
     }
 }
 
-/// The usual size of a record in the log, from one of the topic's partitions here.
+/// Estimates the size of a record in the log, from one of the topic's local partitions.
 fn record_bytes(broker: &Broker, topic: &str) -> Option<f64> {
     let image = broker.metadata.image();
     let topic = image.topic(topic)?;
@@ -261,7 +261,7 @@ fn record_bytes(broker: &Broker, topic: &str) -> Option<f64> {
     })
 }
 
-/// Takes samples until the runtime ends.
+/// Takes samples until the runtime shuts down.
 pub async fn record(broker: Arc<Broker>, history: Arc<History>) {
     let mut before = (Instant::now(), Counters::read(&broker));
     for sample in 1_usize.. {
@@ -284,7 +284,7 @@ pub async fn record(broker: Arc<Broker>, history: Arc<History>) {
 mod tests {
     use super::*;
 
-    /// A group whose members crash again and again would look as one that works.
+    /// A group whose members keep crashing must not look healthy.
     #[test]
     fn only_groups_that_never_settle_are_restless() {
         let after = |generations: &[i32]| {

@@ -1,6 +1,6 @@
-//! Checks the `Host` header. A foreign web page can resolve its own host name to this machine and
-//! have a browser send requests here (DNS rebinding), but it cannot make the browser leave that
-//! name out.
+//! Checks the `Host` header. A malicious web page can resolve its own host name to this machine and
+//! make a browser send requests here (DNS rebinding), but it cannot make the browser omit that
+//! name.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -14,13 +14,14 @@ use crate::connection::ClientConnection;
 use crate::error::Failure;
 use milena_broker::broker::Broker;
 
-/// The longest host name with a port, in bytes. Every link of a response repeats it.
+/// The maximum length of a host name with its port, in bytes. Every link in a response repeats it.
 const MAX_HOST_BYTES: usize = 255 + ":65535".len();
 
 /// Accepts requests whose host is an IP address, `localhost`, an advertised name, or missing.
 ///
-/// Any name is accepted with TLS, because the browser has found it in the certificate of this node,
-/// and where clients log in, because the browser has no password for the page's host name.
+/// Any name is accepted with TLS, because the browser has matched it against this node's
+/// certificate, and when authentication is required, because the browser has no password for the
+/// page's host name.
 pub async fn check(State(broker): State<Arc<Broker>>, request: Request, next: Next) -> Response {
     if request.headers().get(HOST).is_some_and(|host| host.len() > MAX_HOST_BYTES) {
         let message = format!("the header Host has more than {MAX_HOST_BYTES} bytes");
@@ -40,7 +41,7 @@ pub async fn check(State(broker): State<Arc<Broker>>, request: Request, next: Ne
     }
 }
 
-/// The host without its port.
+/// Strips the port from a host.
 fn name(host: &str) -> &str {
     let is_port = |port: &str| port.bytes().all(|byte| byte.is_ascii_digit());
     match host.rsplit_once(':') {
@@ -62,7 +63,7 @@ fn is_own(broker: &Broker, name: &str) -> bool {
 mod tests {
     use super::name;
 
-    /// An IPv6 address would be cut in the middle and refused.
+    /// An IPv6 address must not be cut at one of its own colons.
     #[test]
     fn a_port_is_cut_off() {
         let cases = [

@@ -1,4 +1,4 @@
-//! What this node knows of the others, for pages.
+//! Cached state of the other nodes, for the console.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -14,31 +14,31 @@ use milena_protocol::ids::{NodeId, PartitionIndex};
 use crate::last_answers::LastAnswers;
 use crate::move_speeds::MoveSpeeds;
 
-/// The last answers of all nodes.
+/// The latest responses of all nodes.
 #[derive(Debug, Default)]
 pub struct KnownNodes {
-    /// What each broker says about itself.
+    /// The status report of each broker.
     pub reports: LastAnswers<NodeId, NodeReport>,
     /// The metadata quorum, as its leader sees it.
     pub quorum: LastAnswers<(), QuorumStatus>,
     /// The transactions of each coordinator.
     pub transactions: LastAnswers<NodeId, CoordinatedTransactions>,
-    /// The rates of the topics at each broker.
+    /// The topic rates on each broker.
     pub rates: LastAnswers<NodeId, BTreeMap<String, TopicRate>>,
     /// The clients of each broker.
     pub clients: LastAnswers<NodeId, Vec<ClientSummary>>,
-    /// The sizes of the replicas that each broker has of partitions that move.
+    /// The size of each broker's replicas of the partitions being reassigned.
     pub sizes: LastAnswers<NodeId, ReplicaSizes>,
-    /// How fast these grow.
+    /// The rates at which those replicas grow.
     pub speeds: MoveSpeeds,
 }
 
-/// What a broker says about itself.
+/// A broker's report about itself.
 #[derive(Debug, Default)]
 pub struct NodeReport {
     /// Its log directories.
     pub directories: Vec<DescribeLogDirsResult>,
-    /// What it has noticed.
+    /// Its observations about itself.
     pub noticed: NodeObservations,
     /// The ids of transactions that it coordinates and that have been open for minutes.
     pub open_transactions: Vec<Text>,
@@ -47,11 +47,11 @@ pub struct NodeReport {
 /// Transactions of a coordinator.
 #[derive(Debug, Default)]
 pub struct CoordinatedTransactions {
-    /// The first ones, those that are open before others.
+    /// The first few transactions, open ones first.
     pub described: Vec<DescribeTransactionsTransaction>,
     /// The ids of all.
     pub ids: Vec<Text>,
 }
 
-/// The bytes of replicas, by topic and partition.
+/// Replica sizes in bytes, by topic and partition.
 pub type ReplicaSizes = HashMap<(Text, PartitionIndex), i64>;

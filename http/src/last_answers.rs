@@ -1,6 +1,6 @@
-//! What other nodes said last. A node may take connections and never answer: no page waits long for
-//! it. The page shows what is known, and for how long the node has been silent, while the question
-//! goes on in the background.
+//! A cache of the latest responses from other nodes. A node may accept connections and never
+//! respond, so no page waits long for it. The page shows the cached response and how long the node
+//! has been unresponsive, while the request continues in the background.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,38 +11,39 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-/// How long a page waits for an answer.
+/// How long a page waits for a response.
 pub const PATIENCE: Duration = Duration::from_millis(80);
-/// How long a page waits for what another node may have to read from its disk.
+/// How long a page waits for data that another node may have to read from disk.
 pub const RECORDS_PATIENCE: Duration = Duration::from_millis(500);
-/// The time after which a node that has not answered counts as silent. Until then it may be slow.
+/// The time after which a node counts as unresponsive rather than slow.
 const SLOW: Duration = Duration::from_millis(1500);
-/// The pause after a question that failed.
+/// The delay before a failed request is retried.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a question goes on that no page has asked again.
+/// How long a request keeps being retried after a page last needed it.
 const INTEREST: Duration = Duration::from_secs(30);
 
-/// The last answers, by whom or what was asked. Clones share them.
+/// The latest response for each key, such as a node. Clones share the cache.
 pub struct LastAnswers<K, T>(Arc<Mutex<BTreeMap<K, Question<T>>>>);
 
-/// An answer, perhaps an old one.
+/// A response, possibly stale.
 #[derive(Debug)]
 pub struct LastAnswer<T> {
-    /// The last answer; none if there never was one.
+    /// The latest response; `None` if there has never been one.
     pub answer: Option<Arc<T>>,
-    /// For how long questions are not answered; none if this one was, or may still be.
+    /// How long requests have gone without a response; `None` if this one got a response or may
+    /// still get one.
     pub silent_for: Option<Duration>,
 }
 
 struct Question<T> {
     last: Option<Arc<T>>,
-    /// When the first question was asked that has no answer.
+    /// When the first request without a response was sent.
     silent_since: Option<Instant>,
-    /// Whether an attempt has failed since.
+    /// Whether an attempt has failed since then.
     has_failed: bool,
     is_asking: bool,
     wanted_at: Instant,
-    /// Told after each attempt.
+    /// Notified after each attempt.
     attempts: watch::Sender<()>,
 }
 
@@ -76,8 +77,8 @@ where
     K: Ord + Clone + Send + 'static,
     T: Send + Sync + 'static,
 {
-    /// Asks again, and waits for the answer up to `patience`. `ask` returns none where no answer
-    /// came.
+    /// Refreshes an entry, waiting at most `patience` for the response. `ask` returns `None` if no
+    /// response arrived.
     pub async fn ask<F>(
         &self,
         key: K,
@@ -107,7 +108,7 @@ where
             }
             (attempts, was_asking && now - since >= patience)
         };
-        // Once a page has waited in vain, the next ones do not.
+        // Once one page has timed out, later pages do not wait.
         if !has_waited {
             let _ = timeout(patience, attempts.changed()).await;
         }
@@ -119,7 +120,7 @@ where
         }
     }
 
-    /// Asks until an answer comes, or nobody wants it any more.
+    /// Retries until a response arrives or no page needs it any more.
     async fn pursue<F>(self, key: K, ask: impl Fn() -> F + Send)
     where
         F: Future<Output = Option<T>> + Send,
@@ -152,8 +153,8 @@ mod tests {
 
     use super::*;
 
-    /// One node that hangs would hold up every page, be shown as one that answers, or be forgotten
-    /// once it answers again.
+    /// A hanging node does not delay pages, is shown as unresponsive, and is picked up again once
+    /// it responds.
     #[tokio::test(start_paused = true)]
     async fn a_page_does_not_wait_for_a_node_that_hangs() {
         let answers = LastAnswers::default();

@@ -1,7 +1,7 @@
 //! HTTP: the console, Confluent's REST API v3, producing and reading records, health and metrics.
 //!
-//! Each HTTP handler calls the same function as Kafka's protocol does, with the same request
-//! struct, so that both do the same checks.
+//! Each HTTP handler calls the same function as the Kafka protocol does, with the same request
+//! struct, so that both perform the same checks.
 
 #![forbid(unsafe_code)]
 

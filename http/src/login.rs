@@ -1,8 +1,9 @@
-//! Finds the user of each request: by password (Basic), by a token of an identity provider
-//! (Bearer), or by the certificate of the connection.
+//! Authenticates each request: by password (Basic), by an identity provider's token (Bearer), or by
+//! client certificate (mTLS).
 //!
-//! The users are those of Kafka's protocol: of PLAIN in the configuration, and of SCRAM in the
-//! metadata. A failed log-in is answered late, as there.
+//! The users are the same as for the Kafka protocol: PLAIN users from the configuration and SCRAM
+//! users from the metadata. As in that protocol, the response to a failed authentication is
+//! delayed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,30 +29,30 @@ use milena_broker::security::authentication_guard::THROTTLED;
 use milena_broker::security::token_verifier::TokenVerifier;
 use milena_broker::security::{Credential, Principal, Sessions};
 
-/// Answered without a log-in, and without a look at the credentials: a supervisor would restart a
-/// healthy node whose password has changed.
+/// Served without authentication, ignoring any credentials. Otherwise a supervisor would restart a
+/// healthy node after a password change.
 const LIVENESS: &str = "/healthz";
-/// Answered without a log-in. The answer then has no details.
+/// Also served without authentication, but then without details.
 const READINESS: [&str; 2] = ["/readyz", "/v1/status/ready"];
 
-/// The ways to log in, in the header `WWW-Authenticate`.
+/// The authentication schemes offered in the `WWW-Authenticate` header.
 const BY_PASSWORD: &str = r#"Basic realm="Milena", charset="UTF-8""#;
 const BY_PASSWORD_OR_TOKEN: &str =
     r#"Basic realm="Milena", charset="UTF-8", Bearer realm="Milena""#;
 
-/// Why a log-in is refused.
+/// The reason why authentication failed.
 #[derive(Debug, thiserror::Error)]
 enum LoginRefusal {
-    /// There are several headers, or one that is no text.
+    /// The header is repeated or is not text.
     #[error("the header Authorization is there twice, or is no text")]
     Header,
-    /// The client wants to log in in another way than those that are served.
+    /// The client used an unsupported authentication scheme.
     #[error(
         "the header Authorization needs Basic with user and password or, where OAUTHBEARER is \
          enabled, Bearer with a token"
     )]
     Scheme,
-    /// The password is wrong, the token is not accepted, or they are malformed.
+    /// The password or token is wrong or malformed.
     #[error(transparent)]
     Credentials(SaslError),
 }
@@ -70,19 +71,19 @@ impl From<Principal> for RequestUser {
     }
 }
 
-/// Finds the users of requests.
+/// The authenticator for HTTP requests.
 pub struct Logins {
     broker: Arc<Broker>,
     passwords: PasswordCheck,
     tokens: Vec<Arc<TokenVerifier>>,
     sessions: Arc<Sessions>,
     pause_after_failure: Duration,
-    /// Clients whose log-in failed, by address: one line a minute for each.
+    /// Clients that failed to authenticate, by address. Each is logged at most once a minute.
     refused: RefusedClients,
 }
 
 impl Logins {
-    /// The log-ins of a node.
+    /// Creates the authenticator of a node.
     #[must_use]
     pub fn new(broker: &Arc<Broker>) -> Self {
         let pause = broker_keys::CONNECTION_FAILED_AUTHENTICATION_DELAY_MS;
@@ -96,7 +97,7 @@ impl Logins {
         }
     }
 
-    /// The user that a header names.
+    /// Authenticates the credentials in an `Authorization` header.
     async fn user(&self, header: &HeaderValue) -> Result<RequestUser, LoginRefusal> {
         let text = header.to_str().map_err(|_| LoginRefusal::Header)?;
         let (scheme, credentials) = text.split_once(' ').unwrap_or((text, ""));
@@ -116,7 +117,8 @@ impl Logins {
         Ok(RequestUser { principal, credential: self.passwords.check(login).await? })
     }
 
-    /// Each listener for clients may accept tokens of another identity provider.
+    /// Tries every verifier, since each client listener may accept tokens from a different identity
+    /// provider.
     async fn owner_of_token(&self, token: &str) -> Result<RequestUser, SaslError> {
         let checked = TokenVerifier::check_with_any(&self.tokens, token).await;
         let (verifier, owner) =
@@ -125,7 +127,7 @@ impl Logins {
         Ok(RequestUser { principal: Principal::user(&owner.name), credential })
     }
 
-    /// The answer to a client that has to log in, or whose log-in failed.
+    /// Builds the 401 response for a client that must authenticate or failed to.
     fn ask_for_login(&self, message: String) -> Response {
         let ways = if self.tokens.is_empty() { BY_PASSWORD } else { BY_PASSWORD_OR_TOKEN };
         let mut answer = Failure::plain(StatusCode::UNAUTHORIZED, message).into_response();
@@ -133,14 +135,14 @@ impl Logins {
         answer
     }
 
-    /// The user of a request, by its header or else by the certificate of its connection.
+    /// Authenticates a request by its header, or else by the connection's client certificate.
     async fn log_in(
         &self,
         client: &ClientConnection,
         headers: &mut HeaderMap,
     ) -> Result<Option<RequestUser>, LoginRefusal> {
         let is_repeated = headers.get_all(AUTHORIZATION).iter().count() > 1;
-        // Nothing behind this can show or log it.
+        // Remove the header, so that no later code can display or log it.
         match headers.remove(AUTHORIZATION) {
             Some(_) if is_repeated => Err(LoginRefusal::Header),
             Some(header) => self.user(&header).await.map(Some),
@@ -149,7 +151,7 @@ impl Logins {
     }
 }
 
-/// Adds the [`Caller`] to a request, or refuses it.
+/// Adds the [`Caller`] to a request, or rejects the request.
 pub async fn check(
     State(logins): State<Arc<Logins>>,
     mut request: Request,
@@ -184,7 +186,7 @@ pub async fn check(
             drop(permit);
             guard.failed(claim.mechanism, claim.user.as_deref(), &refusal);
             logins.refused.log(client.ends.remote, LISTENER, &refusal);
-            // Counted from the start, so that the time of the check does not show.
+            // Measure the delay from the start, so that it does not reveal how long the check took.
             tokio::time::sleep_until(began_at + logins.pause_after_failure).await;
             return logins.ask_for_login(format!("the log-in failed: {refusal}"));
         }

@@ -1,5 +1,6 @@
-//! Migrations of replicas that pages have started. They run in this node until they end. If it
-//! stops before, their moves go on, and so does their limit: the page of the moves shows both.
+//! Partition reassignments started from the console. This node drives them until they finish. If it
+//! stops first, the moves in progress continue and their throttle stays in place; the reassignments
+//! page shows both.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
@@ -26,19 +27,19 @@ use parking_lot::Mutex;
 
 use crate::request_context::HttpRequestContext;
 
-/// Migrations that are remembered, with the replicas from before.
+/// The number of reassignments kept, each with its previous replicas.
 const MAX_KEPT: usize = 10;
-/// Warnings that are kept of each.
+/// The number of warnings kept per reassignment.
 const MAX_WARNINGS: usize = 10;
-/// How often the limit is compared with the moves.
+/// How often to check whether the throttle is still needed.
 const LIMIT_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The migrations of this node's pages.
+/// The reassignments started from this node's console.
 #[derive(Debug, Default)]
 pub struct Migrations {
     all: Mutex<VecDeque<Arc<Migration>>>,
     numbers: AtomicU64,
-    /// The limit that pages have set. It is removed when nothing moves any more.
+    /// The throttle set from the console. It is removed when no reassignment is in progress.
     limit: tokio::sync::Mutex<Option<ConsoleThrottle>>,
 }
 
@@ -74,47 +75,46 @@ impl ConsoleThrottle {
     }
 }
 
-/// A migration that a page has started.
+/// A reassignment started from the console.
 #[derive(Debug)]
 pub struct Migration {
-    /// Its number, which forms send.
+    /// The number that identifies it in forms.
     pub number: u64,
-    /// What it does, for people.
+    /// A description for display.
     pub title: String,
-    /// The node that it empties, if it does.
+    /// The node that it drains, if any.
     pub drained: Option<NodeId>,
-    /// Whether it takes back another one.
+    /// Whether it undoes another reassignment.
     pub is_way_back: bool,
-    /// When it began.
     pub began_at: Instant,
     is_stopped: AtomicBool,
-    /// Partitions that are to stay where they are.
+    /// Partitions that must stay where they are.
     given_up: Mutex<BTreeSet<PartitionId>>,
     progress: Mutex<MigrationProgress>,
 }
 
-/// How far a migration is.
+/// The progress of a reassignment.
 #[derive(Clone, Debug, Default)]
 pub struct MigrationProgress {
-    /// What it told last.
+    /// The latest status message.
     pub line: String,
-    /// What the operator must not miss.
+    /// Warnings for the operator.
     pub warnings: Vec<String>,
-    /// The replicas from before, of each partition that it moves.
+    /// The previous replicas of each partition that it moves.
     before: Arc<BTreeMap<PartitionId, Vec<NodeId>>>,
-    /// The number of partitions that moved, or why it ended early; none while it runs.
+    /// The number of partitions moved, or the reason why it ended early; `None` while it runs.
     pub outcome: Option<Result<usize, String>>,
 }
 
 impl MigrationProgress {
-    /// How many partitions it has begun to move.
+    /// Returns the number of partitions that have started to move.
     pub fn begun(&self) -> usize {
         self.before.len()
     }
 }
 
 impl Migration {
-    /// How far it is.
+    /// Returns a snapshot of the progress.
     pub fn progress(&self) -> MigrationProgress {
         self.progress.lock().clone()
     }
@@ -124,22 +124,22 @@ impl Migration {
     }
 }
 
-/// A migration to start.
+/// A reassignment to start.
 #[derive(Debug)]
 pub struct NewMigration {
-    /// What it does, for people.
+    /// A description for display.
     pub title: String,
-    /// The node that it empties, if it does.
+    /// The node that it drains, if any.
     pub drained: Option<NodeId>,
-    /// What it is to achieve.
+    /// The desired replica placement.
     pub wanted: ReplicaMigration,
-    /// Whether it takes back another one.
+    /// Whether it undoes another reassignment.
     pub is_way_back: bool,
-    /// The new limit for all moves, in bytes per second.
+    /// The new throttle for all reassignments, in bytes per second.
     pub limit: Option<i64>,
 }
 
-/// Follows a migration for the pages.
+/// An observer that records a reassignment's progress for the console.
 struct PageObserver {
     migrations: Arc<Migrations>,
     migration: Arc<Migration>,
@@ -192,7 +192,7 @@ async fn administer(caller: &HttpRequestContext) -> Result<Admin, ClientError> {
 }
 
 impl Migrations {
-    /// All that are remembered, the newest first.
+    /// Returns all kept reassignments, newest first.
     pub fn all(&self) -> Vec<Arc<Migration>> {
         self.all.lock().iter().cloned().collect()
     }
@@ -256,20 +256,20 @@ impl Migrations {
         Some(found.title.clone())
     }
 
-    /// Has the migrations leave a partition where it is.
+    /// Makes all reassignments leave a partition where it is.
     pub fn give_up(&self, place: &PartitionId) {
         for one in self.all() {
             one.given_up.lock().insert(place.clone());
         }
     }
 
-    /// Stops all migrations.
+    /// Stops all reassignments.
     pub fn stop_all(&self) {
         self.all().iter().for_each(|one| one.is_stopped.store(true, Ordering::Relaxed));
     }
 
-    /// A migration that brings the replicas of another one back to where they were. The other one
-    /// is forgotten. None if it is not known, or still runs.
+    /// Returns a reassignment that undoes another one, which is removed from the list. Returns
+    /// `None` if that one is unknown or still running.
     pub fn way_back(&self, number: u64) -> Option<NewMigration> {
         let mut all = self.all.lock();
         let at = all.iter().position(|one| one.number == number && !one.is_running())?;
@@ -285,11 +285,12 @@ impl Migrations {
         })
     }
 
-    /// Limits what each broker sends and receives for moves, in bytes per second. A limit of others
-    /// is changed and left to them; one of this node ends with the moves.
+    /// Throttles the bytes per second that each broker sends and receives for reassignments. A
+    /// throttle that someone else set is updated and left for them to remove; one that this node
+    /// set is removed when the reassignments finish.
     ///
     /// # Errors
-    /// When a broker does not answer, or refuses.
+    /// When a broker does not respond or rejects the request.
     pub async fn set_limit(
         self: &Arc<Self>,
         caller: &HttpRequestContext,
@@ -320,7 +321,7 @@ impl Migrations {
         Ok(())
     }
 
-    /// Removes the limit once nothing moves any more.
+    /// Removes the throttle once no reassignment is in progress.
     async fn end_limit(self: Arc<Self>, broker: Arc<Broker>) {
         let mut failures = LogSuppressor::default();
         loop {
@@ -371,7 +372,7 @@ impl Migrations {
     }
 }
 
-/// The limits that brokers have, in bytes per second: the lower one of sending and receiving.
+/// Returns each broker's throttle in bytes per second: the lower of its send and receive rates.
 pub fn limits(image: &MetadataImage) -> BTreeMap<NodeId, i64> {
     let limit = |node: NodeId| {
         let resource = ConfigResource::broker(node.to_string().into());
@@ -382,7 +383,7 @@ pub fn limits(image: &MetadataImage) -> BTreeMap<NodeId, i64> {
     image.brokers().filter_map(|broker| Some((broker.id, limit(broker.id)?))).collect()
 }
 
-/// Whether replicas of any partition move.
+/// Returns whether any partition is being reassigned.
 fn is_any_moving(image: &MetadataImage) -> bool {
     let mut partitions = image.topics().flat_map(|topic| topic.partitions());
     partitions.any(|(_, one)| one.is_reassigning())

@@ -1,4 +1,4 @@
-//! How far the replicas that move have come: bytes, speed and time left.
+//! The progress of reassignments: bytes copied, speed and remaining time.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -18,39 +18,39 @@ use crate::known_nodes::ReplicaSizes;
 use crate::last_answers::PATIENCE;
 use crate::request_context::HttpRequestContext;
 
-/// The most partitions whose bytes are compared.
+/// The maximum number of partitions whose progress is measured.
 const MAX_MEASURED: usize = 2_000;
 
-/// A partition that moves.
+/// A partition that is being reassigned.
 #[derive(Debug)]
 pub struct MovingPartition {
-    /// Where from, and where to.
+    /// The source and target replicas.
     pub moved: Reassignment,
-    /// The replicas in sync.
+    /// The in-sync replicas.
     pub in_sync: Vec<NodeId>,
-    /// How much is copied; none if it was not measured, or a node does not answer.
+    /// The copy progress; `None` if it was not measured or a node does not respond.
     pub copied: Option<CopiedBytes>,
 }
 
-/// How much of something is copied.
+/// The progress of a copy.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct CopiedBytes {
-    /// What is there.
+    /// The bytes copied so far.
     pub done: i64,
-    /// What has to be there.
+    /// The total bytes to copy.
     pub all: i64,
-    /// Bytes per second; none before the second look.
+    /// Bytes per second; `None` before the second sample.
     pub speed: Option<f64>,
 }
 
 impl CopiedBytes {
-    /// The time left at this speed.
+    /// Returns the remaining time at the current speed.
     pub fn time_left(&self) -> Option<Duration> {
         let speed = self.speed.filter(|speed| *speed >= 1.0)?;
         Some(Duration::from_secs_f64((self.all - self.done) as f64 / speed))
     }
 
-    /// The sum of two.
+    /// Returns the combined progress of two copies.
     pub fn and(self, other: Self) -> Self {
         let speed = match (self.speed, other.speed) {
             (Some(one), Some(other)) => Some(one + other),
@@ -61,7 +61,8 @@ impl CopiedBytes {
 }
 
 impl HttpRequestContext {
-    /// The partitions whose replicas move, with how much of the first ones is copied.
+    /// Returns the partitions being reassigned, with the copy progress of the first
+    /// [`MAX_MEASURED`].
     pub async fn moving_partitions(&self) -> Vec<MovingPartition> {
         let image = self.broker.metadata.image_owned();
         let mut moving = Vec::new();
@@ -107,7 +108,7 @@ impl HttpRequestContext {
         moving
     }
 
-    /// The sizes of the replicas of partitions at some brokers, without those that do not answer.
+    /// Fetches replica sizes from the given brokers, omitting brokers that do not respond.
     async fn replica_sizes(
         &self,
         brokers: BTreeSet<NodeId>,
@@ -161,7 +162,6 @@ impl HttpRequestContext {
 mod tests {
     use super::*;
 
-    /// An operator would wait for hours for a move that is told to end in minutes.
     #[test]
     fn the_time_left_follows_from_the_speed() {
         let copied = CopiedBytes { done: 600, all: 1_000, speed: Some(4.0) };

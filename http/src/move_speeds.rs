@@ -1,4 +1,4 @@
-//! How fast the new replicas of partitions that move are filled.
+//! Measures how fast the new replicas of reassigned partitions catch up.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -6,14 +6,14 @@ use std::time::{Duration, Instant};
 use milena_broker::migration::PartitionId;
 use parking_lot::Mutex;
 
-/// The time over which a speed is measured, at least.
+/// The minimum interval over which a speed is measured.
 const WINDOW: Duration = Duration::from_secs(15);
 
-/// Bytes that new replicas of partitions lacked a while ago.
+/// Earlier samples of the bytes that each partition's new replicas still lacked.
 #[derive(Debug, Default)]
 pub struct MoveSpeeds(Mutex<BTreeMap<PartitionId, SpeedSamples>>);
 
-/// Two earlier samples: the bytes that were missing, and when.
+/// Two earlier samples, each with its time and the bytes remaining.
 #[derive(Clone, Copy, Debug)]
 struct SpeedSamples {
     older: (Instant, i64),
@@ -21,8 +21,8 @@ struct SpeedSamples {
 }
 
 impl MoveSpeeds {
-    /// Takes what is missing now, and returns how fast each partition is copied. Partitions that do
-    /// not move any more are forgotten.
+    /// Records the bytes remaining now, and returns the copy speed of each partition. Partitions
+    /// that are no longer being reassigned are dropped.
     pub fn update(
         &self,
         missing: &BTreeMap<PartitionId, i64>,
@@ -56,7 +56,7 @@ mod tests {
 
     use super::*;
 
-    /// A move that has slowed down would be told to end in minutes, hours before it does.
+    /// When a reassignment slows down, the estimate must reflect that.
     #[test]
     fn a_speed_is_that_of_the_last_seconds() {
         let speeds = MoveSpeeds::default();

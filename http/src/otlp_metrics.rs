@@ -13,10 +13,10 @@ use tokio::time::MissedTickBehavior;
 
 use crate::state;
 
-/// Sums that grow from the start of the process on.
+/// The aggregation temporality of sums that accumulate from the start of the process.
 const CUMULATIVE: i32 = 2;
 
-/// Sends the metrics until the runtime ends, if there is a collector.
+/// Exports the metrics until the runtime shuts down, if a collector is configured.
 pub async fn export(broker: Arc<Broker>) {
     let settings = &broker.config.otlp;
     let Some(exporter) = &settings.metrics else { return };
@@ -24,7 +24,7 @@ pub async fn export(broker: Arc<Broker>) {
     interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         interval.tick().await;
-        // The metrics of clients go there as the clients send them.
+        // Client metrics are forwarded separately, as the clients send them.
         let state = NodeState { client_series: 0, ..state::of_node(&broker, None).await };
         let metrics = broker.metrics.clone();
         let resource = settings.resource(&broker.cluster_id, broker.node_id.0);
@@ -37,7 +37,7 @@ pub async fn export(broker: Arc<Broker>) {
     }
 }
 
-/// The metrics of a page in Prometheus' text format.
+/// Converts a page in the Prometheus text format to an OTLP message.
 fn message(page: &str, resource: &Value) -> Value {
     let started = page.lines().find_map(|line| line.strip_prefix("process_start_time_seconds "));
     let started = started.and_then(|seconds| seconds.parse::<f64>().ok()).unwrap_or(0.0);
@@ -54,7 +54,7 @@ fn message(page: &str, resource: &Value) -> Value {
             && let Some((series, value)) = line.rsplit_once(' ')
             && let Some(value) = value.parse().ok().filter(|value: &f64| value.is_finite())
         {
-            // A value that is not known (NaN) has no form in JSON.
+            // An unknown value (NaN) cannot be represented in JSON.
             family.add(series, value);
         }
     }
@@ -65,7 +65,7 @@ fn message(page: &str, resource: &Value) -> Value {
     }] })
 }
 
-/// The series of one name.
+/// All series of one metric name.
 #[derive(Default)]
 struct MetricFamily<'a> {
     name: &'a str,
@@ -105,7 +105,7 @@ impl<'a> MetricFamily<'a> {
         }
     }
 
-    /// The family in OTLP's form; none if it has no series.
+    /// Converts the family to OTLP; `None` if it has no series.
     fn into_message(self, (started, now): &(String, String)) -> Option<Value> {
         let Self { name, kind, series } = self;
         if series.is_empty() {
@@ -139,8 +139,8 @@ impl<'a> MetricFamily<'a> {
 }
 
 impl Series {
-    /// Writes a histogram into its point. Prometheus counts all values up to a bound, OTLP those of
-    /// a bucket, and its last bucket has no bound.
+    /// Writes a histogram into its data point. Prometheus buckets are cumulative; OTLP buckets are
+    /// not, and the last one has no bound.
     fn fill(&self, point: &mut Value) {
         let below = std::iter::once(0).chain(self.buckets.iter().map(|(_, count)| *count));
         let counts = self.buckets.iter().zip(below);
@@ -153,7 +153,8 @@ impl Series {
     }
 }
 
-/// The labels of a series: `a="x",b="y"`, where `\"`, `\\` and `\n` are escaped.
+/// Parses the labels of a series: `a="x",b="y"`, with the escapes `\"`, `\\` and `
+/// `.
 fn read_labels(labels: &str) -> Vec<(String, String)> {
     let mut found = Vec::new();
     let mut rest = labels;
@@ -185,7 +186,7 @@ fn read_labels(labels: &str) -> Vec<(String, String)> {
 mod tests {
     use super::*;
 
-    /// A collector would refuse the message, or show other figures than Prometheus.
+    /// The message must be valid OTLP and carry the same values that Prometheus sees.
     #[test]
     fn a_page_becomes_a_message() {
         let page = "# HELP a x\n# TYPE a counter\na_total{t=\"x\\\"y\",p=\"0\"} 3\na_total 4\n\

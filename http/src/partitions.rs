@@ -28,7 +28,7 @@ use milena_broker::diagnosis::PartitionHealth;
 use milena_broker::handlers::list_offsets;
 use milena_broker::security::{AclOperation, AclResource};
 
-/// A partition.
+/// The metadata of a partition.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Partition {
     kind: &'static str,
@@ -36,12 +36,12 @@ pub struct Partition {
     cluster_id: String,
     topic_name: String,
     partition_id: i32,
-    /// The leader; left out if there is none.
+    /// The leader; omitted if there is none.
     #[serde(skip_serializing_if = "Option::is_none")]
     leader: Option<Relationship>,
-    /// The epoch of the leader; grows with every election.
+    /// The leader epoch, which increases with every election.
     leader_epoch: i32,
-    /// Grows with every change of the partition's metadata.
+    /// The partition epoch, which increases with every change to the partition's metadata.
     partition_epoch: i32,
     /// The brokers with a replica, the preferred leader first.
     assigned_replicas: Vec<i32>,
@@ -51,7 +51,7 @@ pub struct Partition {
     min_in_sync_replicas: usize,
     /// Replicas outside of the ISR that still have every acknowledged record (KIP-966).
     eligible_leader_replicas: Vec<i32>,
-    /// The replicas that were eligible last.
+    /// The last known eligible leader replicas.
     last_known_eligible_leader_replicas: Vec<i32>,
     /// The replicas on brokers that are fenced or gone.
     offline_replicas: Vec<i32>,
@@ -59,7 +59,7 @@ pub struct Partition {
     is_offline: bool,
     /// Whether fewer replicas are in sync than assigned.
     is_under_replicated: bool,
-    /// Whether writes with acks=all are refused.
+    /// Whether writes with acks=all are rejected.
     is_under_min_isr: bool,
     /// Whether losing one more replica would make writes with acks=all fail.
     is_at_min_isr: bool,
@@ -124,12 +124,13 @@ impl PartitionView {
         Self { broker: call.broker.clone(), image: call.broker.metadata.image_owned() }
     }
 
-    /// The partition's metadata; `None` if the partition has just been deleted.
+    /// Returns the partition's metadata; `None` if the partition has just been deleted.
     fn partition_image(&self, topic: &str, index: PartitionIndex) -> Option<&PartitionImage> {
         self.image.topic(topic)?.partition(index)
     }
 
-    /// The health of a partition. Its leader may be lost without a new one elected yet.
+    /// Returns the health of a partition. Its leader may have failed without a successor being
+    /// elected yet.
     fn standing(&self, topic: &str, partition: &MetadataPartition) -> PartitionHealth {
         let resolver = self.broker.resolver(&self.image);
         let adding = self
@@ -165,7 +166,7 @@ pub enum PartitionState {
     Offline,
     /// Fewer replicas are in sync than assigned.
     UnderReplicated,
-    /// Writes with acks=all are refused.
+    /// Writes with acks=all are rejected.
     UnderMinIsr,
     /// Losing one more replica would make writes with acks=all fail.
     AtMinIsr,
@@ -186,7 +187,7 @@ impl PartitionState {
 }
 
 impl PartitionFilter {
-    /// The partitions of a topic that match the query.
+    /// Returns the partitions of a topic that match the query.
     fn of_topic(
         &self,
         call: &HttpRequestContext,
@@ -276,7 +277,7 @@ pub struct PartitionWithOffsets {
 }
 
 impl HttpRequestContext {
-    /// A partition of a topic.
+    /// Looks up a partition of a topic.
     async fn partition(&self, topic: &str, index: i32) -> Result<MetadataPartition, Failure> {
         let found = self.topic(topic).await?;
         let mut partitions = found.partitions.into_iter();
@@ -316,7 +317,7 @@ impl HttpRequestContext {
         Ok(found.offset.0)
     }
 
-    /// The first available offset of a partition.
+    /// Returns the first available offset of a partition.
     ///
     /// # Errors
     /// As [`HttpRequestContext::offset_at`].
@@ -324,7 +325,7 @@ impl HttpRequestContext {
         self.offset_at(topic, index, EARLIEST).await
     }
 
-    /// The end offset of a partition.
+    /// Returns the end offset of a partition.
     ///
     /// # Errors
     /// As [`HttpRequestContext::offset_at`].

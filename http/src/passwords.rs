@@ -1,4 +1,4 @@
-//! Checks passwords against the users of Kafka's protocol.
+//! Verifies passwords against the users of the Kafka protocol.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -15,16 +15,16 @@ use milena_protocol::ids::Offset;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
-/// Two passwords are hashed at a time, so that wrong ones leave processors for others.
+/// At most two passwords are hashed at a time, so that wrong passwords cannot use up the CPU.
 static HASHING_PERMITS: Semaphore = Semaphore::const_new(2);
 
-/// A credential for SCRAM, with its mechanism.
+/// A SCRAM credential with its mechanism.
 type UserCredential = (ScramMechanism, ScramCredential);
 
-/// Checks passwords.
+/// A verifier for the passwords of PLAIN and SCRAM users.
 pub struct PasswordCheck {
     broker: Arc<Broker>,
-    /// The users of PLAIN, by listener.
+    /// The PLAIN users, by listener.
     plain: Vec<Arc<SaslSettings>>,
     remembered: Mutex<RememberedPasswords>,
 }
@@ -36,7 +36,7 @@ impl std::fmt::Debug for PasswordCheck {
 }
 
 impl PasswordCheck {
-    /// Checks passwords of the users that a node knows.
+    /// Creates a verifier for the users that a node knows.
     #[must_use]
     pub fn new(broker: &Arc<Broker>) -> Self {
         Self {
@@ -67,12 +67,13 @@ impl PasswordCheck {
         }
         let credentials = self.with_decoys(login.user(), credentials)?;
         let turn = HASHING_PERMITS.acquire().await;
-        // Requests of one client come together: the first one has hashed its password for all.
+        // A client's requests often arrive together, and the first may have verified the password
+        // in the meantime.
         if let Some(matched) = self.find_remembered(&login, &credentials) {
             return Ok(matched);
         }
         let hashed = blocking::spawn(move || {
-            // Continues if the client disconnects, so the permit moves in here.
+            // This task keeps running if the client disconnects, so it must own the permit.
             let _turn = turn;
             Some((fitting(&login, credentials)?, login))
         });
@@ -82,13 +83,14 @@ impl PasswordCheck {
         Ok(credential)
     }
 
-    /// Whether the node has the metadata, and with it the users of SCRAM.
+    /// Returns whether the node has loaded the metadata, and with it the SCRAM users.
     #[must_use]
     pub fn knows_users(&self) -> bool {
         self.broker.metadata.image().offset() > Offset::NONE
     }
 
-    /// Looks at the users of all listeners, so that the time does not show where a user is.
+    /// Checks the PLAIN users of all listeners, so that timing does not reveal which listener has
+    /// the user.
     fn is_of_plain(&self, login: &BasicLogin) -> bool {
         self.plain.iter().fold(false, |is_known, settings| {
             let password = settings.plain_users.get(login.user());
@@ -96,7 +98,7 @@ impl PasswordCheck {
         })
     }
 
-    /// The credentials of a user for SCRAM.
+    /// Returns a user's SCRAM credentials.
     fn credentials(&self, user: &str) -> Vec<UserCredential> {
         let image = self.broker.metadata.image();
         let credential = |mechanism| Some((mechanism, scram_credential(&image, mechanism, user)?));

@@ -97,7 +97,7 @@ paths! {
     }
     /// `…/clients/{client}`
     ClientPath {
-        /// A client id, or the id of one instance.
+        /// A client id or a client instance id.
         client: String,
     }
     /// `…/topics/{topic_name}`

@@ -25,9 +25,9 @@ use milena_broker::config::HostPort;
 use milena_broker::handlers::{describe_quorum, voters};
 use milena_broker::security::{AclOperation, AclResource};
 
-/// Time limit for the answer of the quorum's leader, including an election.
+/// The timeout for a response from the quorum leader, including an election.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
-/// Time limit for a change of the voters, in milliseconds.
+/// The timeout for a voter change, in milliseconds.
 const TIMEOUT_MS: i32 = 30_000;
 
 /// The metadata quorum, as its leader reports it.
@@ -57,11 +57,11 @@ pub struct QuorumMember {
     addresses: Vec<String>,
     /// The end offset of its log.
     log_end_offset: i64,
-    /// How many records it is behind the longest log of the quorum.
+    /// The number of records by which it lags the longest log in the quorum.
     lag: i64,
     /// When it last fetched, in milliseconds since 1970; −1 if unknown.
     last_fetch_timestamp: i64,
-    /// When it last had the leader's whole log, in milliseconds since 1970; −1 if unknown.
+    /// When it was last caught up with the leader, in milliseconds since 1970; −1 if unknown.
     last_caught_up_timestamp: i64,
 }
 
@@ -99,10 +99,10 @@ impl Quorum {
 }
 
 impl HttpRequestContext {
-    /// The state of the metadata quorum.
+    /// Returns the status of the metadata quorum.
     ///
     /// # Errors
-    /// If it has no leader, or the caller lacks the right.
+    /// If it has no leader, or the caller is not authorized.
     pub async fn quorum_status(&self) -> Result<QuorumStatus, Failure> {
         let context = self.context::<DescribeQuorumRequest>();
         let request = QuorumStatus::request();
@@ -122,9 +122,9 @@ impl HttpRequestContext {
         Ok(Json(Quorum::of(self, &self.quorum_status().await?)))
     }
 
-    /// The state of the quorum after a change of its voters. The change also counts as made if the
-    /// quorum has no leader at this moment, and if a repeated request is refused because the first
-    /// one, whose answer was lost, succeeded.
+    /// Returns the quorum status after a voter change. The change also counts as applied if the
+    /// quorum has no leader at the moment, or if a retry is rejected because the first request
+    /// succeeded and its response was lost.
     async fn status_after_change(
         &self,
         change: VoterChange,
@@ -145,8 +145,8 @@ impl HttpRequestContext {
         }
     }
 
-    /// The address where a node listens for the quorum, from its registration as a controller, or
-    /// else as a broker.
+    /// Returns the address at which a node listens for the quorum, from its controller registration
+    /// or else its broker registration.
     fn registered_address(&self, node: NodeId) -> Option<HostPort> {
         let image = self.broker.metadata.image_owned();
         let name = &self.broker.quorum_link.listener;
@@ -161,7 +161,7 @@ impl HttpRequestContext {
     }
 }
 
-/// The right to change the voters.
+/// The permission to change the voters.
 const ALTER: Right<'_> = (AclOperation::Alter, AclResource::Cluster);
 
 /// A change of the voters.
@@ -174,12 +174,12 @@ enum VoterChange {
 }
 
 impl VoterChange {
-    /// Whether the change may have been made in spite of this refusal.
+    /// Returns whether the change may have been applied despite this error.
     fn may_be_applied(self, refused: ErrorCode) -> bool {
         match refused {
             ErrorCode::DUPLICATE_VOTER => matches!(self, Self::Add(_)),
             ErrorCode::VOTER_NOT_FOUND => matches!(self, Self::Remove(_)),
-            // There was no answer.
+            // There was no response.
             ErrorCode::REQUEST_TIMED_OUT | ErrorCode::BROKER_NOT_AVAILABLE => true,
             _ => false,
         }
@@ -216,7 +216,7 @@ fn no_leader() -> Failure {
 
 /// Describes the metadata quorum.
 ///
-/// Any node can be asked; it forwards the request to the leader of the quorum.
+/// Any node accepts this request and forwards it to the quorum leader.
 #[utoipa::path(get, path = "/v3/clusters/{cluster_id}/quorum", operation_id = "getQuorum",
     tag = "Quorum", params(ClusterPath),
     responses((status = 200, description = "The quorum.", body = Quorum), Failure))]
@@ -281,8 +281,8 @@ pub async fn add(
     at.status_after_change(VoterChange::Add(observer), status, answer, response.error_code).await
 }
 
-/// Whether the node is already a voter with this address, as after a repeated request whose first
-/// answer was lost.
+/// Returns whether the node is already a voter with this address, as after a retry whose first
+/// response was lost.
 fn already_votes(
     call: &HttpRequestContext,
     status: &QuorumStatus,
@@ -323,7 +323,7 @@ pub async fn remove(
     let node = NodeId(old.node_id);
     let status = at.quorum_status().await?;
     let Some(voter) = status.voters.iter().find(|one| one.node_id == node).copied() else {
-        // A repeated request succeeds: the answer to the first one may have been lost.
+        // A retry must succeed, since the response to the first request may have been lost.
         let observes = status.observers.iter().any(|one| one.node_id == node);
         let missing = || Failure::not_found(format!("node {node} is not in the metadata quorum"));
         return if observes { Ok(Json(Quorum::of(&at, &status))) } else { Err(missing()) };
@@ -376,7 +376,7 @@ mod tests {
         replicas.iter().map(|replica| replica.node_id.0).collect()
     }
 
-    /// While the quorum has no leader, the answer would leave out a change that was made.
+    /// The response includes an applied change even while the quorum has no leader.
     #[test]
     fn a_change_is_told_as_it_leaves_the_quorum() {
         for change in [VoterChange::Add(replica(2, 20)), VoterChange::Remove(replica(3, 30))] {
@@ -391,8 +391,7 @@ mod tests {
         assert!(VoterChange::Remove(replica(3, 30)).is_applied(&changed));
     }
 
-    /// A repeated change whose first answer was lost would fail, or a refused change would be
-    /// reported as made.
+    /// A retry of an applied change succeeds, and a rejected change is not reported as applied.
     #[test]
     fn a_change_that_is_refused_as_made_is_made() {
         let (add, remove) = (VoterChange::Add(replica(3, 30)), VoterChange::Remove(replica(3, 31)));

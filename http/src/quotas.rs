@@ -1,5 +1,5 @@
-//! The caller's quotas for records. Another broker that reads or writes them takes this node for
-//! its client, so they are counted here.
+//! Enforces the caller's produce and fetch quotas. A remote broker sees this node as its client, so
+//! usage is counted here.
 
 use milena_broker::limits::quota_meters::ClientQuota;
 use milena_cluster::quota::QuotaKind;
@@ -8,8 +8,8 @@ use milena_protocol::api::fetch::FetchRequest;
 use crate::request_context::HttpRequestContext;
 
 impl HttpRequestContext {
-    /// Waits until the caller is within its quota. Returns the quota, to count what comes next;
-    /// `None` if the caller is not limited.
+    /// Waits until the caller is within its quota. Returns the quota, for charging the next
+    /// operation, or `None` if the caller has none.
     pub async fn within_quota(&self, kind: QuotaKind) -> Option<ClientQuota> {
         let quotas = self.broker.limits.quotas();
         if !quotas.are_limited(kind) {

@@ -24,7 +24,7 @@ pub const EARLIEST: Timestamp = Timestamp(-2);
 /// The special timestamp for the end offset in ListOffsets.
 pub const LATEST: Timestamp = Timestamp(-1);
 
-/// How long a leader may take to answer.
+/// The timeout for a leader's response.
 const LEADER_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// A topic's name and a partition.
@@ -38,8 +38,8 @@ pub struct OffsetRanges {
 }
 
 impl OffsetRanges {
-    /// Requests the offsets from the partitions' leaders. Partitions whose leader does not answer
-    /// are left out.
+    /// Requests the offsets from the partitions' leaders. Partitions whose leader does not respond
+    /// are omitted.
     pub async fn fetch(
         broker: &Broker,
         places: BTreeSet<PartitionKey>,
@@ -71,8 +71,8 @@ impl OffsetRanges {
         Self { isolation, found }
     }
 
-    /// The ranges of partitions of a topic: from the local replicas, else from the leaders that
-    /// answer within `patience`.
+    /// Returns the offset ranges of a topic's partitions, from local replicas or else from the
+    /// leaders that respond within `patience`.
     pub async fn of_topic(
         broker: &Broker,
         topic: &MetadataTopic,
@@ -97,7 +97,7 @@ impl OffsetRanges {
         found
     }
 
-    /// The lag of a group whose next offset is `next`.
+    /// Returns the lag of a group whose next offset is `next`.
     #[must_use]
     pub fn lag(&self, place: &PartitionKey, next: Offset) -> Option<GroupLag> {
         let range = *self.found.get(place)?;

@@ -24,7 +24,7 @@ use crate::rights::Right;
 use milena_broker::handlers::{controller_decision, list_partition_reassignments};
 use milena_broker::security::{AclOperation, AclResource};
 
-/// The right to move replicas.
+/// The permission to reassign partitions.
 const ALTER: Right<'_> = (AclOperation::Alter, AclResource::Cluster);
 /// Time limit for the request, in milliseconds.
 const TIMEOUT_MS: i32 = 30_000;
@@ -68,7 +68,7 @@ impl Reassignment {
 }
 
 impl HttpRequestContext {
-    /// The reassignments in progress, of all topics or of some partitions of one.
+    /// Returns the reassignments in progress, for all topics or for some partitions of one topic.
     async fn reassignments(
         &self,
         only: Option<(&str, Vec<PartitionIndex>)>,
@@ -140,10 +140,11 @@ impl HttpRequestContext {
         Ok(StatusCode::NO_CONTENT)
     }
 
-    /// Cancels the reassignments of partitions. Those that have ended meanwhile stay as they are.
+    /// Cancels the reassignments of partitions. Those that have already completed are left as they
+    /// are.
     ///
     /// # Errors
-    /// If the caller lacks the right, or the controller refuses.
+    /// If the caller is not authorized, or the controller rejects the request.
     pub async fn cancel_reassignments(
         &self,
         partitions: &[(String, PartitionIndex)],
@@ -183,9 +184,9 @@ impl HttpRequestContext {
     }
 }
 
-/// Starts to move the replicas of a partition to other brokers.
+/// Starts reassigning the replicas of a partition to other brokers.
 ///
-/// The reassignment continues after the answer, and ends when the new replicas are in sync.
+/// The reassignment continues after the response, and completes when the new replicas are in sync.
 #[utoipa::path(put,
     path = "/v3/clusters/{cluster_id}/topics/{topic_name}/partitions/{partition_id}/reassignment",
     operation_id = "alterReassignment", tag = "Reassignments", params(PartitionPath),

@@ -1,5 +1,5 @@
-//! The context of an HTTP request for the handlers of Kafka's protocol: the caller, the connection,
-//! and the base address for links in the answer.
+//! The context of an HTTP request for the Kafka protocol handlers: the caller, the connection, and
+//! the base URL for links in the response.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -35,16 +35,16 @@ pub const CLOUD_PREFIX: &str = "/kafka";
 /// The context of one request.
 #[derive(Clone)]
 pub struct HttpRequestContext {
-    /// The broker that handles it.
+    /// The broker that handles the request.
     pub broker: Arc<Broker>,
-    /// What it knows of other nodes.
+    /// The cached state of the other nodes.
     pub nodes: Arc<KnownNodes>,
     /// The schemas of records.
     pub schemas: Arc<SchemaRegistry>,
     peer: Arc<ConnectionPeer>,
-    /// Whether the caller has logged in, or need not.
+    /// Whether the caller is authenticated, or authentication is not required.
     is_admitted: bool,
-    /// Scheme, host and prefix of links in the answer.
+    /// The scheme, host and prefix of links in the response.
     base: Arc<str>,
     /// Closes the connection.
     evicted: Arc<Notify>,
@@ -54,7 +54,7 @@ impl FromRequestParts<Arc<Broker>> for HttpRequestContext {
     type Rejection = Failure;
 
     async fn from_request_parts(parts: &mut Parts, broker: &Arc<Broker>) -> Result<Self, Failure> {
-        // The HTTP server and the log-in add them to every request.
+        // The HTTP server and the authentication layer add these to every request.
         let (client, caller) = (parts.extensions.get(), parts.extensions.get());
         let client: &Arc<ClientConnection> = client.ok_or_else(Failure::without_connection)?;
         let caller: &Caller = caller.ok_or_else(Failure::without_connection)?;
@@ -87,7 +87,7 @@ impl FromRequestParts<Arc<Broker>> for HttpRequestContext {
 }
 
 impl HttpRequestContext {
-    /// For whom the request is made.
+    /// Returns the identity on whose behalf the request is made.
     #[must_use]
     pub fn requester(&self) -> &Requester {
         &self.peer.requester
@@ -100,19 +100,19 @@ impl HttpRequestContext {
         (bytes >= MIN_COUNTED_BYTES).then(|| budget.hold(bytes, &self.evicted))
     }
 
-    /// Whether the caller may know the state of this node.
+    /// Returns whether the caller may see this node's state.
     #[must_use]
     pub fn may_see_state(&self) -> bool {
         self.is_admitted && self.may_see(AclResource::Cluster)
     }
 
-    /// The context for a request of Kafka's protocol in its newest version.
+    /// Returns the context for a Kafka request in its latest version.
     #[must_use]
     pub fn context<R: api::Request>(&self) -> RequestContext {
         self.context_in::<R>(<R as Message>::VERSIONS.max)
     }
 
-    /// The context for a request of Kafka's protocol in a given version.
+    /// Returns the context for a Kafka request in a given version.
     #[must_use]
     pub fn context_in<R: api::Request>(&self, version: i16) -> RequestContext {
         RequestContext {
@@ -126,19 +126,19 @@ impl HttpRequestContext {
         }
     }
 
-    /// The address of the list of clusters.
+    /// Returns the URL of the list of clusters.
     #[must_use]
     pub fn clusters_url(&self) -> String {
         format!("{}/v3/clusters", self.base)
     }
 
-    /// The address of a path below the cluster.
+    /// Returns the URL of a path relative to the cluster.
     #[must_use]
     pub fn url(&self, path: &str) -> String {
         format!("{}/v3/clusters/{}{path}", self.base, self.broker.cluster_id)
     }
 
-    /// The resource name of a path below the cluster, in Confluent's form.
+    /// Returns Confluent's resource name for a path relative to the cluster.
     #[must_use]
     pub fn name(&self, path: &str) -> String {
         format!("crn:///kafka={}{path}", self.broker.cluster_id)
@@ -148,12 +148,12 @@ impl HttpRequestContext {
     /// that reached the local address of this connection.
     ///
     /// # Errors
-    /// If the caller lacks the right.
+    /// If the caller is not authorized.
     pub async fn cluster(&self) -> Result<DescribeClusterResponse, Failure> {
         self.describe_cluster(false).await
     }
 
-    /// All registered brokers, including fenced ones.
+    /// Returns all registered brokers, including fenced ones.
     ///
     /// # Errors
     /// As [`HttpRequestContext::cluster`].
@@ -176,8 +176,8 @@ impl HttpRequestContext {
         Ok(response)
     }
 
-    /// The caller as if connected to the broker's first Kafka listener. On a controller without a
-    /// broker, the first listener of another broker is used.
+    /// Returns the caller as if it were connected to the broker's first Kafka listener. A
+    /// controller-only node uses the first listener of another broker.
     fn as_kafka_client(&self) -> Option<ConnectionPeer> {
         let image = self.broker.metadata.image_owned();
         let Some(node) = image.broker(self.broker.node_id) else {
@@ -193,8 +193,8 @@ impl HttpRequestContext {
         })
     }
 
-    /// The address of this node for a Kafka client that reached the local address of this
-    /// connection, as `host:port`. `None` if the node has no Kafka listener.
+    /// Returns this node's `host:port` for a Kafka client that reached the local address of this
+    /// connection, or `None` if the node has no Kafka listener.
     #[must_use]
     pub fn kafka_address(&self) -> Option<String> {
         let peer = self.as_kafka_client()?;
@@ -204,7 +204,7 @@ impl HttpRequestContext {
         Some(host_and_port(&endpoint.host, endpoint.port))
     }
 
-    /// All topics, by name.
+    /// Returns all topics, ordered by name.
     pub async fn topics(&self) -> Vec<MetadataTopic> {
         self.metadata(None).await
     }

@@ -18,27 +18,27 @@ use crate::request_context::HttpRequestContext;
 /// The links of a resource.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct ResourceMetadata {
-    /// Its address.
+    /// The URL of the list.
     #[serde(rename = "self")]
     itself: String,
-    /// Its name, unique across clusters.
+    /// The resource name, unique across clusters.
     resource_name: String,
 }
 
 /// The links of a list.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct ListMetadata {
-    /// Its address.
+    /// The URL of the list.
     #[serde(rename = "self")]
     itself: String,
-    /// The address of the next page. Always null, because lists are complete.
+    /// The URL of the next page. Always null, because lists are not paginated.
     next: Option<String>,
 }
 
 /// A link to another resource.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Relationship {
-    /// Its address.
+    /// The URL of the related resource.
     related: String,
 }
 
@@ -48,7 +48,7 @@ pub struct List<T> {
     /// The kind of the list.
     kind: &'static str,
     metadata: ListMetadata,
-    // The last field, because the list may be sent while it is still growing.
+    // This must be the last field, because the list may be streamed while it is still growing.
     data: Vec<T>,
 }
 
@@ -103,19 +103,19 @@ fn json(value: &impl Serialize) -> String {
 }
 
 impl HttpRequestContext {
-    /// The links of a resource, from its path below the cluster and its name there.
+    /// Builds the links of a resource from its path and name, both relative to the cluster.
     #[must_use]
     pub fn resource(&self, path: &str, name: &str) -> ResourceMetadata {
         ResourceMetadata { itself: self.url(path), resource_name: self.name(name) }
     }
 
-    /// A link to a path below the cluster.
+    /// Builds a link to a path relative to the cluster.
     #[must_use]
     pub fn link(&self, path: &str) -> Relationship {
         Relationship { related: self.url(path) }
     }
 
-    /// Creates a list with a path below the cluster.
+    /// Creates a list at a path relative to the cluster.
     #[must_use]
     pub fn list<T>(&self, kind: &'static str, path: &str, data: Vec<T>) -> List<T> {
         List::new(kind, self.url(path), data)
@@ -143,11 +143,11 @@ impl HttpRequestContext {
     }
 }
 
-/// The most bytes of group and member ids in a list, counted once for each row.
+/// The maximum total size of the group and member ids in a list, in bytes, counted once per row.
 const MAX_REPEATED_ID_BYTES: usize = 32 << 20;
 
-/// Checks the ids that a list repeats in its rows, given as their length for each row. Clients
-/// choose them, up to 32 kB each.
+/// Checks the total size of the ids that a list repeats in its rows, given their length per row.
+/// Clients choose these ids, which can be up to 32 kB each.
 ///
 /// # Errors
 /// 422 above the limit.

@@ -1,4 +1,4 @@
-//! The rights of the caller. A refusal names the right that is missing.
+//! Authorization of the caller. A denial names the missing permission.
 
 use std::fmt;
 
@@ -10,10 +10,10 @@ use milena_protocol::error_code::ErrorCode;
 use crate::error::Failure;
 use crate::request_context::HttpRequestContext;
 
-/// A right: an operation on a resource.
+/// A permission: an operation on a resource.
 pub type Right<'a> = (AclOperation, AclResource<'a>);
 
-/// A resource as part of a sentence.
+/// A resource formatted for use in a message.
 struct InWords<'a>(AclResource<'a>);
 
 impl fmt::Display for InWords<'_> {
@@ -30,11 +30,11 @@ impl fmt::Display for InWords<'_> {
 }
 
 impl HttpRequestContext {
-    /// Checks whether the caller may do an operation. `api` is what the audit log says that the
-    /// caller asked for.
+    /// Checks that the caller is authorized for an operation. `api` identifies the request in the
+    /// audit log.
     ///
     /// # Errors
-    /// If the caller lacks the right.
+    /// If the caller is not authorized.
     pub fn check(
         &self,
         api: impl Into<RequestedApi>,
@@ -47,7 +47,7 @@ impl HttpRequestContext {
         Err(self.missing_right((operation, resource)))
     }
 
-    /// Whether a list may show a resource to the caller.
+    /// Returns whether a list may show a resource to the caller.
     #[must_use]
     pub fn may_see(&self, resource: AclResource<'_>) -> bool {
         self.broker.authorizer.sees(self.requester(), AclOperation::Describe, resource)
@@ -66,7 +66,8 @@ impl HttpRequestContext {
         self.broker.audit.changed(origin, AuditedChange::new(resource, change));
     }
 
-    /// Converts an error code of a handler to a result. `right` is what the handler asks for.
+    /// Converts a handler's error code to a result. `right` is the permission that the handler
+    /// requires.
     ///
     /// # Errors
     /// As [`Failure::from_error_code`].
@@ -79,7 +80,7 @@ impl HttpRequestContext {
         if code.is_none() { Ok(()) } else { Err(self.refusal(code, message, right)) }
     }
 
-    /// The failure for an error code of a handler that asks for `right`.
+    /// Returns the failure for an error code from a handler that requires `right`.
     #[must_use]
     pub fn refusal(&self, code: ErrorCode, message: Option<&Text>, right: Right<'_>) -> Failure {
         match code {

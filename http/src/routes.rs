@@ -45,12 +45,13 @@ macro_rules! routes {
     ),
     components(schemas(ErrorBody)),
     modifiers(&LoginSchemes),
-    // Without a log-in, where `http.authentication` does not require one.
+    // The empty entry allows anonymous access, where `http.authentication` does not require
+    // authentication.
     security(("password" = []), ("token" = []), ("certificate" = []), ())
 )]
 struct OpenApiDocument;
 
-/// The ways to log in.
+/// The security schemes of the OpenAPI document.
 struct LoginSchemes;
 
 impl Modify for LoginSchemes {

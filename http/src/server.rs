@@ -40,33 +40,34 @@ use milena_broker::node::Node;
 use milena_broker::security::Sessions;
 use milena_broker::system::descriptors::{self, DescriptorAllocation};
 
-/// Time limit for the TLS handshake.
+/// The timeout for the TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time limit for the head of a request, counted from the end of the previous answer.
+/// The timeout for receiving a request head, counted from the end of the previous response.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(60);
-/// The read buffer of a connection, in bytes; also the largest head of a request.
+/// The size of a connection's read buffer in bytes, which also limits the size of a request head.
 const BUFFER_BYTES: usize = 64 << 10;
-/// Time limit for the last answer of a connection that is closed for a new client.
+/// The timeout for the last response on a connection that is evicted for a new client.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long to pause after accepting a connection fails.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// What all connections of a listener have in common.
+/// State shared by all connections of a listener.
 struct ListenerContext {
     listener: HttpListener,
     security: ListenerSecurity,
     sessions: Arc<Sessions>,
     broker: Arc<Broker>,
-    /// Clients that were not served, by address: one line a minute for each.
+    /// Rejected clients, by address. Each is logged at most once a minute.
     refused: RefusedClients,
 }
 
-/// Serves HTTP on the node's `http.listeners`, until the current runtime ends.
+/// Serves HTTP on the node's `http.listeners`, until the current runtime shuts down.
 pub fn serve(node: &mut Node) {
     let logins = Arc::new(Logins::new(node.broker()));
     tokio::spawn(otlp_metrics::export(node.broker().clone()));
     let history = Arc::new(History::default());
-    // Also without an HTTP listener: other nodes and the command line ask what it has noticed.
+    // This runs even without an HTTP listener, because other nodes and the command line query its
+    // observations.
     tokio::spawn(history::record(node.broker().clone(), history.clone()));
     for bound in node.take_http_listeners() {
         let (broker, logins) = (node.broker().clone(), logins.clone());
@@ -102,7 +103,8 @@ async fn accept(
     loop {
         match listener.accept().await {
             Ok((stream, remote)) => {
-                // At the limit the connection that is idle longest is closed for this one.
+                // At the connection limit, the connection that has been idle longest is evicted for
+                // this one.
                 let Ok(place) = quotas.enter(&name, remote.ip(), false).await else { continue };
                 let router = router
                     .get_or_insert_with(|| {
@@ -137,7 +139,7 @@ fn limits() -> ConnectionLimits {
 }
 
 impl ListenerContext {
-    /// Serves a connection once the client has done the TLS handshake, if the listener wants one.
+    /// Serves a connection, after the TLS handshake if the listener requires one.
     async fn serve(&self, router: Router, stream: TcpStream, place: ConnectionPermit) {
         let (Ok(()), Ok(ends)) = (stream.set_nodelay(true), SocketEndpoints::of(&stream)) else {
             // The client has already disconnected.
@@ -190,8 +192,8 @@ impl ListenerContext {
         refuse(stream, failure).await;
     }
 
-    /// The connection with its encryption. `None` if the client took too long, or another one
-    /// needed its place.
+    /// Performs the TLS handshake, if any. Returns `None` if the client took too long or the
+    /// connection was evicted.
     async fn open(
         &self,
         stream: TcpStream,
@@ -212,8 +214,8 @@ impl ListenerContext {
         }
     }
 
-    /// Answers the requests of a connection, one after the other. Between two of them the
-    /// connection is idle, and may be closed for a new client.
+    /// Serves the requests of a connection in order. Between requests the connection is idle and
+    /// may be evicted for a new client.
     async fn answer(
         &self,
         router: Router,
@@ -255,7 +257,7 @@ impl ListenerContext {
                 _ = requests.changed() => priority = ConnectionPriority::Client,
                 () = idle.told() => {}
             }
-            // A request that came in the same moment is still answered.
+            // A request that arrived at the same moment still gets its response.
             if idle.is_told() {
                 connection.as_mut().graceful_shutdown();
                 break timeout(CLOSE_TIMEOUT, connection).await.unwrap_or(Ok(()));
@@ -274,7 +276,7 @@ impl ListenerContext {
     }
 }
 
-/// Answers the first request of a connection with a failure, and closes it.
+/// Responds to the first request of a connection with a failure, then closes the connection.
 async fn refuse(stream: Box<dyn HttpStream>, failure: Failure) {
     let service = service_fn(|_: Request<Incoming>| {
         let answer = failure.clone().into_response();

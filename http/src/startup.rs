@@ -25,18 +25,18 @@ use crate::error::Failure;
 use crate::health;
 use crate::tls::{self, HttpStream};
 
-/// A start that ends sooner leaves its first connections to the real server.
+/// If startup finishes within this time, the first connections are left to the real server.
 const DELAY: Duration = Duration::from_millis(250);
 /// The number of connections that a listener serves at a time; further ones wait.
 const MAX_CONNECTIONS: usize = 64;
 /// How long a connection is served.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
-/// The largest head of a request, in bytes.
+/// The maximum size of a request head, in bytes.
 const BUFFER_BYTES: usize = 16 << 10;
 /// The pause after a connection could not be accepted.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// Accepts connections until it is dropped.
+/// A temporary server that accepts connections until it is dropped.
 #[derive(Debug)]
 pub struct StartupServer {
     _listeners: JoinSet<()>,

@@ -23,7 +23,7 @@ use milena_broker::telemetry::state::{
 
 use crate::group_scrape;
 
-/// Collects the current state. `address` is that of the node for clients, if it is known.
+/// Collects the current state. `address` is the node's client-facing address, if known.
 pub async fn of_node(broker: &Arc<Broker>, address: Option<String>) -> NodeState {
     let groups = group_scrape::groups(broker).await;
     let mut state = NodeState { groups, ..without_groups(broker, address) };
@@ -33,7 +33,7 @@ pub async fn of_node(broker: &Arc<Broker>, address: Option<String>) -> NodeState
     state
 }
 
-/// How far each replica of the metadata quorum is, if this node is its leader.
+/// Returns the progress of each replica of the metadata quorum, if this node is its leader.
 async fn quorum_replicas(broker: &Broker) -> Vec<QuorumReplicaState> {
     let answer = broker.controller.ask(QuorumRequest::DescribeQuorum).await;
     let Ok(QuorumResponse { body: ResponseBody::DescribeQuorum(described), .. }) = answer else {
@@ -132,7 +132,7 @@ fn without_groups(broker: &Broker, address: Option<String>) -> NodeState {
     }
 }
 
-/// The certificates in the files of this node, each once.
+/// Returns the certificates in this node's files, without duplicates.
 pub fn certificates(config: &Config) -> Vec<CertificateState> {
     let state = |identity: &Arc<LiveIdentity>| {
         let (path, validity) = (identity.file()?.to_owned(), identity.validity()?);
@@ -148,7 +148,7 @@ fn count(image: &MetadataImage, holds: impl Fn(&PartitionImage) -> bool) -> usiz
     partitions.filter(|(_, partition)| holds(partition)).count()
 }
 
-/// The data directories, including those that could not be opened.
+/// Returns the data directories, including those that could not be opened.
 fn log_directories(broker: &Broker) -> Vec<LogDirectoryState> {
     let failures = broker.replicas.storage_failures();
     let state = |path: &Path, space: Option<DiskSpace>| {
@@ -176,7 +176,7 @@ mod tests {
 
     use super::*;
 
-    /// Partitions that cannot be written to would be missing from every dashboard.
+    /// Partitions that cannot be written to must show up on dashboards.
     #[test]
     fn partitions_in_trouble_are_counted() {
         let topic_id = Uuid::from_u128(7);

@@ -1,6 +1,6 @@
-//! Opens connections to `https://` addresses.
+//! Accepts connections on `https://` listeners.
 //!
-//! A client that speaks plain HTTP there gets an answer that says so, instead of an alert of TLS,
+//! A client that speaks plain HTTP there gets a response that says so, instead of a TLS alert,
 //! which it would not understand.
 
 use std::fmt;
@@ -16,7 +16,7 @@ use tokio_rustls::TlsAcceptor;
 use milena_broker::config::ListenerSecurity;
 use milena_broker::security::{Credential, Principal};
 
-/// The first byte of a connection with TLS: the type of a handshake record.
+/// The first byte of a TLS connection: the content type of a handshake record.
 const HANDSHAKE: u8 = 0x16;
 
 /// A connection, with or without TLS.
@@ -28,7 +28,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> HttpStream for S {}
 pub struct OpenStream {
     /// The decrypted connection.
     pub stream: Box<dyn HttpStream>,
-    /// The user whom the client's certificate stands for, if it has sent one.
+    /// The principal of the client certificate, if the client sent one.
     pub certificate_owner: Option<Principal>,
     /// The client's certificate, whose revocation closes the connection.
     pub credential: Option<Credential>,
@@ -36,11 +36,11 @@ pub struct OpenStream {
 
 /// Why a connection is not served.
 pub enum OpenError {
-    /// The client closed it without a word.
+    /// The client closed the connection without sending anything.
     Closed,
     /// The client speaks HTTP without TLS.
     WithoutTls(Box<dyn HttpStream>),
-    /// No rule of `ssl.principal.mapping.rules` fits the subject of the client's certificate.
+    /// No rule of `ssl.principal.mapping.rules` matches the subject of the client certificate.
     NoPrincipal(Box<dyn HttpStream>, String),
     /// The handshake failed.
     Failed(io::Error),
@@ -66,7 +66,7 @@ impl fmt::Display for OpenError {
     }
 }
 
-/// Does the TLS handshake with a client.
+/// Performs the TLS handshake with a client.
 ///
 /// # Errors
 /// [`OpenError`].

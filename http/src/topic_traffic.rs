@@ -1,4 +1,4 @@
-//! The traffic of topics over all nodes.
+//! The throughput of topics, summed over all nodes.
 
 use std::collections::BTreeMap;
 
@@ -11,30 +11,30 @@ use tokio::time::timeout;
 use crate::last_answers::PATIENCE;
 use crate::request_context::HttpRequestContext;
 
-/// The rates of topics, and the nodes that are not in them.
+/// The rates of topics, and the nodes missing from them.
 #[derive(Debug, Default)]
 pub struct ClusterRates {
-    /// The sum over all nodes that answer. Topics without traffic are left out.
+    /// The sum over all nodes that respond. Topics without traffic are omitted.
     topics: BTreeMap<String, TopicRate>,
-    /// The nodes that do not answer.
+    /// The nodes that did not respond.
     pub silent: Vec<NodeId>,
 }
 
 impl ClusterRates {
-    /// The rates of a topic.
+    /// Returns the rates of a topic.
     pub fn of(&self, topic: &str) -> TopicRate {
         self.topics.get(topic).copied().unwrap_or_default()
     }
 }
 
 impl HttpRequestContext {
-    /// The brokers that are not fenced.
+    /// Returns the brokers that are not fenced.
     pub fn live_brokers(&self) -> Vec<NodeId> {
         let image = self.broker.metadata.image();
         image.brokers().filter(|broker| !broker.fenced).map(|broker| broker.id).collect()
     }
 
-    /// What is written to and read from each topic.
+    /// Returns the produce and fetch rates of each topic.
     pub async fn topic_rates(&self) -> ClusterRates {
         let nodes = self.live_brokers();
         let answers = join_all(nodes.iter().map(|node| {
@@ -58,7 +58,8 @@ impl HttpRequestContext {
         rates
     }
 
-    /// The last minutes of a topic, the oldest sample first. Nodes that do not answer are left out.
+    /// Returns a topic's rates over the last few minutes, oldest sample first. Nodes that do not
+    /// respond are omitted.
     pub async fn topic_history(&self, topic: &str) -> Vec<TopicRate> {
         let key = format!("{TOPIC_HISTORY_KEY}{topic}");
         let nodes = self.live_brokers();
@@ -67,7 +68,7 @@ impl HttpRequestContext {
             .map(|node| timeout(PATIENCE, self.observed::<Vec<TopicRate>>(*node, &key)));
         let answers = join_all(asked).await.into_iter().filter_map(|answer| answer.ok().flatten());
         let mut sum: Vec<TopicRate> = Vec::new();
-        // Nodes sample at different moments; the last samples belong together.
+        // Nodes sample at different moments, so align the series at their latest samples.
         for own in answers {
             if own.len() > sum.len() {
                 let missing = own.len() - sum.len();

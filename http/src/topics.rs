@@ -30,20 +30,20 @@ use crate::resource::{List, Relationship, ResourceMetadata};
 use milena_broker::handlers::{create_partitions, create_topics, delete_topics};
 use milena_broker::security::{AclOperation, AclResource};
 
-/// Time limit for an administrative request, in milliseconds.
+/// The timeout for an administrative request, in milliseconds.
 const TIMEOUT_MS: i32 = 30_000;
 
-/// How long this node may take to learn of a change that the active controller has made.
+/// How long to wait for a change by the active controller to reach this node.
 const LEARNING_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A topic.
+/// The metadata of a topic.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Topic {
     kind: &'static str,
     metadata: ResourceMetadata,
     cluster_id: String,
     topic_name: String,
-    /// Whether it is an internal topic of Kafka.
+    /// Whether it is an internal Kafka topic.
     is_internal: bool,
     /// The number of replicas of its first partition.
     replication_factor: usize,
@@ -51,7 +51,7 @@ pub struct Topic {
     partitions: Relationship,
     configs: Relationship,
     partition_reassignments: Relationship,
-    /// The operations that the caller may do on it, if requested.
+    /// The operations that the caller is authorized to perform on it, if requested.
     authorized_operations: Vec<&'static str>,
 }
 
@@ -71,7 +71,7 @@ const OPERATIONS: [(u32, &str); 8] = [
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct TopicQuery {
-    /// Whether to include the operations that the caller may do.
+    /// Whether to include the operations that the caller is authorized to perform.
     #[serde(default, alias = "includeAuthorizedOperations")]
     include_authorized_operations: bool,
 }
@@ -92,7 +92,7 @@ impl Topic {
         }
     }
 
-    /// A topic as the answer to its creation describes it, which may be a validation only.
+    /// Builds a topic from a CreateTopics result, which may come from a validate-only request.
     fn from_validation(call: &HttpRequestContext, result: &CreateTopicsTopicResult) -> Self {
         let partitions = usize::try_from(result.num_partitions).unwrap_or(0);
         let replicas = usize::try_from(result.replication_factor).unwrap_or(0);
@@ -124,21 +124,21 @@ impl Topic {
 }
 
 impl HttpRequestContext {
-    /// Waits until this node knows that a topic has so many partitions. The active controller,
-    /// which has made the change, may be another node.
+    /// Waits until this node's metadata shows the topic with at least `partitions` partitions. The
+    /// active controller that made the change may be another node.
     async fn until_known(&self, topic: &str, partitions: i32) {
         let has_them = |image: &MetadataImage| {
             image.topic(topic).is_some_and(|topic| topic.partition_count() >= partitions)
         };
         let known = self.broker.metadata.until(has_them);
-        // A node that learns it later is described as it is.
+        // On timeout, the topic is described from the metadata that this node has.
         let _ = timeout(LEARNING_TIMEOUT, known).await;
     }
 
-    /// Creates a topic, and waits until this node knows it.
+    /// Creates a topic and waits until it appears in this node's metadata.
     ///
     /// # Errors
-    /// Why the topic cannot be created.
+    /// If the topic cannot be created.
     pub async fn create_topic(&self, new: NewTopic) -> Result<CreateTopicsTopicResult, Failure> {
         let request = new.into_request()?;
         let validate_only = request.validate_only;
@@ -157,7 +157,7 @@ impl HttpRequestContext {
     /// Deletes a topic.
     ///
     /// # Errors
-    /// Why the topic cannot be deleted.
+    /// If the topic cannot be deleted.
     pub async fn delete_topic(&self, name: &str) -> Result<(), Failure> {
         let request = DeleteTopicsRequest {
             topics: vec![DeleteTopicsTopic { name: Some(name.into()), topic_id: Uuid::ZERO }],
@@ -173,10 +173,10 @@ impl HttpRequestContext {
         Ok(())
     }
 
-    /// Adds partitions to a topic, and waits until this node knows them.
+    /// Adds partitions to a topic and waits until they appear in this node's metadata.
     ///
     /// # Errors
-    /// Why they cannot be added.
+    /// If the partitions cannot be added.
     pub async fn grow_topic(&self, name: &str, growth: &Growth) -> Result<(), Failure> {
         let request = CreatePartitionsRequest {
             topics: vec![CreatePartitionsTopic {
@@ -204,20 +204,21 @@ impl HttpRequestContext {
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewTopic {
-    /// Its name.
+    /// The topic name.
     #[schema(example = "orders")]
     topic_name: String,
     /// The number of partitions; `num.partitions` by default.
     partitions_count: Option<i32>,
-    /// The number of replicas of each partition; `default.replication.factor` by default.
+    /// The replication factor; `default.replication.factor` by default.
     replication_factor: Option<i16>,
-    /// The brokers of each partition, the preferred leader first. Replaces the two numbers.
+    /// The replicas of each partition, the preferred leader first. Use this instead of
+    /// `partitions_count` and `replication_factor`.
     #[serde(default)]
     replicas_assignments: BTreeMap<String, Vec<i32>>,
     /// Configurations that differ from the defaults.
     #[serde(default)]
     configs: Vec<NewConfig>,
-    /// Only check whether it could be created.
+    /// Validate the request without creating the topic.
     #[serde(default)]
     validate_only: bool,
 }
@@ -226,10 +227,10 @@ pub struct NewTopic {
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewConfig {
-    /// Its name.
+    /// The name of the configuration.
     #[schema(example = "retention.ms")]
     name: String,
-    /// Its value.
+    /// The value of the configuration.
     #[schema(example = "86400000")]
     value: Option<String>,
 }
@@ -280,7 +281,7 @@ pub async fn list(
 
 /// Creates a topic.
 ///
-/// When the answer arrives, its partitions have leaders and can be written to.
+/// When the response arrives, the partitions have leaders and can be written to.
 #[utoipa::path(post, path = "/v3/clusters/{cluster_id}/topics", operation_id = "createTopic",
     tag = "Topics", params(ClusterPath), request_body = NewTopic,
     responses(
@@ -329,21 +330,21 @@ pub async fn delete(at: ClusterRequest<TopicPath>) -> Result<StatusCode, Failure
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// A larger number of partitions.
+/// An increase of a topic's partition count.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Growth {
     /// The new number of partitions; must be larger than the current one.
     #[schema(example = 4)]
     pub partitions_count: i32,
-    /// Only check whether the change is possible.
+    /// Validate the change without applying it.
     #[serde(default)]
     pub validate_only: bool,
 }
 
 /// Adds partitions to a topic.
 ///
-/// Records of a key may go to another partition than before.
+/// Keys may map to different partitions afterwards.
 #[utoipa::path(patch, path = "/v3/clusters/{cluster_id}/topics/{topic_name}",
     operation_id = "growTopic", tag = "Topics", params(TopicPath), request_body = Growth,
     responses((status = 200, description = "The topic.", body = Topic), Failure))]

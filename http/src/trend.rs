@@ -1,47 +1,49 @@
-//! A series of samples, and whether its last ones are far from the others. Medians are compared, so
-//! that single peaks change nothing; and what has happened before is not unusual.
+//! Anomaly detection on a series of samples. Medians are compared, so that isolated peaks have no
+//! effect, and recurring events are not anomalies.
 
 use std::collections::VecDeque;
 
-/// The samples that are kept: an hour, one every ten seconds.
+/// The number of samples kept: one hour at one sample every ten seconds.
 const SAMPLES: usize = 360;
-/// The last samples, which are compared with those before them.
+/// The number of recent samples that are compared with the earlier ones.
 const RECENT: usize = 4;
-/// Fewer earlier samples say nothing.
+/// The minimum number of earlier samples for a meaningful comparison.
 const MIN_EARLIER: usize = 30;
-/// How many times the usual deviation counts as far.
+/// The multiple of the usual deviation that counts as an anomaly.
 const DEVIATIONS: f64 = 8.0;
-/// A figure that loses this part of its usual value has fallen far.
+/// A drop by this fraction of the usual value counts as an anomaly.
 const FALL_SHARE: f64 = 0.7;
-/// What was at least so far, measured by what is seen now, has been the same.
+/// An earlier event counts as the same kind if it deviated by at least this fraction of the current
+/// deviation.
 const SAME_SHARE: f64 = 0.5;
-/// What was so many times as far has been another event.
+/// An earlier event counts as a different kind if it deviated by this multiple of the current
+/// deviation.
 const SAME_TIMES: f64 = 6.0;
-/// So many earlier events of the same kind make it usual.
+/// The number of earlier events of the same kind that make an event normal.
 const USUAL_EVENTS: usize = 2;
-/// The share of earlier samples that may be peaks as far without making it usual.
+/// The fraction of earlier samples that may be equally large peaks without making the event normal.
 const RARE_SHARE: f64 = 0.01;
-/// The hours of which the extremes are kept: a week and some, so that a job of every night is
-/// known.
+/// The number of hours whose extremes are kept: a little over a week, so that nightly jobs are
+/// recognised.
 const HOURS: usize = 8 * 24;
 
 /// A series of samples.
 #[derive(Clone, Debug, Default)]
 pub struct Trend {
     samples: VecDeque<f32>,
-    /// Of each hour before, the highest and the lowest level that lasted.
+    /// The highest and lowest sustained level of each earlier hour.
     hours: VecDeque<(f32, f32)>,
-    /// The samples of the hour that has begun, and its extremes so far.
+    /// The number of samples in the current hour, and its extremes so far.
     begun: usize,
     extremes: Option<(f32, f32)>,
 }
 
-/// A figure that is far from its past.
+/// An anomaly: a metric that is far from its earlier values.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Unusual {
-    /// What it is now.
+    /// The current value.
     pub now: f64,
-    /// What it was before.
+    /// The usual value.
     pub usual: f64,
 }
 
@@ -76,14 +78,14 @@ impl Trend {
         }
     }
 
-    /// The samples, the oldest first.
+    /// Returns the samples, oldest first.
     pub fn samples(&self) -> Vec<f64> {
         self.samples.iter().map(|value| f64::from(*value)).collect()
     }
 
-    /// Whether all of the last samples are on the same side and far from the earlier ones. A
-    /// difference of up to `tolerance` does not count. What lasts becomes usual when it makes up
-    /// half of the samples, and what happens again and again from the third time on.
+    /// Returns an anomaly if all recent samples are far from the earlier ones, on the same side.
+    /// Differences up to `tolerance` are ignored. A sustained change becomes normal once it makes
+    /// up half of the samples, and a recurring event from its third occurrence.
     pub fn unusual(&self, tolerance: f64) -> Option<Unusual> {
         let samples = self.samples();
         let (earlier, recent) = samples.split_at(samples.len().saturating_sub(RECENT));
@@ -93,22 +95,23 @@ impl Trend {
         let usual = median(&mut earlier.to_vec());
         let mut deviations: Vec<f64> = earlier.iter().map(|value| (value - usual).abs()).collect();
         let far = (median(&mut deviations) * DEVIATIONS).max(usual.abs() / 2.0).max(tolerance);
-        // Whatever the noise is, a figure that falls to nothing is far from its past.
+        // A drop to zero is an anomaly, however noisy the series is.
         let far_below = far.min(usual * FALL_SHARE).max(tolerance);
         let now = median(&mut recent.to_vec());
         let is_above = recent.iter().all(|value| *value > usual + far);
         if !is_above && !recent.iter().all(|value| *value < usual - far_below) {
             return None;
         }
-        // How far a value is on the side of the last ones, measured by them.
+        // A value's deviation as a fraction of the current deviation, positive on the same side.
         let reach = |value: f64| (value - usual) / (now - usual);
         let far = if is_above { far } else { far_below } / (now - usual).abs();
         (!self.is_known(&samples, far, &reach)).then_some(Unusual { now, usual })
     }
 
-    /// Whether the like has happened before. `far` is the reach from which on a value is far.
+    /// Returns whether a similar event has happened before. `far` is the reach above which a value
+    /// is anomalous.
     fn is_known(&self, samples: &[f64], far: f64, reach: &dyn Fn(f64) -> f64) -> bool {
-        // What has lasted until now is one event, however long.
+        // The ongoing deviation is a single event, however long it has lasted.
         let lasting = samples.iter().rev().take_while(|value| reach(**value) > far).count();
         let before = &samples[..samples.len() - lasting];
         let least = far.max(SAME_SHARE);
@@ -131,7 +134,7 @@ impl Trend {
 mod tests {
     use super::*;
 
-    /// Numbers between 0 and 1 that follow from a seed.
+    /// A seeded PRNG that yields numbers between 0 and 1.
     struct Noise(u64);
 
     impl Noise {
@@ -141,7 +144,7 @@ mod tests {
         }
     }
 
-    /// An hour of load with noise, peaks and a slow wave.
+    /// Generates load samples with noise, peaks and a slow wave.
     fn load(seed: u64, samples: usize) -> Vec<f64> {
         let mut noise = Noise(seed);
         let value = |at: usize| {
@@ -152,7 +155,7 @@ mod tests {
         (0..samples).map(value).collect()
     }
 
-    /// An operator would stop reading the page after the third false alarm.
+    /// False alarms would teach operators to ignore the page.
     #[test]
     fn a_day_of_noise_raises_no_alarm() {
         for seed in 0..2 {
@@ -165,8 +168,8 @@ mod tests {
         }
     }
 
-    /// A disk that is slow again would go unnoticed, or the job of every half hour be an alarm
-    /// for ever.
+    /// A second occurrence is still reported, but a job that runs every half hour stops raising
+    /// alarms.
     #[test]
     fn what_happens_again_and_again_is_usual() {
         let mut trend = Trend::default();
@@ -183,7 +186,7 @@ mod tests {
         assert_eq!(found[3..], [false; 7]);
     }
 
-    /// The job of every night would be an alarm each time, because the last hour has none.
+    /// A nightly job stops raising alarms, although the last hour has no sample of it.
     #[test]
     fn the_hours_of_days_before_are_known() {
         let mut trend = Trend::default();
@@ -198,7 +201,7 @@ mod tests {
         assert_eq!(nights, [true, true, false, false, false]);
     }
 
-    /// The page would be quiet again after a minute, while nothing is written.
+    /// The anomaly does not disappear after a minute while nothing is being written.
     #[test]
     fn what_lasts_stays_unusual() {
         let mut trend = Trend::default();
@@ -209,7 +212,7 @@ mod tests {
         assert_eq!(trend.unusual(10.0), None, "this has become usual");
     }
 
-    /// Producers that stop, or a latency that grows tenfold, would go unnoticed.
+    /// Covers producers that stop and a latency that grows about tenfold.
     #[test]
     fn a_fault_is_found_within_a_minute() {
         for (seed, factor) in (0..20).flat_map(|seed| [(seed, 0.0), (seed, 0.1), (seed, 8.0)]) {

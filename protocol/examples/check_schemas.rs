@@ -119,7 +119,7 @@ struct Compared<'a> {
 }
 
 impl Compared<'_> {
-    /// The versions of a range in which the message exists.
+    /// Returns the part of a version range in which the message exists.
     fn within(&self, range: Versions) -> Option<(i16, i16)> {
         let (min, max) = (range.min.max(self.valid.min), range.max.min(self.valid.max));
         (min <= max).then_some((min, max))
@@ -184,7 +184,7 @@ impl Compared<'_> {
         }
     }
 
-    /// The fields of a struct, declared inside the field or beside the message.
+    /// Returns the fields of a struct, declared either inline or as a common struct of the message.
     fn struct_fields<'v>(&'v self, field: &'v Value) -> Option<&'v Value> {
         if field["fields"].is_array() {
             return Some(&field["fields"]);
@@ -291,8 +291,8 @@ fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
-/// A name without case and underscores. Two names that are Rust keywords are mapped to the
-/// originals.
+/// Normalises a name by dropping case and underscores. Two names that are Rust keywords are mapped
+/// to the originals.
 fn plain(name: &str) -> String {
     match name {
         "match_value" => "match".into(),

@@ -1,19 +1,20 @@
-//! The words of access control lists and their codes in Kafka's messages and records.
+//! ACL operations, resource types, pattern types and permissions, with their codes in Kafka's
+//! messages and records.
 //!
-//! Filters also have the code 1 for *any*, and patterns the code 2 for *every pattern that applies
-//! to the name*. Neither is in an access control entry.
+//! Filters also use the code 1 for *any*, and the pattern type 2 for *every pattern that matches
+//! the name*. Neither is valid in an ACL.
 
 use std::fmt;
 
-/// In a filter: any value.
+/// The filter code that matches any value.
 pub const ANY: i8 = 1;
-/// In a filter, as the type of the pattern: every pattern that applies to the name.
+/// The filter pattern type that selects every pattern matching the name.
 pub const MATCH: i8 = 2;
 /// The only name of the resource type [`AclResourceType::Cluster`].
 pub const CLUSTER_NAME: &str = "kafka-cluster";
-/// As a literal pattern: every resource of the type.
+/// The literal pattern that matches every resource of its type.
 pub const WILDCARD: &str = "*";
-/// The principal that stands for every user.
+/// The principal that matches every user.
 pub const EVERY_USER: &str = "User:*";
 
 macro_rules! codes {
@@ -30,13 +31,13 @@ macro_rules! codes {
             /// All values, in the order of their codes.
             pub const ALL: &'static [Self] = &[$(Self::$variant),*];
 
-            /// The code in messages and records.
+            /// Returns the code used in messages and records.
             #[must_use]
             pub const fn code(self) -> i8 {
                 self as i8
             }
 
-            /// The value with this code.
+            /// Returns the value with this code.
             #[must_use]
             pub const fn from_code(code: i8) -> Option<Self> {
                 match code {
@@ -45,7 +46,7 @@ macro_rules! codes {
                 }
             }
 
-            /// The name that Kafka's tools print.
+            /// Returns the name that Kafka's tools print.
             #[must_use]
             pub const fn name(self) -> &'static str {
                 match self {
@@ -53,8 +54,8 @@ macro_rules! codes {
                 }
             }
 
-            /// The value with this name. Case, `-` and `_` do not matter, so `DescribeConfigs` and
-            /// `describe-configs` are names too.
+            /// Parses a name, ignoring case, `-` and `_`, so `DescribeConfigs` and
+            /// `describe-configs` are accepted too.
             #[must_use]
             pub fn from_name(name: &str) -> Option<Self> {
                 Self::ALL.iter().copied().find(|it| is_same_word(it.name(), name))
@@ -78,7 +79,7 @@ fn is_same_word(one: &str, other: &str) -> bool {
 }
 
 codes! {
-    /// An operation that needs a right.
+    /// An operation that requires authorization.
     AclOperation {
         /// Every operation.
         All = 2 "ALL",
@@ -92,9 +93,9 @@ codes! {
         Delete = 6 "DELETE",
         /// Changes a resource.
         Alter = 7 "ALTER",
-        /// Sees that a resource exists, and its state.
+        /// Views a resource and its state.
         Describe = 8 "DESCRIBE",
-        /// What only nodes of the cluster do.
+        /// Performs inter-node operations.
         ClusterAction = 9 "CLUSTER_ACTION",
         /// Reads configurations.
         DescribeConfigs = 10 "DESCRIBE_CONFIGS",
@@ -104,9 +105,9 @@ codes! {
         IdempotentWrite = 12 "IDEMPOTENT_WRITE",
         /// Creates delegation tokens for a user.
         CreateTokens = 13 "CREATE_TOKENS",
-        /// Sees delegation tokens of a user.
+        /// Views a user's delegation tokens.
         DescribeTokens = 14 "DESCRIBE_TOKENS",
-        /// Prepares a transaction that another system ends.
+        /// Prepares a transaction that an external coordinator completes.
         TwoPhaseCommit = 15 "TWO_PHASE_COMMIT",
     }
 }
@@ -134,17 +135,17 @@ codes! {
     AclPatternType {
         /// The names are equal, or the one in the entry is `*`.
         Literal = 3 "LITERAL",
-        /// The resource's name begins with the one in the entry.
+        /// The resource name starts with the name in the entry.
         Prefixed = 4 "PREFIXED",
     }
 }
 
 codes! {
-    /// What an access control entry does.
+    /// Whether an ACL allows or denies access.
     AclPermission {
-        /// It forbids, whatever other entries allow.
+        /// Denies access. Takes precedence over entries that allow it.
         Deny = 2 "DENY",
-        /// It allows.
+        /// Allows access.
         Allow = 3 "ALLOW",
     }
 }
@@ -153,7 +154,7 @@ codes! {
 mod tests {
     use super::*;
 
-    /// A command would refuse names that `kafka-acls` takes, or take one for another.
+    /// Commands must accept the same names as `kafka-acls`.
     #[test]
     fn names_are_understood_as_kafka_writes_them() {
         for name in ["DESCRIBE_CONFIGS", "DescribeConfigs", "describe-configs"] {

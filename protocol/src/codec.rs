@@ -11,11 +11,12 @@
 //! Decoding borrows from the frame: strings, bytes and records are slices that share the frame's
 //! memory. A declared length alone causes no allocation: a count may not exceed the remaining bytes
 //! divided by the smallest encoding of an element, and the memory for all arrays of a frame is
-//! limited to [`MEMORY_FACTOR`] × the frame; for answers, which come from a broker that the client
-//! has chosen, to [`ANSWER_MEMORY_FACTOR`] × the frame. No input causes a panic.
+//! limited to [`MEMORY_FACTOR`] × the frame size. For responses, which come from a broker that the
+//! client has chosen, the limit is [`ANSWER_MEMORY_FACTOR`] × the frame size. No input causes a
+//! panic.
 //!
-//! [`Reader::of_request`] also limits the number of array elements, because a broker does work and
-//! builds a part of the response for each, however few bytes it has.
+//! [`Reader::of_request`] also limits the number of array elements, because each one costs the
+//! broker work and a part of the response, however small its encoding is.
 
 use std::fmt;
 
@@ -23,30 +24,30 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use crate::schema::Kind;
 
-/// The longest string, in bytes.
+/// The maximum string length, in bytes.
 const MAX_SHORT_LENGTH: usize = i16::MAX as usize;
 /// The memory limit for the decoded arrays of a frame, as a multiple of its size, plus
 /// [`MEMORY_SLACK_BYTES`].
 pub const MEMORY_FACTOR: usize = 8;
-/// [`MEMORY_FACTOR`] for answers: a list of thousands of groups with short names takes this much.
+/// [`MEMORY_FACTOR`] for responses. A list of thousands of groups with short names needs this much.
 pub const ANSWER_MEMORY_FACTOR: usize = 64;
 /// The memory that decoded arrays may always use, however small the frame is.
 pub const MEMORY_SLACK_BYTES: usize = 64 * 1024;
-/// The most tagged fields in one struct.
+/// The maximum number of tagged fields in one struct.
 pub const MAX_TAGGED_FIELDS: u32 = 64;
-/// The most elements in one array of a request, as in Apache Kafka.
+/// The maximum number of elements in one array of a request, as in Apache Kafka.
 pub const MAX_ARRAY_ELEMENTS: usize = 1_000_000;
-/// The most elements in all arrays of a request together.
+/// The maximum number of elements across all arrays of a request.
 pub const MAX_REQUEST_ELEMENTS: usize = 2_000_000;
 /// The longest string, in bytes, that does not count towards [`MAX_REPEATED_NAME_BYTES`].
 pub const LONGEST_PLAIN_NAME_BYTES: usize = 255;
-/// The most bytes of long names in a request, each counted once for every element below it: a
-/// topic's name is hashed, compared or copied for each of its partitions.
+/// The maximum total size of long names in a request. Each name counts once per nested element,
+/// because a topic name is hashed, compared or copied for each of its partitions.
 pub const MAX_REPEATED_NAME_BYTES: usize = 16 << 20;
 /// Record bytes of at least this size are added to a frame without a copy.
 const SPLICE_MIN_BYTES: usize = 512;
 
-/// Why bytes cannot be decoded as a message.
+/// An error from decoding a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
     /// The frame ends inside a value.
@@ -55,7 +56,7 @@ pub enum DecodeError {
     /// A length or count is negative or larger than the remaining bytes.
     #[error("a length is negative or larger than the bytes left")]
     BadLength,
-    /// A field is null that may not be null in this version.
+    /// A field is null but is not nullable in this version.
     #[error("null where this version allows none")]
     UnexpectedNull,
     /// A variable-length integer is longer than its type.
@@ -64,7 +65,7 @@ pub enum DecodeError {
     /// More tagged fields than allowed, or out of order, or of the wrong size.
     #[error("a tagged field is out of order, repeated or of a wrong size")]
     BadTaggedField,
-    /// Decoding would take more memory than the frame justifies.
+    /// Decoding would exceed the memory limit for the frame.
     #[error("the arrays would take too much memory for this frame")]
     TooMuchMemory,
     /// The message has no such version.
@@ -78,10 +79,10 @@ pub enum DecodeError {
     BadValue,
 }
 
-/// Why a message cannot be encoded in a version.
+/// An error from encoding a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EncodeError {
-    /// A field is null that may not be null in this version.
+    /// A field is null but is not nullable in this version.
     #[error("field {0} may not be null in this version")]
     NullField(&'static str),
     /// A string is longer than its length prefix can express.
@@ -99,13 +100,13 @@ pub enum EncodeError {
 pub struct Text(Bytes);
 
 impl Text {
-    /// A string known at compile time.
+    /// Wraps a static string without copying it.
     #[must_use]
     pub const fn from_static(text: &'static str) -> Self {
         Self(Bytes::from_static(text.as_bytes()))
     }
 
-    /// A copy that shares no memory with a frame.
+    /// Returns a copy that shares no memory with a frame.
     #[must_use]
     pub fn detach(&self) -> Self {
         Self(Bytes::copy_from_slice(&self.0))
@@ -115,7 +116,7 @@ impl Text {
         &self.0
     }
 
-    /// The string.
+    /// Returns the text as a string slice.
     #[must_use]
     pub fn as_str(&self) -> &str {
         // Every constructor takes a str or validates the bytes.
@@ -123,7 +124,7 @@ impl Text {
     }
 
     /// Converts bytes to a string. Invalid UTF-8 becomes U+FFFD, as in Apache Kafka, so that
-    /// clients that use another encoding still get an answer.
+    /// clients that use another encoding still get a response.
     ///
     /// # Errors
     /// [`DecodeError::BadLength`] when the string is too long to be encoded again.
@@ -193,7 +194,7 @@ pub struct Reader {
     elements: ElementBudget,
 }
 
-/// What is left of the limits on the array elements of a frame.
+/// The remaining budget for the array elements of a frame.
 #[derive(Clone, Copy, Debug)]
 struct ElementBudget {
     max_per_array: usize,
@@ -240,21 +241,21 @@ impl ElementBudget {
 }
 
 impl Reader {
-    /// A reader over a whole frame or message.
+    /// Creates a reader over a whole frame or message.
     #[must_use]
     pub fn new(frame: Bytes) -> Self {
         Self::with_factor(frame, MEMORY_FACTOR)
     }
 
-    /// A reader over the request of a client. Beyond [`MAX_ARRAY_ELEMENTS`],
-    /// [`MAX_REQUEST_ELEMENTS`] or [`MAX_REPEATED_NAME_BYTES`], decoding fails with
-    /// [`DecodeError::TooMuchMemory`].
+    /// Creates a reader for a client request. Decoding fails with [`DecodeError::TooMuchMemory`] if
+    /// the request exceeds [`MAX_ARRAY_ELEMENTS`], [`MAX_REQUEST_ELEMENTS`] or
+    /// [`MAX_REPEATED_NAME_BYTES`].
     #[must_use]
     pub fn of_request(frame: Bytes) -> Self {
         Self { elements: ElementBudget::OF_REQUEST, ..Self::new(frame) }
     }
 
-    /// A reader over the answer of a broker.
+    /// Creates a reader for a broker's response.
     #[must_use]
     pub fn of_answer(frame: Bytes) -> Self {
         Self::with_factor(frame, ANSWER_MEMORY_FACTOR)
@@ -265,13 +266,13 @@ impl Reader {
         Self { frame, memory_left, elements: ElementBudget::UNLIMITED }
     }
 
-    /// The number of bytes left to read.
+    /// Returns the number of bytes left to read.
     #[must_use]
     pub fn remaining(&self) -> usize {
         self.frame.len()
     }
 
-    /// The remaining bytes, as a slice that shares the frame.
+    /// Returns the remaining bytes as a slice that shares the frame.
     #[must_use]
     pub fn into_rest(self) -> Bytes {
         self.frame
@@ -289,7 +290,7 @@ impl Reader {
         if self.frame.len() < bytes { Err(DecodeError::Truncated) } else { Ok(()) }
     }
 
-    /// The next `length` bytes, as a slice that shares the frame.
+    /// Reads the next `length` bytes as a slice that shares the frame.
     ///
     /// # Errors
     /// [`DecodeError::Truncated`] when fewer are left.
@@ -312,7 +313,7 @@ impl Reader {
         }
     }
 
-    /// An unsigned LEB128 of at most 32 bits.
+    /// Reads an unsigned LEB128 of at most 32 bits.
     ///
     /// # Errors
     /// [`DecodeError::BadVarint`] or [`DecodeError::Truncated`].
@@ -337,7 +338,7 @@ impl Reader {
     fn length(&mut self, flexible: bool, short: bool) -> Result<Option<usize>, DecodeError> {
         if flexible {
             let length = (self.uvarint()? as usize).checked_sub(1);
-            // A string that is too long for an `int16` length is refused in compact form too.
+            // A string that is too long for an `int16` length is rejected in compact form too.
             if short && length.is_some_and(|length| length > MAX_SHORT_LENGTH) {
                 return Err(DecodeError::BadLength);
             }
@@ -393,13 +394,13 @@ pub struct Writer {
 }
 
 impl Writer {
-    /// An empty writer.
+    /// Creates an empty writer.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// An empty writer with room for `bytes` bytes.
+    /// Creates an empty writer with a capacity of `bytes` bytes.
     #[must_use]
     pub fn with_capacity(bytes: usize) -> Self {
         Self { plain: BytesMut::with_capacity(bytes), ..Self::default() }
@@ -410,18 +411,18 @@ impl Writer {
         self.error.get_or_insert(error);
     }
 
-    /// The buffer for bytes that are copied.
+    /// Returns the buffer for bytes that are copied.
     pub fn plain(&mut self) -> &mut BytesMut {
         &mut self.plain
     }
 
-    /// The number of bytes written so far, including those added without a copy.
+    /// Returns the number of bytes written so far, including those added without a copy.
     #[must_use]
     pub fn written(&self) -> usize {
         self.plain.len() + self.splices.iter().map(|(_, bytes)| bytes.len()).sum::<usize>()
     }
 
-    /// An unsigned LEB128.
+    /// Writes an unsigned LEB128.
     pub fn uvarint(&mut self, mut value: u32) {
         while value >= 0x80 {
             self.plain.put_u8((value & 0x7f) as u8 | 0x80);
@@ -519,7 +520,7 @@ pub struct Context {
     pub flexible: bool,
     /// Whether this field may be null in this version.
     pub nullable: bool,
-    /// Whether this is a tagged field, in which a null struct has another encoding.
+    /// Whether this is a tagged field, where a null struct is encoded differently.
     pub tagged: bool,
     /// The field's name, for errors.
     pub field: &'static str,
@@ -536,7 +537,7 @@ pub trait Wire: Sized {
     /// Reads a value.
     ///
     /// # Errors
-    /// When the bytes are not such a value in this version.
+    /// Fails if the bytes are not a valid value in this version.
     fn decode(reader: &mut Reader, context: Context) -> Result<Self, DecodeError>;
 }
 
@@ -547,9 +548,9 @@ pub trait Nullable: Wire {
     /// Reads a value or null.
     ///
     /// # Errors
-    /// When the bytes are not such a value in this version.
+    /// Fails if the bytes are not a valid value in this version.
     fn decode_nullable(reader: &mut Reader, context: Context) -> Result<Option<Self>, DecodeError>;
-    /// Appends a value that is not null, in a field that may be null.
+    /// Appends a non-null value to a nullable field.
     fn encode_present(&self, writer: &mut Writer, context: Context) {
         self.encode(writer, context);
     }
@@ -705,7 +706,7 @@ impl fmt::Debug for Records {
     }
 }
 
-/// Bytes that must not be shown, such as keys of passwords: `Debug` hides them.
+/// Sensitive bytes, such as keys derived from passwords. `Debug` redacts them.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct SecretBytes(pub Bytes);
 

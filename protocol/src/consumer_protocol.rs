@@ -14,39 +14,33 @@ use crate::message::Shape;
 message! {
     /// The subscription of a classic consumer.
     pub struct ConsumerProtocolSubscription: 0..=3, flexible none {
-        /// The topics.
+        /// The subscribed topics.
         topics: Vec<Text> [0..],
-        /// Data of the assignor.
+        /// Opaque data for the assignor.
         user_data: Option<Bytes> [0.., nullable 0..],
-        /// Partitions owned now.
+        /// The partitions that the consumer currently owns.
         owned_partitions: Vec<ConsumerProtocolSubscriptionTopicPartition> [1..],
-        /// The generation; −1 none.
+        /// The generation, or −1 if there is none.
         generation_id: i32 [2.., default -1],
-        /// The rack.
         rack_id: Option<Text> [3.., nullable 3..],
     }
 
-    /// A topic and partitions of it.
+    /// A topic and a set of its partitions.
     pub struct ConsumerProtocolSubscriptionTopicPartition {
-        /// The topic's name.
         topic: Text [1..],
-        /// The partitions.
         partitions: Vec<PartitionIndex> [1..],
     }
 
     /// The assignment of a classic consumer.
     pub struct ConsumerProtocolAssignment: 0..=3, flexible none {
-        /// The partitions assigned.
         assigned_partitions: Vec<ConsumerProtocolAssignmentTopicPartition> [0..],
-        /// Data of the assignor.
+        /// Opaque data for the assignor.
         user_data: Option<Bytes> [0.., nullable 0..],
     }
 
-    /// A topic and partitions of it.
+    /// A topic and a set of its partitions.
     pub struct ConsumerProtocolAssignmentTopicPartition {
-        /// The topic's name.
         topic: Text [0..],
-        /// The partitions.
         partitions: Vec<PartitionIndex> [0..],
     }
 }

@@ -12,11 +12,10 @@ use crate::message::Shape;
 message! {
     /// A new leader of the quorum and the voters that elected it. The first record of its epoch.
     pub struct LeaderChangeMessage: 0..=1, flexible 0 {
-        /// The version.
+        /// The schema version of this record.
         version: i16 [0..],
-        /// The leader, −1 none.
+        /// The node id of the leader, or −1 if there is none.
         leader_id: NodeId [0..],
-        /// The voters.
         voters: Vec<LeaderChangeVoter> [0..],
         /// The voters that voted for the leader.
         granting_voters: Vec<LeaderChangeVoter> [0..],
@@ -24,15 +23,14 @@ message! {
 
     /// A voter.
     pub struct LeaderChangeVoter {
-        /// The voter.
         voter_id: NodeId [0..],
-        /// The voter's directory.
+        /// The directory id of the voter.
         voter_directory_id: Uuid [1..],
     }
 
     /// The first record of a snapshot.
     pub struct SnapshotHeaderRecord: 0..=0, flexible 0 {
-        /// The version.
+        /// The schema version of this record.
         version: i16 [0..],
         /// The timestamp of the last batch in the snapshot.
         last_contained_log_timestamp: Timestamp [0..],
@@ -40,31 +38,29 @@ message! {
 
     /// The last record of a snapshot. A snapshot without it is incomplete.
     pub struct SnapshotFooterRecord: 0..=0, flexible 0 {
-        /// The version.
+        /// The schema version of this record.
         version: i16 [0..],
     }
 
     /// The level of the quorum's protocol, `kraft.version`.
     pub struct KRaftVersionRecord: 0..=0, flexible 0 {
-        /// The version.
+        /// The schema version of this record.
         version: i16 [0..],
-        /// The level.
+        /// The level of `kraft.version`.
         kraft_version: i16 [0..],
     }
 
     /// The voters of the quorum from this record on (KIP-853).
     pub struct VotersRecord: 0..=0, flexible 0 {
-        /// The version.
+        /// The schema version of this record.
         version: i16 [0..],
-        /// The voters.
         voters: Vec<VotersVoter> [0..],
     }
 
     /// A voter.
     pub struct VotersVoter {
-        /// The voter.
         voter_id: NodeId [0..],
-        /// The voter's directory.
+        /// The directory id of the voter.
         voter_directory_id: Uuid [0..],
         /// The voter's listeners.
         endpoints: Vec<VotersEndpoint> [0..],
@@ -72,13 +68,11 @@ message! {
         kraft_version_feature: VotersKRaftVersionFeature [0..],
     }
 
-    /// An address to connect to.
+    /// A named listener and its address.
     pub struct VotersEndpoint {
-        /// The name.
+        /// The listener name.
         name: Text [0..],
-        /// The host.
         host: Text [0..],
-        /// The port.
         port: u16 [0..],
     }
 

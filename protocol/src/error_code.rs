@@ -1,7 +1,7 @@
 //! Kafka's error codes.
 //!
-//! The table follows Apache Kafka 4.3.1. When a code is used is documented in the code that returns
-//! it.
+//! The table follows Apache Kafka 4.3.1. The conditions for each error are documented where it is
+//! returned.
 
 /// An error code, as encoded in a response.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -24,7 +24,7 @@ impl std::fmt::Display for ErrorCode {
 }
 
 impl ErrorCode {
-    /// Whether this is NONE, so not an error.
+    /// Returns whether this is NONE, which means success.
     #[must_use]
     pub const fn is_none(self) -> bool {
         self.0 == 0
@@ -42,7 +42,7 @@ impl ErrorCode {
         TABLE.iter().any(|row| row.0 == self.0 && row.3)
     }
 
-    /// The name of the code in Kafka's protocol, if Milena knows it.
+    /// Returns the name of the code in Kafka's protocol, or `None` if the code is unknown.
     #[must_use]
     pub fn name(self) -> Option<&'static str> {
         TABLE.iter().find(|row| row.0 == self.0).map(|row| row.1)
@@ -58,7 +58,7 @@ macro_rules! codes {
             )*
         }
 
-        /// Code, name, whether it is retriable, whether it asks for new metadata.
+        /// Code, name, whether it is retriable, and whether it requires a metadata refresh.
         const TABLE: &[(i16, &str, bool, bool)] =
             &[$(($code, stringify!($name), $retriable, $refresh),)*];
     };
@@ -209,7 +209,6 @@ codes! {
 mod tests {
     use super::*;
 
-    /// A code would be missing from the table or appear twice.
     #[test]
     fn table_is_dense_and_counts_match_kafka() {
         let codes: Vec<i16> = TABLE.iter().map(|row| row.0).collect();

@@ -4,15 +4,15 @@
 use crate::error_code::ErrorCode;
 
 impl ErrorCode {
-    /// Kafka's message for this code. `None` for success and for unknown codes.
+    /// Returns Kafka's message for this code, or `None` for success and for unknown codes.
     #[must_use]
     pub fn text(self) -> Option<&'static str> {
         let at = TEXTS.binary_search_by_key(&self, |(code, _)| *code).ok()?;
         TEXTS.get(at).map(|(_, text)| *text)
     }
 
-    /// Kafka's message followed by the reason in this case. Clients show this text instead of their
-    /// own message for the code, so it contains both.
+    /// Returns Kafka's message followed by the specific reason. Clients display this text instead
+    /// of their own message for the code, so it must contain both.
     #[must_use]
     pub fn explained(self, why: &str) -> String {
         match self.text() {
@@ -269,7 +269,6 @@ const TEXTS: &[(ErrorCode, &str)] = &[
 mod tests {
     use super::*;
 
-    /// An error would have no message, or that of another code.
     #[test]
     fn every_code_has_a_text() {
         assert!(TEXTS.windows(2).all(|pair| pair[0].0 < pair[1].0));

@@ -1,5 +1,5 @@
-//! Identifiers, offsets, epochs and timestamps as types of their own, so that no bare integer
-//! crosses a function boundary.
+//! Newtypes for identifiers, offsets, epochs and timestamps, so that no bare integer crosses a
+//! function boundary.
 
 use std::fmt;
 
@@ -41,7 +41,7 @@ number!(
     LeaderEpoch(i32)
 );
 number!(
-    /// A registration of a broker: the offset of its registration record.
+    /// The epoch of a broker registration: the offset of its registration record.
     BrokerEpoch(i64)
 );
 number!(
@@ -53,7 +53,8 @@ number!(
     ProducerEpoch(i16)
 );
 number!(
-    /// The number of a producer's record within a partition; wraps from 2³¹−1 to 0. −1 means none.
+    /// The sequence number of a producer's record within a partition; wraps from 2³¹−1 to 0. −1
+    /// means none.
     Sequence(i32)
 );
 number!(
@@ -72,7 +73,7 @@ impl Offset {
     /// No offset.
     pub const NONE: Self = Self(-1);
 
-    /// The offset `count` records after this one.
+    /// Returns the offset `count` records after this one.
     #[must_use]
     pub const fn plus(self, count: i64) -> Self {
         Self(self.0 + count)
@@ -98,7 +99,7 @@ impl Sequence {
     /// No sequence.
     pub const NONE: Self = Self(-1);
 
-    /// The sequence `count` after this one, wrapping past 2³¹−1 to 0.
+    /// Advances the sequence by `count`, wrapping past 2³¹−1 to 0.
     #[must_use]
     pub const fn plus(self, count: i32) -> Self {
         Self(((self.0 as i64 + count as i64) & 0x7fff_ffff) as i32)
@@ -149,7 +150,7 @@ impl Uuid {
         (!id.is_reserved() && !id.to_string().starts_with('-')).then_some(id)
     }
 
-    /// Java's text form: hexadecimal digits in groups of 8, 4, 4, 4 and 12.
+    /// Formats the id as Java does: hexadecimal digits in groups of 8, 4, 4, 4 and 12.
     #[must_use]
     pub fn hyphenated(&self) -> String {
         let digits = format!("{:032x}", u128::from_be_bytes(self.0));
@@ -208,7 +209,6 @@ impl fmt::Debug for Uuid {
 mod tests {
     use super::*;
 
-    /// The text form of an id would differ from Kafka's.
     #[test]
     fn uuid_text_is_kafkas_base64() {
         assert_eq!(Uuid::METADATA_TOPIC.to_string(), "AAAAAAAAAAAAAAAAAAAAAQ");
@@ -220,7 +220,7 @@ mod tests {
         assert_eq!(Uuid::parse("short"), None);
     }
 
-    /// A producer that wraps its sequence would be refused as out of order.
+    /// Otherwise a producer whose sequence wraps is rejected as out of order.
     #[test]
     fn sequence_wraps_to_zero() {
         assert_eq!(Sequence(i32::MAX).plus(1), Sequence(0));

@@ -38,12 +38,11 @@ pub trait Message: Wire + Default {
     /// The declaration as data.
     const SCHEMA: &'static Schema;
 
-    /// The field `error_code` of the message. `None` if it has no such field, because its parts
-    /// have errors of their own.
+    /// Returns the top-level `error_code`, or `None` if the message has only nested errors.
     #[must_use]
     fn error_code(&self) -> Option<ErrorCode>;
 
-    /// The field `throttle_time_ms` of the message. `None` if it has no such field.
+    /// Returns the `throttle_time_ms` field, or `None` if the message has none.
     #[must_use]
     fn throttle_time_ms(&mut self) -> Option<&mut i32>;
 
@@ -69,7 +68,7 @@ pub trait Message: Wire + Default {
     /// Decodes the message in a version. Bytes may be left over.
     ///
     /// # Errors
-    /// When the bytes are not such a message.
+    /// Fails if the bytes are not a valid message.
     fn read(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::UnsupportedVersion);
@@ -84,7 +83,7 @@ pub trait Message: Wire + Default {
     /// Encodes the message without a header.
     ///
     /// # Errors
-    /// When the version does not exist, or a field is null that may not be null in it.
+    /// Fails if the version does not exist, or a field is null that is not nullable in it.
     fn to_bytes(&self, version: i16) -> Result<Bytes, EncodeError> {
         let mut writer = Writer::new();
         self.write(&mut writer, version);
@@ -94,7 +93,7 @@ pub trait Message: Wire + Default {
     /// Decodes a message that must fill `bytes` completely.
     ///
     /// # Errors
-    /// When the bytes are not exactly one such message.
+    /// Fails if the bytes are not exactly one valid message.
     fn from_bytes(bytes: Bytes, version: i16) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(bytes);
         let message = Self::read(&mut reader, version)?;
@@ -118,7 +117,7 @@ pub struct Shape {
 }
 
 impl Shape {
-    /// The shape of a message type.
+    /// Returns the shape of a message type.
     #[must_use]
     pub const fn of<M: Message>() -> Self {
         Self {
@@ -133,7 +132,7 @@ impl Shape {
         }
     }
 
-    /// The message's name.
+    /// Returns the name of the message.
     #[must_use]
     pub const fn name(&self) -> &'static str {
         self.schema.name
@@ -148,7 +147,7 @@ impl Shape {
     /// Checks that bytes are exactly one message.
     ///
     /// # Errors
-    /// When they are not.
+    /// Fails if the bytes are malformed or have trailing data.
     pub fn check(&self, bytes: Bytes, version: i16) -> Result<(), DecodeError> {
         (self.check)(bytes, version)
     }
@@ -156,8 +155,8 @@ impl Shape {
     /// Decodes bytes that must be exactly one message, and encodes it again.
     ///
     /// # Errors
-    /// The outer one when the bytes are not such a message. The inner one when the decoded message
-    /// cannot be encoded, which would be a bug.
+    /// The outer error means that the bytes are not a valid message. The inner error means that the
+    /// decoded message cannot be encoded, which is a bug.
     pub fn recode(
         &self,
         bytes: Bytes,
@@ -169,7 +168,7 @@ impl Shape {
     /// Encodes the message with all fields at their defaults.
     ///
     /// # Errors
-    /// When the version does not exist, or a field that is null by default may not be null in it.
+    /// Fails if the version does not exist, or a field that defaults to null is not nullable in it.
     pub fn default_bytes(&self, version: i16) -> Result<Bytes, EncodeError> {
         (self.default)(version)
     }
@@ -456,7 +455,7 @@ macro_rules! message_struct {
     };
 }
 
-/// The smallest encoding of a struct in any version: the fields that every version has.
+/// Returns the smallest encoded size of a struct, counting only the fields that every version has.
 #[doc(hidden)]
 #[must_use]
 pub const fn struct_min_bytes(fields: &[(Versions, Option<u32>, usize)]) -> usize {
@@ -505,13 +504,13 @@ mod tests {
     use crate::codec::Text;
 
     crate::message! {
-        /// An example with everything in it.
+        /// A message that uses every feature of the macro.
         pub struct Example: 0..=3, flexible 2 {
             /// A name.
             name: Option<Text> [0.., nullable 1..],
             /// Inner structs.
             inner: Vec<Inner> [0..],
-            /// Gone after version 2.
+            /// Removed after version 2.
             timeout_ms: i32 [0..=2, default 30_000],
             /// Tagged.
             epoch: i32 [3.., tag 0, default -1],
@@ -540,8 +539,8 @@ mod tests {
         }
     }
 
-    /// Apache Kafka could not read the members of a group: it expects a varint for a null struct in
-    /// a tagged field, and an int8 elsewhere.
+    /// Apache Kafka expects a varint for a null struct in a tagged field, and an int8 elsewhere.
+    /// Otherwise it cannot read the members of a group.
     #[test]
     fn a_null_struct_in_a_tagged_field_is_a_zero() {
         let nothing = Example {
@@ -559,7 +558,6 @@ mod tests {
         assert_eq!(Example::from_bytes(older, 3).unwrap(), nothing);
     }
 
-    /// A field would be read in a version without it, or be lost in a version with it.
     #[test]
     fn every_version_keeps_the_fields_it_has() {
         for version in 0..=3 {
@@ -573,7 +571,6 @@ mod tests {
         }
     }
 
-    /// A null would be accepted in a version that does not allow it.
     #[test]
     fn null_is_refused_where_the_version_has_none() {
         let message = Example { name: None, ..example() };
@@ -583,14 +580,13 @@ mod tests {
         assert_eq!(Example::from_bytes(bytes, 0), Err(DecodeError::UnexpectedNull));
     }
 
-    /// A declared length would cause an allocation before the bytes arrive.
     #[test]
     fn declared_lengths_do_not_allocate() {
         let bytes = Bytes::from_static(&[0, 1, b'n', 0x7f, 0xff, 0xff, 0xff]);
         assert_eq!(Example::from_bytes(bytes, 0), Err(DecodeError::BadLength));
     }
 
-    /// A request that failed would be counted as a success.
+    /// Otherwise a failed request is counted as a success.
     #[test]
     fn error_code_is_the_field_of_the_message_itself() {
         use crate::api::heartbeat::HeartbeatResponse;
@@ -601,7 +597,6 @@ mod tests {
         assert_eq!(example().error_code(), None);
     }
 
-    /// The encoding would differ from Kafka's.
     #[test]
     fn flexible_bytes_are_as_specified() {
         let message = Example { inner: vec![], one: None, ..example() };

@@ -3,9 +3,9 @@
 /// Versions from `min` to `max`, both inclusive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Versions {
-    /// The lowest.
+    /// The lowest version.
     pub min: i16,
-    /// The highest.
+    /// The highest version.
     pub max: i16,
 }
 
@@ -13,7 +13,7 @@ impl Versions {
     /// An empty range.
     pub const NONE: Self = Self { min: i16::MAX, max: i16::MIN };
 
-    /// Whether a version is among these.
+    /// Returns whether the range contains a version.
     #[must_use]
     pub const fn contains(self, version: i16) -> bool {
         self.min <= version && version <= self.max
@@ -27,7 +27,7 @@ pub struct Field {
     pub name: &'static str,
     /// The type of its value.
     pub kind: Kind,
-    /// The versions that have it.
+    /// The versions in which the field is present.
     pub versions: Versions,
     /// The versions in which it may be null.
     pub nullable: Versions,

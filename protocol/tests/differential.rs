@@ -58,7 +58,7 @@ fn expect_none(faults: &[String]) {
     assert!(faults.is_empty(), "{} differences:\n{}", faults.len(), faults.join("\n"));
 }
 
-/// The versions that both know.
+/// Returns the versions that both crates support.
 fn common(shape: &Shape, min: i16, max: i16) -> std::ops::RangeInclusive<i16> {
     shape.versions.min.max(min)..=shape.versions.max.min(max)
 }
@@ -80,7 +80,6 @@ fn is_lacking(key: ApiKey, version: i16) -> bool {
     matches!((key, version), (ApiKey::OffsetCommit | ApiKey::OffsetFetch, 10))
 }
 
-/// Clients and brokers of other projects would not understand the messages.
 #[test]
 fn every_api_is_written_as_others_write_it() {
     let mut compared = 0;
@@ -115,8 +114,7 @@ fn every_api_is_written_as_others_write_it() {
     assert!(compared > 280, "only {compared} versions were compared");
 }
 
-/// Kafka could not read snapshots, quorum logs and classic groups of Milena, or Milena those of
-/// Kafka.
+/// Snapshots, quorum logs and classic group data must be interchangeable with Kafka's.
 #[test]
 fn other_messages_are_written_as_others_write_them() {
     let mut faults = Vec::new();

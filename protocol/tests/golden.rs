@@ -33,7 +33,7 @@ fn unhex(hex: &str) -> Bytes {
     digits.map(byte).collect()
 }
 
-/// Kafka's clients would not understand Milena, or Milena could not read Kafka's logs.
+/// Checks compatibility with Kafka's clients and logs.
 #[test]
 fn what_kafka_wrote_is_read_and_written_the_same() {
     let shapes = shapes();

@@ -1,9 +1,9 @@
-//! Avro: a schema as Avro's own JSON says it, and the binary form of a value as JSON.
+//! Avro: parses schemas from their JSON form and converts binary values to JSON.
 //!
 //! | Avro | JSON |
 //! | --- | --- |
-//! | int, long, float, double | number; not a number and infinity are strings |
-//! | bytes, fixed | string in base64 |
+//! | int, long, float, double | number; NaN and infinity are strings |
+//! | bytes, fixed | base64 string |
 //! | union | the value alone |
 //! | date, time, timestamp | `2026-05-04`, `13:30:00`, `2026-05-04T13:30:00Z` |
 //! | decimal | string like `12.34` |
@@ -20,10 +20,10 @@ use crate::misfit::Misfit;
 use crate::names::full_name;
 use crate::{calendar, decimal};
 
-/// The largest scale of a decimal. A schema with another one means plain bytes.
+/// The maximum scale of a decimal. With a larger one, the value is treated as plain bytes.
 const MAX_SCALE: u64 = 1_000;
 
-/// The place of a type in its schema.
+/// The index of a type in its schema.
 type TypeIndex = usize;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,15 +42,15 @@ enum Type {
     },
     Timestamp {
         units_a_second: i64,
-        /// `Z` for times in UTC, nothing for times without a zone.
+        /// `Z` for times in UTC, empty for times without a zone.
         zone: &'static str,
     },
-    /// As bytes, or of a fixed size.
+    /// Stored as bytes, or with a fixed size.
     Decimal {
         scale: i64,
         size: Option<u64>,
     },
-    /// With the scale in the record.
+    /// A decimal whose scale is stored in the record.
     BigDecimal,
     Uuid,
     Duration,
@@ -70,11 +70,11 @@ pub struct AvroSchema {
 }
 
 impl AvroSchema {
-    /// Reads schemas. Each may use the named types of those before it; the last one is that of the
-    /// records.
+    /// Parses schemas. Each may use the named types of those before it; the last one is the schema
+    /// of the records.
     ///
     /// # Errors
-    /// If one is no schema, or uses a type that it does not have.
+    /// If a text is not a schema, or uses an undefined type.
     pub fn parse<'a>(texts: impl IntoIterator<Item = &'a str>) -> Result<Self, Misfit> {
         let mut parser = SchemaParser::default();
         let mut root = None;
@@ -89,11 +89,11 @@ impl AvroSchema {
     /// Writes a value as JSON.
     ///
     /// # Errors
-    /// If the bytes do not fit the schema, or the JSON becomes too large.
+    /// If the bytes do not match the schema, or the JSON becomes too large.
     pub fn write(&self, bytes: &[u8], out: &mut JsonWriter) -> Result<(), Misfit> {
         let mut input = Input(bytes);
         if self.types.get(self.root) == Some(&Type::Bytes) {
-            // Confluent's serializer for Java writes an array of bytes without its length.
+            // Confluent's Java serializer writes a byte array without its length.
             let length = input.zigzag().ok().and_then(|length| usize::try_from(length).ok());
             return out.bytes(if length == Some(input.0.len()) { input.0 } else { bytes });
         }
@@ -171,7 +171,7 @@ impl AvroSchema {
                 let place = input.zigzag()?;
                 let branch = usize::try_from(place).ok().and_then(|place| branches.get(place));
                 let branch = *branch.ok_or_else(|| format!("a union has no type {place}"))?;
-                // A union has no brackets of its own, and no union within it.
+                // A union adds no brackets and cannot directly contain another union.
                 self.write_type(branch, input, out)
             }
             Type::Array(items) => out.nested(["[", "]"], |out| {
@@ -195,14 +195,14 @@ impl AvroSchema {
     }
 }
 
-/// Bytes after their length.
+/// Reads length-prefixed bytes.
 fn sized<'a>(input: &mut Input<'a>) -> Result<&'a [u8], Misfit> {
     let length = input.zigzag()?;
     input.take(u64::try_from(length).map_err(|_| "a length is negative")?)
 }
 
-/// The items of an array or a map. They come in blocks, each after the number of its items. The
-/// items may have no bytes, so it is the JSON that ends a block with too many.
+/// Writes the items of an array or a map, which come in blocks, each prefixed with its item count.
+/// Items may take zero bytes, so only the JSON size limit stops a block with a huge count.
 fn blocks<'a>(
     input: &mut Input<'a>,
     out: &mut JsonWriter,
@@ -228,7 +228,7 @@ fn blocks<'a>(
 #[derive(Debug, Default)]
 struct SchemaParser {
     types: Vec<Type>,
-    /// The types with a name, by their full names.
+    /// The named types, by full name.
     names: HashMap<String, TypeIndex>,
 }
 
@@ -238,7 +238,7 @@ impl SchemaParser {
         self.types.len() - 1
     }
 
-    /// Reads a schema. Its nesting is that of JSON, which `serde_json` limits.
+    /// Parses a schema. Its nesting depth is that of the JSON, which `serde_json` limits.
     fn schema(&mut self, schema: &Value, namespace: &str) -> Result<TypeIndex, Misfit> {
         match schema {
             Value::String(name) => self.named(name, namespace),
@@ -293,7 +293,7 @@ impl SchemaParser {
             None => text("namespace").unwrap_or(namespace),
         };
         let name = name.rsplit('.').next().unwrap_or_default();
-        // The types within a type may use it.
+        // Register the name first, since nested types may refer to it.
         let index = self.add(Type::Null);
         let name = full_name(namespace, name)?;
         self.names.insert(name, index);
@@ -313,7 +313,8 @@ impl SchemaParser {
                     let name = field.get("name").and_then(Value::as_str);
                     let name = name.ok_or("a field of the schema has no name")?;
                     let kind = field.get("type").ok_or("a field of the schema has no type")?;
-                    // A logical type belongs into the type, yet many write it beside the field.
+                    // A logical type belongs inside the type, but many schemas put it next to the
+                    // field.
                     Ok((name.into(), self.schema(kind, namespace)?))
                 };
                 Type::Record(items("fields")?.iter().map(field).collect::<Result<_, Misfit>>()?)
@@ -339,8 +340,8 @@ fn primitive(name: &str) -> Option<Type> {
     })
 }
 
-/// What a number or bytes mean. As Avro says, a logical type that is unknown or does not fit its
-/// type is ignored.
+/// Resolves a logical type. As the Avro specification requires, one that is unknown or does not
+/// match its underlying type is ignored.
 fn logical(name: &str, kind: &str, schema: &Value) -> Option<Type> {
     let time = |units_a_second| Type::Time { units_a_second };
     let timestamp = |units_a_second, zone| Type::Timestamp { units_a_second, zone };
@@ -384,7 +385,6 @@ mod tests {
         shown(&[&record], bytes).unwrap_or_else(|why| why)
     }
 
-    /// A value would be shown as another one.
     #[test]
     fn values_are_those_of_their_types() {
         for (kind, bytes, expected) in [
@@ -433,7 +433,7 @@ mod tests {
         assert_eq!(shown(&["\"bytes\""], &[2, 0xff]).unwrap(), r#""/w==""#);
     }
 
-    /// A schema that uses a type of another schema could not be read.
+    /// A schema can use the types of another schema.
     #[test]
     fn types_have_the_namespace_around_them() {
         let other = r#"{"type":"record","namespace":"a.b","name":"Other","fields":[
@@ -447,7 +447,7 @@ mod tests {
         assert_eq!(shown(&[main], &[0]), Err("the schema has no type \"a.b.Other\"".to_owned()));
     }
 
-    /// A few bytes could use all memory, all time, or the whole stack, and end the broker.
+    /// A few bytes must not exhaust the broker's memory, CPU or stack.
     #[test]
     fn a_record_cannot_grow() {
         let endless = r#"{"type":"record","name":"r","fields":[{"name":"r","type":"r"}]}"#;

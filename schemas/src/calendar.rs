@@ -1,10 +1,10 @@
-//! Dates and times as text, from the numbers in records.
+//! Formats the numeric dates and times in records.
 
 const SECONDS_A_DAY: i64 = 86_400;
 
-/// A date, from the days since 1970.
+/// Formats a date given as days since 1970.
 pub fn date(days: i64) -> String {
-    // Years begin in March, so that the day that some of them lack is their last one.
+    // Start years in March, so that the leap day is the last day of the year.
     let days = days + 719_468;
     let (era, day_of_era) = (days.div_euclid(146_097), days.rem_euclid(146_097));
     let year_of_era =
@@ -17,7 +17,7 @@ pub fn date(days: i64) -> String {
     format!("{year:04}-{month:02}-{day:02}")
 }
 
-/// The time of a day, from the units since midnight, with as many digits as the units need.
+/// Formats a time of day given as units since midnight, with as many digits as the units need.
 pub fn time(units: i64, units_a_second: i64) -> String {
     let (seconds, fraction) = (units.div_euclid(units_a_second), units.rem_euclid(units_a_second));
     let whole = format!("{:02}:{:02}:{:02}", seconds / 3600, seconds / 60 % 60, seconds % 60);
@@ -28,7 +28,7 @@ pub fn time(units: i64, units_a_second: i64) -> String {
     format!("{whole}.{fraction:0digits$}")
 }
 
-/// A date and a time, from the units since 1970.
+/// Formats a date and time given as units since 1970.
 pub fn timestamp(units: i64, units_a_second: i64) -> String {
     let units_a_day = SECONDS_A_DAY * units_a_second;
     let day = date(units.div_euclid(units_a_day));
@@ -39,7 +39,6 @@ pub fn timestamp(units: i64, units_a_second: i64) -> String {
 mod tests {
     use super::*;
 
-    /// Records would be shown at another time than their program wrote.
     #[test]
     fn numbers_are_times() {
         for (days, expected) in [

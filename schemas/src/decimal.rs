@@ -1,15 +1,16 @@
-//! Decimal numbers as text, from the bytes of a whole number and the place of the point.
+//! Formats decimals from the bytes of an unscaled integer and a scale.
 
 use crate::misfit::Misfit;
 
-/// The most bytes of a number. Longer ones would take long to write down.
+/// The maximum size of a number, in bytes. Longer ones would be slow to format.
 const MAX_BYTES: usize = 1_024;
-/// The most zeros that are added before or after the digits.
+/// The maximum number of zeros added before or after the digits.
 const MAX_ZEROS: i64 = 1_000;
-/// A part of the result: nine digits.
+/// The divisor that yields one group of nine digits.
 const PART: u64 = 1_000_000_000;
 
-/// The number of the big-endian two's complement `bytes`, divided by ten `scale` times.
+/// Formats the big-endian two's complement integer in `bytes`, divided by ten to the power of
+/// `scale`.
 pub fn text(bytes: &[u8], scale: i64) -> Result<String, Misfit> {
     if bytes.len() > MAX_BYTES {
         return Err(format!("a decimal has more than {MAX_BYTES} bytes").into());
@@ -28,7 +29,7 @@ pub fn text(bytes: &[u8], scale: i64) -> Result<String, Misfit> {
 }
 
 fn digits(bytes: &[u8], is_negative: bool) -> String {
-    // The amount in parts of 32 bits, the lowest first.
+    // The magnitude in 32-bit limbs, least significant first.
     let flip = if is_negative { 0xff } else { 0 };
     let mut parts: Vec<u32> = bytes
         .rchunks(4)
@@ -48,7 +49,7 @@ fn digits(bytes: &[u8], is_negative: bool) -> String {
         let mut rest = 0;
         for part in parts.iter_mut().rev() {
             let value = rest << 32 | u64::from(*part);
-            // Less than 2³², because the rest is less than the divisor.
+            // Less than 2³², because the remainder is less than the divisor.
             *part = (value / PART) as u32;
             rest = value % PART;
         }
@@ -66,7 +67,7 @@ fn digits(bytes: &[u8], is_negative: bool) -> String {
 mod tests {
     use super::*;
 
-    /// An amount of money would be shown wrongly.
+    /// Decimals often hold amounts of money.
     #[test]
     fn decimals_are_exact() {
         let cases: [(&[u8], i64, &str); 10] = [

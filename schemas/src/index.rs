@@ -1,5 +1,5 @@
-//! What the topic `_schemas` says: which schemas there are, and where in the topic their texts are.
-//! The texts stay there, because those of a large registry would fill the memory.
+//! An index of the `_schemas` topic: which schemas exist, and at which offsets their texts are
+//! stored. The texts stay in the topic, because those of a large registry would not fit in memory.
 //!
 //! ```text
 //! {"keytype":"SCHEMA","subject":"orders-value","version":1,"magic":1}
@@ -17,32 +17,32 @@ use serde::Deserialize;
 use crate::payload::SchemaId;
 use crate::schema::SchemaType;
 
-/// The most memory of the index, in bytes: enough for a hundred thousand versions.
+/// The maximum memory use of the index, in bytes: enough for a hundred thousand versions.
 const MAX_BYTES: usize = 32 << 20;
-/// About what a version takes, without the name of its subject.
+/// The approximate memory use of a version, without its subject name.
 const VERSION_BYTES: usize = 250;
-/// The longest name of a subject, in bytes.
+/// The maximum length of a subject name, in bytes.
 const MAX_SUBJECT_BYTES: usize = 1_000;
 
 /// A version of a subject.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SchemaVersion {
-    /// The subject: mostly the topic with `-key` or `-value`.
+    /// The subject, usually the topic name followed by `-key` or `-value`.
     pub subject: Arc<str>,
-    /// The version, from 1 on.
+    /// The version number, starting at 1.
     pub version: i32,
-    /// The id of its schema, which several subjects may have.
+    /// The schema id, which several subjects may share.
     pub id: u32,
     /// The language of its schema.
     pub kind: SchemaType,
-    /// Whether the subject does not use it any more. Records may still need it.
+    /// Whether the version is soft-deleted. Records may still need it.
     pub is_deleted: bool,
-    /// The record of `_schemas` with its text.
+    /// The offset of the `_schemas` record that holds its text.
     pub(crate) offset: i64,
     guid: u128,
 }
 
-/// A place in the index.
+/// A key of the index: subject and version.
 type Place = (Arc<str>, i32);
 
 /// The value of a record that deletes the versions of a subject up to this one.
@@ -51,14 +51,14 @@ struct SubjectDeletion {
     version: i32,
 }
 
-/// All versions.
+/// An index of all schema versions.
 #[derive(Debug, Default)]
 pub struct SchemaIndex {
     versions: BTreeMap<Place, SchemaVersion>,
     ids: BTreeSet<(u32, Place)>,
     guids: BTreeSet<(u128, Place)>,
     bytes: usize,
-    /// The offset behind the last record that was added.
+    /// The offset after the last record that was added.
     pub(crate) next_offset: i64,
 }
 
@@ -88,10 +88,10 @@ pub(crate) struct SchemaRecord {
     deleted: bool,
 }
 
-/// A schema that another one uses.
+/// A reference from one schema to another.
 #[derive(Debug, Deserialize)]
 pub(crate) struct SchemaReference {
-    /// The type or the file, as the other one calls it.
+    /// The type or file name that the referring schema uses.
     #[serde(default)]
     pub name: String,
     #[serde(default)]
@@ -107,7 +107,7 @@ impl SchemaRecord {
 }
 
 impl SchemaIndex {
-    /// Adds a record of `_schemas`. What is no schema has no effect.
+    /// Applies a record of `_schemas`. Records that do not concern a schema are ignored.
     pub(crate) fn add(&mut self, offset: i64, key: &[u8], value: Option<&[u8]>) {
         if offset < self.next_offset {
             return;
@@ -166,13 +166,13 @@ impl SchemaIndex {
         self.versions.insert(place, version);
     }
 
-    /// A version of a subject.
+    /// Looks up a version of a subject.
     pub(crate) fn version(&self, subject: &str, version: i32) -> Option<&SchemaVersion> {
         self.versions.get(&(subject.into(), version))
     }
 
-    /// The version with an id that a record of `topic` means. Several subjects can have the same
-    /// schema, and each context of a registry counts its ids alone.
+    /// Finds the version that an id refers to in a record of `topic`. Several subjects can have the
+    /// same schema, and each context of a registry numbers its ids independently.
     pub(crate) fn find(&self, id: SchemaId, topic: &str, is_key: bool) -> Option<&SchemaVersion> {
         let least = || (Arc::from(""), i32::MIN);
         let found: Vec<&Place> = match id {
@@ -194,8 +194,8 @@ impl SchemaIndex {
     }
 }
 
-/// The GUID of a schema: the MD5 of its text and of all that belongs to it, as Confluent's registry
-/// computes it.
+/// The GUID of a schema: the MD5 of its text and associated data, as Confluent's registry computes
+/// it.
 mod guid {
     use std::collections::{BTreeMap, BTreeSet};
 

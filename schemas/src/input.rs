@@ -1,20 +1,19 @@
-//! The bytes of a key or a value, read from the front.
+//! A cursor over the bytes of a key or a value.
 
 use crate::misfit::Misfit;
 
 const CUT_OFF: &str = "it ends too early";
 
-/// What is left to read.
+/// The unread bytes.
 #[derive(Clone, Copy, Debug)]
 pub struct Input<'a>(pub &'a [u8]);
 
 impl<'a> Input<'a> {
-    /// Whether nothing is left.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// So many bytes; a length that the sender declared may be any.
+    /// Takes `length` bytes. The length may come from untrusted input.
     pub fn take(&mut self, length: u64) -> Result<&'a [u8], Misfit> {
         let length = usize::try_from(length).ok();
         let (taken, rest) = length.and_then(|at| self.0.split_at_checked(at)).ok_or(CUT_OFF)?;
@@ -22,14 +21,14 @@ impl<'a> Input<'a> {
         Ok(taken)
     }
 
-    /// So many bytes as an array.
+    /// Takes `N` bytes as an array.
     pub fn array<const N: usize>(&mut self) -> Result<[u8; N], Misfit> {
         let (taken, rest) = self.0.split_first_chunk::<N>().ok_or(CUT_OFF)?;
         self.0 = rest;
         Ok(*taken)
     }
 
-    /// A number of 7 bits a byte, the lowest first.
+    /// Reads an unsigned varint.
     pub fn varint(&mut self) -> Result<u64, Misfit> {
         let mut value = 0_u64;
         for shift in (0..64).step_by(7) {
@@ -42,13 +41,13 @@ impl<'a> Input<'a> {
         Err("a number has more than ten bytes".into())
     }
 
-    /// A signed number, with the sign in its lowest bit.
+    /// Reads a zigzag-encoded signed varint.
     pub fn zigzag(&mut self) -> Result<i64, Misfit> {
         self.varint().map(unzigzag)
     }
 }
 
-/// The signed number whose sign is in the lowest bit.
+/// Decodes a zigzag-encoded integer.
 pub fn unzigzag(value: u64) -> i64 {
     (value >> 1).cast_signed() ^ -((value & 1).cast_signed())
 }

@@ -1,4 +1,4 @@
-//! JSON of limited size, written from front to back.
+//! A streaming JSON writer with a size limit.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -6,25 +6,25 @@ use serde::Serialize;
 
 use crate::misfit::Misfit;
 
-/// The most records, arrays and maps within each other.
+/// The maximum nesting depth of records, arrays and maps.
 const MAX_DEPTH: usize = 64;
 
-/// A JSON document in the making.
+/// A JSON document under construction.
 #[derive(Debug)]
 pub struct JsonWriter {
     text: Vec<u8>,
-    /// The most bytes of the document.
+    /// The maximum size of the document, in bytes.
     limit: usize,
     depth: usize,
 }
 
 impl JsonWriter {
-    /// Creates an empty document of at most so many bytes.
+    /// Creates an empty document of at most `limit` bytes.
     pub fn new(limit: usize) -> Self {
         Self { text: Vec::new(), limit, depth: 0 }
     }
 
-    /// The document.
+    /// Returns the finished document.
     pub fn finish(self) -> String {
         String::from_utf8(self.text).unwrap_or_default()
     }
@@ -57,7 +57,7 @@ impl JsonWriter {
         self.value(text)
     }
 
-    /// Adds a string that has to be UTF-8.
+    /// Adds a string from bytes that must be UTF-8.
     pub fn text(&mut self, bytes: &[u8]) -> Result<(), Misfit> {
         self.string(std::str::from_utf8(bytes).map_err(|_| "a string is not UTF-8")?)
     }
@@ -68,7 +68,7 @@ impl JsonWriter {
         self.value(BASE64.encode(bytes))
     }
 
-    /// Adds a number with a fraction. JSON has no infinity and no NaN: they are strings.
+    /// Adds a floating-point number. Infinity and NaN become strings, since JSON lacks them.
     pub fn float(&mut self, number: f64, shown: impl Serialize) -> Result<(), Misfit> {
         if number.is_finite() { self.value(shown) } else { self.string(&number.to_string()) }
     }

@@ -1,12 +1,13 @@
-//! Schemas that a registry keeps in Kafka, and the records written with them as JSON.
+//! Reads the schemas that a schema registry stores in Kafka, and decodes records written with them
+//! into JSON.
 //!
-//! Confluent's registry and Karapace write every schema into the topic `_schemas`. The serializers
-//! of their clients begin a key or a value with the id of its schema, or name it in a header.
-//! [`registry::SchemaRegistry`] follows that topic, and writes keys and values as JSON.
+//! Confluent's registry and Karapace write every schema to the topic `_schemas`. Their clients'
+//! serializers prefix a key or a value with the id of its schema, or put the id in a header.
+//! [`registry::SchemaRegistry`] follows that topic and converts keys and values to JSON.
 //!
-//! Nothing here has a clock or a socket. Schemas and records come from strangers: memory grows with
-//! the bytes that were received and the limit of the JSON, never with a length in them, and what
-//! is nested too deeply is refused.
+//! Nothing here has a clock or a socket. Schemas and records are untrusted input: memory grows with
+//! the bytes received and the JSON size limit, never with a length that they declare, and excessive
+//! nesting is rejected.
 
 #![forbid(unsafe_code)]
 

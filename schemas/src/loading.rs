@@ -1,4 +1,4 @@
-//! A schema and those that it refers to, read from `_schemas` one record after the other.
+//! Loads a schema and its references from `_schemas`, one record at a time.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,9 +6,9 @@ use crate::index::{SchemaIndex, SchemaRecord};
 use crate::misfit::Misfit;
 use crate::schema::{Schema, SchemaType};
 
-/// The most schemas that one may refer to, also through others.
+/// The maximum number of schemas that one may reference, directly or transitively.
 const MAX_REFERENCES: usize = 200;
-/// The most bytes of a schema with those that it refers to.
+/// The maximum size of a schema including its references, in bytes.
 const MAX_BYTES: usize = 4 << 20;
 
 struct Source {
@@ -28,12 +28,12 @@ pub(crate) struct SchemaParts {
 }
 
 impl SchemaParts {
-    /// Begins with the record at an offset of `_schemas`.
+    /// Starts with the record at an offset of `_schemas`.
     pub fn of(root: i64) -> Self {
         Self { root, sources: BTreeMap::new(), missing: BTreeSet::from([root]), bytes: 0 }
     }
 
-    /// The offset of the record to read next; none if all are known.
+    /// Returns the offset of the next record to read; `None` once all are loaded.
     pub fn next(&self) -> Option<i64> {
         self.missing.first().copied()
     }
@@ -66,13 +66,13 @@ impl SchemaParts {
         Ok(())
     }
 
-    /// The size of the records that were read.
+    /// Returns the size of the records that were read.
     pub fn bytes(&self) -> usize {
-        // Also what cannot be read takes a place.
+        // A schema that cannot be read also takes up space.
         self.bytes.max(1_000)
     }
 
-    /// The schema, once all records are known.
+    /// Builds the schema, once all records are loaded.
     pub fn finish(&self) -> Result<Schema, Misfit> {
         let mut order = Vec::new();
         self.visit(("", self.root), &mut BTreeSet::new(), &mut order);
@@ -81,7 +81,7 @@ impl SchemaParts {
         Schema::parse(root.kind, &order, &root.text)
     }
 
-    /// Lists a schema behind those that it uses.
+    /// Appends a schema to the list after the schemas that it references.
     fn visit<'a>(
         &'a self,
         (name, offset): (&'a str, i64),

@@ -1,16 +1,16 @@
-//! Why a key or a value cannot be read with a schema.
+//! The error for a key or a value that cannot be decoded with a schema.
 
 use std::borrow::Cow;
 
-/// The reason, as a clause: "it ends within the field total".
+/// A decode error, worded as a clause: "it ends within the field total".
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct Misfit(Cow<'static, str>);
 
 impl Misfit {
-    /// Adds the field in which it was found.
+    /// Adds the name of the field in which the error occurred.
     pub fn within(self, field: &str) -> Self {
-        // Each level would copy the reason again.
+        // Add only the innermost field, or each level would copy the message again.
         if self.0.contains(", in ") {
             return self;
         }

@@ -2,10 +2,11 @@
 
 use crate::misfit::Misfit;
 
-/// The longest full name, in bytes. Every type of a package or namespace repeats that in its name.
+/// The maximum length of a full name, in bytes. Every type repeats its package or namespace in its
+/// name.
 const MAX_NAME_BYTES: usize = 512;
 
-/// A name with its package, namespace or enclosing message in front.
+/// Qualifies a name with its package, namespace or enclosing message.
 ///
 /// # Errors
 /// If it is too long.

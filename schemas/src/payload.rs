@@ -1,4 +1,4 @@
-//! How a key or a value names its schema.
+//! How a key or a value references its schema.
 //!
 //! ```text
 //! byte 0 · id, 4 bytes · [Protobuf: message indexes] · data      the usual form
@@ -16,13 +16,13 @@ pub const KEY_HEADER: &str = "__key_schema_id";
 /// The header that names the schema of the value.
 pub const VALUE_HEADER: &str = "__value_schema_id";
 
-/// The most positions that name a message.
+/// The maximum number of indexes in the path of a message.
 const MAX_INDEXES: i64 = 64;
 
-/// What names a schema in a registry.
+/// The identifier of a schema in a registry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SchemaId {
-    /// Its number.
+    /// The numeric id.
     Number(u32),
     /// A hash of the schema, the same in every registry.
     Guid(u128),
@@ -47,12 +47,11 @@ impl SchemaId {
     }
 }
 
-/// A key or a value that names a schema, or looks like it.
+/// A key or a value that references a schema, or appears to.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Payload<'a> {
-    /// The schema.
     pub schema: SchemaId,
-    /// What follows the id in the header, if it is there.
+    /// The bytes after the id in the header, if there is a header.
     header: Option<&'a [u8]>,
     data: &'a [u8],
 }
@@ -70,19 +69,19 @@ impl<'a> Payload<'a> {
         Some(Self { schema, header: None, data: rest.0 })
     }
 
-    /// Whether the sender surely meant a schema. Other formats begin with a zero too, numbers of 8
-    /// bytes above all.
+    /// Returns whether the producer certainly meant a schema. Other formats also start with a zero
+    /// byte, especially 8-byte numbers.
     pub(crate) fn is_certain(&self) -> bool {
         self.header.is_some()
             || matches!(self.schema, SchemaId::Number(1..)) && self.data.len() != 3
     }
 
-    /// The data behind the id.
+    /// Returns the data after the id.
     pub(crate) fn data(&self) -> &'a [u8] {
         self.data
     }
 
-    /// The path of a Protobuf message in its schema, and the message.
+    /// Returns the path of a Protobuf message in its schema, and the message bytes.
     pub(crate) fn message(&self) -> Result<(Vec<i64>, &'a [u8]), Misfit> {
         let mut input = Input(self.header.unwrap_or(self.data));
         let count = input.zigzag()?;

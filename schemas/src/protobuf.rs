@@ -1,8 +1,8 @@
-//! Protobuf: schemas as `.proto` files, and the binary form of a message as JSON.
+//! Protobuf: parses schemas from `.proto` files and converts binary messages to JSON.
 //!
-//! The JSON is that of Protobuf, with three differences that help people who read and search
-//! records: fields have the names of the schema, whole numbers of 64 bits are numbers, and fields
-//! that are zero or empty are written too, unless the schema tells them from missing ones.
+//! The output follows Protobuf's JSON mapping, with three differences that make records easier to
+//! read and search: fields keep their names from the schema, 64-bit integers are numbers, and zero
+//! or empty fields are written too, unless the schema distinguishes them from missing ones.
 
 mod message;
 mod source;

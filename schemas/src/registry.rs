@@ -1,4 +1,4 @@
-//! The schemas of a cluster, as far as its records need them.
+//! A cache of the schemas that a cluster's records need.
 
 use std::collections::HashMap;
 use std::future::Future;
@@ -10,10 +10,10 @@ use crate::misfit::Misfit;
 use crate::payload::{Payload, SchemaId};
 use crate::schema::Schema;
 
-/// The topic in which registries keep their schemas.
+/// The topic in which registries store their schemas.
 pub const TOPIC: &str = "_schemas";
-/// The most bytes of schemas that are kept ready, as text. Beyond that, all are read again when
-/// they are needed.
+/// The maximum total text size of the cached schemas, in bytes. Beyond it the cache is cleared, and
+/// schemas are reloaded on demand.
 const MAX_READY_BYTES: usize = 8 << 20;
 
 /// Records of `_schemas`, in order.
@@ -21,17 +21,17 @@ const MAX_READY_BYTES: usize = 8 << 20;
 pub struct LogPart {
     /// Offset, key and value.
     pub records: Vec<(i64, Vec<u8>, Option<Vec<u8>>)>,
-    /// The offset at which the log goes on.
+    /// The offset at which to continue reading.
     pub next_offset: i64,
 }
 
-/// The topic `_schemas`.
+/// A reader of the `_schemas` topic.
 pub trait SchemaLog: Send {
-    /// Why it cannot be read.
+    /// The error of a failed read.
     type Error: Send;
 
-    /// Reads records from an offset on; at most one with `is_single`. None at the end of the log,
-    /// or when there is no more time.
+    /// Reads records starting at an offset; at most one with `is_single`. Returns `None` at the end
+    /// of the log or when time has run out.
     fn read(
         &mut self,
         offset: i64,
@@ -42,32 +42,30 @@ pub trait SchemaLog: Send {
 /// A key or a value, and where it comes from.
 #[derive(Clone, Copy, Debug)]
 pub struct Encoded<'a> {
-    /// The topic.
     pub topic: &'a str,
     /// Whether it is a key.
     pub is_key: bool,
-    /// The header that names its schema, if there is one.
+    /// The header that identifies its schema, if there is one.
     pub header: Option<&'a [u8]>,
     /// The key or the value.
     pub bytes: &'a [u8],
 }
 
-/// What a schema makes of a key or a value.
+/// The result of decoding a key or a value.
 #[derive(Debug)]
 pub enum Decoded {
-    /// It names no schema.
+    /// It references no schema.
     Plain,
-    /// The schema that it names has to be read first, with [`SchemaRegistry::load`], or does not
-    /// exist.
+    /// The schema that it references must first be loaded with [`SchemaRegistry::load`], or does
+    /// not exist.
     Unready {
-        /// The schema.
         schema: SchemaId,
-        /// Whether it surely names one. Other formats begin with a zero too.
+        /// Whether it certainly references a schema. Other formats also start with a zero byte.
         is_certain: bool,
     },
-    /// It is a value of a schema.
+    /// It was decoded with this schema version.
     Json(SchemaVersion, String),
-    /// It does not fit the schema that it names. The reason is a sentence.
+    /// It does not match the schema that it references. The reason is a full sentence.
     Misfit(String),
 }
 
@@ -78,7 +76,7 @@ pub struct SchemaRegistry(Mutex<State>);
 #[derive(Debug, Default)]
 struct State {
     index: SchemaIndex,
-    /// Schemas by the offsets of their records.
+    /// The loaded schemas, by the offsets of their records.
     ready: HashMap<i64, Arc<Result<Schema, Misfit>>>,
     /// The size of their texts.
     ready_bytes: usize,
@@ -89,7 +87,7 @@ impl SchemaRegistry {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Writes a key or a value as JSON of at most `limit` bytes, if its schema is ready.
+    /// Converts a key or a value to JSON of at most `limit` bytes, if its schema is loaded.
     #[must_use]
     pub fn decode(&self, encoded: Encoded<'_>, limit: usize) -> Decoded {
         let Some(payload) = Payload::of(encoded.bytes, encoded.header) else {
@@ -121,7 +119,7 @@ impl SchemaRegistry {
         }
     }
 
-    /// Learns which schemas were written since the last time.
+    /// Indexes the schemas that were written since the last call.
     ///
     /// # Errors
     /// If the log cannot be read.
@@ -140,7 +138,7 @@ impl SchemaRegistry {
         }
     }
 
-    /// Makes the schema with an id ready for records of a topic. Without one, nothing happens.
+    /// Loads the schema with an id for records of a topic. Does nothing if there is no such schema.
     ///
     /// # Errors
     /// If the log cannot be read.
@@ -157,7 +155,7 @@ impl SchemaRegistry {
         while let Some(offset) = parts.next() {
             let part = log.read(offset, true).await?;
             let records = part.into_iter().flat_map(|part| part.records);
-            // Compaction may have removed it since its place was noted.
+            // Compaction may have removed the record since it was indexed.
             let value = records.filter(|one| one.0 == offset).find_map(|(.., value)| value);
             let added = match value {
                 Some(value) => parts.add(offset, &value, &self.state().index),

@@ -1,4 +1,4 @@
-//! A schema that is ready to write keys and values as JSON.
+//! A parsed schema that can convert keys and values to JSON.
 
 use serde::de::IgnoredAny;
 use serde_json::Value;
@@ -12,18 +12,16 @@ use crate::protobuf::ProtobufSchema;
 /// The language of a schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SchemaType {
-    /// Avro.
     Avro,
-    /// Protobuf.
     Protobuf,
     /// JSON Schema.
     Json,
-    /// One that only the registry knows.
+    /// A language that is not supported here.
     Other,
 }
 
 impl SchemaType {
-    /// The type that a registry calls by this name.
+    /// Parses a registry's name for a schema type.
     #[must_use]
     pub fn from_name(name: &str) -> Self {
         match name {
@@ -34,7 +32,7 @@ impl SchemaType {
         }
     }
 
-    /// Its name for people.
+    /// Returns the display name.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -46,19 +44,16 @@ impl SchemaType {
     }
 }
 
-/// A schema.
 #[derive(Debug)]
 pub enum Schema {
-    /// Avro.
     Avro(AvroSchema),
-    /// Protobuf.
     Protobuf(ProtobufSchema),
     /// JSON Schema: the data is JSON already.
     Json,
 }
 
 impl Schema {
-    /// Reads a schema, with the schemas that it refers to before it, each with the name that the
+    /// Parses a schema. `references` are the schemas that it refers to, each with the name that the
     /// reference gives it.
     pub(crate) fn parse(
         kind: SchemaType,
@@ -88,7 +83,8 @@ impl Schema {
             Self::Json => {
                 const NO_JSON: &str = "it is no JSON";
                 let text = std::str::from_utf8(payload.data()).map_err(|_| NO_JSON)?;
-                // Before it is parsed into a tree, which can take 100 times its size.
+                // Check the size before parsing into a tree, which can take 100 times as much
+                // memory.
                 out.check_room(text.len())?;
                 if text.contains(['\n', '\r']) {
                     out.value(serde_json::from_str::<Value>(text).map_err(|_| NO_JSON)?)?;

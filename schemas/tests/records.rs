@@ -1,7 +1,7 @@
-//! Records of real clients: `records.jsonl` has what the serializers of confluent-kafka 2.16 wrote,
-//! and the topic `_schemas` as Karapace 3.15 wrote it. Karapace gives schemas no GUID and takes no
-//! references in Avro, so the schemas with ids 5001, 5002 and from 20001 on are written as
-//! Confluent's registry does.
+//! Records from real clients: `records.jsonl` holds what the serializers of confluent-kafka 2.16
+//! wrote, and the topic `_schemas` as Karapace 3.15 wrote it. Karapace assigns no GUIDs and does
+//! not support references in Avro, so the schemas with ids 5001, 5002 and from 20001 on are written
+//! as Confluent's registry does.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -77,7 +77,6 @@ fn json(value: &Value) -> Vec<u8> {
     value.to_string().into_bytes()
 }
 
-/// Records that programs write with a registry would be shown as bytes, or as other values.
 #[tokio::test]
 async fn records_of_real_clients_are_decoded() {
     let (mut log, registry) = (log(), SchemaRegistry::default());
@@ -129,8 +128,8 @@ async fn records_of_real_clients_are_decoded() {
     assert_eq!(shown, expected);
 }
 
-/// A schema that a subject stopped using, or that was registered later, would not be found; one
-/// that refers to itself would be read for ever.
+/// Deleted and newly registered schemas are found, and a self-referencing schema does not loop
+/// forever.
 #[tokio::test]
 async fn the_registry_follows_its_topic() {
     let schema = |subject: &str, id: i32, references: &str, schema: &str| {
@@ -170,7 +169,7 @@ async fn the_registry_follows_its_topic() {
     assert_eq!(decoded, "t-value 1 Avro 1", "records need deleted schemas");
 }
 
-/// Damage to a text or to bytes, the same in each run.
+/// A seeded mutator that corrupts texts or bytes.
 struct Damage(u64);
 
 impl Damage {
@@ -198,7 +197,7 @@ impl Damage {
     }
 }
 
-/// A stranger could end the broker with a schema or a record that nobody has thought of.
+/// No malformed schema or record may crash the broker.
 #[tokio::test]
 async fn damaged_schemas_and_records_do_no_harm() {
     let mut damage = Damage(7);
@@ -219,7 +218,7 @@ async fn damaged_schemas_and_records_do_no_harm() {
             }
             let mut value = bytes(&line.value);
             if round % 2 == 1 {
-                // Most with a valid id, so that the schema is used.
+                // Mostly keep a valid id, so that the schema is used.
                 let mut data = value.split_off(value.len().min(5));
                 damage.apply(&mut data);
                 value.extend(data);

@@ -1,9 +1,9 @@
-//! How fast a log is compacted, in bytes of log per CPU-second of the one thread that does it.
+//! Measures compaction throughput, in bytes of log per CPU-second of the single cleaner thread.
 //!
-//! `cargo run --release -p milena-storage --example compaction -- DIRECTORY [MIB]`. A log of MIB
-//! (512 if not given) is written with several sizes of records, plain and compressed, most of which
-//! are not the last of their key, and compacted in one pass. "In" is what the pass went through
-//! once; the dirty part of it, here all, is read twice.
+//! `cargo run --release -p milena-storage --example compaction -- DIRECTORY [MIB]`. Writes a log of
+//! MIB mebibytes (default 512) for several record sizes, uncompressed and compressed, in which most
+//! records are superseded, and compacts it in one pass. "In" counts the input once, although the
+//! dirty part, here the whole log, is read twice.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ fn main() {
         return;
     };
     let mebibytes = arguments.next().and_then(|text| text.parse().ok()).unwrap_or(512);
-    // One key in so many is the last of its kind.
+    // One record in `once_in` is the latest of its key.
     for (value_bytes, compression, once_in) in [
         (100, Compression::None, 10),
         (100, Compression::None, 2),
@@ -81,7 +81,7 @@ fn measure(
 fn fill(log: &mut Log, bytes: usize, value_bytes: usize, compression: Compression, once_in: usize) {
     let records = bytes / (value_bytes + 30);
     let keys = (records / once_in).max(1);
-    // Half of it is noise, so that a codec has something to do and something to gain.
+    // Half of the value is noise, so that it is only partly compressible.
     let mut state = 1u64;
     let (mut written, mut number) = (0, 0usize);
     while written < bytes {

@@ -1,9 +1,9 @@
-//! Figures of the log, to be compared with `docs/storage-format.md`'s promises.
+//! Log benchmarks, for comparison with the claims in `docs/storage-format.md`.
 //!
-//! `cargo run --release -p milena-storage --example figures -- DIRECTORY WHAT…` where WHAT is
-//! one of: `append` (CPU-seconds per GiB by batch size), `durable` (group commit), `many`
-//! (partitions made, written and opened again), `reopen` (10 GiB after a kill). CPU time is that
-//! of the whole process, helper threads included, less building the batches.
+//! `cargo run --release -p milena-storage --example figures -- DIRECTORY WHAT…` where WHAT is one
+//! of: `append` (CPU-seconds per GiB by batch size), `durable` (group commit), `many` (creating,
+//! writing and reopening many partitions), `reopen` (10 GiB after a kill). CPU time covers the
+//! whole process, including helper threads, minus the time to build the batches.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -249,7 +249,7 @@ fn open_again(root: &Path, count: usize) {
     );
 }
 
-/// Writes 10 GiB, lets go in the middle of it all as a kill would, and opens what is left.
+/// Writes 10 GiB, abandons the logs as a kill would, and reopens them.
 fn reopen(root: &Path) {
     for count in [100, 1000] {
         let root = root.join(count.to_string());

@@ -1,6 +1,6 @@
-//! The settings of one topic, as values.
+//! The typed configuration of one topic.
 //!
-//! The defaults are Apache Kafka's. Reading them out of configuration text is not done here.
+//! The defaults are Apache Kafka's. Parsing configuration text happens elsewhere.
 
 use milena_protocol::record::compression::Compression;
 
@@ -11,38 +11,38 @@ pub struct LogConfig {
     pub segment_bytes: u32,
     /// `segment.ms`: a segment is rolled when its records span this many milliseconds.
     pub segment_ms: i64,
-    /// `segment.jitter.ms`: how much earlier than `segment_ms` a roll may come, at random.
+    /// `segment.jitter.ms`: the maximum random jitter subtracted from `segment_ms`.
     pub segment_jitter_ms: i64,
-    /// `index.interval.bytes`: one index entry is made per so many bytes of log.
+    /// `index.interval.bytes`: the number of log bytes between index entries.
     pub index_interval_bytes: u32,
     /// `segment.index.bytes`: a segment is rolled when one of its indexes would outgrow this.
     pub segment_index_bytes: u32,
-    /// `retention.bytes`: the size that retention keeps at least. −1 keeps everything.
+    /// `retention.bytes`: the minimum size that size-based retention keeps. −1 keeps everything.
     pub retention_bytes: i64,
-    /// `retention.ms`: the age beyond which segments go. −1 keeps everything.
+    /// `retention.ms`: the age beyond which segments are deleted. −1 keeps everything.
     pub retention_ms: i64,
     /// `cleanup.policy`.
     pub cleanup: LogCleanupPolicy,
-    /// `min.cleanable.dirty.ratio`: a compacted log is cleaned once more than this part of its
-    /// bytes was not cleaned yet.
+    /// `min.cleanable.dirty.ratio`: a compacted log is cleaned once more than this fraction of its
+    /// bytes is dirty.
     pub min_cleanable_dirty_ratio: f64,
     /// `min.compaction.lag.ms`: records younger than this are not compacted.
     pub min_compaction_lag_ms: i64,
     /// `max.compaction.lag.ms`: a record is compacted within this time, whatever the ratio.
     pub max_compaction_lag_ms: i64,
-    /// `delete.retention.ms`: how long tombstones and transaction markers stay once everything
-    /// that they concern is gone.
+    /// `delete.retention.ms`: how long tombstones and transaction markers are retained after the
+    /// records they refer to are gone.
     pub delete_retention_ms: i64,
-    /// `preallocate`: a segment's file gets all of its blocks with its first record.
+    /// `preallocate`: whether a segment's file is fully allocated when its first record is written.
     pub preallocate: bool,
     /// `file.delete.delay.ms`: how long a removed file stays under its `.deleted` name.
     pub file_delete_delay_ms: u64,
-    /// `flush.messages`: once so many records are unsynced they are synced in the background. `1`
-    /// means that an append is acknowledged only when it is on the disk; the caller waits with a
+    /// `flush.messages`: the number of unsynced records that triggers a background sync. `1` means
+    /// that an append is acknowledged only once it is on disk; the caller waits with a
     /// [`FlushHandle`](crate::FlushHandle).
     pub flush_messages: u64,
-    /// `flush.ms`: the longest time that records stay unsynced, if shorter than the background
-    /// sync's own second.
+    /// `flush.ms`: the maximum time that records stay unsynced, if shorter than the one-second
+    /// background sync interval.
     pub flush_ms: u64,
     /// `max.message.bytes`: the largest batch, header included.
     pub max_message_bytes: u32,
@@ -51,21 +51,21 @@ pub struct LogConfig {
     pub max_decompressed_message_bytes: u32,
     /// `message.timestamp.type`.
     pub timestamp_type: LogTimestamps,
-    /// `message.timestamp.before.max.ms`: how far a record's timestamp may lie in the past.
+    /// `message.timestamp.before.max.ms`: how far in the past a record's timestamp may be.
     pub timestamp_before_max_ms: i64,
-    /// `message.timestamp.after.max.ms`: how far a record's timestamp may lie in the future.
+    /// `message.timestamp.after.max.ms`: how far in the future a record's timestamp may be.
     pub timestamp_after_max_ms: i64,
     /// `compression.type` and its level.
     pub compression: LogCompression,
-    /// `producer.id.expiration.ms`: a producer silent for longer is forgotten.
+    /// `producer.id.expiration.ms`: a producer's state expires after this much inactivity.
     pub producer_id_expiration_ms: i64,
     /// `milena.record.validation`.
     pub record_validation: RecordValidation,
 }
 
 impl LogConfig {
-    /// How long a segment is written to: a compacted log's records must get out of the active
-    /// segment before they have to be compacted.
+    /// Returns the maximum time that a segment stays active. Records of a compacted log must leave
+    /// the active segment before compaction is due.
     pub(crate) fn longest_segment_ms(&self) -> i64 {
         if self.cleanup.compact && self.max_compaction_lag_ms > 0 {
             self.segment_ms.min(self.max_compaction_lag_ms)
@@ -106,22 +106,22 @@ impl Default for LogConfig {
     }
 }
 
-/// `cleanup.policy`: which of the two ways of forgetting apply. Neither means that only
-/// DeleteRecords removes anything.
+/// `cleanup.policy`: whether retention, compaction or both apply. With neither, only DeleteRecords
+/// removes records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogCleanupPolicy {
     /// Old segments are removed by size and by time.
     pub delete: bool,
-    /// Only the last record of each key is kept, so records without a key are refused.
+    /// Only the last record of each key is kept, so records without a key are rejected.
     pub compact: bool,
 }
 
-/// `message.timestamp.type`: whose clock stamps the records.
+/// `message.timestamp.type`: the source of record timestamps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogTimestamps {
-    /// The producer's.
+    /// The producer's clock.
     CreateTime,
-    /// The leader's, at the append.
+    /// The leader's clock at the time of the append.
     LogAppendTime,
 }
 
@@ -134,10 +134,10 @@ pub enum LogCompression {
     Fixed(Compression, Option<i32>),
 }
 
-/// `milena.record.validation`: how closely a client's batch is looked at before it is stored.
+/// `milena.record.validation`: how thoroughly a client's batch is validated before it is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecordValidation {
-    /// Every record is walked, as Kafka does.
+    /// Every record is validated, as in Kafka.
     Records,
     /// Only the batch header and its checksum.
     Batch,

@@ -51,25 +51,25 @@ pub(crate) mod previous_process;
 mod restart;
 
 const WITNESS: &str = "loss-witness";
-/// Kafka writes this file when it stops in order. If it is there, Kafka starts without a recovery.
+/// Kafka writes this file on a clean shutdown, and skips recovery if it finds it at startup.
 const KAFKA_CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 
-/// How a data directory is opened.
+/// Options for opening a data directory.
 #[derive(Clone, Debug)]
 pub struct DirectoryOptions {
     /// The cluster it must belong to; a new directory is marked with it.
     pub cluster_id: Option<String>,
     /// The node it must belong to; a new directory is marked with it.
     pub node_id: NodeId,
-    /// Descriptors that logs may hold open together.
+    /// The maximum number of descriptors that all logs together may hold open.
     pub descriptor_budget: usize,
-    /// Whether the directory runs its own threads. Without them the caller does their work with
-    /// [`LogDirectory::maintain`], which tests want.
+    /// Whether the directory runs its own background threads. Without them, as in tests, the caller
+    /// must run [`LogDirectory::maintain`].
     pub runs_threads: bool,
 }
 
 impl DirectoryOptions {
-    /// Kafka-like defaults for a node.
+    /// Returns Kafka-like defaults for a node.
     #[must_use]
     pub fn new(node_id: NodeId) -> Self {
         Self { cluster_id: None, node_id, descriptor_budget: 1024, runs_threads: true }
@@ -79,20 +79,19 @@ impl DirectoryOptions {
 /// One log that was found in a directory.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct FoundPartition {
-    /// The topic's name.
     pub topic: String,
-    /// The partition's number.
+    /// The partition index.
     pub partition: PartitionIndex,
-    /// The topic's id, if the directory says.
+    /// The topic id, if the log's directory records one.
     pub topic_id: Option<Uuid>,
 }
 
-/// How a directory fares.
+/// The disk usage and health of a directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DirectoryUsage {
-    /// Space of its file system, if it can be asked.
+    /// The space of its file system, if available.
     pub space: Option<DiskSpace>,
-    /// Why it is out of service, if it is.
+    /// Why it is offline, if it is.
     pub offline_reason: Option<String>,
 }
 
@@ -106,18 +105,18 @@ pub struct LogDirectory {
     witness: Mutex<LossWitness>,
     is_kernel_known: bool,
     known: Mutex<BTreeMap<(String, PartitionIndex), Option<Uuid>>>,
-    /// The directories of copies of logs that move here.
+    /// The directories of future logs.
     futures: Mutex<BTreeMap<(String, PartitionIndex), PathBuf>>,
     /// The logs whose directories are symbolic links.
     links: BTreeSet<(String, PartitionIndex)>,
     quarantined: Vec<String>,
     threads: Vec<JoinHandle<()>>,
-    /// The last field: it is given back when everything else is over.
+    /// Declared last, so that it is released after all other fields are dropped.
     lock: Arc<File>,
 }
 
 impl LogDirectory {
-    /// Opens a data directory, making it if there is none, and locks it.
+    /// Opens and locks a data directory, creating it if necessary.
     ///
     /// # Errors
     /// See [`OpenDirectoryError`].
@@ -163,7 +162,7 @@ impl LogDirectory {
             }
         }
         let ledger = CheckpointStore::load(path.to_owned(), kernel);
-        // Before anything is written: the disk may be full.
+        // Find the reserve before anything is written, because the disk may be full.
         let reserve = EmergencyReserve::find(path, space, &*disk);
         let environment = Arc::new(DirectoryEnvironment::new(
             disk,
@@ -199,13 +198,13 @@ impl LogDirectory {
         Ok(directory)
     }
 
-    /// Sorts the names in the directory into logs, leftovers and the unknown.
+    /// Classifies the directory's entries as logs, leftovers or unknown.
     fn classify_entries(&mut self) -> io::Result<()> {
         let environment = &self.registry.environment;
         let (known, futures) = (self.known.get_mut(), self.futures.get_mut());
         let mut deleted = Vec::new();
         for entry in environment.disk.list(&environment.root)? {
-            // Also a link that leads nowhere: opening it fails, where a new log would be empty.
+            // Include dangling links, so that opening fails instead of creating an empty log.
             if let Some((topic, partition)) = parse_log_name(&entry.name).filter(|_| entry.is_link)
             {
                 known.insert((topic.to_owned(), partition), None);
@@ -214,8 +213,8 @@ impl LogDirectory {
             }
             if !entry.is_directory {
                 if entry.name == KAFKA_CLEAN_SHUTDOWN {
-                    // It is not true any more: if the directory goes back to Kafka, Kafka must
-                    // recover its logs.
+                    // The marker is now stale: if Kafka takes the directory back, it must recover
+                    // the logs.
                     let path = environment.root.join(&entry.name);
                     environment.disk.remove_file(&path)?;
                     environment.disk.sync_directory(&environment.root)?;
@@ -235,13 +234,13 @@ impl LogDirectory {
                 self.quarantined.push(entry.name);
             }
         }
-        // The process ended before it removed their checkpoints.
+        // The previous process exited before it removed their checkpoints.
         for key in deleted.iter().filter(|key| !known.contains_key(key)) {
             if !futures.contains_key(key) {
                 environment.checkpoints.remove(&key.0, key.1);
             }
         }
-        // The target of a link is no log of its own, whatever its name is.
+        // The target of a link is not a separate log, whatever its name.
         let root = environment.root.canonicalize()?;
         for (topic, partition) in &self.links {
             let target = root.join(format!("{topic}-{partition}")).canonicalize().ok();
@@ -269,25 +268,26 @@ impl LogDirectory {
         Ok(())
     }
 
-    /// The lock on the directory. Once this has no more owners, another process may use it.
+    /// Returns the directory's lock. Once it has no more owners, another process may use the
+    /// directory.
     #[must_use]
     pub fn lock(&self) -> Weak<File> {
         Arc::downgrade(&self.lock)
     }
 
-    /// The directory's own id.
+    /// Returns the directory id.
     #[must_use]
     pub fn id(&self) -> Uuid {
         self.id
     }
 
-    /// The cluster it belongs to, if it was ever told.
+    /// Returns the id of the cluster it belongs to, if one was ever set.
     #[must_use]
     pub fn cluster_id(&self) -> Option<&str> {
         self.cluster_id.as_deref()
     }
 
-    /// Where it is.
+    /// Returns the path of the directory.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.registry.environment.root
@@ -297,13 +297,13 @@ impl LogDirectory {
         &self.registry.environment
     }
 
-    /// The disk that it is on.
+    /// Returns the disk that holds the directory.
     #[must_use]
     pub fn disk(&self) -> &Arc<dyn Disk> {
         &self.registry.environment.disk
     }
 
-    /// Space and health.
+    /// Returns the directory's disk space and health.
     #[must_use]
     pub fn usage(&self) -> DirectoryUsage {
         let environment = &self.registry.environment;
@@ -319,29 +319,29 @@ impl LogDirectory {
         self.registry.environment.is_full()
     }
 
-    /// Whether a failed write or sync put the directory out of service.
+    /// Returns whether a failed write or sync has taken the directory offline.
     #[must_use]
     pub fn is_offline(&self) -> bool {
         self.registry.environment.health.is_offline()
     }
 
-    /// Why the directory is offline; if it is online, why some of its logs are not.
+    /// Returns why the directory is offline or, if it is online, why some of its logs are.
     #[must_use]
     pub fn failures(&self) -> Vec<StorageFailure> {
         self.registry.environment.health.failures()
     }
 
     /// Calls `listener` once when the directory or one of its logs goes offline, on the thread that
-    /// met the failure and possibly under its locks. Only the first listener is kept.
+    /// hit the failure and possibly under its locks. Only the first listener is kept.
     pub fn on_failure(&self, listener: impl Fn(&StorageFailure) + Send + Sync + 'static) {
         self.registry.environment.health.listen(listener);
     }
 
-    /// Does now what the directory's threads do regularly: sync, save, release what logs hold that
-    /// were idle for 10 s, write the checkpoints, unlink files that are due.
+    /// Runs the periodic work of the directory's threads now: syncs, saves, releases the resources
+    /// of logs idle for 10 s, writes the checkpoints and unlinks files that are due.
     ///
     /// # Errors
-    /// When the disk refuses.
+    /// Fails on a disk error.
     pub fn maintain(&self) -> Result<(), StorageError> {
         let maintenance = &self.registry.environment.maintenance;
         maintenance.take_page_requests().into_iter().for_each(|one| self.registry.make_ready(one));
@@ -368,12 +368,12 @@ impl LogDirectory {
         self.registry.environment.suspected_logs.subscribe(Box::new(callback));
     }
 
-    /// Lets logs keep so many files open; what is above that is closed.
+    /// Limits the number of files that logs keep open, and closes any excess.
     pub fn set_descriptor_budget(&self, files: usize) {
         self.registry.environment.descriptors.set_budget(files);
     }
 
-    /// Descriptors that logs hold open at the moment.
+    /// Returns the number of descriptors that logs currently hold open.
     #[must_use]
     pub fn open_descriptors(&self) -> usize {
         self.registry.environment.descriptors.count()

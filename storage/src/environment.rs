@@ -1,5 +1,5 @@
-//! What all logs of one data directory share: the disk, its health, descriptors, and the queues
-//! through which a log asks the directory's threads for work.
+//! State shared by all logs of a data directory: the disk, its health, descriptors, and the work
+//! queues of the background threads.
 
 use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
 use std::io::Read as _;
@@ -40,7 +40,8 @@ pub(crate) struct DirectoryEnvironment {
     pub(crate) descriptors: DescriptorCache,
     pub(crate) health: DirectoryHealth,
     pub(crate) maintenance: MaintenanceQueue,
-    /// Space that only deletes and internal logs may use, so that a full disk has a way back.
+    /// Space that only deletions and internal logs may use, so that a full disk can be recovered
+    /// from.
     pub(crate) reserve_bytes: u64,
     pub(crate) reserve: EmergencyReserve,
     pub(crate) checkpoints: CheckpointStore,
@@ -86,8 +87,8 @@ impl DirectoryEnvironment {
         LogNumber(self.next_log.fetch_add(1, Ordering::Relaxed))
     }
 
-    /// Does work that must not fail on a full disk: if there is no space, it is tried again with
-    /// the space that is reserved for this.
+    /// Runs work that must not fail on a full disk, retrying with the emergency reserve if there is
+    /// no space.
     pub(crate) fn with_reserve<T>(
         &self,
         mut work: impl FnMut() -> Result<T, StorageError>,
@@ -98,7 +99,8 @@ impl DirectoryEnvironment {
         }
     }
 
-    /// Whether the disk has so many bytes left. Yes where the disk does not tell: writing will.
+    /// Returns whether the disk has `bytes` free. True if the disk does not report its space, in
+    /// which case the write will detect a full disk.
     pub(crate) fn has_room(&self, bytes: u64) -> Result<bool, StorageError> {
         let space = self.check_io("ask for space", self.disk.space(&self.root))?;
         Ok(space.is_none_or(|space| space.usable_bytes >= bytes))
@@ -147,32 +149,32 @@ struct MaintenanceRequests {
     awake: HashSet<LogNumber>,
     /// Logs with mapped segments that could be unmapped.
     mapped: HashSet<LogNumber>,
-    /// Logs whose recovery would take long if the process were killed now.
+    /// Logs whose recovery would be slow if the process were killed now.
     urgent: HashSet<LogNumber>,
     /// Files that were renamed to `.deleted`, by their logs.
     discarded: Vec<(Option<LogNumber>, PathBuf)>,
     stopping: bool,
 }
 
-/// Logs that must be synced sooner than everything is, and by when.
+/// Logs that must be synced before the next periodic sync, with their deadlines.
 #[derive(Debug, Default)]
 struct ScheduledSyncs {
     due_at: HashMap<LogNumber, Instant>,
     stopping: bool,
 }
 
-/// Why the thread that syncs went to work.
+/// Why the sync thread woke up.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum SyncCall {
-    /// Its time has come: everything is synced.
+    /// The periodic sync of all logs is due.
     Tick,
     /// These logs are due.
     Due(Vec<LogNumber>),
-    /// The directory closes.
+    /// The directory is closing.
     Stop,
 }
 
-/// What a writer will need soon.
+/// A request to prepare something that a writer will need soon.
 #[derive(Debug)]
 pub(crate) enum PageRequest {
     /// Pages of the active segment.
@@ -218,7 +220,7 @@ impl MaintenanceQueue {
         }
     }
 
-    /// Asks for a log to be synced by then.
+    /// Schedules a log to be synced by `due_at`.
     pub(crate) fn schedule_sync(&self, log: LogNumber, due_at: Instant) {
         let mut syncs = self.syncs.lock();
         let known = syncs.due_at.entry(log).or_insert(due_at);
@@ -257,7 +259,7 @@ impl MaintenanceQueue {
         self.changed.notify_all();
         self.syncs.lock().stopping = true;
         self.syncs_changed.notify_all();
-        // Under the lock, so that the thread cannot miss it between test and wait.
+        // Notify under the lock, so that the thread cannot miss it between its check and its wait.
         let _queue = self.pages.lock();
         self.pages_changed.notify_all();
     }
@@ -278,7 +280,7 @@ impl MaintenanceQueue {
         std::mem::take(&mut self.requests.lock().mapped).into_iter().collect()
     }
 
-    /// Waits until a log is urgent, the time is over or the directory closes.
+    /// Waits until a log needs an urgent save, the timeout expires or the directory closes.
     pub(crate) fn wait_for_save_request(&self, at_most: Duration) -> Vec<LogNumber> {
         let deadline = Instant::now() + at_most;
         let mut requests = self.requests.lock();
@@ -304,7 +306,7 @@ impl MaintenanceQueue {
         }
     }
 
-    /// What writers need soon, where no thread waits for it.
+    /// Takes the pending page requests, for use when no background thread runs.
     pub(crate) fn take_page_requests(&self) -> VecDeque<PageRequest> {
         std::mem::take(&mut self.pages.lock())
     }

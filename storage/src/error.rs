@@ -1,5 +1,5 @@
-//! The errors of storage, one enum per operation, with the facts in fields. The broker turns them
-//! into error codes; only the validation of records gives one itself.
+//! Storage errors, one enum per operation, with the details in fields. The broker maps them to
+//! error codes; only record validation provides a code itself.
 
 use std::io;
 use std::path::PathBuf;
@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence};
 
-/// The disk refused.
+/// A failed disk operation.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StorageError {
     /// No space left. Nothing was changed; the same call may succeed later.
@@ -16,9 +16,9 @@ pub enum StorageError {
     /// Out of descriptors, maps or memory. Nothing was changed; the same call may succeed later.
     #[error("{operation}: {reason}")]
     Exhausted {
-        /// What was being done.
+        /// The operation that failed.
         operation: &'static str,
-        /// The system's words.
+        /// The operating system's error message.
         reason: String,
     },
     /// The directory or the log is offline until the process restarts: an I/O error, a write that
@@ -41,21 +41,21 @@ impl StorageError {
         matches!(self, Self::Full | Self::Exhausted { .. })
     }
 
-    /// Whether the log or its directory is offline. The cause was reported when that began, to the
-    /// listener of [`LogDirectory::on_failure`](crate::LogDirectory::on_failure).
+    /// Returns whether the log or its directory is offline. The cause was reported to the listener
+    /// of [`LogDirectory::on_failure`](crate::LogDirectory::on_failure) when it went offline.
     #[must_use]
     pub fn is_offline(&self) -> bool {
         matches!(self, Self::Offline { .. })
     }
 }
 
-/// Why nothing was appended.
+/// An error from appending to a log.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AppendError {
     /// Not a record batch, or its checksum does not match.
     #[error("corrupt batch: {reason}")]
     Corrupt {
-        /// What was wrong.
+        /// The parse error.
         reason: String,
     },
     /// The batch is larger than `max.message.bytes`.
@@ -63,7 +63,7 @@ pub enum AppendError {
     TooLarge {
         /// Its size, header included.
         batch_bytes: usize,
-        /// The limit.
+        /// The value of `max.message.bytes`.
         limit_bytes: usize,
     },
     /// The records are larger than a whole segment may be.
@@ -74,13 +74,14 @@ pub enum AppendError {
         /// `segment.bytes`.
         segment_bytes: usize,
     },
-    /// The batch breaks a rule; nothing of it was stored. The code is the one that Kafka gives
-    /// for the broken rule (INVALID_RECORD, INVALID_TIMESTAMP, UNSUPPORTED_COMPRESSION_TYPE…).
+    /// The batch failed validation and nothing of it was stored. The code is the one that Kafka
+    /// returns for the violated rule (INVALID_RECORD, INVALID_TIMESTAMP,
+    /// UNSUPPORTED_COMPRESSION_TYPE…).
     #[error("{code}: {message}")]
     Invalid {
-        /// The code to answer with.
+        /// The error code for the response.
         code: ErrorCode,
-        /// For people.
+        /// A human-readable message.
         message: String,
         /// Index of each bad record with its message (KIP-467).
         record_errors: Vec<(i32, String)>,
@@ -88,7 +89,7 @@ pub enum AppendError {
     /// The producer's sequence does not follow its last one.
     #[error("producer {producer_id} sent sequence {found} after {last}")]
     OutOfOrderSequence {
-        /// The producer.
+        /// The producer id.
         producer_id: ProducerId,
         /// The last sequence known, −1 for none.
         last: Sequence,
@@ -98,39 +99,39 @@ pub enum AppendError {
     /// A newer incarnation of the producer has written already.
     #[error("producer {producer_id} has epoch {found}, but {current} is the newest")]
     InvalidProducerEpoch {
-        /// The producer.
+        /// The producer id.
         producer_id: ProducerId,
         /// The newest epoch known.
         current: ProducerEpoch,
         /// The batch's epoch.
         found: ProducerEpoch,
     },
-    /// A transaction rule is broken: a plain write inside an open transaction.
+    /// A non-transactional write inside an open transaction.
     #[error("producer {producer_id} has an open transaction")]
     InvalidTransactionState {
-        /// The producer.
+        /// The producer id.
         producer_id: ProducerId,
     },
-    /// A marker of an older coordinator.
+    /// A marker came from a coordinator with an older epoch.
     #[error("an older coordinator wrote a marker for producer {producer_id}")]
     TransactionCoordinatorFenced {
-        /// The producer.
+        /// The producer id.
         producer_id: ProducerId,
     },
     /// Offsets of a follower's batches do not continue the log.
     #[error("a batch at {found} offered to a log that ends at {log_end_offset}")]
     UnexpectedOffset {
-        /// Where the log ends.
+        /// The current log end offset.
         log_end_offset: Offset,
         /// The batch's base offset.
         found: Offset,
     },
-    /// An older leader's batch was offered after a newer leader's.
+    /// A batch has an older leader epoch than the log.
     #[error("a batch of leader epoch {found} after one of {latest}")]
     StaleLeaderEpoch {
         /// The newest epoch in the log.
         latest: LeaderEpoch,
-        /// The offered epoch.
+        /// The batch's epoch.
         found: LeaderEpoch,
     },
     /// The disk refused.
@@ -138,13 +139,13 @@ pub enum AppendError {
     Storage(#[from] StorageError),
 }
 
-/// Why nothing was read.
+/// An error from reading a log.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
     /// The offset is below the log's start or above its end.
     #[error("offset {offset} is outside of {log_start_offset}..{log_end_offset}")]
     OutOfRange {
-        /// The offset asked for.
+        /// The requested offset.
         offset: Offset,
         /// First readable offset.
         log_start_offset: Offset,
@@ -156,7 +157,7 @@ pub enum ReadError {
     Corrupt {
         /// Base offset of the damaged segment.
         segment: Offset,
-        /// Byte in its file.
+        /// The byte position in the segment file.
         position: u64,
     },
     /// The disk refused.
@@ -172,19 +173,18 @@ impl ReadError {
     }
 }
 
-/// Why a log was not compacted, or not to the end.
+/// An error that prevented or interrupted compaction.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CompactError {
-    /// The bytes in a segment are not what was written, or cannot be read. Trying again is of no
-    /// use.
+    /// A segment is corrupt or unreadable. Not retriable.
     #[error("segment {segment} is damaged at byte {position}")]
     Damaged {
         /// Base offset of the damaged segment.
         segment: Offset,
-        /// Byte in its file.
+        /// The byte position in the segment file.
         position: u64,
     },
-    /// The new segment would be larger than a segment can be. Trying again is of no use.
+    /// The new segment would exceed the maximum segment size. Not retriable.
     #[error("segment {segment} would become larger than a segment can be")]
     TooLarge {
         /// Its base offset.
@@ -194,7 +194,7 @@ pub enum CompactError {
     /// compact it.
     #[error("the log was cut during the pass")]
     Disturbed,
-    /// The caller told it to stop.
+    /// The caller cancelled the pass.
     #[error("stopped")]
     Stopped,
     /// The disk refused.
@@ -218,35 +218,32 @@ pub enum OpenDirectoryError {
     /// Another process holds its lock.
     #[error("{path} is in use by another process: stop it first")]
     InUse {
-        /// The directory.
         path: PathBuf,
     },
     /// It belongs to another cluster or node.
     #[error("{path} belongs to {key} {found}, not to {expected}")]
     Foreign {
-        /// The directory.
         path: PathBuf,
         /// `cluster.id` or `node.id`.
         key: &'static str,
-        /// What its `meta.properties` says.
+        /// The value in `meta.properties`.
         found: String,
-        /// What was expected.
+        /// The expected value.
         expected: String,
     },
-    /// `meta.properties` exists and cannot be understood.
+    /// `meta.properties` exists but cannot be parsed.
     #[error("{path}: {reason}")]
     Malformed {
-        /// The file.
         path: PathBuf,
-        /// What was wrong.
+        /// The parse error.
         reason: String,
     },
-    /// The system refused.
+    /// An IO operation failed.
     #[error("{path}: {error}")]
     Io {
         /// The file or directory.
         path: PathBuf,
-        /// The system's error.
+        /// The underlying I/O error.
         error: io::Error,
     },
 }
@@ -262,13 +259,13 @@ pub enum OpenLogError {
     TopicIdMismatch {
         /// The id in `partition.metadata`.
         found: milena_protocol::ids::Uuid,
-        /// The id asked for.
+        /// The requested id.
         expected: milena_protocol::ids::Uuid,
     },
-    /// The directory of that name holds records and does not say of which topic.
+    /// The directory of that name holds records but no topic id.
     #[error("the directory has no topic id to tell its records to be {expected}'s")]
     TopicIdMissing {
-        /// The id asked for.
+        /// The requested id.
         expected: milena_protocol::ids::Uuid,
     },
     /// The topic name cannot be a directory name.
@@ -279,7 +276,7 @@ pub enum OpenLogError {
     Io {
         /// The file or directory.
         path: PathBuf,
-        /// The system's error.
+        /// The underlying I/O error.
         error: io::Error,
     },
     /// The disk refused.

@@ -1,6 +1,6 @@
-//! What stands in a log's small files, for people who look at them with tools. A file is taken as
-//! it is: zeros behind the last entry, which were allocated and never written, are shown as entries
-//! too where a format cannot tell them apart.
+//! Decodes a log's index and snapshot files for inspection tools. Files are decoded as they are:
+//! preallocated zeros after the last entry are returned as entries if the format cannot distinguish
+//! them.
 
 use milena_protocol::ids::{Offset, Timestamp};
 
@@ -10,9 +10,9 @@ use crate::index::{AbortedTransaction, OffsetIndex, TimeIndex, TransactionIndex}
 /// An entry of an offset index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OffsetIndexEntry {
-    /// The offset less the segment's base offset.
+    /// The offset relative to the segment's base offset.
     pub relative_offset: u32,
-    /// Where the batch that holds it begins, in bytes from the start of the segment.
+    /// The byte position of its batch in the segment.
     pub position: u32,
 }
 
@@ -21,11 +21,11 @@ pub struct OffsetIndexEntry {
 pub struct TimeIndexEntry {
     /// The largest timestamp up to that offset.
     pub timestamp: Timestamp,
-    /// The offset less the segment's base offset.
+    /// The offset relative to the segment's base offset.
     pub relative_offset: u32,
 }
 
-/// The entries of an offset index file.
+/// Decodes an offset index file.
 #[must_use]
 pub fn offset_index(bytes: &[u8]) -> Vec<OffsetIndexEntry> {
     let entries = OffsetIndex::entries(bytes);
@@ -36,7 +36,7 @@ pub fn offset_index(bytes: &[u8]) -> Vec<OffsetIndexEntry> {
     shown.collect()
 }
 
-/// The entries of a time index file.
+/// Decodes a time index file.
 #[must_use]
 pub fn time_index(bytes: &[u8]) -> Vec<TimeIndexEntry> {
     let entries = TimeIndex::entries(bytes);
@@ -47,13 +47,13 @@ pub fn time_index(bytes: &[u8]) -> Vec<TimeIndexEntry> {
     shown.collect()
 }
 
-/// The entries of a transaction index file, up to the first one that is none.
+/// Decodes a transaction index file, up to the first invalid entry.
 #[must_use]
 pub fn transaction_index(bytes: &[u8]) -> Vec<AbortedTransaction> {
     TransactionIndex::decode(bytes, Offset(i64::MAX)).into_entries()
 }
 
-/// The producers of a snapshot file; `None` if it is damaged.
+/// Decodes a producer snapshot file. Returns `None` if it is damaged.
 #[must_use]
 pub fn producer_snapshot(bytes: &[u8]) -> Option<Vec<ActiveProducer>> {
     ProducerStateManager::decode(bytes).map(|producers| producers.active())
@@ -63,7 +63,6 @@ pub fn producer_snapshot(bytes: &[u8]) -> Option<Vec<ActiveProducer>> {
 mod tests {
     use super::*;
 
-    /// An operator would be shown another place than the one that stands in the file.
     #[test]
     fn entries_are_shown_as_they_stand() {
         let entry = OffsetIndexEntry { relative_offset: 5, position: 70 };

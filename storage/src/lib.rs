@@ -1,8 +1,8 @@
-//! The log of one partition on disk, in Kafka's own layout and bytes.
+//! On-disk partition logs, byte-compatible with Kafka's layout.
 //!
-//! A [`LogDirectory`] holds logs; a [`Log`] is the one writer of one; a [`LogReader`] reads it
-//! from any thread without a lock; a [`FlushHandle`] waits for it to be durable. Storage knows
-//! nothing of replication: the high watermark is something it is told.
+//! A [`LogDirectory`] holds logs. A [`Log`] is the single writer of a log, a [`LogReader`] reads it
+//! from any thread without a lock, and a [`FlushHandle`] waits for it to be durable. Storage knows
+//! nothing about replication: the caller sets the high watermark.
 //!
 //! Modules, each importing only those above it:
 //!

@@ -1,8 +1,8 @@
-//! One segment: a `.log` file with its indexes, and finding things in it.
+//! A segment: a `.log` file with its indexes, and lookups in it.
 //!
-//! A segment knows how many of its bytes are published (`size`); a file may be longer while it is
-//! written to, the rest being zeros. Readers reach the bytes through a map that is made when
-//! needed and dropped when idle; a view that was handed out keeps its map.
+//! A segment tracks how many of its bytes are published (`size`). While it is being written, the
+//! file may be longer and padded with zeros. Readers access the bytes through a map that is created
+//! on demand and dropped when idle; a view keeps its map alive.
 
 use std::fs::File;
 use std::io;
@@ -46,7 +46,7 @@ pub(crate) enum SegmentFileKind {
     TimeIndex,
     TransactionIndex,
     Snapshot,
-    /// All that is known of the producers, in our own format.
+    /// The full producer state, in Milena's own format.
     Producers,
     /// The checksum of the transaction index, in our own format.
     TransactionCheck,
@@ -75,7 +75,7 @@ impl SegmentFileKind {
         }
     }
 
-    /// The offset and kind of a file that belongs to a segment, by its name.
+    /// Parses the offset and kind from the name of a segment file.
     pub(crate) fn parse(name: &str) -> Option<(Offset, Self)> {
         let (stem, extension) = name.split_once('.')?;
         let kind = Self::ALL.into_iter().find(|kind| kind.extension() == extension)?;
@@ -89,7 +89,7 @@ impl SegmentFileKind {
     }
 }
 
-/// A path with a suffix behind its name.
+/// Appends a suffix to a path's file name.
 pub(crate) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(suffix);
@@ -114,9 +114,9 @@ impl TimestampOffset {
     }
 }
 
-/// The end of an active segment that counts as being in memory without asking.
+/// The size of an active segment's tail that is assumed to be in memory.
 const HOT_TAIL_BYTES: usize = 8 << 20;
-/// One byte in so many is asked for when asking whether a range is in memory.
+/// The stride at which a range is probed for residency, in bytes.
 const PROBE_BYTES: usize = 128 << 10;
 
 #[derive(Debug)]
@@ -132,7 +132,7 @@ pub(crate) struct Segment {
     verified: Mutex<VerifiedRanges>,
     pub(crate) integrity: SegmentIntegrity,
     map: ArcSwapOption<SegmentMap>,
-    /// Every map that readers may have views of, also those that others took the place of.
+    /// Every map that readers may have views of, including replaced ones.
     maps: Arc<Mutex<Vec<Weak<SegmentMap>>>>,
     used_at: AtomicU32,
     pub(crate) offset_index: ArcSwap<OffsetIndex>,
@@ -149,8 +149,8 @@ pub(crate) struct Segment {
     pub(crate) finished: AtomicBool,
     /// Compaction has replaced it by another segment, whose files may have the same names.
     replaced: AtomicBool,
-    /// A batch without records was seen in it. Every byte that a reader gets was appended,
-    /// recovered or verified by this process before, so none is missed.
+    /// Whether an empty batch was seen in it. This process has appended, recovered or verified
+    /// every byte that a reader gets, so none is missed.
     has_empty_batches: AtomicBool,
     /// A write failed for lack of space, or faulted.
     has_failed_write: AtomicBool,
@@ -158,7 +158,7 @@ pub(crate) struct Segment {
     has_partial_batch: AtomicBool,
 }
 
-/// A batch's place in a segment.
+/// The position of a batch in a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct BatchPosition {
     pub(crate) position: usize,
@@ -202,7 +202,7 @@ impl Segment {
         }
     }
 
-    /// Notes how many records a batch has, before a reader can get it.
+    /// Records a batch's record count, before a reader can see the batch.
     pub(crate) fn observe(&self, record_count: i32) {
         if record_count == 0 {
             self.has_empty_batches.store(true, Ordering::Release);
@@ -214,8 +214,8 @@ impl Segment {
         self.has_empty_batches.load(Ordering::Acquire)
     }
 
-    /// Marks the segment as replaced: files with its names may belong to the new segment from here
-    /// on. To be called before they do. Readers keep the maps that they have.
+    /// Marks the segment as replaced. Call it before the new segment takes over its file names.
+    /// Readers keep the maps that they have.
     pub(crate) fn set_replaced(&self) {
         self.replaced.store(true, Ordering::SeqCst);
     }
@@ -228,7 +228,7 @@ impl Segment {
         kind.path(&self.directory, self.base_offset)
     }
 
-    /// Published bytes.
+    /// Returns the number of published bytes.
     pub(crate) fn size(&self) -> u64 {
         self.size.load(Ordering::Acquire)
     }
@@ -247,7 +247,7 @@ impl Segment {
         self.checked_from.store(position, Ordering::Release);
     }
 
-    /// The log file.
+    /// Returns the log file, opening it if necessary.
     pub(crate) fn file(&self, environment: &DirectoryEnvironment) -> io::Result<Arc<File>> {
         let descriptors = &environment.descriptors;
         descriptors.get_or_open(&*environment.disk, self.file_id, &self.path(SegmentFileKind::Log))
@@ -285,8 +285,8 @@ impl Segment {
         maps.iter().filter_map(Weak::upgrade).collect()
     }
 
-    /// The same segment with a new name for its descriptor: under the old name a reader may have
-    /// opened a file that has been replaced since.
+    /// Returns the same segment with a new file id, because a reader may have opened a
+    /// since-replaced file under the old id.
     pub(crate) fn reopened(&self, environment: &DirectoryEnvironment) -> Self {
         let directory = Arc::clone(&self.directory);
         let segment = Self {
@@ -306,7 +306,7 @@ impl Segment {
         Some(Timestamp(i64::try_from(since.as_millis()).ok()?))
     }
 
-    /// Drops the maps unless they were used within `idle_seconds`; whether none is left.
+    /// Drops the maps unless they were used within `idle_seconds`. Returns whether none is left.
     pub(crate) fn unmap_idle(&self, now: u32, idle_seconds: u32) -> bool {
         if self.map.load().is_none() {
             return true;
@@ -314,7 +314,7 @@ impl Segment {
         let is_idle = now.saturating_sub(self.used_at.load(Ordering::Relaxed)) >= idle_seconds;
         if is_idle {
             self.map.store(None);
-            // The disk gives the bytes anew when they are mapped again.
+            // The bytes may be reread from disk when they are mapped again.
             *self.verified.lock() = VerifiedRanges::default();
             self.offset_index.load().unmap();
         }
@@ -370,7 +370,7 @@ impl Segment {
         Ok(Some(previous.filter(|it| it.matches_size(size) && it.is_intact()).unwrap_or(map)))
     }
 
-    /// Published bytes of a map, as far as this segment counts them.
+    /// Returns the published length of a map, capped at this segment's size.
     pub(crate) fn limit(&self, map: &SegmentMap) -> usize {
         map.published().min(usize::try_from(self.size()).unwrap_or(usize::MAX))
     }
@@ -420,7 +420,7 @@ impl Segment {
         }
     }
 
-    /// The first batch whose last offset is at or behind `offset`.
+    /// Finds the first batch whose last offset is at or after `offset`.
     pub(crate) fn locate(
         &self,
         environment: &DirectoryEnvironment,
@@ -445,7 +445,7 @@ impl Segment {
         Ok(end)
     }
 
-    /// The position of the first batch that begins at or behind `offset`, or the end.
+    /// Returns the position of the first batch that starts at or after `offset`, or the end.
     pub(crate) fn position_of_end(
         &self,
         environment: &DirectoryEnvironment,
@@ -493,7 +493,7 @@ impl Segment {
         (start..end).step_by(PROBE_BYTES).any(|position| !is_resident(&file, position as u64))
     }
 
-    /// Brings what a read from an offset on will touch into memory. Blocks.
+    /// Loads the pages that a read from an offset will touch. Blocks.
     pub(crate) fn prefault(
         &self,
         environment: &DirectoryEnvironment,
@@ -506,7 +506,7 @@ impl Segment {
         let start = index.floor(&path, &*environment.disk, self.relative(offset)).position as usize;
         let end = start.saturating_add(max_bytes).min(self.limit(map));
         self.read_into_memory(map, start.min(end)..end).or_else(|error| {
-            // A whole disk that has failed is not damage of this segment.
+            // A failure of the whole disk is not damage to this segment.
             self.check_readable(environment, self.limit(map))?;
             Err(error)
         })
@@ -526,7 +526,8 @@ impl Segment {
         })
     }
 
-    /// The first batch that is wanted, of those that may hold `offset` or follow.
+    /// Finds the first batch that satisfies the predicate, among those that may hold `offset` or
+    /// follow it.
     pub(crate) fn first_batch(
         &self,
         environment: &DirectoryEnvironment,
@@ -547,7 +548,7 @@ impl Segment {
         Ok(None)
     }
 
-    /// Visits the batches from a position on, until the visitor says stop.
+    /// Visits the batches from a position on, until the visitor stops.
     pub(crate) fn visit(
         &self,
         map: &SegmentMap,
@@ -593,7 +594,8 @@ impl Segment {
                 &open_or_create(environment, &self.path(SegmentFileKind::OffsetIndex))?,
             )?;
         }
-        // Entries count as written when they are: on a full disk they wait in memory.
+        // Entries are marked as written only after the write succeeds, so on a full disk they stay
+        // in memory.
         let (start, entries) = self.time_index.lock().unwritten();
         if !entries.is_empty() {
             let file = open_or_create(environment, &self.path(SegmentFileKind::TimeIndex))?;
@@ -614,15 +616,15 @@ impl Segment {
         Ok(())
     }
 
-    /// Makes the index files of a sealed segment durable. The first two exist afterwards, empty
-    /// where there is no entry: Kafka's tools open the one beside the other.
+    /// Makes the index files of a sealed segment durable. The offset and time indexes are created
+    /// even if empty, because Kafka's tools open them together.
     pub(crate) fn sync_indexes(&self, environment: &DirectoryEnvironment) -> io::Result<()> {
         for kind in [SegmentFileKind::OffsetIndex, SegmentFileKind::TimeIndex] {
             let file = open_or_create(environment, &self.path(kind))?;
             environment.disk.sync_data(&file).map_err(health::as_data_loss)?;
         }
-        // If this file were lost, aborted records would be shown, and nothing would tell that it is
-        // missing. So its name has to be as durable as its content.
+        // Losing this file would silently expose aborted records, so its directory entry must be as
+        // durable as its content.
         let path = self.path(SegmentFileKind::TransactionIndex);
         if path.exists() {
             let file = environment.disk.open(&path, OpenMode::Write)?;
@@ -632,7 +634,7 @@ impl Segment {
         Ok(())
     }
 
-    /// Lets the index live in its file alone, after all of it was written there.
+    /// Frees the in-memory index entries once all are written to the file.
     pub(crate) fn release_index_memory(&self) {
         let index = self.offset_index.load_full();
         if index.holds_memory() && !index.is_dirty() {
@@ -640,8 +642,8 @@ impl Segment {
         }
     }
 
-    /// The largest timestamp, from memory, else from the batches after the last entries of the
-    /// time index, which may be damaged or cut.
+    /// Returns the largest timestamp, from memory or else from the batches after the last entries
+    /// of the time index, which may be damaged or truncated.
     pub(crate) fn largest(
         &self,
         environment: &DirectoryEnvironment,
@@ -672,7 +674,7 @@ impl Segment {
                 found.observe(last.timestamp, self.base_offset.plus(last.relative_offset.into()));
             }
         }
-        // Only a sealed segment's answer holds for good.
+        // Only the result for a sealed segment is final.
         if self.sealed.load(Ordering::Acquire) {
             *self.largest.lock() = Some(found);
         }
@@ -687,7 +689,8 @@ impl Segment {
         Some(bytes)
     }
 
-    /// The position to look from for the first record at or after a timestamp.
+    /// Returns the position at which to start searching for the first record at or after a
+    /// timestamp.
     pub(crate) fn floor_of_time(
         &self,
         environment: &DirectoryEnvironment,
@@ -701,7 +704,7 @@ impl Segment {
         self.start_of_search(environment, map, self.limit(map), offset)
     }
 
-    /// Calls back with the index of aborted transactions, reading it first if need be.
+    /// Calls `work` with the index of aborted transactions, loading it first if necessary.
     pub(crate) fn with_transactions<T>(&self, work: impl FnOnce(&mut TransactionIndex) -> T) -> T {
         let mut transactions = self.transactions.lock();
         let index = transactions.get_or_insert_with(|| {

@@ -1,4 +1,4 @@
-//! Systems that do not offer every call: nothing is lost, nothing counts as damaged.
+//! Tests on systems that lack some system calls: nothing is lost or reported as damaged.
 
 #[path = "support/refusal.rs"]
 mod refusal;
@@ -75,8 +75,8 @@ fn use_everything(root: &Path) {
     assert!(!directory.is_offline());
 }
 
-/// On an old kernel, a network file system or in a sandbox every fetch would answer that the log is
-/// corrupt, or the first record take the directory offline.
+/// On an old kernel, a network file system or in a sandbox, fetches must not report corruption and
+/// appends must not take the directory offline.
 #[test]
 fn a_refused_call_is_no_damage() {
     for (name, refusals) in optional_calls() {

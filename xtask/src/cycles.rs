@@ -1,5 +1,5 @@
-//! Finds modules that import each other, directly or in a ring: files, and the top-level modules of
-//! a crate. An import is every path into the own crate that code names, tests left out.
+//! Finds import cycles among the files and among the top-level modules of a crate. Every path into
+//! the same crate counts as an import, except in tests.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +15,7 @@ pub struct ModuleGraph {
 }
 
 impl ModuleGraph {
-    /// Adds a file by its path below `src`. Files of tests are left out.
+    /// Adds a file by its path relative to `src`. Test files are skipped.
     pub fn add(&mut self, file: &str, text: &str) {
         let Some(name) = file.strip_suffix(".rs") else { return };
         let mut path: ModulePath = name.split('/').map(str::to_owned).collect();
@@ -28,12 +28,13 @@ impl ModuleGraph {
         self.texts.insert(path, strip_non_code(text));
     }
 
-    /// The rings of files, each as the names of their modules.
+    /// Returns the cycles among files, each as a list of module names.
     pub fn file_cycles(&self) -> Vec<Vec<String>> {
         cycles(&self.imports())
     }
 
-    /// The rings of top-level modules. Such a module is a file, or a folder with all files in it.
+    /// Returns the cycles among top-level modules. Such a module is a file, or a folder with all
+    /// its files.
     pub fn top_level_cycles(&self) -> Vec<Vec<String>> {
         let mut top_level = Imports::new();
         for (path, targets) in self.imports() {
@@ -57,7 +58,7 @@ impl ModuleGraph {
         self.texts.iter().map(of_file).collect()
     }
 
-    /// The module of the item that a path names: the longest prefix that is a file.
+    /// Returns the module of the item that a path names: the longest prefix that is a file.
     fn module_of(&self, target: &ModulePath) -> ModulePath {
         let mut module = target.clone();
         while !module.is_empty() && !self.texts.contains_key(&module) {
@@ -67,7 +68,7 @@ impl ModuleGraph {
     }
 }
 
-/// The rings among modules: each of a ring imports the others, directly or through others.
+/// Returns the groups of modules that all import each other, directly or transitively.
 fn cycles(imports: &Imports) -> Vec<Vec<String>> {
     let mut cycles = Vec::new();
     let mut reported: BTreeSet<&ModulePath> = BTreeSet::new();
@@ -85,7 +86,7 @@ fn cycles(imports: &Imports) -> Vec<Vec<String>> {
     cycles
 }
 
-/// The modules that one imports, directly or through others.
+/// Returns the modules that `from` imports, directly or transitively.
 fn reachable<'a>(imports: &'a Imports, from: &ModulePath) -> BTreeSet<&'a ModulePath> {
     let mut found = BTreeSet::new();
     let mut open: Vec<&ModulePath> = imports.get(from).into_iter().flatten().collect();
@@ -103,15 +104,15 @@ fn display_module(path: &ModulePath) -> String {
     if path.is_empty() { "the crate's root".to_owned() } else { path.join("::") }
 }
 
-/// The code of a file without comments and tests. `super` is removed in modules within the file:
-/// there it is the file itself.
+/// Strips comments and tests. Also removes `super` imports in inline modules, where they refer to
+/// the file itself.
 fn strip_non_code(text: &str) -> String {
     let lines = text.lines().take_while(|line| line.trim() != "#[cfg(test)]");
     let lines = lines.filter(|line| !line.starts_with("    use super::"));
     lines.map(|line| line.split("//").next().unwrap_or_default()).collect::<Vec<_>>().join("\n")
 }
 
-/// Every module of the same crate that the code names.
+/// Returns every module of the same crate that the code references.
 fn referenced_modules(module: &ModulePath, code: &str) -> Vec<ModulePath> {
     let mut found = Vec::new();
     for start in ["crate::", "super::", "self::"] {
@@ -132,7 +133,7 @@ fn referenced_modules(module: &ModulePath, code: &str) -> Vec<ModulePath> {
     found
 }
 
-/// The modules that the file declares and uses an item of.
+/// Returns the modules that the file both declares and uses.
 fn declared_modules(code: &str) -> Vec<String> {
     let names = code.lines().filter_map(|line| {
         let name = line.trim().strip_suffix(';')?.rsplit_once("mod ")?.1;
@@ -141,7 +142,7 @@ fn declared_modules(code: &str) -> Vec<String> {
     names.collect()
 }
 
-/// Reads one path, with all branches in its braces, from the start of `text`.
+/// Parses one path from the start of `text`, expanding its braces.
 fn expand_use_path(module: &ModulePath, text: &str, found: &mut Vec<ModulePath>) {
     let mut path: ModulePath = Vec::new();
     let mut is_first = true;
@@ -212,7 +213,6 @@ mod tests {
         graph(files).file_cycles()
     }
 
-    /// Modules that import each other would go unnoticed.
     #[test]
     fn import_cycles_are_found() {
         let chain = [("a.rs", "use crate::b::B;"), ("b.rs", "use super::c;"), ("c.rs", "")];
@@ -229,7 +229,7 @@ mod tests {
         assert!(rings(&test).is_empty());
     }
 
-    /// Folders would need each other although none of their files do.
+    /// Folders can form a cycle even if none of their files do.
     #[test]
     fn rings_of_folders_are_found() {
         let files = [

@@ -1,5 +1,5 @@
 //! `cargo xtask elections`: simulates elections in which all voters time out at once, with the
-//! common coin and with plain jitter. It prints the figures of `docs/decisions/0007`.
+//! common coin and with plain jitter. It prints the results in `docs/decisions/0007`.
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -11,17 +11,17 @@ const ELECTIONS: u64 = 10_000;
 /// The results of all elections of one kind.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 struct ElectionStats {
-    /// How the voters wait.
+    /// The voters' backoff strategy.
     waits: String,
     voters: u64,
-    /// The longest delay of a message, in milliseconds.
+    /// The maximum message delay, in milliseconds.
     delay_ms: u64,
     /// Why all voters time out at once.
     cause: String,
     elections: u64,
     /// Elections that needed more than one round.
     again: u64,
-    /// The rounds of all elections together.
+    /// The total number of rounds over all elections.
     rounds: u64,
     /// The mean time until a leader had committed a record, in milliseconds.
     mean_ms: u64,
@@ -99,8 +99,8 @@ fn parse_election_stats(line: &str) -> Option<ElectionStats> {
     })
 }
 
-/// The table of `docs/decisions/0007`, with a row for each situation and a column for each way to
-/// wait.
+/// Formats the table in `docs/decisions/0007`, with a row per scenario and a column per backoff
+/// strategy.
 fn format_election_table(figures: &[ElectionStats]) -> String {
     let mut waits: Vec<&str> = Vec::new();
     let mut scenes: Vec<(&str, u64, u64)> = Vec::new();
@@ -137,7 +137,6 @@ fn format_election_table(figures: &[ElectionStats]) -> String {
 mod tests {
     use super::*;
 
-    /// The table would be empty, or differ from the results of the simulation.
     #[test]
     fn lines_of_the_simulation_are_parsed() {
         let line = "election | common coin | 3 | 5 | begin together | 100 | 2 | 103 | 1071";

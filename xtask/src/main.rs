@@ -1,4 +1,4 @@
-//! `cargo xtask`: commands for the development of the project.
+//! `cargo xtask`: development commands.
 
 use std::fmt::Display;
 use std::path::Path;
@@ -66,7 +66,7 @@ fn tidy(root: &Path) -> ExitCode {
     }
 }
 
-/// Explores the models, optimised: they visit many millions of states.
+/// Explores the models in a release build, since they visit many millions of states.
 fn models(root: &Path, arguments: &[String]) -> TaskResult {
     let mut cargo = Command::new(env!("CARGO"));
     cargo.current_dir(root).args(["run", "--quiet", "--release", "-p", "milena-models", "--"]);

@@ -123,7 +123,7 @@ fn run(root: &Path, suite: &MutationSuite, seeds: u64) -> Result<Vec<PlantedBugR
     Ok(found)
 }
 
-/// The prefixes of the names of the tests that plant bugs in this suite.
+/// Returns the name prefixes of the tests that plant bugs in this suite.
 fn test_filters(target: &str) -> Vec<String> {
     match target {
         "brokers" => vec!["planted_bugs".to_owned()],
@@ -138,7 +138,7 @@ fn test_filters(target: &str) -> Vec<String> {
 /// Parses the line of a simulation for a bug: `NAME: N found, first with seed S: VIOLATION`, or
 /// `NAME: not found`.
 fn parse_bug_result(suite: &str, seeds: u64, line: &str) -> Option<PlantedBugResult> {
-    // The first line begins with the name of the test.
+    // The first line starts with the name of the test.
     let line = line.rsplit_once(" ... ").map_or(line, |(_, line)| line);
     let finding = |bug: &str, found, first_seed, violation: &str| PlantedBugResult {
         suite: suite.to_owned(),
@@ -157,7 +157,7 @@ fn parse_bug_result(suite: &str, seeds: u64, line: &str) -> Option<PlantedBugRes
     Some(finding(bug, found.parse().ok()?, Some(seed.parse().ok()?), violation))
 }
 
-/// The results as a table.
+/// Formats the results as a table.
 fn format_bug_table(findings: &[PlantedBugResult]) -> String {
     let mut text = "| Simulation | Planted bug | found in | of | first | what is violated then |\n\
                     | --- | --- | --- | --- | --- | --- |\n"
@@ -190,7 +190,6 @@ fn truncate_violation(violation: &str) -> String {
 mod tests {
     use super::*;
 
-    /// A bug that no simulation finds would go unnoticed.
     #[test]
     fn lines_of_simulations_are_parsed() {
         let found =

@@ -4,13 +4,13 @@ use std::num::NonZero;
 use std::sync::Mutex;
 use std::thread;
 
-/// The number of threads that this machine runs at the same time.
+/// Returns the number of threads that this machine can run in parallel.
 #[must_use]
 pub fn available_cores() -> NonZero<usize> {
     thread::available_parallelism().unwrap_or(NonZero::<usize>::MIN)
 }
 
-/// Does the work for each item on `at_a_time` threads. The results have the order of the items.
+/// Applies `work` to each item on `at_a_time` threads. The results are in the order of the items.
 pub fn parallel_map<I: Sync, T: Send>(
     items: &[I],
     at_a_time: NonZero<usize>,
@@ -28,7 +28,7 @@ pub fn parallel_map<I: Sync, T: Send>(
     let mut done = thread::scope(|scope| {
         let workers: Vec<_> = (0..at_a_time.get()).map(|_| scope.spawn(worker)).collect();
         let joined = workers.into_iter().map(|worker| worker.join());
-        // A panic of a worker becomes a panic of this thread.
+        // Propagate a worker's panic to this thread.
         let joined =
             joined.map(|done| done.unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
         joined.flatten().collect::<Vec<_>>()
@@ -41,7 +41,6 @@ pub fn parallel_map<I: Sync, T: Send>(
 mod tests {
     use super::*;
 
-    /// A result would be missing or belong to another item.
     #[test]
     fn results_have_the_order_of_the_items() {
         let (ended, last) = std::sync::mpsc::sync_channel(1);

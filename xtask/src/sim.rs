@@ -147,7 +147,7 @@ impl SimArguments {
         Ok(parsed)
     }
 
-    /// The requested suites: all if none is named.
+    /// Returns the requested suites, or all if none is named.
     fn suites(&self) -> Vec<&'static SimulationSuite> {
         let is_wanted =
             |suite: &&SimulationSuite| self.suite.as_ref().is_none_or(|name| name == suite.name);
@@ -164,7 +164,6 @@ struct SimulationStats {
     steps: u64,
     virtual_hours: f64,
     violations: u64,
-    /// The duration.
     seconds: f64,
     /// Each violation, with the command that reproduces it.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -184,7 +183,7 @@ pub fn command(root: &Path, arguments: &[String]) -> Result<(), String> {
         let broken: Vec<String> = replays.filter_map(Result::err).collect();
         return if broken.is_empty() { Ok(()) } else { Err(broken.join("\n")) };
     }
-    // The last suites take longest, so they begin first.
+    // The last suites take longest, so start them first.
     suites.reverse();
     build(root, &suites, &arguments)?;
     let figures = side::parallel_map(&suites, side::available_cores(), |suite| {
@@ -193,7 +192,7 @@ pub fn command(root: &Path, arguments: &[String]) -> Result<(), String> {
         run(root, suite, seeds, &arguments)
     });
     let mut broken = Vec::new();
-    // If a suite does not run, the results of the others are printed all the same.
+    // If a suite does not run, still print the results of the others.
     let figures = figures.into_iter().rev().filter_map(|figure| match figure {
         Ok(figure) => Some(figure),
         Err(error) => {
@@ -212,8 +211,8 @@ pub fn command(root: &Path, arguments: &[String]) -> Result<(), String> {
     if broken.is_empty() { Ok(()) } else { Err(broken.join("\n")) }
 }
 
-/// `cargo test` for the whole workspace. For a single package cargo would choose other features of
-/// its dependencies and compile all of them again.
+/// Builds a `cargo test` command for the whole workspace. For a single package, cargo would choose
+/// other features of its dependencies and compile all of them again.
 fn cargo_test_command(root: &Path, is_release: bool) -> Command {
     let mut command = Command::new(env!("CARGO"));
     command.current_dir(root).args(["test", "--workspace"]);
@@ -342,7 +341,6 @@ fn format_simulation_table(figures: &[SimulationStats]) -> String {
 mod tests {
     use super::*;
 
-    /// A violation would go unnoticed, or could not be reproduced.
     #[test]
     fn the_output_of_a_simulation_is_parsed() {
         let text = "running 1 test\nQUORUM_SEED=7: two: lead\n\
@@ -355,7 +353,7 @@ mod tests {
         assert_eq!(parse_simulation_stats(&SUITES[0], "test result: ok", 1.0), None);
     }
 
-    /// A seed would run in one suite only, or an unknown suite would pass.
+    /// Also checks that an unknown suite is rejected.
     #[test]
     fn a_seed_runs_in_all_suites_unless_one_is_named() {
         let parse = |text: &str| {

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use crate::cycles::ModuleGraph;
 
-/// The most columns of a line.
+/// The maximum line width.
 const MAX_COLUMNS: usize = 100;
 /// The only files with unsafe code.
 const UNSAFE_FILES: [&str; 2] = ["storage/src/disk/map.rs", "storage/src/disk/map/sigbus.rs"];
@@ -57,7 +57,7 @@ struct SourceFile {
     text: String,
 }
 
-/// All violations of the rules, one line each.
+/// Returns all violations of the rules, one line each.
 ///
 /// # Errors
 /// When the sources cannot be read.
@@ -87,7 +87,7 @@ pub fn find_violations(root: &Path) -> io::Result<Vec<String>> {
     Ok(faults)
 }
 
-/// Figures about the source tree, as text.
+/// Returns statistics about the source tree, as text.
 ///
 /// # Errors
 /// When the sources cannot be read.
@@ -160,7 +160,7 @@ fn file_violations(source: &SourceFile, faults: &mut Vec<String>) {
     }
 }
 
-/// Whether code calls the function with exactly this name.
+/// Returns whether the code calls the function with exactly this name.
 fn is_called(code: &str, name: &str) -> bool {
     let is_part = |before: char| before.is_alphanumeric() || before == '_';
     code.match_indices(name).any(|(at, _)| {
@@ -246,7 +246,6 @@ mod tests {
         faults.len()
     }
 
-    /// Violations of the rules would go unnoticed.
     #[test]
     fn violations_are_found() {
         assert_eq!(found("broker/src/a.rs", "let a = b.unwrap();"), 1);
@@ -261,7 +260,6 @@ mod tests {
         assert_eq!(found("broker/src/a.rs", &"x".repeat(101)), 1);
     }
 
-    /// The rules would not apply to code after an item for tests.
     #[test]
     fn code_after_an_item_for_tests_is_checked() {
         let unwrap = "let a = b.unwrap();";
@@ -276,7 +274,6 @@ mod tests {
         }
     }
 
-    /// The source tree would break its own rules.
     #[test]
     fn the_tree_is_tidy() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();

@@ -6,7 +6,7 @@ use crate::tls::{Identity, subject};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
-/// What openssl says about files in a directory.
+/// Runs openssl in a directory and returns its output.
 fn openssl(directory: &std::path::Path, arguments: &str) -> String {
     let mut command = Command::new("openssl");
     let output = command.args(arguments.split(' ')).current_dir(directory).output().unwrap();
@@ -14,7 +14,8 @@ fn openssl(directory: &std::path::Path, arguments: &str) -> String {
     String::from_utf8_lossy(&text).into_owned()
 }
 
-/// Java, librdkafka and others would refuse the certificates, or a node have other rights.
+/// Java, librdkafka and others must accept the certificates, and nodes must get the expected
+/// principal.
 #[test]
 fn others_accept_the_certificates_of_nodes() {
     let now = SystemTime::now();
@@ -40,7 +41,7 @@ fn others_accept_the_certificates_of_nodes() {
     assert_eq!(principal, NODE_PRINCIPAL);
 }
 
-/// After a restart a node could not renew its certificate, or would sign with a foreign key.
+/// After a restart, a node can renew its certificate and never signs with another CA's key.
 #[test]
 fn an_authority_is_read_again() {
     let now = SystemTime::now();

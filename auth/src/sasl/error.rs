@@ -1,11 +1,12 @@
-//! Why logins fail: for the log, and for the client.
+//! Authentication errors, with messages for the log and for the client.
 
 use crate::token::TokenError;
 
-/// What a client is told whose token is refused, as Kafka does.
+/// The response to a client whose token is rejected, as in Kafka.
 pub(super) const INVALID_TOKEN: &str = r#"{"status":"invalid_token"}"#;
 
-/// Why a login fails. This is for the log; [`SaslError::for_client`] is what the client may know.
+/// The reason why authentication failed. It is meant for the log; [`SaslError::for_client`] gives
+/// the message that the client may see.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SaslError {
     /// A message does not follow the mechanism's format.
@@ -14,7 +15,7 @@ pub enum SaslError {
     /// The client sent an empty `username` or `password`.
     #[error("the {0} is empty")]
     Missing(&'static str),
-    /// The authorization id is not the user that logs in.
+    /// The authorization id differs from the authenticating user.
     #[error("the authorization id is not the user name")]
     OtherIdentity,
     /// The user does not exist, or the password is wrong.
@@ -26,13 +27,14 @@ pub enum SaslError {
     /// The server did not prove that it knows the password.
     #[error("the server did not prove that it knows the password: check that the address is right")]
     ServerNotProven,
-    /// The system gives no random bytes.
+    /// The system's random number generator failed.
     #[error("the system gives no random bytes")]
     NoEntropy,
 }
 
 impl SaslError {
-    /// The message for the client, in Kafka's words. It does not reveal whether the user exists.
+    /// Returns the message for the client, in Kafka's wording. It does not reveal whether the user
+    /// exists.
     #[must_use]
     pub fn for_client(&self, mechanism: &str) -> String {
         match self {

@@ -1,4 +1,4 @@
-//! SASL mechanisms (RFC 4422). Each step takes a message of the other side and returns the answer.
+//! SASL mechanisms (RFC 4422). Each step takes a message from the peer and returns the response.
 
 pub mod decoy;
 mod error;
@@ -14,10 +14,10 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use ring::rand::{SecureRandom as _, SystemRandom};
 
-/// A random text without commas, for one exchange.
+/// Generates a random nonce without commas, for one exchange.
 ///
 /// # Errors
-/// When the system gives no random bytes.
+/// When the system's random number generator fails.
 pub fn nonce() -> Result<String, SaslError> {
     let mut bytes = [0u8; 24];
     SystemRandom::new().fill(&mut bytes).map_err(|_| SaslError::NoEntropy)?;

@@ -1,9 +1,9 @@
 //! OAUTHBEARER (RFC 7628): the client sends a token that an identity provider has issued.
 //! [`TokenRules`](crate::token::TokenRules) check it.
 //!
-//! The answer to a good token is empty. The answer to a refused one is [`REFUSAL`], without an
-//! error code. The client acknowledges it with [`ACKNOWLEDGEMENT`], and only then the login fails,
-//! with [`SaslError::InvalidToken`].
+//! The response to a valid token is empty. The response to a rejected one is [`REFUSAL`], without
+//! an error code. The client acknowledges it with [`ACKNOWLEDGEMENT`], and only then does
+//! authentication fail, with [`SaslError::InvalidToken`].
 
 use super::error::{INVALID_TOKEN, SaslError};
 use super::names::unescape;
@@ -11,15 +11,14 @@ use super::names::unescape;
 /// Separates the fields of the client's message.
 const SEPARATOR: char = '\u{1}';
 
-/// The server's answer to a token that it refuses.
+/// The server's response to a rejected token.
 pub const REFUSAL: &str = INVALID_TOKEN;
-/// The client's answer to [`REFUSAL`].
+/// The client's response to [`REFUSAL`].
 pub const ACKNOWLEDGEMENT: &[u8] = &[1];
 
 /// The client's message.
 #[derive(Clone, PartialEq, Eq)]
 pub struct OAuthBearerLogin<'a> {
-    /// The token.
     pub token: &'a str,
     /// The authorization id, which may be missing.
     identity: Option<String>,
@@ -67,7 +66,7 @@ impl<'a> OAuthBearerLogin<'a> {
         Ok(Self { token: token.trim_start_matches(' '), identity })
     }
 
-    /// Checks that the authorization id, if there is one, is the user that the token stands for.
+    /// Checks that the authorization id, if there is one, is the token's user.
     ///
     /// # Errors
     /// [`SaslError::OtherIdentity`].
@@ -83,10 +82,11 @@ fn is_field_name(key: &str) -> bool {
     !key.is_empty() && key.bytes().all(|byte| byte.is_ascii_alphabetic())
 }
 
-/// The message that logs a client in. Some servers want extensions, which are names and values.
+/// Builds the client's initial message. Some servers require extensions, which are name-value
+/// pairs.
 ///
 /// # Errors
-/// When the token or an extension has signs that the message cannot hold.
+/// When the token or an extension contains characters that the message cannot hold.
 pub fn login<'a>(
     token: &str,
     extensions: impl IntoIterator<Item = (&'a str, &'a str)>,
@@ -110,7 +110,7 @@ pub fn login<'a>(
 mod tests {
     use super::*;
 
-    /// Clients of other makers could not log in, or one could act as another user.
+    /// Third-party clients can authenticate, but not as another user.
     #[test]
     fn messages_of_clients_are_read() {
         for message in [
@@ -130,7 +130,7 @@ mod tests {
         assert_eq!(other.check("alice"), Err(SaslError::OtherIdentity));
     }
 
-    /// A message could mean one thing to Milena and another to a proxy before it.
+    /// A message must not mean one thing to Milena and another to a proxy in front of it.
     #[test]
     fn malformed_messages_are_refused() {
         let broken: [&[u8]; 12] = [

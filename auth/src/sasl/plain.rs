@@ -1,4 +1,5 @@
-//! PLAIN (RFC 4616): one message with user and password. Without TLS both can be read on the way.
+//! PLAIN (RFC 4616): one message with the user and password. Without TLS, both can be read in
+//! transit.
 
 use subtle::ConstantTimeEq;
 
@@ -7,7 +8,6 @@ use super::SaslError;
 /// The client's message.
 #[derive(Clone, PartialEq, Eq)]
 pub struct PlainLogin<'a> {
-    /// The user.
     pub user: &'a str,
     password: &'a str,
 }
@@ -60,7 +60,7 @@ impl<'a> PlainLogin<'a> {
     }
 }
 
-/// The message that logs a client in.
+/// Builds the client's message.
 #[must_use]
 pub fn login(user: &str, password: &str) -> Vec<u8> {
     format!("\0{user}\0{password}").into_bytes()
@@ -70,7 +70,7 @@ pub fn login(user: &str, password: &str) -> Vec<u8> {
 mod tests {
     use super::*;
 
-    /// A client could log in with a wrong password or act as another user.
+    /// A client can neither use a wrong password nor act as another user.
     #[test]
     fn only_the_right_password_logs_in() {
         let message = login("alice", "pencil");
@@ -89,7 +89,7 @@ mod tests {
         }
     }
 
-    /// A log line about a login would contain the password.
+    /// Logging the message must not reveal the password.
     #[test]
     fn the_password_is_not_shown() {
         let message = login("alice", "pencil");

@@ -14,28 +14,26 @@ use subtle::ConstantTimeEq;
 use super::SaslError;
 use super::names::{escape, unescape};
 
-/// The fewest iterations of a credential, as in Kafka.
+/// The minimum iteration count of a credential, as in Kafka.
 pub const MIN_ITERATIONS: u32 = 4096;
-/// The most iterations that a client computes, so that a server cannot keep it busy for minutes.
+/// The maximum iteration count that a client accepts, so that a server cannot keep it busy for
+/// minutes.
 const MAX_CLIENT_ITERATIONS: u32 = 1_000_000;
 
-/// The random bytes that a salt is made of.
+/// The number of random bytes from which a salt is derived.
 const SALT_SOURCE_BYTES: usize = 17;
 
 /// A SCRAM mechanism.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ScramMechanism {
-    /// SCRAM-SHA-256.
     Sha256,
-    /// SCRAM-SHA-512.
     Sha512,
 }
 
 impl ScramMechanism {
-    /// Both mechanisms.
     pub const ALL: [Self; 2] = [Self::Sha256, Self::Sha512];
 
-    /// The name in SASL.
+    /// Returns the SASL mechanism name.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -44,7 +42,7 @@ impl ScramMechanism {
         }
     }
 
-    /// The number in Kafka's messages and records.
+    /// Returns the number used in Kafka's messages and records.
     #[must_use]
     pub fn id(self) -> i8 {
         match self {
@@ -53,13 +51,13 @@ impl ScramMechanism {
         }
     }
 
-    /// The mechanism with this number.
+    /// Looks up a mechanism by its number.
     #[must_use]
     pub fn of_id(id: i8) -> Option<Self> {
         Self::ALL.into_iter().find(|mechanism| mechanism.id() == id)
     }
 
-    /// The mechanism with this name, which is case-sensitive.
+    /// Looks up a mechanism by its case-sensitive name.
     #[must_use]
     pub fn of_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|mechanism| mechanism.name() == name)
@@ -84,7 +82,7 @@ impl ScramMechanism {
         digest::digest(algorithm, bytes).as_ref().to_vec()
     }
 
-    /// The salted password (`Hi` in RFC 5802).
+    /// Computes the salted password (`Hi` in RFC 5802).
     #[must_use]
     pub fn salted_password(self, password: &str, salt: &[u8], iterations: u32) -> Vec<u8> {
         let algorithm = match self {
@@ -92,17 +90,16 @@ impl ScramMechanism {
             Self::Sha512 => pbkdf2::PBKDF2_HMAC_SHA512,
         };
         let mut salted = self.hash(b"");
-        // Credentials and challenges with fewer than `MIN_ITERATIONS` are refused before this.
+        // Credentials and challenges with fewer than `MIN_ITERATIONS` were rejected earlier.
         let iterations = std::num::NonZeroU32::new(iterations).unwrap_or(std::num::NonZeroU32::MIN);
         pbkdf2::derive(algorithm, iterations, salt, password.as_bytes(), &mut salted);
         salted
     }
 }
 
-/// What a server stores to check a password. It is not enough to log in with.
+/// The data that a server stores to verify a password. It is not enough to authenticate with.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ScramCredential {
-    /// The salt.
     pub salt: Vec<u8>,
     /// H(HMAC(salted password, "Client Key")).
     pub stored_key: Vec<u8>,
@@ -121,8 +118,8 @@ impl fmt::Debug for ScramCredential {
 }
 
 impl ScramCredential {
-    /// The credential for a salted password. AlterUserScramCredentials sends passwords in this
-    /// form.
+    /// Derives the credential from a salted password, the form in which AlterUserScramCredentials
+    /// sends passwords.
     #[must_use]
     pub fn of_salted_password(
         mechanism: ScramMechanism,
@@ -143,14 +140,14 @@ impl ScramCredential {
 /// A random salt for a new credential, in the format of Kafka's tools.
 ///
 /// # Errors
-/// When the system gives no random bytes.
+/// When the system's random number generator fails.
 pub fn salt() -> Result<Vec<u8>, SaslError> {
     let mut random = [0u8; SALT_SOURCE_BYTES];
     SystemRandom::new().fill(&mut random).map_err(|_| SaslError::NoEntropy)?;
     Ok(salt_of(&random))
 }
 
-/// 130 random bits as a number in base 36.
+/// Formats 130 random bits as a base-36 number.
 pub(super) fn salt_of(random: &[u8]) -> Vec<u8> {
     let mut number: Vec<u8> = random.iter().copied().take(SALT_SOURCE_BYTES).collect();
     if let Some(first) = number.first_mut() {
@@ -161,7 +158,7 @@ pub(super) fn salt_of(random: &[u8]) -> Vec<u8> {
         let mut rest = 0;
         for byte in &mut number {
             let value = rest << 8 | u32::from(*byte);
-            // Both fit: the rest is below 36.
+            // Both casts are lossless, since the remainder is below 36.
             *byte = (value / 36) as u8;
             rest = value % 36;
         }
@@ -226,7 +223,7 @@ pub struct ScramServer {
     credential: ScramCredential,
     header: String,
     client_nonce: String,
-    /// The client's and the server's part.
+    /// The client's nonce followed by the server's.
     nonce: String,
     /// `client-first-bare,server-first`.
     exchanged: String,
@@ -251,7 +248,7 @@ impl ScramServer {
         (server, answer.into_bytes())
     }
 
-    /// Checks the client's proof and gives the server's own.
+    /// Verifies the client's proof and returns the server's own.
     ///
     /// # Errors
     /// When the password is wrong, or the message does not belong to this exchange.
@@ -304,7 +301,7 @@ impl fmt::Debug for ScramClient {
 }
 
 impl ScramClient {
-    /// Begins an exchange. Returns the client's side and its first message. `nonce` is a new
+    /// Starts an exchange. Returns the client's state and its first message. `nonce` is a new
     /// [`nonce`](super::nonce).
     #[must_use]
     pub fn begin(
@@ -316,8 +313,8 @@ impl ScramClient {
         Self::begin_with(mechanism, user, password, nonce, "")
     }
 
-    /// As [`ScramClient::begin`], with a delegation token: its id is the user, and its secret in
-    /// base64 the password.
+    /// Like [`ScramClient::begin`], with a delegation token: its id is the user, and its
+    /// base64-encoded secret is the password.
     #[must_use]
     pub fn begin_by_token(
         mechanism: ScramMechanism,
@@ -341,7 +338,7 @@ impl ScramClient {
         (Self { mechanism, password, bare, nonce, server_signature: Vec::new() }, first)
     }
 
-    /// Answers the server's challenge with a proof that the client knows the password.
+    /// Responds to the server's challenge with a proof that the client knows the password.
     ///
     /// # Errors
     /// When the challenge is malformed, or its number of iterations is too small or too large.
@@ -411,7 +408,7 @@ mod tests {
         client.finish(&server.finish(change(proof).as_bytes())?)
     }
 
-    /// Clients of other makers could not log in (the example of RFC 7677).
+    /// The example from RFC 7677, which checks interoperability with third-party clients.
     #[test]
     fn the_example_of_the_standard_holds() {
         let mechanism = ScramMechanism::Sha256;
@@ -434,7 +431,6 @@ mod tests {
         assert_eq!(answer, b"v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=");
     }
 
-    /// Both ends would not understand each other, or a wrong password would log in.
     #[test]
     fn only_the_right_password_logs_in() {
         for mechanism in ScramMechanism::ALL {
@@ -447,7 +443,7 @@ mod tests {
         }
     }
 
-    /// A recorded proof could be used in another exchange (CVE-2024-56128).
+    /// A recorded proof cannot be replayed in another exchange (CVE-2024-56128).
     #[test]
     fn a_proof_belongs_to_its_exchange() {
         let changes: [fn(String) -> String; 3] = [
@@ -461,16 +457,16 @@ mod tests {
         }
     }
 
-    /// Programs with an older librdkafka could not log in.
+    /// Applications with an older librdkafka depend on this.
     #[test]
     fn a_client_may_repeat_its_part_of_the_nonce() {
         let twice = |text: String| text.replace("r=here=", "r=here=here=");
         let outcome = exchange(ScramMechanism::Sha256, Some("x"), "x", twice);
-        // The nonce is accepted, and the proof is one for another message.
+        // The nonce is accepted, but the proof was computed for a different message.
         assert_eq!(outcome, Err(SaslError::InvalidCredentials));
     }
 
-    /// A client could act as another user.
+    /// A client must not be able to act as another user.
     #[test]
     fn bad_first_messages_are_refused() {
         assert_eq!(ClientFirst::read(b"n,a=bob,n=alice,r=x"), Err(SaslError::OtherIdentity));

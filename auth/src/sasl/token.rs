@@ -1,8 +1,8 @@
 //! Secrets of delegation tokens (KIP-48).
 //!
 //! A token's secret is the HMAC-SHA-512 of its id under a key that all nodes of a cluster share, so
-//! that no node has to keep it. With its base64 text as password and the id as user, a client logs
-//! in by SCRAM.
+//! that no node has to store it. A client authenticates with SCRAM, using the id as user and the
+//! base64-encoded secret as password.
 
 use std::fmt;
 
@@ -18,26 +18,26 @@ use super::scram::{MIN_ITERATIONS, ScramCredential, ScramMechanism};
 pub struct TokenKey(hmac::Key);
 
 impl TokenKey {
-    /// The key in `delegation.token.secret.key`.
+    /// Creates the key from the value of `delegation.token.secret.key`.
     #[must_use]
     pub fn new(key: &str) -> Self {
         Self(hmac::Key::new(hmac::HMAC_SHA512, key.as_bytes()))
     }
 
-    /// The secret of a token.
+    /// Computes the secret of a token.
     #[must_use]
     pub fn secret_of(&self, token_id: &str) -> Vec<u8> {
         hmac::sign(&self.0, token_id.as_bytes()).as_ref().to_vec()
     }
 
-    /// Whether this is the secret of a token. It takes the same time for all secrets.
+    /// Returns whether this is the secret of a token, in constant time.
     #[must_use]
     pub fn is_secret_of(&self, secret: &[u8], token_id: &str) -> bool {
         hmac::verify(&self.0, token_id.as_bytes(), secret).is_ok()
     }
 
-    /// The credential with which a client logs in by a token. It costs as much as checking a
-    /// password, so it should be asked for tokens only that exist.
+    /// Derives the SCRAM credential of a token. This is as expensive as verifying a password, so
+    /// call it only for tokens that exist.
     #[must_use]
     pub fn credential(&self, mechanism: ScramMechanism, token_id: &str) -> ScramCredential {
         // A salt that changed with each attempt would reveal that the token exists.
@@ -63,7 +63,7 @@ mod tests {
 
     const ID: &str = "AAAAAAAAAAAAAAAAAAAAAQ";
 
-    /// Nodes of Apache Kafka and Milena would not accept each other's tokens.
+    /// Apache Kafka and Milena nodes must accept each other's tokens.
     #[test]
     fn secrets_are_those_of_kafka() {
         let secret = TokenKey::new("secret").secret_of(ID);
@@ -75,7 +75,7 @@ mod tests {
         assert!(!TokenKey::new("other").is_secret_of(&secret, ID));
     }
 
-    /// A program could not log in with its token, or with a wrong one.
+    /// A valid token authenticates, and a wrong one does not.
     #[test]
     fn a_token_logs_in() {
         let key = TokenKey::new("secret");

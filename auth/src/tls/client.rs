@@ -1,4 +1,4 @@
-//! The configuration of a client, and of a node that connects to other nodes.
+//! The TLS configuration of a client, and of a node that connects to other nodes.
 
 use std::sync::Arc;
 

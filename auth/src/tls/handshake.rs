@@ -6,15 +6,15 @@ use std::sync::Arc;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, ServerConfig, ServerConnection};
 
-/// The most messages of a handshake, in both directions.
+/// The maximum number of rounds in a handshake, each in both directions.
 const MAX_ROUNDS: usize = 10;
 
 /// Checks that a client and a server accept each other. Before a node replaces its certificate, it
 /// checks the new one against the old one in both directions, since other nodes replace theirs
-/// later. Returns the server's end, which knows the client's certificate.
+/// later. Returns the server's end of the connection, which holds the client's certificate.
 ///
 /// # Errors
-/// When one side refuses the other, with its reason.
+/// When one side rejects the other. The message gives its reason.
 pub fn try_handshake(
     server: &Arc<ServerConfig>,
     client: &Arc<ClientConfig>,
@@ -45,7 +45,7 @@ pub fn try_handshake(
     Err("the handshake does not end".to_owned())
 }
 
-/// Gives all bytes to one end, which may take them in pieces.
+/// Feeds all bytes to one end, which may read them in pieces.
 fn take(
     mut bytes: &[u8],
     mut read: impl FnMut(&mut dyn io::Read) -> io::Result<usize>,

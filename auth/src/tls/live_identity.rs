@@ -1,4 +1,4 @@
-//! A key and its certificate that are replaced while a node runs. New connections use the new ones.
+//! A key and certificate that can be replaced while a node runs. New connections use the new ones.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -34,7 +34,6 @@ pub struct LiveIdentity {
 /// The file of a keystore, and its passwords.
 #[derive(Clone)]
 pub struct KeyStoreFile {
-    /// The file.
     pub path: PathBuf,
     /// `ssl.keystore.password`.
     pub store_password: Option<String>,
@@ -93,7 +92,7 @@ impl LiveIdentity {
         self.file.as_ref().map(|file| &*file.path)
     }
 
-    /// When the certificate in use is valid; `None` if it is malformed.
+    /// Returns the validity period of the current certificate; `None` if it is malformed.
     #[must_use]
     pub fn validity(&self) -> Option<Validity> {
         Validity::of_chain(&self.current.load().identity.chain)
@@ -178,8 +177,8 @@ mod tests {
         KeyStoreFile { path: path.into(), store_password: None, key_password: None, trusted }
     }
 
-    /// Nodes could not reach each other any more once the files have certificates of an authority
-    /// that they do not trust yet.
+    /// Nodes must keep reaching each other when the files get certificates from a CA that they do
+    /// not trust yet.
     #[test]
     fn a_certificate_of_an_unknown_authority_is_not_used() {
         let now = SystemTime::now();
@@ -203,7 +202,7 @@ mod tests {
         assert_eq!(reload(&format!("{old}{new}")), Ok(true));
     }
 
-    /// A renewed certificate would wait for a restart, or a broken file take a listener down.
+    /// A renewed certificate needs no restart, and a broken file does not take a listener down.
     #[test]
     fn a_changed_file_is_read_again() {
         let now = SystemTime::now();

@@ -100,7 +100,7 @@ impl LiveTruststore {
     ) -> Result<Arc<Self>, TlsError> {
         let mut store = match certificates {
             Some(certificates) => Truststore::new(certificates)?,
-            // One unusual certificate of the system must not disable all the others.
+            // One unparsable system certificate must not disable all the others.
             None => Truststore::without_malformed(
                 &system_authorities().ok_or(TlsError::NoSystemAuthorities)?,
             ),

@@ -99,7 +99,7 @@ impl Bags {
                 let certificate = CertificateDer::from(value.at(&[1, 0])?.octets());
                 self.certificates.push(Bag::new(certificate, bag));
             }
-            // Secrets and revocation lists have no meaning here.
+            // Secrets and revocation lists are ignored.
             _ => {}
         }
         (self.keys.len() <= MAX_KEYS).then_some(())
@@ -139,7 +139,7 @@ fn plain_data(info: &Asn1) -> Option<Vec<u8>> {
     (info.at(&[0])?.oid()? == DATA).then_some(info.at(&[1, 0])?).map(Asn1::octets)
 }
 
-/// The algorithm and the bytes of a `ContentInfo` that is encrypted.
+/// Returns the algorithm and the bytes of an encrypted `ContentInfo`.
 fn encrypted_data(info: &Asn1) -> Option<(&Asn1, Vec<u8>)> {
     let [_, algorithm, data] = info.at(&[1, 0, 1])?.fields() else { return None };
     (info.at(&[0])?.oid()? == ENCRYPTED_DATA).then(|| (algorithm, data.octets()))

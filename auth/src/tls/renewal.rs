@@ -17,10 +17,10 @@ pub struct AllowedChanges {
     pub alternative_names: bool,
 }
 
-/// Why a certificate does not replace another one.
+/// The reason why a certificate may not replace another.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RenewalError {
-    /// The owner has another name. ACLs name nodes by it.
+    /// The subject has changed. ACLs identify nodes by it.
     #[error(
         "the new certificate is for {new}, the old one for {old}; ssl.allow.dn.changes=true allows \
          that"
@@ -37,7 +37,7 @@ pub enum RenewalError {
         .0.join(", ")
     )]
     AlternativeNames(Vec<String>),
-    /// The trust store has the authority of the old certificate only.
+    /// The truststore trusts only the CA of the old certificate.
     #[error(
         "the truststore (ssl.truststore.location) does not have the CA of the new certificate, or \
          it is not valid now; other nodes would reject it. Add the CA to the truststore of every \
@@ -49,7 +49,8 @@ pub enum RenewalError {
     Malformed,
 }
 
-/// Checks that a certificate may replace the one in use. Further alternative names are always fine.
+/// Checks that a certificate may replace the one in use. Additional alternative names are always
+/// allowed.
 ///
 /// # Errors
 /// When the subject differs or an alternative name is missing, unless that is allowed.
@@ -80,8 +81,8 @@ pub fn check_renewal(
     Ok(())
 }
 
-/// Checks that a node with this trust store accepts the new certificate, if it accepts the old one.
-/// Nodes have the same trust store, so they would not reach each other any more.
+/// Checks that a node with this truststore accepts the new certificate if it accepts the old one.
+/// Nodes share the same truststore, so they could otherwise no longer reach each other.
 ///
 /// # Errors
 /// When it does not.

@@ -1,4 +1,4 @@
-//! The configuration of a listener.
+//! The TLS configuration of a listener.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ pub enum ClientAuth {
     /// Clients need no certificate, and none is requested.
     #[default]
     None,
-    /// Clients may come without a certificate, but not with an untrusted one.
+    /// Clients may connect without a certificate, but not with an untrusted one.
     Requested,
     /// Every client needs a trusted certificate.
     Required,
@@ -41,8 +41,8 @@ impl Default for TlsVersions {
 }
 
 impl TlsVersions {
-    /// Reads the names in `ssl.enabled.protocols`. Older versions, which are never served, are left
-    /// out; `None` if no other is named.
+    /// Parses the names in `ssl.enabled.protocols`. Older versions are never supported and are
+    /// ignored; returns `None` if no other is listed.
     #[must_use]
     pub fn of_names<'a>(names: impl IntoIterator<Item = &'a str>) -> Option<Self> {
         let mut versions = Self { tls12: false, tls13: false };

@@ -19,7 +19,7 @@ pub enum StoreError {
     /// The store's password is wrong.
     #[error("the password of the store is wrong, or the store is damaged")]
     WrongPassword,
-    /// A store in PEM, which has no password, was given one.
+    /// A password was given for a PEM store, which has none.
     #[error(
         "this store is PEM, which has no password: remove the store's password; an encrypted \
          private key needs ssl.key.password"
@@ -46,7 +46,7 @@ pub enum StoreError {
         CONVERT_TO_PEM
     )]
     UnknownEncryption,
-    /// The store begins like PKCS12 and is malformed.
+    /// The store looks like PKCS12 but is malformed.
     #[error("this is neither PEM nor an intact PKCS12 store; {}", CONVERT_TO_PEM)]
     MalformedPkcs12,
     /// There is no private key.

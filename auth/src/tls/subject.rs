@@ -1,12 +1,12 @@
-//! The subject of a certificate as Java writes it (RFC 2253): `CN=alice,OU=dev,O=Acme,C=DE`. ACLs
-//! name the owner of the certificate by this text.
+//! Formats the subject of a certificate as Java does (RFC 2253): `CN=alice,OU=dev,O=Acme,C=DE`.
+//! ACLs identify the certificate's owner by this string.
 
 use std::fmt::Write as _;
 
 use super::asn1::{Asn1, Tag};
 use super::certificate;
 
-/// The attributes that are written with a name. All others are written with their number.
+/// The attributes that are written by name. All others are written by OID.
 const NAMES: [(&[u8], &str); 9] = [
     (&[0x55, 4, 3], "CN"),
     (&[0x55, 4, 7], "L"),
@@ -18,7 +18,7 @@ const NAMES: [(&[u8], &str); 9] = [
     (&[0x09, 0x92, 0x26, 0x89, 0x93, 0xF2, 0x2C, 0x64, 1, 25], "DC"),
     (&[0x09, 0x92, 0x26, 0x89, 0x93, 0xF2, 0x2C, 0x64, 1, 1], "UID"),
 ];
-/// The types of text that Java writes as text: UTF8String, PrintableString, T61String, IA5String,
+/// The string types that Java writes as text: UTF8String, PrintableString, T61String, IA5String,
 /// GeneralString and BMPString. It reads all of them as UTF-8.
 const TEXT_TAGS: [Tag; 6] = [
     Tag::UTF8_STRING,
@@ -29,7 +29,7 @@ const TEXT_TAGS: [Tag; 6] = [
     Tag::BMP_STRING,
 ];
 
-/// The subject of a certificate in DER; `None` if the certificate is malformed.
+/// Returns the subject of a DER certificate; `None` if the certificate is malformed.
 #[must_use]
 pub fn subject(certificate: &[u8]) -> Option<String> {
     distinguished_name(&certificate::parse_cached(certificate)?.subject_name().to_der().ok()?)
@@ -43,7 +43,8 @@ pub fn distinguished_name(name: &[u8]) -> Option<String> {
     Some(parts?.join(","))
 }
 
-/// One part of a name, such as `CN=alice`. A part with several attributes is written `CN=a+O=b`.
+/// Formats one part of a name, such as `CN=alice`. A part with several attributes is written
+/// `CN=a+O=b`.
 fn relative_name(part: &Asn1) -> Option<String> {
     let attributes = part.fields().iter().map(|attribute| {
         let [kind, value] = attribute.fields() else { return None };

@@ -1,4 +1,4 @@
-//! When certificates are valid.
+//! The validity periods of certificates.
 
 use std::fmt;
 use std::time::{Duration, SystemTime};
@@ -13,12 +13,12 @@ use super::certificate::{parse_cached, system_time};
 /// lifetime: short-lived certificates are renewed late.
 const SOON: Duration = Duration::from_secs(14 * 24 * 3600);
 
-/// The time in which a certificate is valid.
+/// The validity period of a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Validity {
-    /// The first moment.
+    /// The start of the period (`notBefore`).
     pub begins_at: SystemTime,
-    /// The last moment.
+    /// The end of the period (`notAfter`).
     pub ends_at: SystemTime,
 }
 
@@ -27,9 +27,9 @@ pub struct Validity {
 pub enum ValidityProblem {
     /// It is not valid yet.
     Early,
-    /// It is not valid any more.
+    /// It has expired.
     Ended,
-    /// It is not valid for much longer.
+    /// It expires soon.
     EndsSoon,
 }
 
@@ -54,7 +54,7 @@ impl Validity {
         Some(Self { begins_at, ends_at: system_time(certificate.not_after())? })
     }
 
-    /// Why the certificate has to be replaced; `None` if it is fine.
+    /// Returns why the certificate must be replaced; `None` if it is fine.
     #[must_use]
     pub fn problem(&self, now: SystemTime) -> Option<ValidityProblem> {
         if now < self.begins_at {
@@ -95,7 +95,7 @@ mod tests {
 
     const DAY: Duration = Duration::from_secs(24 * 3600);
 
-    /// A node would warn of a fine certificate, or not of one that ends.
+    /// A node warns about certificates that are expiring, and only about those.
     #[test]
     fn certificates_that_end_are_known() {
         let now = UNIX_EPOCH + Duration::from_secs(1_800_000_000);

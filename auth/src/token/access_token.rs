@@ -72,7 +72,7 @@ impl AccessToken {
         })
     }
 
-    /// The token.
+    /// Returns the encoded token.
     #[must_use]
     pub fn text(&self) -> &str {
         &self.text

@@ -1,4 +1,4 @@
-//! When a server fetches the key set of its identity provider.
+//! Schedules a server's fetches of its identity provider's key set.
 
 use std::time::Duration;
 
@@ -36,7 +36,7 @@ fn pause_ms(duration: Duration) -> i64 {
 }
 
 impl KeySetSchedule {
-    /// A schedule with `sasl.oauthbearer.jwks.endpoint.refresh.ms`, `…retry.backoff.ms` and
+    /// Creates a schedule from `sasl.oauthbearer.jwks.endpoint.refresh.ms`, `…retry.backoff.ms` and
     /// `…retry.backoff.max.ms`.
     #[must_use]
     pub fn new(interval: Duration, min_backoff: Duration, max_backoff: Duration) -> Self {
@@ -60,7 +60,7 @@ impl KeySetSchedule {
         Self { interval_ms: self.interval_ms.min(pause_ms(limit)), ..self }
     }
 
-    /// When the next fetch is due.
+    /// Returns when the next fetch is due.
     #[must_use]
     pub fn due_at_ms(&self) -> i64 {
         if !self.is_demanded {

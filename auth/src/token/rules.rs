@@ -1,4 +1,4 @@
-//! Which tokens are accepted. Nothing of a token's claims is read before its signature is checked.
+//! Token validation. No claim is read before the token's signature is verified.
 
 use std::time::Duration;
 
@@ -11,16 +11,17 @@ use serde_json::{Map, Value};
 use super::key_set::{KeySet, SignatureError};
 use super::signature::SigningKeyId;
 
-/// The longest token. Identity providers keep theirs below the 8 KiB that many servers allow.
+/// The maximum size of a token. Identity providers keep theirs below the 8 KiB that many servers
+/// allow.
 const MAX_TOKEN_BYTES: usize = 32 * 1024;
 
-/// Which signed tokens are accepted, and where they name their owner.
+/// The rules for accepting signed tokens, and the claims that identify their owner.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TokenRules {
-    /// The identity provider that must have issued the token (`iss`); none accepts every one that
-    /// signs with a key of the set.
+    /// The required issuer (`iss`). `None` accepts any issuer that signs with a key of the set.
     pub issuer: Option<String>,
-    /// The token must be for one of these (`aud`); none accepts tokens for anyone.
+    /// The accepted audiences (`aud`), one of which the token must name. `None` accepts any
+    /// audience.
     pub audiences: Option<Vec<String>>,
     /// How far the clocks of the identity provider and of this node may differ.
     pub clock_skew: Duration,
@@ -30,10 +31,9 @@ pub struct TokenRules {
     pub scope_claim: String,
 }
 
-/// The user that a token stands for.
+/// The user that a token authenticates.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TokenOwner {
-    /// The user's name.
     pub name: String,
     /// The scopes of the token.
     pub scopes: Vec<String>,
@@ -60,13 +60,13 @@ pub enum TokenError {
     /// The signature is invalid.
     #[error("the token's signature is invalid")]
     Signature,
-    /// The token is not valid now, not for this cluster, or lacks something.
+    /// The token is not currently valid, is not for this cluster, or lacks a required claim.
     #[error("{0}")]
     Claim(&'static str),
 }
 
 impl TokenRules {
-    /// Rules with Kafka's defaults: 30 s clock skew, and the claims `sub` and `scope`.
+    /// Creates rules with Kafka's defaults: 30 s clock skew, and the claims `sub` and `scope`.
     #[must_use]
     pub fn new(issuer: String, audiences: Vec<String>) -> Self {
         Self {
@@ -78,8 +78,8 @@ impl TokenRules {
         }
     }
 
-    /// Checks a token. Issuer and audience, unless the rules leave them out, `exp`, `iat` and the
-    /// user's name are required, and `nbf` is respected.
+    /// Validates a token. `exp`, `iat` and the user name are required, as are the issuer and
+    /// audience unless the rules omit them. `nbf` is respected.
     ///
     /// # Errors
     /// When the token is not accepted.
@@ -167,7 +167,7 @@ struct TokenHeader {
 /// A token, split at its dots.
 struct TokenParts<'a> {
     header: TokenHeader,
-    /// What the signature is for: header and claims as they were sent.
+    /// The signed part: header and claims exactly as they were sent.
     signed: &'a str,
     claims: &'a str,
     signature: &'a str,
@@ -213,7 +213,7 @@ impl Claims {
         self.0.get(name)?.as_str()
     }
 
-    /// The texts of a claim that is a text or a list of texts.
+    /// Returns the values of a claim that is a string or a list of strings.
     fn list(&self, name: &str) -> Vec<&str> {
         match self.0.get(name) {
             Some(Value::String(text)) => vec![text],
@@ -222,16 +222,16 @@ impl Claims {
         }
     }
 
-    /// A time in milliseconds since 1970; `None` if the claim is missing.
+    /// Returns a time claim in milliseconds since 1970; `None` if the claim is missing.
     fn time_ms(&self, name: &str) -> Result<Option<i64>, TokenError> {
         let Some(value) = self.0.get(name) else { return Ok(None) };
         let seconds = value.as_f64().filter(|seconds| *seconds >= 0.0);
         let seconds = seconds.ok_or(TokenError::Claim("a time of the token is not a number"))?;
-        // A conversion from a float ends at the largest integer.
+        // Casting a float saturates at the largest integer.
         Ok(Some((seconds * 1000.0) as i64))
     }
 
-    /// The owner of a token that is valid now.
+    /// Returns the owner of a token, if it is currently valid.
     fn owner(
         &self,
         subject_claim: &str,
@@ -260,7 +260,8 @@ impl Claims {
         Ok(TokenOwner {
             name: name.to_owned(),
             scopes: scopes.map(str::to_owned).collect(),
-            // A token that is accepted thanks to the skew would otherwise end at once.
+            // A token that is accepted only thanks to the clock skew would otherwise expire
+            // immediately.
             valid_until_ms: if expires_ms > now_ms { expires_ms } else { last_ms },
             signing_key: None,
         })

@@ -9,8 +9,8 @@ use super::*;
 
 mod key_sets;
 
-/// A key set, and tokens signed by jose4j, the library of Apache Kafka. They were issued at 1000 s
-/// and end at 2000 s.
+/// A key set, and tokens signed by jose4j, the library that Apache Kafka uses. They were issued at
+/// 1000 s and expire at 2000 s.
 const JOSE4J: &str = include_str!("../../tests/fixtures/jose4j-tokens.txt");
 const NOW_MS: i64 = 1_500_000;
 
@@ -51,8 +51,8 @@ const HEADER: &str = r#"{"alg":"ES256","kid":"1"}"#;
 const CLAIMS: &str =
     r#"{"iss":"https://id.example","aud":"kafka","sub":"alice","iat":1000,"exp":2000}"#;
 
-/// Tokens of real identity providers would not be accepted, or tokens signed in a way that the key
-/// is not for.
+/// Tokens of real identity providers are accepted, but not with an algorithm that the key is not
+/// for.
 #[test]
 fn tokens_of_jose4j_are_checked_with_their_keys() {
     let mut lines = JOSE4J.lines();
@@ -80,8 +80,7 @@ fn tokens_of_jose4j_are_checked_with_their_keys() {
     assert_eq!(refused, ["RS256", "HS256"]);
 }
 
-/// A client could make its own token (CVE-2026-110985), also with the public key as the secret of
-/// an HMAC.
+/// A client cannot forge a token (CVE-2026-110985), even by using the public key as an HMAC secret.
 #[test]
 fn tokens_without_a_signature_of_the_provider_are_refused() {
     let provider = Provider::new();
@@ -119,7 +118,7 @@ fn tokens_without_a_signature_of_the_provider_are_refused() {
     }
 }
 
-/// Tokens of other providers, for other services or from another time would log in
+/// Tokens from other issuers, for other audiences or outside their validity period are rejected
 /// (CVE-2026-110952).
 #[test]
 fn claims_are_required_and_checked() {
@@ -157,7 +156,7 @@ fn claims_are_required_and_checked() {
     }
 }
 
-/// A login that is accepted thanks to the clock skew would end at its first request.
+/// A session that is accepted thanks to the clock skew must not end at its first request.
 #[test]
 fn logins_end_with_the_token_and_never_at_once() {
     let provider = Provider::new();
@@ -169,8 +168,7 @@ fn logins_end_with_the_token_and_never_at_once() {
     assert_eq!(end(2_030_000), None);
 }
 
-/// An administrator who lets every issuer and audience in would be asked for them all the same, or
-/// one who lets every issuer in would let in every audience.
+/// The issuer check and the audience check can each be disabled without affecting the other.
 #[test]
 fn issuer_and_audience_can_be_left_out() {
     let provider = Provider::new();
@@ -184,7 +182,6 @@ fn issuer_and_audience_can_be_left_out() {
     }
 }
 
-/// Users would be named by the wrong claim.
 #[test]
 fn claims_have_names_that_can_be_set() {
     let provider = Provider::new();
@@ -199,7 +196,7 @@ fn claims_have_names_that_can_be_set() {
     );
 }
 
-/// The switch for unsigned tokens would accept others, or tokens without an end.
+/// The option for unsigned tokens accepts no other tokens, and none without an expiry.
 #[test]
 fn unsigned_tokens_need_their_own_rules() {
     let token = |header: &str, claims: &str, signature: &str| {

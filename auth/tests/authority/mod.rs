@@ -1,9 +1,9 @@
-//! Certificates for tests, made by openssl.
+//! Certificates for tests, created with openssl.
 
 use std::path::PathBuf;
 use std::process::Command;
 
-/// An authority that signs certificates. Its own one is in `ca.pem`.
+/// A test CA. Its own certificate is in `ca.pem`.
 pub struct Authority {
     directory: tempfile::TempDir,
 }
@@ -18,7 +18,7 @@ impl Default for Authority {
 }
 
 impl Authority {
-    /// Makes a new authority.
+    /// Creates a new CA.
     pub fn new() -> Self {
         let authority = Self { directory: tempfile::tempdir().unwrap() };
         authority.openssl(&format!(
@@ -28,17 +28,17 @@ impl Authority {
         authority
     }
 
-    /// The path of a file in the authority's directory.
+    /// Returns the path of a file in the CA's directory.
     pub fn path(&self, file: &str) -> PathBuf {
         self.directory.path().join(file)
     }
 
-    /// The content of a file in the authority's directory.
+    /// Reads a file in the CA's directory.
     pub fn read(&self, file: &str) -> Vec<u8> {
         std::fs::read(self.path(file)).unwrap()
     }
 
-    /// Runs openssl in the authority's directory.
+    /// Runs openssl in the CA's directory.
     pub fn openssl(&self, arguments: &str) {
         let output = Command::new("openssl")
             .args(arguments.split_whitespace())
@@ -48,8 +48,8 @@ impl Authority {
         assert!(output.status.success(), "openssl {arguments}: {output:?}");
     }
 
-    /// Makes a key and a certificate, `one.key` and `one.pem`, and returns both. `key` is for
-    /// openssl's `-newkey`, such as [`P256`] or `rsa:2048`, and `names` a list such as
+    /// Creates a key and a certificate, `one.key` and `one.pem`, and returns both. `key` is for
+    /// openssl's `-newkey`, such as [`P256`] or `rsa:2048`, and `names` is a list such as
     /// `DNS:a.example,IP:127.0.0.1`.
     pub fn issue(&self, key: &str, subject: &str, names: &str) -> (Vec<u8>, Vec<u8>) {
         self.openssl(&format!(

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-/// A file that cannot be read or written, or has wrong content.
+/// A file that cannot be read or written, or has invalid content.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot use {path}: {why}")]
 pub struct AuthorityFileError {
@@ -12,7 +12,7 @@ pub struct AuthorityFileError {
 }
 
 impl AuthorityFileError {
-    /// The error of a file, for `map_err`.
+    /// Returns a closure for `map_err` that attaches the path to an error.
     pub(super) fn at<E: fmt::Display>(path: &Path) -> impl FnOnce(E) -> Self + use<E> {
         let path = path.to_owned();
         move |error| Self { path, why: error.to_string() }

@@ -34,7 +34,7 @@ pub enum TokenJoinError {
         .0.directory().display()
     )]
     HasCluster(SecureFiles),
-    /// The node belongs to another cluster than the token.
+    /// The node belongs to a different cluster than the token.
     #[error(
         "cannot join: {} belongs to another cluster than the token; set log.dirs to an empty \
          directory, or leave --join out to continue with that cluster",
@@ -48,9 +48,9 @@ pub enum TokenJoinError {
          --address HOST:PORT`"
     )]
     Unreachable {
-        /// Its address.
+        /// The address of that node.
         server: String,
-        /// The system's error.
+        /// The underlying I/O error.
         error: io::Error,
     },
     /// The node at the address has another CA than the token.
@@ -60,7 +60,7 @@ pub enum TokenJoinError {
          with `milena cluster token`"
     )]
     ForeignServer(String),
-    /// By this machine's clock the server's certificate is not valid.
+    /// The server's certificate is not valid according to this machine's clock.
     #[error(
         "cannot join: by the clock of this machine the certificate of {0} is not valid; correct \
          the clocks of both machines (`timedatectl` shows them)"
@@ -205,7 +205,7 @@ impl Joiner<'_> {
     }
 }
 
-/// The error of an exchange, in terms of what the user can do.
+/// Converts an I/O error of the exchange into an error that the user can act on.
 fn explain(server: &str, error: io::Error) -> TokenJoinError {
     let server = server.to_owned();
     let tls = error.get_ref().and_then(|inner| inner.downcast_ref::<TlsError>());

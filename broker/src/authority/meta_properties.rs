@@ -1,17 +1,17 @@
-//! What a data directory says about its node.
+//! Reads a node's identity from `meta.properties` in its data directory.
 
 use super::error::AuthorityFileError;
 use crate::config::SecureFiles;
 
-/// The id of the directory, which no other node has.
+/// The key of the directory id, which is unique to the node.
 pub(super) const DIRECTORY_ID: &str = "directory.id";
-/// The id of the node's cluster.
+/// The key of the cluster id.
 pub(super) const CLUSTER_ID: &str = "cluster.id";
 
-/// A value of `meta.properties`.
+/// Reads a value from `meta.properties`.
 ///
 /// # Errors
-/// When the file cannot be read, or does not have it.
+/// When the file cannot be read or lacks the key.
 pub(super) fn value(files: &SecureFiles, key: &str) -> Result<String, AuthorityFileError> {
     let path = files.directory().join("meta.properties");
     let text = milena_auth::text::read(&path).map_err(AuthorityFileError::at(&path))?;
@@ -19,7 +19,7 @@ pub(super) fn value(files: &SecureFiles, key: &str) -> Result<String, AuthorityF
     found.ok_or_else(|| format!("it has no {key}")).map_err(AuthorityFileError::at(&path))
 }
 
-/// The value of a key in lines of `key=value`.
+/// Looks up a key in `key=value` lines.
 pub(super) fn value_in<'a>(text: &'a str, key: &str) -> Option<&'a str> {
     let mut lines = text.lines().filter_map(|line| line.split_once('='));
     lines.find(|(name, _)| name.trim() == key).map(|(_, value)| value.trim())

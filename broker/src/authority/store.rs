@@ -17,7 +17,7 @@ use crate::config::{ADMINISTRATOR, ClientCa, Config, HostPort, Secret, SecureFil
 use crate::system::local_hosts::local_hosts;
 use crate::system::private_file;
 
-/// How long the first certificate of a node is valid, which the node renews when it starts.
+/// The lifetime of a node's first certificate. The node renews it at startup.
 const FIRST_LIFETIME: Duration = Duration::from_secs(24 * 3600);
 
 /// Creates a CA, a certificate for this node, and the password of an administrator whom the
@@ -25,7 +25,7 @@ const FIRST_LIFETIME: Duration = Duration::from_secs(24 * 3600);
 /// node counts as not secure, and all of this can be repeated.
 ///
 /// # Errors
-/// When a file cannot be written, or the system gives no random bytes.
+/// When a file cannot be written or the system's random number generator fails.
 pub fn create(files: &SecureFiles) -> Result<(), AuthorityFileError> {
     let key = files.authority_key();
     let authority = Authority::create(SystemTime::now()).map_err(AuthorityFileError::at(&key))?;
@@ -47,7 +47,7 @@ pub(super) fn install(
 /// Reads the CA of this node's cluster, below level 2 of `milena.version`.
 ///
 /// # Errors
-/// When a file cannot be read, or is not as it was written.
+/// When a file cannot be read or is corrupt.
 pub fn read(files: &SecureFiles) -> Result<Authority, AuthorityFileError> {
     let key = files.authority_key();
     let certificate = text(files.authority_certificate())?;
@@ -72,7 +72,7 @@ pub fn certificate_hosts(config: &Config) -> Vec<String> {
 /// of `milena.version`. A node that has its own identity keeps it.
 ///
 /// # Errors
-/// When a file cannot be read or written. The old certificate then remains.
+/// When a file cannot be read or written. The old certificate then stays in place.
 pub fn renew_shared_certificate(
     config: &Config,
     files: &SecureFiles,
@@ -95,9 +95,9 @@ fn certify_node(
     write(path.clone(), &made.map_err(AuthorityFileError::at(&path))?)
 }
 
-/// The administrator of a new cluster, until the metadata has the user.
+/// The administrator of a new cluster, kept until the user exists in the metadata.
 pub struct NewAdministrator {
-    /// The password.
+    /// The generated password.
     pub password: Secret<String>,
 }
 
@@ -112,25 +112,25 @@ impl NewAdministrator {
         files.directory().join("new-administrator")
     }
 
-    /// The administrator whom this node still has to add to the metadata.
+    /// Returns the administrator that this node has yet to add to the metadata, if any.
     #[must_use]
     pub fn find(files: &SecureFiles) -> Option<Self> {
         let password = milena_auth::text::read(Self::place(files)).ok()?;
         Some(Self { password: Secret::new(password) })
     }
 
-    /// Notes that the metadata has the administrator.
+    /// Records that the administrator has been added to the metadata.
     ///
     /// # Errors
-    /// When the disk refuses.
+    /// When the password file cannot be removed.
     pub fn is_added(files: &SecureFiles) -> Result<(), AuthorityFileError> {
         let path = Self::place(files);
         private_file::remove(&path).map_err(AuthorityFileError::at(&path))
     }
 }
 
-/// Writes the client properties of the administrator, if there is a new one, and those for commands
-/// on this machine, which log in with the certificate of the node.
+/// Writes the client properties for a new administrator, if any, and for local commands, which
+/// authenticate with the node's certificate.
 ///
 /// # Errors
 /// When a file cannot be written.

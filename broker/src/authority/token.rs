@@ -11,7 +11,7 @@ use super::meta_properties::{self, DIRECTORY_ID};
 use super::store;
 use crate::config::{HostPort, SecureFiles, parse_properties};
 
-/// Why there is no token.
+/// Why a token could not be issued.
 #[derive(Debug, thiserror::Error)]
 pub enum TokenError {
     /// The node is not secure, or has never run.

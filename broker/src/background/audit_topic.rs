@@ -1,8 +1,8 @@
-//! Writes the events of the audit log to the topic that `milena.audit.topic` names, as JSON.
+//! Writes audit events as JSON to the topic named by `milena.audit.topic`.
 //!
-//! Events wait in a queue with a limit, so requests never wait for the topic. They are written in
-//! their order; after a lost answer some may be there twice. What this node is denied while it
-//! writes is an event again, but the same denial is one event a minute, so that there is no loop.
+//! Events wait in a bounded queue, so requests never wait for the topic. They are written in order;
+//! a lost response can cause duplicates. If a write of this node is itself denied, that is another
+//! event, but identical denials are limited to one event per minute, which prevents a loop.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,18 +19,18 @@ use crate::limits::log_suppressor::LogSuppressor;
 use crate::peers::{BrokerConnector, PeerPurpose};
 use crate::security::audit::AuditEvent;
 
-/// Events that are written together.
+/// The maximum number of events per write.
 const MAX_BATCH: usize = 500;
-/// How long events are tried again: longer than the nodes of a cluster take to restart in turn.
+/// How long events are retried: longer than a rolling restart of a cluster takes.
 const GIVE_UP_AFTER: Duration = Duration::from_secs(600);
-/// How long one attempt to write may take.
+/// The timeout of one write attempt.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(30);
 /// The pause between two attempts.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a topic that is created here keeps its events, in milliseconds: 90 days.
+/// The retention of an auto-created audit topic, in milliseconds: 90 days.
 const RETENTION_MS: &str = "7776000000";
 
-/// Writes events until the runtime ends, if the node has an audit topic.
+/// Writes events until the runtime shuts down, if an audit topic is configured.
 pub async fn write_events(broker: Arc<Broker>) {
     let (topic, events) =
         (broker.config.get(broker_keys::MILENA_AUDIT_TOPIC), broker.audit.take_events());
@@ -51,7 +51,7 @@ struct AuditTopicWriter {
     /// None until the first event, and after an error.
     producer: Option<Producer>,
     failures: LogSuppressor,
-    /// The number of lost events that the log has told.
+    /// The number of lost events that have already been logged.
     told_losses: u64,
 }
 
@@ -70,7 +70,7 @@ impl AuditTopicWriter {
         }
     }
 
-    /// Writes all events, and leaves none. Those that cannot be written for long are lost.
+    /// Drains `events` into the topic. Events that keep failing are eventually dropped.
     async fn write_all(&mut self, events: &mut Vec<AuditEvent>) {
         let deadline = Instant::now() + GIVE_UP_AFTER;
         while let Err(error) = self.write(events).await {
@@ -87,7 +87,7 @@ impl AuditTopicWriter {
         }
     }
 
-    /// Writes events once. Those that are acknowledged are removed.
+    /// Makes one attempt to write the events, and removes the acknowledged ones.
     async fn write(&mut self, events: &mut Vec<AuditEvent>) -> Result<(), ClientError> {
         if events.is_empty() {
             return Ok(());

@@ -1,8 +1,8 @@
-//! Fences brokers whose processes have ended, without waiting for their session to expire.
+//! Fences brokers whose process has exited, without waiting for their session to expire.
 //!
 //! When a broker's heartbeat connection breaks, the active controller connects to the broker's
-//! listeners. If the machine refuses, it runs and the process has ended. Everything else, such as
-//! no answer, may be the network's fault, and the broker keeps its session.
+//! listeners. A refused connection means that the machine is up and the process has exited. Any
+//! other result, such as a timeout, could be a network fault, so the broker keeps its session.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,16 +16,15 @@ use crate::config::HostPort;
 use crate::drivers::controller::DecisionContext;
 use crate::peers::is_refused;
 
-/// How often a broker is probed: a process that ends does not close all its sockets at the same
-/// moment.
+/// How many times a broker is probed: an exiting process does not close all its sockets at once.
 const PROBES: usize = 5;
 /// The pause between two probes.
 const PROBE_INTERVAL: Duration = Duration::from_millis(20);
-/// How long a probe of one address may take.
+/// The timeout for probing one address.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Probes all brokers whenever the controller of this node becomes active: the controller before it
-/// may have died together with a broker. Runs until the runtime ends.
+/// Probes all brokers whenever this node's controller becomes active, because a broker may have
+/// died together with the previous controller. Runs until the runtime shuts down.
 pub async fn check_all_brokers(broker: Arc<Broker>) {
     let mut view = broker.controller.watch();
     while view.wait_for(|view| view.is_leading).await.is_ok() {
@@ -40,8 +39,8 @@ pub async fn check_all_brokers(broker: Arc<Broker>) {
     }
 }
 
-/// Fences a broker if its process has ended. `epoch` is the registration that the caller knows; a
-/// later one is left alone.
+/// Fences a broker if its process has exited. `epoch` is the registration that the caller knows; a
+/// later one is not affected.
 pub async fn fence_if_ended(broker: Arc<Broker>, node: NodeId, epoch: BrokerEpoch) {
     let image = broker.metadata.image_owned();
     let same = |known: &&BrokerImage| known.epoch == epoch && !known.fenced;

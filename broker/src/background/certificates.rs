@@ -14,9 +14,9 @@ use crate::config::{Config, SecureFiles};
 use crate::limits::log_suppressor::LogSuppressor;
 use crate::system::blocking::run_blocking_in_place;
 
-/// How often key stores are read again.
+/// How often keystores are reloaded.
 const INTERVAL: Duration = Duration::from_secs(10);
-/// How often the log says that a certificate has to be replaced.
+/// How often the warning about a certificate that must be replaced is repeated.
 const REMINDER: Duration = Duration::from_secs(24 * 3600);
 
 /// Watches the files of keystores: new connections use the key and certificate that a file has now.
@@ -49,7 +49,7 @@ pub async fn keep_certificates(broker: Arc<Broker>) {
 /// A certificate that has to be replaced.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct UnfitCertificate {
-    /// The file, or the key of the setting that has the certificate.
+    /// The file or the configuration key that holds the certificate.
     place: String,
     validity: Validity,
     problem: ValidityProblem,
@@ -68,7 +68,7 @@ impl UnfitCertificate {
     }
 }
 
-/// The certificates of this node that others refuse, or will refuse soon. Each is there once, even
+/// Returns this node's certificates that peers reject or will soon reject. Each appears once, even
 /// if several listeners use it.
 fn unfit_certificates(config: &Config, now: SystemTime) -> Vec<UnfitCertificate> {
     let mut found = Vec::new();
@@ -100,8 +100,8 @@ fn unfit_certificates(config: &Config, now: SystemTime) -> Vec<UnfitCertificate>
     found
 }
 
-/// The certificates of this node that others refuse, or will refuse soon: their files, and when
-/// they are valid.
+/// Returns the validity period, by file, of this node's certificates that peers reject or will soon
+/// reject.
 #[must_use]
 pub fn ending_certificates(config: &Config, now: SystemTime) -> BTreeMap<String, String> {
     let unfit = unfit_certificates(config, now).into_iter();
@@ -120,7 +120,7 @@ pub(super) fn reload(config: &Config, secure: Option<&SecureFiles>) -> Result<bo
     config.truststores().for_each(|truststore| drop(truststore.reload()));
     let mut outcome = Ok(false);
     for identity in config.identities() {
-        // A node that makes its own certificates may move to other addresses.
+        // A node that issues its own certificates may change its addresses.
         let is_free = is_renewed_here(config, identity.file());
         if is_free != secure.is_some() {
             continue;
@@ -158,7 +158,7 @@ mod tests {
     use super::*;
     use crate::config::ConfigSources;
 
-    /// Clients would refuse the certificate of a node, and its log would not say why.
+    /// Clients reject an expired certificate, so the node's log must explain why.
     #[test]
     fn certificates_that_end_are_told_once_with_their_file() {
         const DAY: Duration = Duration::from_secs(24 * 3600);

@@ -1,8 +1,8 @@
-//! Passes the metrics of clients on: to a collector of OpenTelemetry, and to the topic that
-//! `milena.client.metrics.topic` names.
+//! Forwards client metrics to an OpenTelemetry collector and to the topic named by
+//! `milena.client.metrics.topic`.
 //!
-//! Both get what the clients send, with what the broker knows of them. Metrics that cannot be
-//! delivered are lost, since newer ones replace them soon.
+//! Both receive the clients' payloads, enriched with what the broker knows about each client.
+//! Undeliverable metrics are dropped, since newer ones soon replace them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,23 +19,23 @@ use crate::limits::log_suppressor::LogSuppressor;
 use crate::peers::{BrokerConnector, PeerPurpose};
 use crate::telemetry::client_metrics::PushedMetrics;
 
-/// The most bytes that leave together.
+/// The maximum size of a batch.
 const MAX_BATCH_BYTES: usize = 1 << 20;
-/// The pause after a small message to the collector, so that the next one has more in it.
+/// The pause after a small message to the collector, so that the next one batches more.
 const PAUSE: Duration = Duration::from_secs(1);
-/// How long a topic that is created here keeps the metrics, in milliseconds: one day.
+/// The retention of an auto-created metrics topic, in milliseconds: one day.
 const RETENTION_MS: &str = "86400000";
-/// How long the topic may take to acknowledge metrics.
+/// The delivery timeout for writes to the topic.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Sends metrics until the runtime ends, if there is a collector.
+/// Sends metrics until the runtime shuts down, if a collector is configured.
 pub async fn send_to_collector(broker: Arc<Broker>) {
     let Some(exporter) = &broker.config.otlp.metrics else { return };
     let outbox = &broker.metrics.observed.clients.for_collector;
     outbox.open();
     loop {
         let batch = outbox.take(MAX_BATCH_BYTES).await;
-        // In Protobuf, messages behind each other are one message.
+        // Concatenated Protobuf messages form a single valid message.
         let message: Vec<u8> = batch.iter().flat_map(|one| &one.data).copied().collect();
         let is_full = message.len() > MAX_BATCH_BYTES / 2;
         if !exporter.export_protobuf(message).await {
@@ -47,7 +47,7 @@ pub async fn send_to_collector(broker: Arc<Broker>) {
     }
 }
 
-/// Writes metrics until the runtime ends, if there is a topic for them.
+/// Writes metrics until the runtime shuts down, if a topic is configured.
 pub async fn write_to_topic(broker: Arc<Broker>) {
     let Some(topic) = broker.config.get(broker_keys::MILENA_CLIENT_METRICS_TOPIC) else { return };
     let (topic, config): (Arc<str>, _) = (topic.into(), &broker.config);

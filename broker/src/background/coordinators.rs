@@ -1,5 +1,5 @@
-//! Loads coordinators as soon as this broker leads their partitions, so that timeouts in them are
-//! acted on although no client asks.
+//! Loads coordinators as soon as this broker leads their partitions, so that their timeouts fire
+//! even without client requests.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,19 +11,19 @@ use tokio::time::timeout;
 
 use crate::broker::Broker;
 
-/// The pauses before coordinators that failed to load are tried again.
+/// The backoff bounds for retrying coordinators that failed to load.
 const FIRST_RETRY_PAUSE: Duration = Duration::from_secs(1);
 const MAX_RETRY_PAUSE: Duration = Duration::from_secs(30);
 
-/// Loads the coordinators of transactions. A transaction that was decided before this broker
-/// stopped still has to reach its partitions.
+/// Loads the transaction coordinators. A transaction that was decided before this broker stopped
+/// still needs its markers written.
 pub async fn load_transactions(broker: Arc<Broker>) {
     if let Some(code) = broker.transactions.all().await.missing {
         tracing::warn!(%code, "some transactions could not be loaded; a request tries again");
     }
 }
 
-/// Loads the coordinators of share partitions, so that they delete records that are not needed.
+/// Loads the share coordinators, so that they delete obsolete records.
 pub async fn load_share_states(broker: Arc<Broker>) {
     if let Some(code) = broker.share_coordinators.all().await.missing {
         tracing::warn!(%code, "some states of share groups could not be loaded; a request tries \
@@ -31,17 +31,17 @@ pub async fn load_share_states(broker: Arc<Broker>) {
     }
 }
 
-/// Loads the coordinators of groups, then has them forget the offsets of topics that are deleted.
+/// Loads the group coordinators, then removes the offsets of topics as they are deleted.
 pub async fn maintain_groups(broker: Arc<Broker>, mut deleted: UnboundedReceiver<Vec<Text>>) {
     if let Some(code) = broker.groups.all().await.missing {
         tracing::warn!(%code, "some groups could not be loaded; a request tries again");
     }
     while let Some(topics) = deleted.recv().await {
-        // A coordinator that cannot be loaded now forgets the offsets when it is loaded.
+        // A coordinator that cannot be loaded now removes the offsets when it loads.
         for shard in broker.groups.all().await.shards {
             let asked = shard.ask(GroupRequest::TopicsDeleted(topics.clone())).await;
             if let Err(code) = asked {
-                // They are not served for a new topic of the same name, which has another id.
+                // They are not served for a new topic with the same name, because its id differs.
                 let partition = shard.partition();
                 tracing::debug!(%partition, %code, "offsets of deleted topics are not removed yet");
             }
@@ -49,7 +49,7 @@ pub async fn maintain_groups(broker: Arc<Broker>, mut deleted: UnboundedReceiver
     }
 }
 
-/// Ends and loads coordinators as the leadership of their partitions moves, until the runtime ends.
+/// Unloads and loads coordinators as partition leadership moves, until the runtime shuts down.
 /// Failed loads are retried, because a migration may wait for another partition.
 pub async fn follow_leadership(broker: Arc<Broker>) {
     let mut leadership = broker.replicas.shared().leadership();

@@ -1,9 +1,9 @@
-//! Moves replicas between the data directories of this broker, as AlterReplicaLogDirs asks.
+//! Moves replicas between this broker's data directories, as requested by AlterReplicaLogDirs.
 //!
-//! A move copies until it has caught up, has the controller told of the new directory, and copies
-//! on until the metadata names it. Then the copy takes over. As many moves run at once as
-//! `num.replica.alter.log.dirs.threads` says, else one for each directory; together they keep to
-//! `replica.alter.log.dirs.io.max.bytes.per.second`.
+//! A move copies the log until it has caught up, notifies the controller of the new directory, and
+//! keeps copying until the metadata reflects it. The copy then takes over.
+//! `num.replica.alter.log.dirs.threads` limits the concurrent moves (default: one per directory),
+//! and `replica.alter.log.dirs.io.max.bytes.per.second` limits their combined rate.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -19,17 +19,17 @@ use crate::broker::Broker;
 use crate::replicas::directory_moves::ReplicaMove;
 use crate::system::blocking;
 
-/// Bytes that are copied at a time: a second's worth where that is less than the most.
+/// Bounds on the bytes copied per step. Within them, a step copies one second's worth.
 const MOST_STEP_BYTES: usize = 4 << 20;
 const LEAST_STEP_BYTES: usize = 4 << 10;
-/// How often a copy that has caught up looks for new records, until the controller has answered.
+/// How often a caught-up copy polls for new records while it waits for the controller.
 const TAIL_INTERVAL: Duration = Duration::from_millis(10);
-/// The pause where a disk is full or descriptors run out.
+/// The backoff after a full disk or a lack of file descriptors.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
-/// So often a copy is begun anew that does not fit the log.
+/// The maximum number of attempts at a copy that diverges from the log.
 const MAX_ATTEMPTS: u32 = 3;
 
-/// Runs the moves of this broker, until the runtime ends.
+/// Runs this broker's moves until the runtime shuts down.
 pub async fn move_replicas(broker: Arc<Broker>) {
     let directories = broker.replicas.directories().len();
     let threads = broker.config.get(broker_keys::NUM_REPLICA_ALTER_LOG_DIRS_THREADS);
@@ -46,18 +46,18 @@ pub async fn move_replicas(broker: Arc<Broker>) {
     }
 }
 
-/// A move that is being carried out.
+/// A move in progress.
 struct RunningMove {
     broker: Arc<Broker>,
     pace: Arc<Mutex<IoThrottle>>,
     moving: Arc<ReplicaMove>,
 }
 
-/// How a move goes on.
+/// When the next step of a move runs.
 enum NextStep {
     Now,
     After(Duration),
-    /// It is over.
+    /// The move is complete.
     Never,
 }
 
@@ -76,7 +76,7 @@ impl RunningMove {
                     }
                     NextStep::After(RETRY_INTERVAL)
                 }
-                // The partition is deleted, which is told elsewhere.
+                // The partition was deleted, which is logged elsewhere.
                 Err(MoveError::Log(ReadError::Storage(StorageError::Deleted))) => break,
                 Err(error @ MoveError::Copy(_)) if attempts < MAX_ATTEMPTS => {
                     tracing::warn!(%partition, %error, "a replica is copied anew");
@@ -92,7 +92,8 @@ impl RunningMove {
             match next {
                 NextStep::Now => {}
                 NextStep::After(rest) => {
-                    // Not longer than until it is given up: others wait for their turn.
+                    // Wake up early if the move is cancelled: other moves are waiting for their
+                    // turn.
                     drop(tokio::time::timeout(rest, self.moving.given_up()).await);
                 }
                 NextStep::Never => {
@@ -103,7 +104,7 @@ impl RunningMove {
             }
         }
         let (broker, moving) = (self.broker.clone(), self.moving.clone());
-        // Removes the copy, unless the move has ended by itself.
+        // Removes the copy, unless the move has completed.
         drop(blocking::spawn(move || broker.replicas.give_up(&moving)).await);
     }
 

@@ -22,8 +22,8 @@ use crate::drivers::active_controller::listener_address;
 use crate::drivers::controller::QuorumView;
 use crate::peers::{BrokerConnector, NodeDialer, PeerPurpose};
 
-/// How long a probe stays open. It is shorter than the connection's own timeouts, so that silence
-/// can be told from an error.
+/// The timeout of a probe. It is shorter than the connection's own timeouts, so that silence can be
+/// distinguished from an error.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The peers that this node watches.
@@ -44,7 +44,7 @@ struct PeerWatch {
     watches_leader: bool,
 }
 
-/// Watches this node's peers until the runtime ends. Without peers it sets no timer.
+/// Watches this node's peers until the runtime shuts down. Sets no timer while there are none.
 pub async fn watch_peers(broker: Arc<Broker>) {
     let mut view = broker.controller.watch();
     let watch = PeerWatch::new(Arc::clone(&broker));
@@ -66,7 +66,7 @@ pub async fn watch_peers(broker: Arc<Broker>) {
             }
         };
         let offset = image.offset();
-        // It would keep an outdated image in memory.
+        // Do not keep an outdated image in memory while waiting.
         drop(image);
         let is_other_leader =
             |now: &QuorumView| (now.leader, now.epoch) != (quorum.leader, quorum.epoch);

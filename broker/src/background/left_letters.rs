@@ -1,7 +1,7 @@
-//! Writes the dead letters of share groups that a failed broker has left unwritten.
+//! Writes the dead-letter records of share groups that a failed broker left unwritten.
 //!
-//! A share partition is otherwise read when a member asks for it, and a group may have none for
-//! long.
+//! A share partition is otherwise loaded only when a member requests it, and a group may have no
+//! members for a long time.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,17 +19,17 @@ use tokio::time::{sleep, timeout};
 use crate::broker::Broker;
 use crate::peers::{BrokerConnector, PeerPurpose};
 
-/// How long after a change of leaders the partitions are looked at, so that one look serves many
-/// changes, and the members of a group can come first.
+/// The delay between a leadership change and the scan, so that one scan covers many changes and the
+/// group's members can go first.
 const SETTLING: Duration = Duration::from_secs(2);
-/// The pause before groups are asked again after an error.
+/// The backoff before groups are queried again after an error.
 const RETRY_AFTER: Duration = Duration::from_secs(30);
 
-/// The share partitions that were read, with the epoch of the leadership in which that was done.
+/// The share partitions that were loaded, with the leader epoch at that time.
 type ReadPartitions = BTreeMap<SharePartitionKey, LeaderEpoch>;
 
-/// Reads the share partitions of groups with dead letters once this broker leads them, until the
-/// runtime ends. What is unwritten there is written then.
+/// Loads the share partitions of groups with dead letters when this broker becomes their leader,
+/// which writes the pending records. Runs until the runtime shuts down.
 pub async fn write_left_letters(broker: Arc<Broker>) {
     let metadata = broker.metadata.clone();
     let network = BrokerConnector::new(PeerPurpose::DeadLetters, &broker.config, metadata);
@@ -45,7 +45,7 @@ pub async fn write_left_letters(broker: Arc<Broker>) {
         };
         if let Err(error) = looked {
             tracing::debug!(%error, "cannot look for dead letters that are left to write");
-            // It may be over before the leadership changes again.
+            // The error may clear before the leadership changes again.
             let _ = timeout(RETRY_AFTER, leadership.changed()).await;
         } else if leadership.changed().await.is_err() {
             return;
@@ -60,8 +60,8 @@ fn groups_with_letters(broker: &Broker, image: &MetadataImage) -> Vec<Text> {
     names.filter(|group| letter_topic(&resolver, group).is_some()).collect()
 }
 
-/// Reads the partitions of these groups that this broker leads, unless it has done so in the same
-/// epoch.
+/// Loads the partitions of these groups that this broker leads, unless they were already loaded in
+/// the same epoch.
 async fn read_all(
     broker: &Broker,
     network: &BrokerConnector,
@@ -77,7 +77,7 @@ async fn read_all(
             let Ok(partition) = broker.replicas.leading(&topic_id, index) else { continue };
             let key = SharePartitionKey { group: group.clone(), topic_id, partition: index };
             let epoch = partition.leader_epoch();
-            // An error shows when a member asks.
+            // An error surfaces at a member's next request.
             if read.get(&key) != Some(&epoch) {
                 let _ = broker.share_partitions.open(&key, &partition);
             }

@@ -49,7 +49,7 @@ struct LogCleaner {
 struct CleanerState {
     /// Logs that are being compacted.
     taken: BTreeSet<PartitionLogKey>,
-    /// Logs that cannot be compacted. They are not tried again before a repair or the next start.
+    /// Logs that cannot be compacted. They are not retried until a repair or a restart.
     uncleanable: BTreeSet<PartitionLogKey>,
     /// The expired tombstones and markers that the latest pass of a log kept, if any.
     retained: BTreeMap<PartitionLogKey, u64>,
@@ -88,7 +88,7 @@ impl CleanerConfig {
     }
 }
 
-/// Runs as many threads as are configured, until the runtime ends.
+/// Runs the configured number of cleaner threads until the runtime shuts down.
 pub async fn compact(broker: Arc<Broker>) {
     if !broker.config.get(broker_keys::LOG_CLEANER_ENABLE) {
         return;
@@ -116,7 +116,7 @@ pub async fn compact(broker: Arc<Broker>) {
     }
 }
 
-/// Runs one thread, which ends when fewer threads are configured.
+/// Runs one cleaner thread, which exits when the configured number is reduced.
 async fn run_cleaner_thread(broker: Arc<Broker>, cleaner: Arc<LogCleaner>, number: usize) {
     loop {
         let settings = CleanerConfig::now(&broker);
@@ -248,7 +248,7 @@ impl LogCleaner {
 
 impl CleanerState {
     /// Records the expired tombstones and markers that a pass kept, and warns once if it kept them
-    /// for replicas that are away.
+    /// for unavailable replicas.
     fn note_retained(&mut self, log: &CompactionHandle, records: u64, replicated: &ReplicatedEnd) {
         let key = (log.topic_id(), log.partition());
         if records == 0 {

@@ -1,5 +1,5 @@
-//! Upkeep of the data directories: syncs, logs that could not be opened, and what the controller
-//! knows of where replicas are.
+//! Maintains the data directories: syncs them, retries logs that could not be opened, and reports
+//! replica locations to the controller.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,19 +14,19 @@ use crate::system::blocking;
 
 /// How often directories without threads of their own are synced, as those threads would.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
-/// How often logs are tried again that could not be opened for lack of room.
+/// How often to retry logs that could not be opened for lack of space.
 const REOPEN_INTERVAL: Duration = Duration::from_secs(1);
-/// Fewer logs are opened without a line in the log.
+/// Opening fewer logs than this is not logged.
 const WORTH_TELLING: usize = 1_000;
 /// The pause before a report is repeated.
 const REPORT_RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// The bounds of the pause between two reviews of incomplete replicas.
 const MIN_REVIEW_INTERVAL: Duration = Duration::from_millis(100);
 const MAX_REVIEW_INTERVAL: Duration = Duration::from_secs(5);
-/// Replicas in one report; Apache Kafka's controller refuses more.
+/// The maximum number of replicas per report; Apache Kafka's controller rejects more.
 const MAX_ASSIGNMENTS_PER_REQUEST: usize = 2_250;
 
-/// Does the work of directories that have no threads of their own, until the runtime ends.
+/// Maintains the directories that have no threads of their own, until the runtime shuts down.
 pub async fn maintain_directories(directories: Vec<Arc<LogDirectory>>) {
     loop {
         tokio::time::sleep(MAINTENANCE_INTERVAL).await;
@@ -38,8 +38,8 @@ pub async fn maintain_directories(directories: Vec<Arc<LogDirectory>>) {
     }
 }
 
-/// Opens the logs that were left closed at the start, and tries those again for which there was no
-/// room, until the runtime ends.
+/// Opens the logs that were left closed at startup, and retries those that failed for lack of
+/// space, until the runtime shuts down.
 pub async fn open_remaining_logs(broker: Arc<Broker>) {
     loop {
         let began = Instant::now();
@@ -62,12 +62,12 @@ pub async fn open_remaining_logs(broker: Arc<Broker>) {
     }
 }
 
-/// Lets other replicas take over from logs that go offline, until the runtime ends.
+/// Reports logs that go offline so that other replicas take over, until the runtime shuts down.
 pub async fn report_offline_logs(broker: Arc<Broker>) {
     broker.replicas.report_offline_logs().await;
 }
 
-/// Lets replicas that may lack records decide again while there are any, until the runtime ends.
+/// Periodically re-evaluates replicas that may be missing records, until the runtime shuts down.
 pub async fn review_incomplete_replicas(broker: Arc<Broker>) {
     loop {
         broker.replicas.has_incomplete().await;
@@ -75,14 +75,14 @@ pub async fn review_incomplete_replicas(broker: Arc<Broker>) {
         if blocking::spawn(move || reviewer.replicas.review_incomplete()).await.is_err() {
             return;
         }
-        // After the loss of a disk there are as many as the broker has partitions.
+        // After a disk is lost, every replica on the broker may be incomplete.
         let pause = (began.elapsed() * 10).clamp(MIN_REVIEW_INTERVAL, MAX_REVIEW_INTERVAL);
         tokio::time::sleep(pause).await;
     }
 }
 
-/// Reports replicas to the controller that are in other directories than the metadata says, until
-/// the runtime ends (KIP-858).
+/// Reports to the controller the replicas whose directory differs from the metadata, until the
+/// runtime shuts down (KIP-858).
 pub async fn publish_directory_assignments(broker: Arc<Broker>) {
     let shared = broker.replicas.shared();
     loop {

@@ -20,15 +20,15 @@ use crate::system::blocking;
 use crate::telemetry::damage::LogKey;
 use sources::{RepairOutcome, RepairSources};
 
-/// The pause after the first failed attempt. It doubles with each further one.
+/// The initial backoff after a failed attempt. It doubles with each further failure.
 const FIRST_RETRY: Duration = Duration::from_millis(100);
 const LONGEST_RETRY: Duration = Duration::from_secs(5);
-/// An attempt that copied much and failed is followed by a pause this many times as long.
+/// The pause after a long failed attempt, as a multiple of its duration.
 const PAUSE_FACTOR: u32 = 4;
 /// Failed attempts before a range is reported as having no copy. Another replica may need a few to
 /// repair its own damage first.
 const ATTEMPTS_BEFORE_LOSS: u32 = 4;
-/// The most ranges of one log that are reported and tried at a time.
+/// The maximum number of ranges per log that are reported and repaired at a time.
 const MAX_RANGES: usize = 64;
 /// The shortest time between two rounds, however often damage is suspected.
 const ROUND_PAUSE: Duration = Duration::from_millis(20);
@@ -38,11 +38,11 @@ struct PendingLog {
     due_at: Instant,
     /// Attempts without progress.
     failures: u32,
-    /// Offsets that an operator has given up.
+    /// Offsets that an operator has chosen to skip.
     skip: Option<Range<Offset>>,
 }
 
-/// Repairs logs until the runtime ends.
+/// Repairs logs until the runtime shuts down.
 pub async fn repair_logs(broker: Arc<Broker>) {
     let board = &broker.metrics.observed.damage;
     for directory in broker.replicas.directories() {
@@ -176,7 +176,7 @@ async fn repair_partition(
     Some(has_progressed)
 }
 
-/// The report of a range: the one that is known, or a new one, which is logged.
+/// Returns the existing report for a range, or creates and logs a new one.
 fn report(partition: &Partition, range: &DamagedRange, known: &[DamageReport]) -> DamageReport {
     let offsets @ (start_offset, end_offset) = (range.offsets.start.0, range.offsets.end.0);
     if let Some(known) = known.iter().find(|it| (it.start_offset, it.end_offset) == offsets) {

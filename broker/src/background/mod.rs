@@ -1,4 +1,4 @@
-//! Tasks of a broker that run beside the requests of its clients, until the runtime ends.
+//! Background tasks that run alongside request handling until the runtime shuts down.
 
 pub mod audit_topic;
 pub mod broker_liveness;

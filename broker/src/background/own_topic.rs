@@ -6,8 +6,8 @@ use crate::broker::Broker;
 use crate::drivers::active_controller::ActiveController;
 use crate::system::entropy::new_uuid;
 
-/// Asks for a topic with one partition if it does not exist. Where that fails, so does the write
-/// after it.
+/// Creates a single-partition topic if it does not exist. A failure surfaces in the write that
+/// follows.
 pub(super) async fn ensure(
     broker: &Broker,
     controller: &ActiveController,
@@ -20,7 +20,7 @@ pub(super) async fn ensure(
     let topic = NewTopic {
         name: name.into(),
         id: new_uuid(),
-        // One partition keeps everything in one order.
+        // A single partition gives a total order.
         partitions: 1,
         replication_factor: -1,
         assignments: Vec::new(),

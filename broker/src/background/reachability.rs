@@ -1,4 +1,4 @@
-//! Keeps track of whether this node is connected with its cluster, for `/readyz`.
+//! Tracks whether this node is connected to its cluster, for `/readyz`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,13 +14,13 @@ use crate::broker::readiness::CHECK_INTERVAL;
 use crate::drivers::controller::QuorumView;
 use crate::peers::{BrokerConnector, PeerPurpose};
 
-/// The pause after the first check that fails. It doubles up to [`CHECK_INTERVAL`].
+/// The initial backoff after a failed check. It doubles up to [`CHECK_INTERVAL`].
 const MIN_RETRY_INTERVAL: Duration = Duration::from_millis(250);
-/// How long a node may be without a leader of the quorum and stay ready: longer than an election.
+/// How long a node stays ready without a quorum leader: longer than an election takes.
 const MAX_TIME_WITHOUT_LEADER: Duration = Duration::from_secs(3);
 
-/// Connects to the brokers that this one checks, which tells them that they can be reached. Runs
-/// until the runtime ends.
+/// Connects to the brokers that this one checks, which shows them that they are reachable. Runs
+/// until the runtime shuts down.
 pub async fn check_other_brokers(broker: Arc<Broker>) {
     let metadata = &broker.metadata;
     let network = BrokerConnector::new(PeerPurpose::Reachability, &broker.config, metadata.clone());
@@ -56,8 +56,8 @@ async fn check_repeatedly(network: BrokerConnector, node: NodeId) {
     }
 }
 
-/// Notes when the node has been without a leader of the quorum for too long. Runs until the
-/// controller's thread ends.
+/// Records when the node has been without a quorum leader for too long. Runs until the controller
+/// thread exits.
 pub async fn watch_leader_contact(broker: Arc<Broker>) {
     let mut view = broker.controller.watch();
     let has_contact = |view: &QuorumView| view.has_leader_contact;

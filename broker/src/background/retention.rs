@@ -1,4 +1,4 @@
-//! Deletes the segments that are older or larger than retention allows.
+//! Deletes segments that exceed the retention time or size.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,12 +14,12 @@ use crate::telemetry::names::TruncatedList;
 
 /// How often retention is applied to logs on a full disk.
 const FULL_DISK_INTERVAL: Duration = Duration::from_secs(1);
-/// How often disks with room are looked at. An idle node should sleep.
+/// How often disks with free space are checked. It is long so that an idle node can sleep.
 const ROOM_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Applies retention to every log at `log.retention.check.interval.ms`, until the runtime ends.
-/// Logs on a full disk have their turn every second, so that deleted records and changed settings
-/// make room at once.
+/// Applies retention to all logs every `log.retention.check.interval.ms`, until the runtime shuts
+/// down. Logs on a full disk are checked every second, so that deleted records and changed settings
+/// free space immediately.
 pub async fn enforce_retention(broker: Arc<Broker>) {
     let interval = broker.config.get(broker_keys::LOG_RETENTION_CHECK_INTERVAL_MS);
     let mut due_at = Instant::now() + interval;

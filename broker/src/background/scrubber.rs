@@ -19,17 +19,17 @@ use crate::diagnosis::DamageReport;
 use crate::drivers::metadata_log;
 use crate::system::blocking;
 
-/// How long after the start the first pass begins, unless the interval is shorter.
+/// The delay between startup and the first pass, unless the interval is shorter.
 const FIRST_PASS_DELAY: Duration = Duration::from_secs(30);
-/// How often a waiting scrubber looks for changed settings.
+/// How often a waiting scrubber checks for changed settings.
 const SETTINGS_CHECK_INTERVAL: Duration = Duration::from_secs(60);
-/// What a step counts as at least, so that many small files are throttled too.
+/// The minimum cost of a step, so that many small files are throttled too.
 const MIN_STEP_BYTES: u64 = 128 << 10;
-/// How often one pass tries to replace damaged metadata, and the pause after each try.
+/// How many times a pass tries to replace damaged metadata, and the pause after each attempt.
 const METADATA_ATTEMPTS: usize = 10;
 const METADATA_PAUSE: Duration = Duration::from_secs(1);
 
-/// Begins a pass every `milena.log.scrub.interval.ms`, until the runtime ends.
+/// Starts a pass every `milena.log.scrub.interval.ms`, until the runtime shuts down.
 pub async fn scrub_logs(broker: Arc<Broker>) {
     #[cfg(feature = "simulation")]
     if turmoil::in_simulation() {
@@ -50,7 +50,7 @@ pub async fn scrub_logs(broker: Arc<Broker>) {
     }
 }
 
-/// The interval and the rate.
+/// Returns the scrub interval and the rate in bytes per second.
 fn settings(broker: &Broker) -> (Duration, u64) {
     let image = broker.metadata.image();
     let resolver = broker.resolver(&image);
@@ -96,7 +96,7 @@ async fn scrub_log(broker: &Broker, log: &LogReader) -> Result<Vec<DamagedRange>
                 false => (bytes, ScrubStep::Paused(Box::new(scrub))),
             })
         });
-        // The task only fails when the runtime ends.
+        // The task only fails when the runtime shuts down.
         let (bytes, step) = step.await.unwrap_or(Err(StorageError::Deleted))?;
         match step {
             ScrubStep::Paused(scrub) => current = Some(*scrub),
@@ -112,7 +112,7 @@ async fn scrub_log(broker: &Broker, log: &LogReader) -> Result<Vec<DamagedRange>
 
 enum ScrubStep {
     Paused(Box<SegmentScrub>),
-    /// Where the next segment is searched, and the damage of this one.
+    /// The offset at which to look for the next segment, and the damage in this one.
     Finished(Offset, Vec<DamagedRange>),
 }
 
@@ -125,7 +125,7 @@ async fn throttle(broker: &Broker, bytes: u64) {
     }
 }
 
-/// Checks the metadata log and its snapshots, and has the controller replace them if needed.
+/// Verifies the metadata log and its snapshots, and requests their replacement if they are damaged.
 async fn scrub_metadata(broker: &Broker) {
     let Some(log) = broker.controller.metadata_log() else { return };
     let (board, key) = (&broker.metrics.observed.damage, (Uuid::METADATA_TOPIC, PartitionIndex(0)));
@@ -163,7 +163,8 @@ async fn scrub_metadata(broker: &Broker) {
     }
 }
 
-/// The size and the damage of the snapshots in a directory. The ranges have no offsets.
+/// Verifies the snapshots in a directory and returns their size and damaged ranges. The ranges have
+/// no offsets.
 fn verify_snapshots(directory: &Path) -> io::Result<(u64, Vec<DamagedRange>)> {
     let (mut bytes, mut damage) = (0, Vec::new());
     for entry in std::fs::read_dir(directory)? {

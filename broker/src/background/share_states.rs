@@ -1,5 +1,5 @@
-//! Has the share coordinators change the states of a share group's partitions, and reports the
-//! outcome to the group's coordinator.
+//! Applies state changes for a share group's partitions through the share coordinators, and reports
+//! the outcome to the group coordinator.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -17,10 +17,11 @@ use milena_protocol::ids::Offset;
 use crate::broker::Broker;
 use crate::drivers::coordinator::CoordinatorShard;
 
-/// How many states are changed at a time for one group.
+/// The maximum number of concurrent state changes per group.
 const MAX_CONCURRENT: usize = 1000;
 
-/// Changes states for the coordinators of groups on a broker, each change in a task of its own.
+/// Returns the callback with which group coordinators change states. Each change runs in its own
+/// task.
 pub fn changer(
     broker: Weak<Broker>,
 ) -> impl Fn(Arc<CoordinatorShard<GroupCoordinator>>, ShareStatesEffect) {
@@ -31,7 +32,7 @@ pub fn changer(
     }
 }
 
-/// What happens to one state.
+/// The change to apply to one state.
 #[derive(Clone, Copy)]
 enum StateChange {
     Create(i32, Option<Offset>),
@@ -67,7 +68,7 @@ async fn change(
     }
     let report = ShareStatesReport { group, failed };
     if let Err(code) = shard.ask(GroupRequest::ShareStatesChanged(report)).await {
-        // The next coordinator of the group has the change made again when it is needed.
+        // The group's next coordinator repeats the change if it is still needed.
         let partition = shard.partition();
         tracing::debug!(%partition, %code, "the coordinator did not take a report of states");
     }

@@ -1,7 +1,7 @@
-//! Notices what stands still: the runtime, the controller, the holder of a lock, calls to the disk,
-//! single requests, and this whole process; and a wall clock that jumps. The log and the health of
-//! the cluster say which and for how long, and the service manager is told only while all of it
-//! moves.
+//! Detects stalls of the runtime, the controller, lock holders, disk I/O, individual requests and
+//! the whole process, as well as wall clock jumps. The log and the cluster health report what has
+//! stalled and for how long. The service manager's watchdog is notified only while everything makes
+//! progress.
 
 mod clocks;
 mod requests;
@@ -24,23 +24,24 @@ use crate::telemetry::stalls::Stall;
 use crate::text::names::with_names;
 use crate::traffic::recorder::OpenRequest;
 
-/// How often is checked whether everything moves.
+/// The interval between stall checks.
 const INTERVAL: Duration = Duration::from_secs(2);
-/// What has not moved for so long stands still.
+/// How long without progress counts as a stall.
 const STALLED_AFTER: Duration = Duration::from_secs(7);
-/// Threads are looked at once in so many intervals, since the kernel takes long to tell of them.
+/// The number of intervals between thread scans, since reading thread states from the kernel is
+/// slow.
 const INTERVALS_PER_LOOK: u32 = 3;
 
-/// Signs of life that tasks leave for the thread that watches.
+/// Heartbeat counters that tasks increment for the watcher thread.
 #[derive(Debug, Default)]
 struct Beats {
-    /// Counts the turns of a task, so that the runtime is known to run tasks.
+    /// Incremented by a task, which proves that the runtime is running tasks.
     runtime: AtomicU64,
-    /// Counts the answers of the controller.
+    /// The number of responses from the controller.
     controller: AtomicU64,
 }
 
-/// Starts to watch a node. Ends with its runtime.
+/// Starts stall detection for a node. It stops with the runtime.
 pub fn start(broker: Arc<Broker>) {
     #[cfg(feature = "simulation")]
     if turmoil::in_simulation() {
@@ -49,7 +50,7 @@ pub fn start(broker: Arc<Broker>) {
     let beats = Arc::new(Beats::default());
     let watch = StallWatch::new(Arc::downgrade(&beats), Arc::downgrade(&broker));
     tokio::spawn(beat(broker, beats));
-    // Apart from the runtime, which may be what stands still.
+    // A dedicated thread, because the runtime itself may stall.
     let started =
         std::thread::Builder::new().name("stall-watch".to_owned()).spawn(move || watch.run());
     if let Err(error) = started {
@@ -57,13 +58,13 @@ pub fn start(broker: Arc<Broker>) {
     }
 }
 
-/// Shows that tasks run, and that the controller answers.
+/// Increments the heartbeat counters while tasks run and the controller responds.
 async fn beat(broker: Arc<Broker>, beats: Arc<Beats>) {
     let manager = service_manager::watchdog_interval();
     let interval = manager.map_or(INTERVAL, |limit| INTERVAL.min(limit / 3));
     loop {
         beats.runtime.fetch_add(1, Ordering::Relaxed);
-        // Answered by the thread that writes the metadata log.
+        // Served by the thread that writes the metadata log.
         if timeout(interval, broker.controller.committed()).await.is_ok() {
             beats.controller.fetch_add(1, Ordering::Relaxed);
             if manager.is_some() {
@@ -74,7 +75,7 @@ async fn beat(broker: Arc<Broker>, beats: Arc<Beats>) {
     }
 }
 
-/// A count of signs of life, and when it last grew.
+/// A heartbeat counter, and when it last increased.
 #[derive(Debug)]
 struct Pulse {
     count: u64,
@@ -86,7 +87,7 @@ impl Pulse {
         Self { count: 0, grew_at: now }
     }
 
-    /// Since when the count has not grown, if that is too long.
+    /// Returns when the counter last increased, if that was too long ago.
     fn stopped(&mut self, count: u64, now: Instant) -> Option<Instant> {
         if count != self.count {
             *self = Self { count, grew_at: now };
@@ -95,7 +96,7 @@ impl Pulse {
     }
 }
 
-/// What the thread that watches has seen so far.
+/// The state of the watcher thread.
 struct StallWatch {
     beats: Weak<Beats>,
     broker: Weak<Broker>,
@@ -104,7 +105,8 @@ struct StallWatch {
     clocks: ClockWatch,
     works: ThreadWatch,
     requests: Vec<OpenRequest>,
-    /// Threads that wait for a device, with how often they have run and since when they stand.
+    /// Threads that are blocked on a device: how often each has run, and since when it has been
+    /// blocked.
     devices: BTreeMap<u32, (u64, Instant)>,
     on_devices: Vec<Stall>,
 }
@@ -147,14 +149,14 @@ impl StallWatch {
         }
     }
 
-    /// All that stands still, the likely causes first.
+    /// Returns all current stalls, the likely causes first.
     fn look(&mut self, beats: &Beats, broker: &Broker) -> Vec<Stall> {
         let clocks = Clocks::now();
         let now = clocks.steady;
         let mut stalls = self.clocks.look(clocks, INTERVAL);
         let works = self.works.look(thread_work::now(), now);
         stalls.extend(threads::stalls(&works, &broker.replicas));
-        // Of a thread that holds a lock or calls the disk, more is known.
+        // A thread that holds a lock or does disk I/O already has a more detailed report.
         let is_told =
             |stall: &&Stall| works.iter().any(|(it, _)| stall.key == on_device(it.thread));
         stalls.extend(self.on_devices.iter().filter(|stall| !is_told(stall)).cloned());
@@ -168,7 +170,7 @@ impl StallWatch {
                 lasts: true,
             });
         } else if let Some(since) = controller {
-            // It is asked by a task, and so silent while none runs.
+            // The controller is queried by a task, so it also appears silent while no task runs.
             let what = "the controller stands still: the metadata cannot change".to_owned();
             stalls.push(Stall { key: "controller".to_owned(), what, since, lasts: true });
         }
@@ -178,7 +180,7 @@ impl StallWatch {
         stalls
     }
 
-    /// Looks for threads that hang in the kernel.
+    /// Finds threads that are blocked in the kernel.
     fn look_at_devices(&mut self) {
         let now = Instant::now();
         let before = std::mem::take(&mut self.devices);
@@ -196,12 +198,12 @@ impl StallWatch {
     }
 }
 
-/// The key of the stall of a thread that waits for a device.
+/// Returns the stall key of a thread that is blocked on a device.
 fn on_device(thread: u32) -> String {
     format!("device {thread}")
 }
 
-/// The threads of this process that do not sleep.
+/// Lists the threads of this process that are not sleeping.
 fn busy_threads() -> String {
     let threads = threads_of(None);
     let is_busy = |it: &&ThreadState| it.state != 'S' && it.id != thread_work::current_thread();
@@ -219,7 +221,7 @@ fn shown(thread: &ThreadState) -> String {
 mod tests {
     use super::*;
 
-    /// A runtime that hangs would not be reported, or one that has just begun to run would.
+    /// A hung runtime is reported, but one that has just resumed is not.
     #[test]
     fn a_pulse_stops_after_a_while() {
         let began = Instant::now();

@@ -1,9 +1,9 @@
-//! Writes the markers that end a transaction: into the logs of partitions that this broker leads,
-//! and through WriteTxnMarkers requests into those that other brokers lead.
+//! Writes transaction markers: directly to the partitions that this broker leads, and through
+//! WriteTxnMarkers requests to the others.
 //!
-//! The outcome of each marker is reported to the coordinator as soon as it is known, and the
-//! coordinator decides whether to try again. When a partition gets another leader, its marker is
-//! reported as failed at once, so that it does not wait for a leader that does not answer.
+//! Each marker's outcome is reported to the coordinator as soon as it is known, and the coordinator
+//! decides whether to retry. When a partition's leader changes, its marker is reported as failed
+//! immediately instead of waiting for an unresponsive leader.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -32,26 +32,26 @@ use crate::telemetry::names::PartitionName;
 use crate::telemetry::otlp::span::SpanKind;
 use crate::telemetry::stages;
 
-/// The topic of the groups' coordinators.
+/// The topic of the group coordinators.
 const OFFSETS_TOPIC: &str = "__consumer_offsets";
 /// How long a marker may wait to be committed before it counts as failed.
 pub const MARKER_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a leader may still read requests from a connection that has broken.
 const LATE_REQUESTS: Duration = Duration::from_secs(30);
-/// The transaction version from which on a marker has a higher epoch than the producer (KIP-890).
+/// The first transaction version in which a marker has a higher epoch than the producer (KIP-890).
 const RAISES_EPOCH: i16 = 2;
 
 type MarkerOutcomes = Vec<(TopicPartition, MarkerOutcome)>;
 
-/// The markers of one transaction, and the coordinator that hears of their outcomes.
+/// The markers of one transaction, and the coordinator that receives their outcomes.
 struct MarkerWriter {
     broker: Arc<Broker>,
     shard: Arc<CoordinatorShard<transaction::TransactionCoordinator>>,
     markers: TransactionMarkers,
 }
 
-/// Writes markers for the coordinators of transactions on a broker, each transaction in a task of
-/// its own.
+/// Returns the callback with which transaction coordinators write markers. Each transaction runs in
+/// its own task.
 pub fn writer(
     broker: Weak<Broker>,
 ) -> impl Fn(Arc<CoordinatorShard<transaction::TransactionCoordinator>>, TransactionMarkers) {
@@ -103,7 +103,7 @@ async fn write(
     }
 }
 
-/// A partition's leader and its epoch; none where there is no such partition.
+/// Returns a partition's leader and leader epoch, or `None` if the partition does not exist.
 fn leader_of(image: &MetadataImage, at: &TopicPartition) -> Option<(NodeId, LeaderEpoch)> {
     let partition = image.topic(&at.topic)?.partition(at.partition)?;
     Some((partition.leader, partition.leader_epoch))
@@ -153,7 +153,7 @@ impl MarkerWriter {
         self.markers.transaction_version >= RAISES_EPOCH
     }
 
-    /// Has another broker write the markers of partitions that it leads in these epochs.
+    /// Sends markers to the broker that leads their partitions in the given epochs.
     async fn write_remote(
         &self,
         leader: NodeId,
@@ -203,7 +203,7 @@ impl MarkerWriter {
         }
     }
 
-    /// Returns when one of the partitions has another leader or leader epoch, or is deleted.
+    /// Waits until one of the partitions changes its leader or leader epoch, or is deleted.
     async fn any_moved(&self, leader: NodeId, awaited: &BTreeMap<TopicPartition, LeaderEpoch>) {
         let has_moved = |image: &MetadataImage| {
             awaited.iter().any(|(at, epoch)| leader_of(image, at) != Some((leader, *epoch)))
@@ -211,8 +211,8 @@ impl MarkerWriter {
         self.broker.metadata.until(has_moved).await;
     }
 
-    /// Reports partitions that have another leader or leader epoch, and stops waiting for them:
-    /// what the old leader still appends is cut off.
+    /// Reports partitions whose leader or leader epoch has changed, and stops waiting for them:
+    /// anything the old leader still appends will be truncated.
     async fn report_moved(
         &self,
         leader: NodeId,
@@ -277,7 +277,7 @@ impl MarkerWriter {
     }
 }
 
-/// The outcome of a marker by a leader's answer.
+/// Extracts a marker's outcome from the leader's response.
 fn outcome(
     results: &[WriteTxnMarkersTopicResult],
     at: TopicPartition,
@@ -287,19 +287,18 @@ fn outcome(
     let found = partitions.find(|found| found.partition_index == at.partition);
     let outcome = match found.map(|found| found.error_code) {
         Some(ErrorCode::NONE) => MarkerOutcome::Written,
-        // Whether the partition still exists is seen in the metadata at the next attempt.
+        // The next attempt checks in the metadata whether the partition still exists.
         Some(code) => MarkerOutcome::Failed(code),
         None => MarkerOutcome::Failed(ErrorCode::UNKNOWN_SERVER_ERROR),
     };
     (at, outcome)
 }
 
-/// Appends a marker to a partition that this broker leads. In a partition of `__consumer_offsets`
-/// the coordinator of its groups appends the marker, because it commits or drops the offsets of the
-/// transaction.
+/// Appends a marker to a partition that this broker leads. For `__consumer_offsets` the group
+/// coordinator appends it, because it commits or discards the transaction's offsets.
 ///
 /// # Errors
-/// The error code for the partition in the answer.
+/// The error code to return for the partition.
 pub async fn append_marker(
     broker: &Broker,
     partition: &Arc<Partition>,

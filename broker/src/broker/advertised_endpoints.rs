@@ -1,8 +1,8 @@
-//! The addresses that clients get for brokers.
+//! The broker addresses advertised to clients.
 //!
-//! `advertised.listeners` always wins. Without it, or without a host in it, a node tells each
-//! client the address that the client has connected to. So a broker works behind a port mapping, in
-//! a container and on a laptop without configuration.
+//! `advertised.listeners` always takes precedence. If it is unset or has no host, a node advertises
+//! to each client the address that the client connected to. A broker therefore works without
+//! configuration behind a port mapping, in a container and on a laptop.
 
 use std::collections::BTreeMap;
 
@@ -16,17 +16,15 @@ use crate::request::ConnectionPeer;
 /// The address of a broker for one client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AdvertisedEndpoint {
-    /// The node.
     pub node_id: NodeId,
-    /// A name or an address.
+    /// A host name or an IP address.
     pub host: Text,
-    /// The port.
     pub port: i32,
-    /// The node's rack.
+    /// The node's rack, if configured.
     pub rack: Option<Text>,
 }
 
-/// Finds the addresses of brokers for clients.
+/// Resolves the broker addresses to advertise to a client.
 #[derive(Clone, Debug, Default)]
 pub struct AdvertisedEndpoints {
     node_id: NodeId,
@@ -35,13 +33,13 @@ pub struct AdvertisedEndpoints {
 }
 
 impl AdvertisedEndpoints {
-    /// The configured advertised listeners of a node.
+    /// Creates a resolver from a node's configured advertised listeners.
     #[must_use]
     pub fn new(node_id: NodeId, advertised: BTreeMap<String, HostPort>) -> Self {
         Self { node_id, advertised }
     }
 
-    /// The brokers that are not fenced, with their addresses for a client.
+    /// Returns the unfenced brokers with their addresses for a client.
     #[must_use]
     pub fn live_brokers(
         &self,
@@ -55,7 +53,7 @@ impl AdvertisedEndpoints {
             .collect()
     }
 
-    /// A broker with its address for a client; none if the broker does not have the client's
+    /// Returns a broker's address for a client, or `None` if the broker lacks the client's
     /// listener.
     #[must_use]
     pub fn of_broker(

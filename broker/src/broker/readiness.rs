@@ -1,5 +1,5 @@
-//! Whether clients are served, and whether the node is connected with its cluster. A listener that
-//! clients share with the quorum accepts connections before clients are served.
+//! Tracks whether the node serves clients and is connected to its cluster. A listener that clients
+//! share with the quorum accepts connections before clients are served.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -9,12 +9,12 @@ use tokio::time::{Instant, timeout};
 
 /// How often other brokers check that they reach this one.
 pub const CHECK_INTERVAL: Duration = Duration::from_secs(10);
-/// How long a check counts: two in a row may be missed.
+/// How long a successful check stays valid: two in a row may be missed.
 const CHECK_VALIDITY: Duration = Duration::from_secs(35);
 /// How long to wait for a check that is due because a broker has just registered.
 const CHECK_WAIT: Duration = Duration::from_millis(500);
 
-/// Whether clients are served, and whether the node is connected with its cluster.
+/// Whether the node serves clients and is connected to its cluster.
 #[derive(Debug)]
 pub struct Readiness {
     serves_clients: watch::Sender<bool>,
@@ -34,7 +34,7 @@ impl Default for Readiness {
 }
 
 impl Readiness {
-    /// Lets clients be served from now on.
+    /// Marks the node as ready to serve clients.
     pub fn declare(&self) {
         self.serves_clients.send_replace(true);
     }
@@ -47,7 +47,7 @@ impl Readiness {
 
     /// Waits until clients are served.
     pub async fn ready(&self) {
-        // The sender lives as long as this.
+        // Cannot fail: `self` owns the sender.
         let _ = self.serves_clients.subscribe().wait_for(|is_ready| *is_ready).await;
     }
 

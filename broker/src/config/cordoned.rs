@@ -11,7 +11,7 @@ pub fn is_cordoned(cordoned: &[String], directory: &Path) -> bool {
     cordoned.iter().any(|name| name == ALL || Path::new(name) == directory)
 }
 
-/// The names in `cordoned.log.dirs` that are not directories of the broker.
+/// Returns the entries of `cordoned.log.dirs` that are not data directories of the broker.
 #[must_use]
 pub fn unknown_cordoned_dirs(
     cordoned: &[String],
@@ -25,7 +25,6 @@ pub fn unknown_cordoned_dirs(
 mod tests {
     use super::*;
 
-    /// A directory that is to be emptied would still get partitions.
     #[test]
     fn directories_are_cordoned_by_name_or_all_at_once() {
         let (one, two) = (Path::new("/data/1"), Path::new("/data/2"));

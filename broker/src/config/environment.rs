@@ -2,8 +2,8 @@
 //!
 //! `KAFKA_LOG_DIRS` and `KAFKA_CFG_LOG_DIRS` set `log.dirs`: the part after the prefix is the key
 //! in upper case, with `___` for `-`, `__` for `_`, and `_` for `.`. `CLUSTER_ID` and
-//! `KAFKA_KRAFT_CLUSTER_ID` set `cluster.id`. If several variables set one key, `KAFKA_CFG_…` wins
-//! over `KAFKA_…`, and that over these two.
+//! `KAFKA_KRAFT_CLUSTER_ID` set `cluster.id`. If several variables set one key, `KAFKA_CFG_…`
+//! overrides `KAFKA_…`, which overrides those two.
 
 use milena_auth::properties::key_of_variable;
 
@@ -37,13 +37,12 @@ const NOT_SETTINGS: &[&str] = &[
     "KAFKA_VERSION",
 ];
 
-/// Prefixes of variables that Kubernetes sets for a service with the name `kafka`, and that
-/// debuggers, command-line tools and a REST proxy use.
+/// Prefixes of variables that Kubernetes sets for a service named `kafka`, or that debuggers,
+/// command-line tools and a REST proxy use.
 const NOT_SETTINGS_PREFIXES: &[&str] =
     &["KAFKA_SERVICE_", "KAFKA_PORT_", "KAFKA_DEBUG_", "KAFKA_JMX_", "KAFKA_REST_"];
 
-/// The settings of all variables as key, value and name of the variable, in rising order of
-/// precedence.
+/// Returns the key, value and variable name of each setting, in increasing order of precedence.
 #[must_use]
 pub fn settings_of(variables: &[(String, String)]) -> Vec<(String, String, String)> {
     let mut found: Vec<_> = variables
@@ -58,7 +57,7 @@ pub fn settings_of(variables: &[(String, String)]) -> Vec<(String, String, Strin
     found.into_iter().map(|(_, key, value, name)| (key, value, name)).collect()
 }
 
-/// The precedence of a variable, and the key that it sets.
+/// Returns a variable's precedence and the key that it sets.
 fn key_of(name: &str) -> Option<(u8, String)> {
     if CLUSTER_ID.contains(&name) {
         return Some((0, "cluster.id".to_owned()));
@@ -76,7 +75,7 @@ fn key_of(name: &str) -> Option<(u8, String)> {
     (!rest.is_empty()).then(|| (rank, key_of_variable(rest)))
 }
 
-/// The listeners of an image for which only `advertised.listeners` is set: the same ports on all
+/// Derives `listeners` for a container that sets only `advertised.listeners`: the same ports on all
 /// interfaces.
 #[must_use]
 pub fn listeners_of(advertised: &str) -> String {
@@ -85,7 +84,7 @@ pub fn listeners_of(advertised: &str) -> String {
         let (_, port) = endpoint.rsplit_once(':')?;
         Some(format!("{name}://0.0.0.0:{port}"))
     };
-    // Elements of another form are reported when `advertised.listeners` is read.
+    // Malformed elements are reported when `advertised.listeners` is read.
     advertised.split(',').filter_map(listener).collect::<Vec<_>>().join(",")
 }
 
@@ -99,7 +98,7 @@ mod tests {
         settings_of(&variables).into_iter().map(|(key, _, _)| key).collect()
     }
 
-    /// Settings for Kafka's images would be ignored.
+    /// Variables written for Kafka's container images must work unchanged.
     #[test]
     fn names_become_keys() {
         assert_eq!(keys(&["KAFKA_LOG_DIRS"]), ["log.dirs"]);
@@ -109,7 +108,7 @@ mod tests {
         assert_eq!(keys(&["KAFKA_KRAFT_CLUSTER_ID"]), ["cluster.id"]);
     }
 
-    /// Each start in a container would warn that the heap size is an unknown key.
+    /// JVM options such as the heap size must not cause unknown-key warnings.
     #[test]
     fn variables_that_are_no_settings_are_ignored() {
         let none = ["KAFKA_HEAP_OPTS", "KAFKA_OPTS", "KAFKA_LOG4J_OPTS", "KAFKA_", "PATH"];
@@ -118,7 +117,7 @@ mod tests {
         assert_eq!(keys(&["KAFKA_JVM_PERFORMANCE_OPTS", "KAFKA_CFG_"]), [""; 0]);
     }
 
-    /// Of two variables for one key, an arbitrary one would win.
+    /// Precedence between two variables for the same key is deterministic.
     #[test]
     fn the_special_prefix_wins() {
         let variables = [

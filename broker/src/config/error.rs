@@ -1,4 +1,4 @@
-//! Errors and warnings about a configuration, with what to do about them.
+//! Configuration errors and warnings, with advice on fixing them.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -11,82 +11,76 @@ use milena_cluster::metadata::image::ConfigResource;
 use super::secure::SecureConflict;
 use super::settings::{ExplicitSettings, SettingSource, SettingValue};
 
-/// An error in the configuration, which keeps the node from starting.
+/// A configuration error that prevents the node from starting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ConfigProblem {
     /// The properties file cannot be read.
     Unreadable {
-        /// The file.
         path: PathBuf,
-        /// The system's error.
+        /// The underlying I/O error.
         reason: String,
     },
     /// The properties file is malformed.
     Malformed {
-        /// The file.
         path: PathBuf,
         /// The error and its line.
         error: PropertyError,
     },
-    /// A `--set` without the form `key=value`. Its text is not shown, because it may be a secret.
+    /// A `--set` argument that is not of the form `key=value`. Its text is not displayed, because
+    /// it may be a secret.
     NotAssignment {
-        /// The number of the `--set` argument, from 1.
+        /// The 1-based position of the `--set` argument.
         nth: usize,
     },
-    /// A value that is not legal for its key.
+    /// A value that is not valid for its key.
     Invalid {
-        /// The key.
         key: String,
-        /// The value as it may be shown.
+        /// The value in a form that is safe to display.
         shown: String,
         /// Where it was set.
         source: SettingSource,
-        /// The legal values.
+        /// A description of the valid values.
         legal: String,
     },
     /// A value that contradicts another one.
     BrokenRule {
-        /// The key.
         key: String,
-        /// The value as it may be shown.
+        /// The value in a form that is safe to display.
         shown: String,
         /// Where it was set.
         source: SettingSource,
-        /// The rule.
+        /// The rule that the value violates.
         why: String,
     },
-    /// A value that asks for a protection which Milena does not have yet.
+    /// A value that requests a security feature that Milena does not support yet.
     Unprotected {
-        /// The key.
         key: String,
         /// Where it was set.
         source: SettingSource,
-        /// Why, and what to do.
+        /// The reason, and how to fix it.
         advice: &'static str,
     },
     /// An unknown key that looks like a security setting, which must not be ignored.
     UnknownSecurityKey {
-        /// The key.
         key: String,
         /// Where it was set.
         source: SettingSource,
         /// The existing key with the most similar name, if one is similar.
         similar: Option<&'static str>,
     },
-    /// A secure node without the key of its authority. It would start open.
+    /// A secure node whose CA key is missing. It would otherwise start unsecured.
     NoAuthority {
         /// The directory with the files of a secure node.
         directory: PathBuf,
     },
-    /// A value that contradicts `--secure`, which protects the node by itself.
+    /// A value that conflicts with `--secure`, which configures security itself.
     Insecure {
-        /// The key.
         key: String,
         /// Where it was set.
         source: SettingSource,
         /// The directory with the files of a secure node.
         directory: PathBuf,
-        /// Why, and what to do.
+        /// The reason, and how to fix it.
         conflict: SecureConflict,
     },
 }
@@ -184,12 +178,11 @@ impl fmt::Display for ConfigError {
 
 impl std::error::Error for ConfigError {}
 
-/// A doubtful setting, with which the node starts all the same.
+/// A questionable setting that does not prevent the node from starting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ConfigWarning {
     /// A key that does not exist.
     Unknown {
-        /// The key.
         key: String,
         /// Where it was set.
         source: SettingSource,
@@ -207,19 +200,17 @@ pub enum ConfigWarning {
         key: &'static str,
         /// Where it was set.
         source: SettingSource,
-        /// Why, and what to do.
+        /// The reason, and how to fix it.
         advice: &'static str,
     },
     /// A key that Kafka 4 removed.
     Removed {
-        /// The key.
         key: String,
         /// Where it was set.
         source: SettingSource,
     },
-    /// A properties file without settings, such as a copy that failed.
+    /// A properties file without settings, for example after a failed copy.
     NothingSet {
-        /// The file.
         path: PathBuf,
     },
     /// An `OTEL_*` variable that is ignored.
@@ -227,16 +218,15 @@ pub enum ConfigWarning {
         /// Which one, and why.
         message: String,
     },
-    /// Keys of Kafka that were set and have no effect in Milena.
+    /// Kafka keys that were set but have no effect in Milena.
     WithoutEffect {
-        /// The keys.
         keys: Vec<String>,
     },
 }
 
 impl ConfigWarning {
-    /// The warning about those of the keys that have no effect; none if all have one. `kind` is the
-    /// type of the config resource.
+    /// Returns a warning about the keys that have no effect, or `None` if there are none. `kind` is
+    /// the config resource type.
     #[must_use]
     pub fn without_effect<'a>(kind: i8, keys: impl Iterator<Item = &'a str>) -> Option<Self> {
         let declared = match kind {
@@ -251,7 +241,7 @@ impl ConfigWarning {
         (!keys.is_empty()).then_some(Self::WithoutEffect { keys })
     }
 
-    /// Logs the warning: as a warning if it is likely a mistake, else as information.
+    /// Logs at warning level if the setting is likely a mistake, and at info level otherwise.
     pub fn log(&self) {
         match self {
             Self::Unknown { key, source, nearest: Some(nearest) } => {

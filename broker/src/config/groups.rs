@@ -1,4 +1,4 @@
-//! The settings of the groups' coordinators at start.
+//! The startup settings of the group coordinators.
 
 use std::time::Duration;
 
@@ -8,12 +8,12 @@ use milena_protocol::ids::NodeId;
 
 use super::typed::Config;
 
-/// How many of the largest groups fit into a segment of their topic. The batch that changes the
-/// protocol of a group holds the group twice, and its keys, and must fit into a segment.
+/// How many groups of maximum size fit into a segment of the offsets topic. The batch that changes
+/// a group's protocol holds the group twice, plus its keys, and must fit into a segment.
 const GROUPS_PER_SEGMENT: usize = 4;
 
 impl Config {
-    /// The settings of the groups' coordinators on a node.
+    /// Returns the group coordinator settings for a node.
     #[must_use]
     pub fn group_settings(&self, node: NodeId) -> group::GroupSettings {
         let segment_bytes = self.get(broker_keys::OFFSETS_TOPIC_SEGMENT_BYTES) as usize;

@@ -1,4 +1,4 @@
-//! How HTTP is secured, and which of its listeners want a log-in.
+//! HTTP security settings, and which HTTP listeners require authentication.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use super::typed::Config;
 use crate::security::sasl::SaslSettings;
 use crate::security::token_verifier::TokenVerifier;
 
-/// The legal values of `http.listeners` for a node that is not protected.
+/// Describes the valid values of `http.listeners` in the error for an unprotected node.
 const PROTECTED: &str = "https:// with a log-in for addresses that other machines reach, or a \
                          loopback address such as http://127.0.0.1:9644; \
                          http.authentication=required allows http:// too, so that passwords can be \
@@ -41,8 +41,8 @@ impl Config {
         }
     }
 
-    /// The users of PLAIN who may log in over HTTP: its own ones, or else those of all listeners
-    /// for clients.
+    /// Returns the PLAIN users that may authenticate over HTTP: those configured for HTTP, or else
+    /// those of all client listeners.
     #[must_use]
     pub fn http_users(&self) -> Vec<Arc<SaslSettings>> {
         match &self.http_security.sasl {
@@ -51,7 +51,7 @@ impl Config {
         }
     }
 
-    /// What checks tokens that come over HTTP: the same as on the listeners for clients.
+    /// Returns the token verifiers for HTTP, which are those of the client listeners.
     #[must_use]
     pub fn http_tokens(&self) -> Vec<Arc<TokenVerifier>> {
         self.client_logins().filter_map(|settings| settings.tokens.clone()).collect()

@@ -1,5 +1,5 @@
-//! How each listener is secured: its key and certificate, the authorities it trusts, and the users
-//! that may log in.
+//! The security settings of each listener: its key and certificate, its trusted CAs, and the users
+//! that may authenticate.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -25,21 +25,21 @@ use crate::security::sasl::{SaslMechanism, SaslSettings, ServedMechanism};
 use crate::security::token_verifier::TokenVerifier;
 use crate::security::tokens::token_key;
 
-/// The name that HTTP has as a listener.
+/// The listener name used for HTTP.
 pub(super) const HTTP: &str = "http";
 
 /// How one listener is secured.
 #[derive(Clone, Default)]
 pub struct ListenerSecurity {
-    /// The server's side of TLS; `None` without encryption.
+    /// The TLS server configuration; `None` without encryption.
     pub tls: Option<Arc<ServerConfig>>,
     /// The key and certificate of the listener, which can be replaced while it serves.
     pub identity: Option<Arc<LiveIdentity>>,
     /// The CAs and revocation lists for client certificates, which can be replaced too.
     pub truststore: Option<Arc<LiveTruststore>>,
-    /// The names that the owners of client certificates get.
+    /// The rules that map client certificates to principal names.
     pub principal_rules: Arc<PrincipalRules>,
-    /// The users that may log in; `None` if clients do not have to.
+    /// The SASL settings and users; `None` if the listener does not use SASL.
     pub sasl: Option<Arc<SaslSettings>>,
 }
 
@@ -52,14 +52,14 @@ impl fmt::Debug for ListenerSecurity {
     }
 }
 
-/// The settings of one listener: those under `listener.name.<listener>.` come before the others.
+/// Reads the settings of one listener. Keys under `listener.name.<listener>.` take precedence.
 struct ListenerReader<'r, 'a> {
     reading: &'r mut ConfigReader<'a>,
     prefix: String,
 }
 
 impl ListenerSecurity {
-    /// Whether clients are served without TLS and login.
+    /// Whether the listener uses neither TLS nor SASL.
     #[must_use]
     pub fn is_open(&self) -> bool {
         self.tls.is_none() && self.sasl.is_none()
@@ -95,8 +95,8 @@ impl ListenerSecurity {
         Self { principal_rules, sasl, ..tls.unwrap_or_default() }
     }
 
-    /// Reads the settings of HTTP, which are those of a listener with the name `http`. It has users
-    /// in `sasl` only if they are its own.
+    /// Reads the HTTP settings, which are those of a listener named `http`. `sasl` is set only if
+    /// HTTP has users of its own.
     pub fn read_http(reading: &mut ConfigReader<'_>, is_encrypted: bool) -> Self {
         let mut security = Self::default();
         let mut reader = ListenerReader::new(reading, HTTP);
@@ -122,7 +122,8 @@ impl<'r, 'a> ListenerReader<'r, 'a> {
         Self { reading, prefix: listener_prefix(name) }
     }
 
-    /// The full name of a key: with the listener's prefix where it is set so.
+    /// Returns a key's name with the listener prefix if it is set that way, and unchanged
+    /// otherwise.
     fn name_of(&self, key: &str) -> String {
         let own = format!("{}{key}", self.prefix);
         if self.reading.is_set(&own) { own } else { key.to_owned() }
@@ -137,7 +138,8 @@ impl<'r, 'a> ListenerReader<'r, 'a> {
         self.reading.refuse(&name, legal.to_string());
     }
 
-    /// The text of a store: inline under one key, or in the file that another one names.
+    /// Loads a keystore or truststore, either from an inline value or from the file named by
+    /// `location`.
     fn store(
         &mut self,
         inline: Option<Secret<String>>,
@@ -245,8 +247,8 @@ impl<'r, 'a> ListenerReader<'r, 'a> {
         truststore.map(Some).map_err(|error| (key, format!("CA certificates: {error}")))
     }
 
-    /// Where clients log in by SASL, only the listener's own setting asks for certificates too, as
-    /// in Kafka.
+    /// Returns the client certificate policy. As in Kafka, a SASL listener requests certificates
+    /// only through its own prefixed setting.
     fn client_auth(&self, has_login: bool) -> ClientAuth {
         let key = broker_keys::SSL_CLIENT_AUTH;
         let is_own = self.name_of(key.name()) != key.name();
@@ -258,8 +260,9 @@ impl<'r, 'a> ListenerReader<'r, 'a> {
         }
     }
 
-    /// Clients of HTTP log in by certificate or in another way. If all listeners ask for
-    /// certificates, those of HTTP are accepted, and only its own setting requires them.
+    /// Returns the client certificate policy for HTTP, whose clients can also authenticate in other
+    /// ways. A broker-wide requirement makes certificates optional here; only HTTP's own setting
+    /// requires them.
     fn http_client_auth(&self) -> ClientAuth {
         match (self.client_auth(false), self.client_auth(true)) {
             (ClientAuth::Required, ClientAuth::None) => ClientAuth::Requested,
@@ -302,22 +305,22 @@ impl<'r, 'a> ListenerReader<'r, 'a> {
         SaslSettings { mechanisms, plain_users, token_key, tokens }
     }
 
-    /// `connections.max.reauth.ms`, which may be set for one mechanism of one listener.
+    /// Reads `connections.max.reauth.ms`, which can be set per listener and mechanism.
     fn max_session(&self, mechanism: SaslMechanism) -> Option<Duration> {
         let key = broker_keys::CONNECTIONS_MAX_REAUTH_MS;
         let limit = self.get_for(mechanism, key);
         u64::try_from(limit).ok().filter(|ms| *ms > 0).map(Duration::from_millis)
     }
 
-    /// A value that may be set for one mechanism of one listener.
+    /// Reads a value that can be set per listener and mechanism.
     fn get_for<T: ConfigValue>(&self, mechanism: SaslMechanism, key: ConfigKey<T>) -> T {
         let mechanism = mechanism.name().to_ascii_lowercase();
         let own = format!("{}{mechanism}.{}", self.prefix, key.name());
         if self.reading.is_set(&own) { self.reading.get_as(key, &own) } else { self.get(key) }
     }
 
-    /// The rules for tokens. Without a key set, an issuer and an audience, tokens that were made
-    /// for others would be accepted.
+    /// Builds the token verifier. It requires a key set, an issuer and an audience; otherwise
+    /// tokens issued for other services would be accepted.
     fn token_verifier(&mut self) -> Option<TokenVerifier> {
         let of = SaslMechanism::OAuthBearer;
         let url_key = broker_keys::SASL_OAUTHBEARER_JWKS_ENDPOINT_URL;

@@ -1,6 +1,6 @@
 //! Parses endpoints in settings: `NAME://host:port`, `http://host:port`, `id@host:port`.
 //!
-//! The error of every parser is the form that is legal.
+//! On failure, each parser returns a description of the expected format.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,10 +10,10 @@ use std::str::FromStr;
 use milena_cluster::configs::elements;
 use milena_protocol::ids::NodeId;
 
-/// Begins the keys that are for one listener.
+/// The prefix of per-listener keys.
 pub const LISTENER_PREFIX: &str = "listener.name.";
 
-/// What the keys for this listener begin with.
+/// Returns the prefix of this listener's keys.
 #[must_use]
 pub fn listener_prefix(listener: &str) -> String {
     format!("{LISTENER_PREFIX}{}.", listener.to_lowercase())
@@ -26,14 +26,14 @@ pub enum SecurityProtocol {
     Plaintext,
     /// TLS.
     Ssl,
-    /// SASL in the clear.
+    /// SASL without encryption.
     SaslPlaintext,
     /// SASL over TLS.
     SaslSsl,
 }
 
 impl SecurityProtocol {
-    /// The protocol with this name in Kafka.
+    /// Parses Kafka's name for a protocol.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         match text.to_ascii_uppercase().as_str() {
@@ -51,7 +51,7 @@ impl SecurityProtocol {
         matches!(self, Self::Ssl | Self::SaslSsl)
     }
 
-    /// Whether clients log in by SASL.
+    /// Whether clients authenticate with SASL.
     #[must_use]
     pub fn has_login(self) -> bool {
         matches!(self, Self::SaslPlaintext | Self::SaslSsl)
@@ -80,10 +80,10 @@ impl SecurityProtocol {
     }
 }
 
-/// A name or an address, and a port.
+/// A host name or IP address, and a port.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct HostPort {
-    /// A name, or an address without brackets. Empty means all interfaces.
+    /// A host name, or an IP address without brackets. Empty means all interfaces.
     pub host: String,
     /// The port; 0 lets the system choose one.
     pub port: u16,
@@ -116,7 +116,7 @@ impl HostPort {
         }
     }
 
-    /// The addresses to bind, in the order in which to try them.
+    /// Resolves the addresses to bind, in the order in which to try them.
     ///
     /// # Errors
     /// When the name cannot be resolved.
@@ -152,7 +152,6 @@ impl fmt::Display for HostPort {
 pub struct ListenerConfig {
     /// Its name in upper case.
     pub name: String,
-    /// How it is secured.
     pub security_protocol: SecurityProtocol,
     /// The host to bind; empty means all interfaces.
     pub host: String,
@@ -161,7 +160,6 @@ pub struct ListenerConfig {
 }
 
 impl ListenerConfig {
-    /// Host and port.
     #[must_use]
     pub fn endpoint(&self) -> HostPort {
         HostPort { host: self.host.clone(), port: self.port }
@@ -181,7 +179,7 @@ pub struct HttpListener {
     pub endpoint: HostPort,
     /// Whether it uses TLS.
     pub is_encrypted: bool,
-    /// Whether clients have to log in.
+    /// Whether clients must authenticate.
     pub requires_login: bool,
 }
 
@@ -202,9 +200,7 @@ impl fmt::Display for HttpListener {
 /// A voter in `controller.quorum.voters`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfiguredVoter {
-    /// Its node id.
     pub id: NodeId,
-    /// Its endpoint.
     pub endpoint: HostPort,
 }
 
@@ -289,7 +285,7 @@ pub fn servers(value: &str) -> Result<Vec<HostPort>, String> {
     elements(value).map(|element| reachable(element).ok_or_else(|| form.to_owned())).collect()
 }
 
-/// An endpoint to connect to, which needs a host and a port.
+/// Parses an endpoint to connect to, which requires a host and a non-zero port.
 fn reachable(text: &str) -> Option<HostPort> {
     HostPort::parse(text).filter(|endpoint| !endpoint.host.is_empty() && endpoint.port != 0)
 }
@@ -302,7 +298,7 @@ mod tests {
         HostPort { host: host.to_owned(), port }
     }
 
-    /// A common form of an address would be refused, or a wrong address bound.
+    /// Common address formats are accepted and parsed correctly.
     #[test]
     fn endpoints_are_read_and_written() {
         assert_eq!(HostPort::parse(":9092"), Some(at("", 9092)));
@@ -314,7 +310,7 @@ mod tests {
         }
     }
 
-    /// An unusual spelling of an address would open HTTP, which has no password, to the network.
+    /// Misjudging an unusual form of an address could expose unauthenticated HTTP to the network.
     #[test]
     fn loopback_is_known() {
         for inside in ["127.0.0.1", "127.9.9.9", "::1", "localhost", "::ffff:127.0.0.1"] {
@@ -325,7 +321,7 @@ mod tests {
         }
     }
 
-    /// Two listeners with one name would share their advertised address.
+    /// Listeners with the same name would share an advertised address.
     #[test]
     fn names_are_unique_and_upper_case() {
         let found = named_endpoints("plaintext://:9092, BROKER://h:9093").unwrap();
@@ -336,7 +332,6 @@ mod tests {
         assert!(named_endpoints("://h:1").is_err());
     }
 
-    /// A quorum would be formed with the wrong members.
     #[test]
     fn voters_have_ids_and_addresses() {
         assert_eq!(voters("1@a:9093,2@b:9093").unwrap().len(), 2);

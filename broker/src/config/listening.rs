@@ -1,4 +1,4 @@
-//! Reads the listeners of a node, and checks that they fit each other.
+//! Reads a node's listeners and checks that they are consistent.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +24,7 @@ impl Config {
             reading.refuse("listeners", "at least one NAME://host:port".to_owned());
         }
         for (name, HostPort { host, port }) in named {
-            // As in Kafka, listeners of controllers are plain without an entry in the map.
+            // As in Kafka, controller listeners default to PLAINTEXT if there is no protocol map.
             let plain = self.controller_listener_names.contains(&name)
                 && !reading.is_set("listener.security.protocol.map");
             let mapped = map.get(&name).copied();
@@ -48,9 +48,9 @@ impl Config {
         self.check_prefixes(&map, reading);
     }
 
-    /// Refuses settings that would protect a listener if there were one with the name in their
-    /// prefix. Other nodes may have the listeners that only the map of protocols names, because all
-    /// nodes can have the same file.
+    /// Rejects security settings whose prefix names no listener. Names that appear only in the
+    /// protocol map are allowed, because all nodes can share one file and other nodes may have
+    /// those listeners.
     fn check_prefixes(
         &self,
         map: &BTreeMap<String, SecurityProtocol>,
@@ -59,8 +59,8 @@ impl Config {
         if reading.is_refused("listeners") {
             return;
         }
-        // The default map names listeners that no node needs to have. Those of the brokers may be
-        // among them.
+        // The default map names listeners that may not exist on any node, though the brokers'
+        // listeners may be among them.
         let is_meant = reading.is_set("listener.security.protocol.map");
         let mapped = map.keys().filter(|_| is_meant || !self.process_roles.broker);
         let own = self.listeners.iter().map(|listener| &listener.name);
@@ -81,7 +81,7 @@ impl Config {
         }
     }
 
-    /// Refuses settings that would protect listeners if there were any of their kind.
+    /// Rejects security settings that apply to none of the listeners' protocols.
     fn check_protection(&self, reading: &mut ConfigReader<'_>) {
         let protocols = || self.listeners.iter().map(|listener| listener.security_protocol);
         let client_auth = broker_keys::SSL_CLIENT_AUTH;
@@ -201,7 +201,7 @@ impl Config {
             Some(name) => listener.name == *name,
             None => Some(listener.security_protocol) == protocol && is_for_brokers(listener),
         });
-        // Where nothing is asked for, a node with secured listeners only uses the first of them.
+        // If nothing is configured, a node that has only secured listeners uses the first one.
         let is_free = asked.is_none() && !reading.is_set("security.inter.broker.protocol");
         let found =
             found.or_else(|| self.listeners.iter().find(is_for_brokers).filter(|_| is_free));

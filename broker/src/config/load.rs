@@ -1,4 +1,5 @@
-//! Collects the settings from the file, the environment and `--set`, in rising order of precedence.
+//! Collects the settings from the file, the environment and `--set`, in increasing order of
+//! precedence.
 
 use std::path::Path;
 
@@ -43,7 +44,7 @@ impl Config {
     /// Reads and checks a configuration.
     ///
     /// # Errors
-    /// All errors in it, each with key, value, source and legal values.
+    /// All configuration errors, each with its key, value, source and valid values.
     pub fn load(sources: &ConfigSources) -> Result<Self, ConfigError> {
         let mut gathered = ConfigLoader::default();
         gathered.gather(sources);
@@ -57,11 +58,11 @@ impl Config {
         Ok(config)
     }
 
-    /// The files that a node with these sources has if its cluster makes its own certificates,
-    /// whether they exist or not.
+    /// Returns the paths of the built-in CA's files for a node with these sources, whether or not
+    /// they exist.
     ///
     /// # Errors
-    /// Settings that contradict such a cluster, or sources that cannot be read.
+    /// When settings conflict with the built-in CA, or a source cannot be read.
     pub fn secure_files(sources: &ConfigSources) -> Result<SecureFiles, ConfigError> {
         let mut gathered = ConfigLoader::default();
         gathered.read_sources(sources);
@@ -140,7 +141,7 @@ impl ConfigLoader {
         SecureFiles::of(&metadata_log_dir(&reading, sources))
     }
 
-    /// Refuses settings that name other nodes, before the authority of a new cluster is made.
+    /// Rejects settings that name other nodes. Runs before a new cluster's CA is created.
     fn begin_alone(&mut self, files: &SecureFiles) {
         for key in ["controller.quorum.voters", "controller.quorum.bootstrap.servers"] {
             let Some(Setting { source, .. }) = self.settings.get(key) else { continue };
@@ -153,7 +154,7 @@ impl ConfigLoader {
         }
     }
 
-    /// Adds the settings of a node whose cluster makes its own certificates.
+    /// Adds the settings of a node that uses the built-in CA.
     fn protect(&mut self, files: &SecureFiles) {
         let directory = files.directory().to_owned();
         let listeners = self.settings.get("listeners").map(|setting| setting.value.reveal());
@@ -185,7 +186,7 @@ impl ConfigLoader {
         }
         let source = SettingSource::Secure { directory };
         let set = self.settings.get("listeners").map(|setting| setting.source.clone());
-        // After an error the default ones avoid others that follow from it.
+        // After an error, fall back to the default listeners to avoid follow-on errors.
         let listeners = listeners.or_else(|_| secure::listeners_with(None)).unwrap_or_default();
         self.set("listeners".to_owned(), listeners, set.unwrap_or_else(|| source.clone()));
         let is_free = |(key, _): &(&str, String)| !self.settings.contains_key(*key);
@@ -245,8 +246,8 @@ impl ConfigLoader {
 
     fn set(&mut self, key: String, value: String, source: SettingSource) {
         let mut key = trimmed(&key).to_owned();
-        // Listeners are the same in upper and lower case. Kafka ignores such a key, and with it
-        // what it protects.
+        // Listener names are case-insensitive. Kafka ignores a key in the wrong case, and with it
+        // the protection that it configures.
         if key.starts_with(listeners::LISTENER_PREFIX) {
             key = key.to_lowercase();
         }
@@ -260,7 +261,7 @@ impl ConfigLoader {
             self.warnings.push(ConfigWarning::NotASetting { source });
             return;
         }
-        // The value of an unknown key may be a secret of another program.
+        // The value of an unknown key may be another application's secret.
         let is_public = declaration.is_some_and(|declaration| !declaration.is_sensitive());
         let value = if is_public && !redact::may_contain_secret(&value) {
             SettingValue::Plain(value)
@@ -270,7 +271,7 @@ impl ConfigLoader {
         self.settings.insert(key, Setting { value, source });
     }
 
-    /// Checks the values after all sources are read, and brings them into their canonical form.
+    /// Validates and normalises the values after all sources are read.
     fn check(&mut self) {
         let mut without_effect = Vec::new();
         let is_refused = |problems: &[ConfigProblem], key: &str| {
@@ -320,7 +321,7 @@ impl ConfigLoader {
         }
     }
 
-    /// Checks the rules between values, if each value is legal by itself.
+    /// Checks the constraints between values, provided that each value is valid on its own.
     fn check_rules(&mut self) {
         if !self.problems.is_empty() {
             return;
@@ -344,8 +345,8 @@ fn acts(key: &str, declaration: &ConfigDeclaration) -> bool {
     !matches!(declaration.effect, ConfigEffect::None(_)) && is_meant
 }
 
-/// Whether a value from a file ends with text that looks like a comment. In this format it is part
-/// of the value.
+/// Whether a value from a file ends with what looks like a comment. In a properties file that text
+/// is part of the value.
 fn has_comment_behind(setting: &Setting) -> bool {
     let is_from_file = matches!(setting.source, SettingSource::File { .. });
     is_from_file && [" #", "\t#"].iter().any(|mark| setting.value.reveal().contains(mark))
@@ -373,7 +374,7 @@ fn unknown(key: &str, source: &SettingSource) -> ConfigWarning {
     ConfigWarning::Unknown { key, source, nearest }
 }
 
-/// The declared key whose name is most similar to this one, if one is similar.
+/// Returns the declared key most similar to this one, if any is close enough.
 #[must_use]
 pub fn nearest(key: &str) -> Option<&'static str> {
     let bound = 2 + key.len() / 10;
@@ -386,7 +387,7 @@ pub fn nearest(key: &str) -> Option<&'static str> {
         .map(|(_, name)| name)
 }
 
-/// The edit distance (Levenshtein) between two texts.
+/// Returns the Levenshtein distance between two strings.
 fn distance(a: &str, b: &str) -> usize {
     let b: Vec<char> = b.chars().collect();
     let mut row: Vec<usize> = (0..=b.len()).collect();
@@ -410,7 +411,6 @@ fn distance(a: &str, b: &str) -> usize {
 mod tests {
     use super::*;
 
-    /// A misspelled key would get no suggestion, or an absurd one.
     #[test]
     fn the_nearest_key_is_suggested() {
         assert_eq!(distance("kitten", "sitting"), 3);

@@ -1,9 +1,9 @@
-//! The configuration of a node at start.
+//! The startup configuration of a node.
 //!
-//! Kafka's keys come from four sources, of which a later one wins: defaults, a properties file, the
-//! environment, `--set`. `milena_cluster::configs` declares the keys, and says how to add one. An
-//! unknown key causes a warning. A wrong value keeps the node from starting, and the error names
-//! the key, the value, its source and the legal values.
+//! Kafka's keys come from four sources, in increasing order of precedence: defaults, a properties
+//! file, the environment and `--set`. `milena_cluster::configs` declares the keys and explains how
+//! to add one. An unknown key causes a warning. An invalid value prevents the node from starting,
+//! and the error names the key, the value, its source and the valid values.
 
 mod client_ca;
 mod cordoned;

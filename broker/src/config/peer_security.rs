@@ -26,7 +26,7 @@ const TLS_KEYS: [&str; 12] = [
     "ssl.truststore.password",
 ];
 
-/// The keys with which a node gets its tokens for OAUTHBEARER.
+/// The keys for obtaining a node's OAUTHBEARER tokens.
 const TOKEN_KEYS: [&str; 4] = [
     "sasl.oauthbearer.client.credentials.client.id",
     "sasl.oauthbearer.client.credentials.client.secret",
@@ -37,13 +37,13 @@ const TOKEN_KEYS: [&str; 4] = [
 /// How connections to other nodes are secured.
 #[derive(Clone, Debug, Default)]
 pub struct PeerSecurity {
-    /// To the listener that brokers use among themselves.
+    /// For the inter-broker listener.
     pub brokers: Security,
-    /// To the listener of the controllers.
+    /// For the controller listener.
     pub controllers: Security,
 }
 
-/// Reads the client's side of a listener. Errors are added to the problems.
+/// Reads the client-side settings for a listener. Errors are added to the problems.
 pub(super) fn read(
     reading: &mut ConfigReader<'_>,
     listener: &str,

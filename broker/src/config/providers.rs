@@ -1,8 +1,8 @@
-//! Replaces references in values: a provider finds the value for `${name:place:key}` (KIP-297,
+//! Config providers, which resolve references of the form `${name:path:key}` in values (KIP-297,
 //! KIP-421, KIP-887).
 //!
 //! `config.providers` names the providers, and `config.providers.NAME.class` is one of Kafka's
-//! three classes. The values that they find are never shown.
+//! three classes. Resolved values are never displayed.
 
 use std::path::{Component, Path, PathBuf};
 
@@ -59,7 +59,7 @@ fn invalid(key: &str, setting: &Setting, legal: String) -> ConfigProblem {
     ConfigProblem::Invalid { key: key.to_owned(), shown, source, legal }
 }
 
-/// A text with its references replaced; none if it has no references.
+/// Substitutes the references in a text. Returns `None` if it has none.
 fn replaced(
     text: &str,
     providers: &[(&str, ConfigProvider<'_>)],
@@ -88,7 +88,7 @@ fn replaced(
     Ok(Some(result).filter(|result| result != text))
 }
 
-/// The text before, in and after the next `${…}`.
+/// Splits a text into the parts before, inside and after the next `${…}`.
 fn next_reference(text: &str) -> Option<(&str, &str, &str)> {
     let (before, rest) = text.split_once("${")?;
     let (reference, behind) = rest.split_once('}')?;
@@ -106,7 +106,7 @@ enum ConfigProvider<'a> {
 }
 
 impl<'a> ConfigProvider<'a> {
-    /// The provider with this name.
+    /// Creates the provider configured under this name.
     fn configured(
         settings: &ExplicitSettings,
         name: &str,
@@ -143,10 +143,10 @@ impl<'a> ConfigProvider<'a> {
         }
     }
 
-    /// The value of a key in a place.
+    /// Looks up a key at a path.
     ///
     /// # Errors
-    /// What is missing, as the legal value.
+    /// A description of what is missing, worded as the expected value.
     fn find(&self, place: &str, key: &str) -> Result<String, String> {
         match self {
             Self::File { allowed } => {
@@ -183,7 +183,7 @@ impl<'a> ConfigProvider<'a> {
     }
 }
 
-/// The paths that a provider may read. Without any it may read all.
+/// The paths that a provider may read. An empty list allows all paths.
 struct AllowedPaths(Vec<PathBuf>);
 
 impl AllowedPaths {
@@ -200,7 +200,7 @@ impl AllowedPaths {
     }
 }
 
-/// A path without `.` and `..`.
+/// Normalises a path by resolving `.` and `..`.
 fn normal(path: &Path) -> PathBuf {
     let mut normal = PathBuf::new();
     for component in path.components() {

@@ -15,7 +15,7 @@ pub struct ConfigReader<'a> {
 }
 
 impl<'a> ConfigReader<'a> {
-    /// A reader that begins with errors that are known already.
+    /// Creates a reader, starting with the errors found so far.
     pub fn new(settings: &'a ExplicitSettings, problems: Vec<ConfigProblem>) -> Self {
         Self { settings, problems }
     }
@@ -25,7 +25,7 @@ impl<'a> ConfigReader<'a> {
         self.settings.contains_key(name)
     }
 
-    /// The keys that are set and begin so.
+    /// Returns the keys that are set and start with `prefix`.
     pub fn keys_from(&self, prefix: &'static str) -> impl Iterator<Item = &'a str> + use<'a> {
         let keys = self.settings.keys().map(String::as_str);
         keys.filter(move |key| key.starts_with(prefix))
@@ -36,17 +36,17 @@ impl<'a> ConfigReader<'a> {
         value_in(self.settings, key)
     }
 
-    /// A value of a key under another name, such as that of one listener.
+    /// Reads a key's value under another name, such as one with a listener prefix.
     pub fn get_as<T: ConfigValue>(&self, key: ConfigKey<T>, name: &str) -> T {
         key.read(|_| Some(Cow::Borrowed(self.settings.get(name)?.value.reveal())))
     }
 
-    /// The text to which a key was set.
+    /// Returns the raw text of a key, if it is set.
     pub fn text(&self, name: &str) -> Option<String> {
         self.settings.get(name).map(|setting| setting.value.reveal().to_owned())
     }
 
-    /// A value with a parser of its own. After an error it is the default of its type.
+    /// Reads a value with a custom parser. On error, returns the type's default.
     pub fn parsed<K, T: Default>(
         &mut self,
         key: ConfigKey<K>,
@@ -62,7 +62,7 @@ impl<'a> ConfigReader<'a> {
         }
     }
 
-    /// Whether there is an error in the value of a key already.
+    /// Whether an error was already recorded for a key's value.
     pub fn is_refused(&self, name: &str) -> bool {
         self.problems.iter().any(|problem| match problem {
             ConfigProblem::Invalid { key, .. } => key == name,
@@ -70,7 +70,7 @@ impl<'a> ConfigReader<'a> {
         })
     }
 
-    /// Adds an error in the value of a key, with the legal values.
+    /// Records that a key's value is invalid, with a description of the valid values.
     pub fn refuse(&mut self, name: &str, legal: String) {
         let (shown, source) = match self.settings.get(name) {
             Some(setting) => (setting.value.shown().to_owned(), setting.source.clone()),

@@ -1,4 +1,4 @@
-//! Generates the page of all keys from their declarations.
+//! Generates the configuration reference from the key declarations.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -53,7 +53,7 @@ The prefix `listener.name.<listener>.` applies a setting to one listener. It wor
 SASL settings, `max.connections` and `max.connection.creation.rate`, and has no effect on others.
 ";
 
-/// The page.
+/// Renders the configuration reference as Markdown.
 #[must_use]
 pub fn markdown() -> String {
     let mut page = HEAD.to_owned();
@@ -113,7 +113,7 @@ fn acting(
     table.iter().copied().filter(is_shown)
 }
 
-/// Adds the keys of topics or groups, with the keys of brokers that they inherit from.
+/// Adds the topic or group keys, with the broker keys that they inherit from.
 fn inheriting(page: &mut String, table: &'static [&'static ConfigDeclaration]) {
     page.push_str("| key | type | default | legal values | key of brokers | meaning |\n");
     page.push_str("| --- | --- | --- | --- | --- | --- |\n");
@@ -124,7 +124,8 @@ fn inheriting(page: &mut String, table: &'static [&'static ConfigDeclaration]) {
     }
 }
 
-/// The keys without effect, by reason. Such keys of groups are refused, and not among them.
+/// Returns the keys that have no effect, by reason. Group keys are omitted, because such keys are
+/// rejected.
 fn without_effect() -> BTreeMap<&'static str, Vec<String>> {
     let mut by_reason: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for declaration in [of_brokers(), of_topics()].into_iter().flatten() {

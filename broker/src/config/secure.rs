@@ -1,7 +1,7 @@
-//! The settings of a node whose cluster makes its own certificates (`milena serve --secure`).
+//! The settings of a node that uses the built-in CA (`milena serve --secure`).
 //!
-//! They follow from files beside the metadata log. A node that has these files starts with these
-//! settings, so nothing opens if `--secure` is forgotten.
+//! They are derived from files next to the metadata log. A node that has these files always starts
+//! with these settings, so forgetting `--secure` exposes nothing.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -11,13 +11,13 @@ use milena_auth::node_certificate::NodeCertificate;
 
 use super::listeners::{self, HostPort};
 
-/// The listener of clients, which has the name of its protocol.
+/// The client listener, named after its protocol.
 pub const CLIENT_LISTENER: &str = "SASL_SSL";
 /// The optional listener of clients that authenticate with a certificate.
 pub const CERTIFICATE_LISTENER: &str = "SSL";
 /// The listener on which the nodes reach each other.
 pub const NODE_LISTENER: &str = "NODES";
-/// The user who may do everything.
+/// The name of the super user.
 pub const ADMINISTRATOR: &str = "admin";
 
 const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
@@ -25,7 +25,7 @@ const CLIENT_PORT: u16 = 9092;
 const NODE_PORT: u16 = 9093;
 const HTTP_PORT: u16 = 9644;
 
-/// Keys, and beginnings of keys, that say how a node is protected.
+/// The keys and key prefixes that configure a node's security.
 const PROTECTING_KEYS: [&str; 17] = [
     "allow.everyone.if.no.acl.found",
     "authorizer.class.name",
@@ -46,29 +46,28 @@ const PROTECTING_KEYS: [&str; 17] = [
     "super.users",
 ];
 
-/// What may be set for one listener all the same.
+/// Per-listener keys that may still be set.
 const LIMITS_OF_LISTENERS: [&str; 2] = [".max.connections", ".max.connection.creation.rate"];
 
-/// The files of a node whose cluster makes its own certificates. They are beside the metadata log.
+/// The files of a node that uses the built-in CA. They are stored next to the metadata log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SecureFiles {
     directory: PathBuf,
 }
 
 impl SecureFiles {
-    /// The files in a directory, whether they exist or not.
+    /// Refers to the files in a directory, whether or not they exist.
     #[must_use]
     pub fn of(directory: &Path) -> Self {
         Self { directory: directory.to_owned() }
     }
 
-    /// The directory.
     #[must_use]
     pub fn directory(&self) -> &Path {
         &self.directory
     }
 
-    /// The certificate of the cluster's authority, which everyone may read.
+    /// The path of the cluster's CA certificate, which is public.
     #[must_use]
     pub fn authority_certificate(&self) -> PathBuf {
         self.directory.join("authority.pem")
@@ -117,25 +116,25 @@ impl SecureFiles {
         stored.or_else(derived).unwrap_or_default()
     }
 
-    /// The private key and the certificate of this node.
+    /// The path of this node's private key and certificate.
     #[must_use]
     pub fn node_certificate(&self) -> PathBuf {
         self.directory.join("node.pem")
     }
 
-    /// The client properties with which the administrator logs in. Only the first node has them.
+    /// The path of the administrator's client properties. Only the first node has this file.
     #[must_use]
     pub fn administrator(&self) -> PathBuf {
         self.directory.join("admin.properties")
     }
 
-    /// The client properties with which commands on this machine reach this node.
+    /// The path of the client properties with which local commands connect to this node.
     #[must_use]
     pub fn local_client(&self) -> PathBuf {
         self.directory.join("local.properties")
     }
 
-    /// Whether the cluster of this node makes its own certificates.
+    /// Whether this node uses the built-in CA.
     #[must_use]
     pub fn exist(&self) -> bool {
         self.authority_key().exists()
@@ -151,8 +150,8 @@ impl SecureFiles {
         pem.and_then(|pem| NodeCertificate::from_pem(&pem)).is_some_and(|it| it.node_id.is_some())
     }
 
-    /// Whether the node was secure before an operator removed the authority's key to get another
-    /// authority.
+    /// Whether the node was secure until an operator removed the CA's key in order to replace the
+    /// CA.
     #[must_use]
     pub fn await_another_authority(&self) -> bool {
         !self.exist() && self.authority_certificate().exists()
@@ -173,14 +172,14 @@ impl SecureFiles {
             ("ssl.keystore.location", path(self.node_certificate())),
             ("ssl.truststore.location", path(self.authority_certificate())),
             ("listener.name.nodes.ssl.client.auth", "required".to_owned()),
-            // The authority certifies nodes only, and they may move to other addresses.
+            // The CA issues certificates only to nodes, and their addresses may change.
             ("listener.name.nodes.ssl.endpoint.identification.algorithm", String::new()),
             ("authorizer.class.name", STANDARD_AUTHORIZER.to_owned()),
             ("super.users", format!("User:{ADMINISTRATOR};{NODE_PRINCIPAL}")),
         ]
     }
 
-    /// The settings that others may replace, without leaving anything open.
+    /// The settings that can be overridden without weakening security.
     pub(super) fn defaults(&self) -> Vec<(&'static str, String)> {
         vec![
             ("http.listeners", format!("https://:{HTTP_PORT}")),
@@ -197,7 +196,7 @@ pub(super) fn is_protecting(key: &str) -> bool {
     !is_limit && PROTECTING_KEYS.iter().any(is_one)
 }
 
-/// `listeners` with the addresses that are set, and the default ones for the others.
+/// Returns `listeners` with the configured addresses, and defaults for the rest.
 ///
 /// # Errors
 /// The name of a listener that a secure node does not have.
@@ -221,16 +220,16 @@ pub(super) fn listeners_with(set: Option<&str>) -> Result<String, String> {
     Ok(names.map(address).into_iter().chain(optional).collect::<Vec<_>>().join(","))
 }
 
-/// Why a setting contradicts `--secure`.
+/// Why a setting conflicts with `--secure`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SecureConflict {
-    /// The key says itself how the node is protected.
+    /// The key configures security itself.
     Protection,
     /// The node has no listener of this name.
     Listener(String),
     /// HTTP would not be encrypted.
     PlainHttp,
-    /// Other nodes would have no certificates of the new authority.
+    /// Other nodes would have no certificates from the new CA.
     OtherNodes,
     /// No listener would ask clients for a certificate.
     NoCertificateListener,
@@ -267,7 +266,7 @@ impl fmt::Display for SecureConflict {
 mod tests {
     use super::*;
 
-    /// A limit on connections would stop the start, or a key for TLS be ignored.
+    /// Connection limits are allowed with `--secure`, while a keystore setting is a conflict.
     #[test]
     fn limits_do_not_contradict() {
         assert!(!is_protecting("listener.name.sasl_ssl.max.connections"));
@@ -275,7 +274,7 @@ mod tests {
         assert!(is_protecting("super.users") && !is_protecting("ssl.cipher.suites"));
     }
 
-    /// A second node on a machine would need both addresses, or an open listener be added.
+    /// A second node on a machine can set just one address, and no unsecured listener can be added.
     #[test]
     fn listeners_are_completed() {
         let both = "SASL_SSL://:9092,NODES://:9093";

@@ -7,28 +7,27 @@ use std::path::PathBuf;
 
 use milena_cluster::configs::{ConfigKey, ConfigValue, HIDDEN, Secret};
 
-/// The source of a value, in rising order of precedence.
+/// The source of a value, in increasing order of precedence.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SettingSource {
     /// The key is not set.
     Default,
     /// A line of a properties file.
     File {
-        /// The file.
         path: PathBuf,
-        /// The line, from 1.
+        /// The 1-based line number.
         line: usize,
     },
     /// An environment variable.
     Environment {
-        /// Its name.
+        /// The variable's name.
         variable: String,
     },
     /// `--set` on the command line.
     CommandLine,
-    /// The files of a node whose cluster makes its own certificates.
+    /// The files of a node that uses the built-in CA.
     Secure {
-        /// Their directory.
+        /// The directory that holds the files.
         directory: PathBuf,
     },
 }
@@ -64,14 +63,14 @@ impl fmt::Display for SettingSource {
 /// A value that may be a secret.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SettingValue {
-    /// A value that may be shown.
+    /// A value that is safe to display.
     Plain(String),
-    /// A value that may not be shown: a password, or the value of an unknown key.
+    /// A value that must not be displayed: a password, or the value of an unknown key.
     Hidden(Secret<String>),
 }
 
 impl SettingValue {
-    /// The value as it may be shown.
+    /// Returns the value for display, with secrets masked.
     #[must_use]
     pub fn shown(&self) -> &str {
         match self {
@@ -80,7 +79,7 @@ impl SettingValue {
         }
     }
 
-    /// A new text with the same secrecy.
+    /// Wraps a new text with the same visibility as this value.
     pub(super) fn with(&self, text: String) -> Self {
         match self {
             Self::Plain(_) => Self::Plain(text),
@@ -88,7 +87,7 @@ impl SettingValue {
         }
     }
 
-    /// The value itself, which the caller must not log or show.
+    /// Returns the actual value, which the caller must not log or display.
     #[must_use]
     pub fn reveal(&self) -> &str {
         match self {
@@ -101,7 +100,6 @@ impl SettingValue {
 /// A value and its source.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Setting {
-    /// The value.
     pub value: SettingValue,
     /// Where it was set.
     pub source: SettingSource,

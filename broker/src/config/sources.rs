@@ -9,17 +9,17 @@ use milena_cluster::configs::Secret;
 pub struct ConfigSources {
     /// The properties file, if any.
     pub file: Option<PathBuf>,
-    /// The environment.
+    /// The environment variables.
     pub environment: Vec<(String, Secret<String>)>,
     /// The arguments of `--set`, in their order.
     pub set: Vec<Secret<String>>,
 }
 
 impl ConfigSources {
-    /// The environment of this process, and the arguments of its command line.
+    /// Combines this process's environment with its command-line arguments.
     #[must_use]
     pub fn of_process(file: Option<PathBuf>, set: Vec<String>) -> Self {
-        // Settings are text, so other variables are ignored.
+        // Settings are text, so variables that are not valid Unicode are ignored.
         let environment = std::env::vars_os()
             .filter_map(|(name, value)| {
                 Some((name.into_string().ok()?, Secret::new(value.into_string().ok()?)))
@@ -28,7 +28,7 @@ impl ConfigSources {
         Self { file, environment, set: set.into_iter().map(Secret::new).collect() }
     }
 
-    /// The value of an environment variable that is not empty.
+    /// Returns the value of an environment variable, unless it is empty.
     pub(super) fn variable(&self, name: &str) -> Option<&str> {
         let (_, value) = self.environment.iter().find(|(other, _)| other == name)?;
         Some(value.reveal().as_str()).filter(|value| !value.is_empty())

@@ -63,7 +63,7 @@ fn refused(set: &[&str]) -> String {
     }
 }
 
-/// A node without a configuration would not start, or be open to the network.
+/// A node starts without any configuration, and is then not exposed to the network.
 #[test]
 fn nothing_is_needed() {
     let config = TestConfig::default().load().unwrap();
@@ -87,7 +87,7 @@ fn nothing_is_needed() {
     assert!(config.static_values().is_empty());
 }
 
-/// The same broker would not find its data when it is started from another directory.
+/// The default data directory does not depend on the working directory.
 #[test]
 fn data_has_a_place_of_its_own() {
     let at = |given: TestConfig| given.load().unwrap().log_dirs;
@@ -102,7 +102,6 @@ fn data_has_a_place_of_its_own() {
     assert_eq!(at(TestConfig::set(&["log.dir=/a", "log.dirs=/b,/c"])).len(), 2);
 }
 
-/// The wrong source would win, or a value would be shown with the wrong source.
 #[test]
 fn later_sources_win_and_are_remembered() {
     let given = TestConfig::set(&["num.partitions=4", "num.partitions=5"])
@@ -125,7 +124,6 @@ fn later_sources_win_and_are_remembered() {
     assert!(config.warnings().is_empty(), "{:?}", config.warnings());
 }
 
-/// An unknown key would keep the node from starting, or be ignored without a warning.
 #[test]
 fn unknown_keys_warn() {
     let config = loaded(&["num.partition=3", "zookeeper.connect=z:2181", "x.y=1"]);
@@ -142,7 +140,6 @@ fn unknown_keys_warn() {
     assert_eq!(config.static_values()["x.y"], "[hidden]");
 }
 
-/// Operators would rely on a setting for one listener that has no effect.
 #[test]
 fn keys_without_effect_for_one_listener_warn() {
     let config = loaded(&[
@@ -155,7 +152,7 @@ fn keys_without_effect_for_one_listener_warn() {
     assert_eq!(*keys, ["listener.name.plaintext.num.partitions"]);
 }
 
-/// The log would begin with a line for each key that an image for Kafka sets.
+/// Kafka's images set many such keys, and one line per key would flood the log.
 #[test]
 fn keys_without_effect_are_named_in_one_line() {
     let config = loaded(&["num.io.threads=16", "num.partitions=3", "num.network.threads=6"]);
@@ -163,7 +160,7 @@ fn keys_without_effect_are_named_in_one_line() {
     assert!(warning.to_string().contains("num.io.threads, num.network.threads"), "{warning}");
 }
 
-/// Administrators would rely on settings of topics or groups that have no effect.
+/// Administrators are warned about topic and group settings that have no effect.
 #[test]
 fn keys_without_effect_are_named_at_run_time() {
     let told = |kind, keys: &[&str]| {
@@ -175,7 +172,7 @@ fn keys_without_effect_are_named_at_run_time() {
     assert_eq!(told(ConfigResource::BROKER, &["log.retention.ms", "no.such.key"]), None);
 }
 
-/// A setting would have no effect because of its spelling, such as upper case or quotes.
+/// Variations such as upper case or quotes do not make a setting ineffective.
 #[test]
 fn common_spellings_are_accepted() {
     let given =
@@ -199,7 +196,7 @@ fn common_spellings_are_accepted() {
 
 const PROVIDERS: &str = "org.apache.kafka.common.config.provider";
 
-/// A reference to a secret would be taken as the secret itself, or the secret would be shown.
+/// References are resolved, and the resolved secrets are never displayed.
 #[test]
 fn values_come_from_providers() {
     let place = tempfile::tempdir().unwrap();
@@ -232,7 +229,7 @@ fn values_come_from_providers() {
     assert!(!format!("{config:?}").contains("r7"));
 }
 
-/// A node would start with a reference as a value, or read a file that it must not read.
+/// An unresolved reference, or one to a disallowed file, prevents the node from starting.
 #[test]
 fn references_without_a_value_are_errors() {
     let place = tempfile::tempdir().unwrap();
@@ -274,8 +271,8 @@ fn references_without_a_value_are_errors() {
     }
 }
 
-/// A broker would start that deletes all records, or that lacks the protection it is configured
-/// for.
+/// A broker must not start with settings that delete all records, or without the security that it
+/// is configured for.
 #[test]
 fn contradictions_and_missing_protection_are_refused() {
     for (set, expected) in [
@@ -300,7 +297,7 @@ fn contradictions_and_missing_protection_are_refused() {
     }
 }
 
-/// A misspelled directory would not be cordoned, and still get partitions.
+/// A misspelled directory is an error, since it would otherwise keep receiving partitions.
 #[test]
 fn only_directories_are_cordoned() {
     let cordoned = |value: &str| format!("cordoned.log.dirs={value}");
@@ -312,7 +309,6 @@ fn only_directories_are_cordoned() {
     assert!(error.contains("directories from log.dirs"), "{error}");
 }
 
-/// Operators would have to search for a wrong value.
 #[test]
 fn errors_name_key_value_source_and_legal_values() {
     let given = TestConfig::set(&["num.partitions=0", "auto.create.topics.enable=yes"])
@@ -338,7 +334,6 @@ fn errors_name_key_value_source_and_legal_values() {
     assert!(Config::load(&missing).unwrap_err().to_string().contains("no/such/file"));
 }
 
-/// Retention would follow the coarser unit although the finer one is set.
 #[test]
 fn finer_units_win() {
     let retention = |set: &[&str]| loaded(set).get(broker_keys::LOG_RETENTION_MS);
@@ -359,7 +354,6 @@ fn finer_units_win() {
     assert_eq!(told, (Some("7200000".to_owned()), SettingSource::CommandLine));
 }
 
-/// Containers made for Kafka would not start.
 #[test]
 fn the_listeners_of_kafkas_images_work() {
     let config = TestConfig::default()
@@ -386,7 +380,8 @@ fn the_listeners_of_kafkas_images_work() {
     assert_eq!(config.quorum.voters[0].id, NodeId(1));
 }
 
-/// A node would start with defaults, or write its data to a directory with a comment in its name.
+/// Otherwise a node could silently start with defaults, or use a data directory with a comment in
+/// its name.
 #[test]
 fn empty_files_and_trailing_comments_are_reported() {
     let empty = TestConfig::default().and_file("# nothing yet\n").load().unwrap();
@@ -401,7 +396,6 @@ fn empty_files_and_trailing_comments_are_reported() {
     assert!(error.contains(":2) is not valid") && error.contains("its own line"), "{error}");
 }
 
-/// The file that comes with Kafka would not start a node.
 #[test]
 fn kafkas_own_server_properties_work() {
     let config = TestConfig::default()
@@ -422,7 +416,7 @@ fn kafkas_own_server_properties_work() {
     assert_eq!(config.quorum.bootstrap_servers[0].to_string(), "localhost:9093");
 }
 
-/// Older compose files set only the advertised listeners, and clients would not reach the node.
+/// Older compose files set only the advertised listeners.
 #[test]
 fn a_node_listens_where_it_is_advertised() {
     let listeners = |given: TestConfig| -> Vec<String> {
@@ -449,7 +443,6 @@ fn a_node_listens_where_it_is_advertised() {
     assert_eq!(of_file(""), ["PLAINTEXT://:9092"]);
 }
 
-/// A listener would be bound that no client can use, or that lacks its protection.
 #[test]
 fn listeners_that_cannot_work_are_refused() {
     for (set, expected) in [
@@ -487,7 +480,7 @@ fn listeners_that_cannot_work_are_refused() {
     assert_eq!(config.inter_broker_listener_name, "PLAINTEXT");
 }
 
-/// A misspelt name would leave a listener without the protection that its settings promise.
+/// A misspelt name must not leave a listener without the security that its settings promise.
 #[test]
 fn settings_that_protect_a_listener_need_one() {
     for key in [
@@ -513,14 +506,13 @@ fn settings_that_protect_a_listener_need_one() {
     let map = "listener.security.protocol.map=CLIENTS:PLAINTEXT,CONTROLLER:PLAINTEXT";
     loaded(&with(&["process.roles=broker", "listeners=CLIENTS://:0", map]));
     loaded(&with(&["process.roles=controller", "listeners=CONTROLLER://:0", map]));
-    // Controllers know the brokers' listeners by the default map too.
+    // Controllers also know the brokers' listeners from the default map.
     let of_brokers = "listener.name.sasl_ssl.ssl.client.auth=required";
     let controller = ["process.roles=controller", "listeners=CONTROLLER://:0", shared[2]];
     loaded(&[&controller[..], &[of_brokers]].concat());
 }
 
-/// The name of a listener would be understood in one case only, as in Kafka, and a listener be open
-/// without a word.
+/// Kafka accepts the name in one case only, which can silently leave a listener unsecured.
 #[test]
 fn the_name_of_a_listener_in_a_key_may_be_in_upper_case() {
     let error = refused(&[
@@ -532,7 +524,7 @@ fn the_name_of_a_listener_in_a_key_may_be_in_upper_case() {
     assert!(error.contains("listener.name.sasl_plaintext.plain.sasl.jaas.config=[hidden]"));
 }
 
-/// Administration without a password would be open to the network by accident.
+/// Unauthenticated administration must not be exposed to the network by accident.
 #[test]
 fn open_http_must_be_asked_for() {
     for open in ["http://0.0.0.0:9644", "http://:9644", "http://10.1.1.1:9644"] {
@@ -548,8 +540,7 @@ fn open_http_must_be_asked_for() {
     assert!(refused(&["http.listeners=ftp://127.0.0.1:1"]).contains("https://host:port"));
 }
 
-/// Rights would be enforced for clients of Kafka's protocol only, or HTTP on one machine would stop
-/// to work without a password.
+/// ACLs also apply over HTTP, while local HTTP otherwise keeps working without a password.
 #[test]
 fn http_wants_a_login_where_there_is_something_to_protect() {
     let requires_login = |set: &[&str]| loaded(set).http_listeners[0].requires_login;
@@ -562,7 +553,7 @@ fn http_wants_a_login_where_there_is_something_to_protect() {
     assert!(!requires_login(&[authorizer, "http.allow.unauthenticated=true"]));
 }
 
-/// HTTPS would start without a certificate, or not use the one that is meant for it.
+/// HTTPS requires a certificate and uses the one configured for it.
 #[test]
 fn https_has_the_settings_of_a_listener() {
     let everywhere = "http.listeners=https://:9644";
@@ -583,7 +574,7 @@ fn https_has_the_settings_of_a_listener() {
     assert!(error.contains("ssl.truststore.location"), "{error}");
 }
 
-/// The page of all keys would differ from the code.
+/// The configuration reference matches the code.
 #[test]
 fn configuration_page_is_fresh() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/configuration.md");

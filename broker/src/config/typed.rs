@@ -1,9 +1,8 @@
 //! The configuration of a node, as the rest of the broker reads it.
 //!
-//! Settings with a structure of their own are fields. All others are read by key:
-//! `config.get(broker_keys::NODE_ID)`. These are values at start. Settings that can change at run
-//! time, and all that `milena_cluster` reads, come from `milena_cluster::configs::ConfigResolver`,
-//! which knows the overrides.
+//! Structured settings are fields. All others are read by key: `config.get(broker_keys::NODE_ID)`.
+//! These are the values at startup. Dynamic settings, and all that `milena_cluster` reads, come
+//! from `milena_cluster::configs::ConfigResolver`, which applies the overrides.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -34,9 +33,9 @@ use crate::telemetry::otlp::settings::OtlpSettings;
 /// The roles of a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ProcessRoles {
-    /// It has partitions and serves clients.
+    /// Whether the node hosts partitions and serves clients.
     pub broker: bool,
-    /// It is a member of the metadata quorum.
+    /// Whether the node is a member of the metadata quorum.
     pub controller: bool,
 }
 
@@ -47,24 +46,26 @@ pub struct QuorumConfig {
     pub voters: Vec<ConfiguredVoter>,
     /// `controller.quorum.bootstrap.servers`.
     pub bootstrap_servers: Vec<HostPort>,
-    /// Whether this node joined its cluster and still asks for a vote.
+    /// Whether this node joined its cluster and still wants to become a voter.
     pub wants_vote: bool,
-    /// Whether `bootstrap_servers` name this node: it then asks for a vote however many nodes vote.
+    /// Whether `bootstrap_servers` lists this node. It then joins the quorum as a voter regardless
+    /// of the number of voters.
     pub is_listed: bool,
-    /// Whether this node began its cluster: it is then the only voter until its log names others.
+    /// Whether this node bootstrapped its cluster. It is then the only voter until its log names
+    /// others.
     pub has_begun: bool,
-    /// The server in `--join`, also if its name led to this node itself at the start.
+    /// The server given in `--join`, even if its name resolved to this node at startup.
     pub join_server: Option<HostPort>,
 }
 
 /// The configuration of a node.
 #[derive(Clone, Debug, Default)]
 pub struct Config {
-    /// `node.id`, or `broker.id`. Without it the node has the id in its data directory, or gets
-    /// one.
+    /// `node.id`, or `broker.id`. If unset, the node uses the id in its data directory or is
+    /// assigned one.
     pub node_id: Option<NodeId>,
-    /// The cluster's id for an empty data directory. Without it the node generates one. Once the
-    /// directories are open, it is their id.
+    /// The cluster id for an empty data directory; generated if unset. Once the directories are
+    /// open, it holds their cluster id.
     pub cluster_id: Option<String>,
     /// `--join`: a server of the cluster to join.
     pub join: Option<HostPort>,
@@ -77,20 +78,20 @@ pub struct Config {
     pub listener_security: BTreeMap<String, ListenerSecurity>,
     /// How connections to other nodes are secured.
     pub peer_security: PeerSecurity,
-    /// The files of this node, if its cluster makes its own certificates.
+    /// This node's files, if it uses the built-in CA.
     pub secure: Option<SecureFiles>,
     /// The nodes of such a cluster. Clones of the configuration share it.
     pub nodes: Arc<NodeDirectory>,
     /// `advertised.listeners`, by listener name. Without an entry each client gets the address that
     /// it has connected to. Port 0 stands for the bound port, an empty host for this machine.
     pub advertised_listeners: BTreeMap<String, HostPort>,
-    /// The listener that brokers use among themselves.
+    /// The listener for traffic between brokers.
     pub inter_broker_listener_name: String,
-    /// The listeners of controllers. Without any, controllers share the brokers' listener.
+    /// The controller listeners. If empty, controllers share the brokers' listener.
     pub controller_listener_names: Vec<String>,
     /// The HTTP listeners; empty if HTTP is off.
     pub http_listeners: Vec<HttpListener>,
-    /// How they are secured.
+    /// The security settings of the HTTP listeners.
     pub http_security: ListenerSecurity,
 
     /// The data directories, at least one.
@@ -102,7 +103,7 @@ pub struct Config {
 
     /// `fetch.max.bytes`, which every fetch reads.
     pub fetch_max_bytes: i32,
-    /// Whether consumers read from replicas in their rack, as `replica.selector.class` says
+    /// Whether consumers fetch from replicas in their own rack, as set by `replica.selector.class`
     /// (KIP-392).
     pub is_read_by_rack: bool,
     /// The export of traces and metrics to an OpenTelemetry collector.
@@ -114,30 +115,32 @@ pub struct Config {
 }
 
 impl Config {
-    /// The value of a key at start.
+    /// Returns a key's value at startup.
     #[must_use]
     pub fn get<T: ConfigValue>(&self, key: ConfigKey<T>) -> T {
         value_in(&self.settings, key)
     }
 
-    /// The value of a key if it is set; none if the default applies.
+    /// Returns a key's value if it is set, or `None` if the default applies.
     #[must_use]
     pub fn explicit<T: ConfigValue>(&self, key: ConfigKey<T>) -> Option<T> {
         self.settings.contains_key(key.name()).then(|| self.get(key))
     }
 
-    /// The rules of `authorizer.class.name`; `None` if everyone may do everything.
+    /// Returns the authorizer selected by `authorizer.class.name`, or `None` if authorization is
+    /// disabled.
     #[must_use]
     pub fn authorizer_rules(&self) -> Option<StandardAuthorizer> {
         self.get(broker_keys::AUTHORIZER_CLASS_NAME)?;
         let super_users = self.get(broker_keys::SUPER_USERS).unwrap_or_default();
         let allows_without_acl = self.get(broker_keys::ALLOW_EVERYONE_IF_NO_ACL_FOUND);
-        // A malformed `super.users` stops the start. If it came here, there would be no super user.
+        // A malformed `super.users` fails at startup. Should one get here, there are no super
+        // users.
         Some(StandardAuthorizer::new(&super_users, allows_without_acl).unwrap_or_default())
     }
 
-    /// The size of a socket buffer that is set. Without one the system sizes the buffer by what a
-    /// connection carries.
+    /// Returns the configured size of a socket buffer. With `None`, the kernel tunes the size
+    /// automatically.
     #[must_use]
     pub fn socket_buffer_bytes(&self, key: ConfigKey<i32>) -> Option<usize> {
         let bytes = self.explicit(key).and_then(|bytes| usize::try_from(bytes).ok());
@@ -156,7 +159,7 @@ impl Config {
         &self.static_values
     }
 
-    /// The keys and certificates of this node that can be read again.
+    /// Returns this node's reloadable keys and certificates.
     pub fn identities(&self) -> impl Iterator<Item = &Arc<LiveIdentity>> {
         let listeners = self.listener_security.values().chain([&self.http_security]);
         let own = listeners.filter_map(|one| one.identity.as_ref());
@@ -190,7 +193,7 @@ impl Config {
         self.settings.get(key)
     }
 
-    /// The value of a key at start, as it may be shown, and its source.
+    /// Returns a key's value at startup, in a form that is safe to display, and its source.
     #[must_use]
     pub fn effective(&self, key: &str) -> (Option<String>, SettingSource) {
         if let Some(setting) = self.settings.get(key) {
@@ -209,7 +212,8 @@ impl Config {
         (value, SettingSource::Default)
     }
 
-    /// The value of a key that is not set itself: from a key with a larger unit, else the default.
+    /// Returns the value of an unset key: derived from a key with a coarser unit, or else the
+    /// default.
     fn inherited(&self, key: &str) -> (Option<String>, SettingSource) {
         let Some(declaration) = configs::broker(key) else { return (None, SettingSource::Default) };
         let set = |name: &str| self.settings.get(name);
@@ -229,7 +233,7 @@ impl Config {
         self.warnings.extend(ignored.map(|message| ConfigWarning::Variable { message }));
     }
 
-    /// Reads the settings with a structure of their own. `reading` collects the errors.
+    /// Reads the structured settings. `reading` collects the errors.
     pub(super) fn read(reading: &mut ConfigReader<'_>, sources: &ConfigSources) -> Self {
         let node_id = reading.get(broker_keys::NODE_ID);
         let node_id = node_id.unwrap_or_else(|| reading.get(broker_keys::BROKER_ID));
@@ -336,8 +340,8 @@ pub(super) fn metadata_log_dir(reading: &ConfigReader<'_>, sources: &ConfigSourc
 /// `$XDG_DATA_HOME/milena`, else `$HOME/.local/share/milena`, else `milena-data` in the working
 /// directory.
 ///
-/// The working directory is the last choice, because the broker must find its data when it is
-/// started from another place. Temporary directories may be emptied.
+/// The working directory is the last resort, because the broker must find its data when it is
+/// started from elsewhere. Temporary directories are avoided because they may be cleared.
 fn default_log_dir(sources: &ConfigSources) -> PathBuf {
     let absolute = |name: &str| sources.variable(name).map(Path::new).filter(|p| p.is_absolute());
     match (absolute("XDG_DATA_HOME"), absolute("HOME")) {

@@ -1,4 +1,4 @@
-//! What a node tells of itself to `milena debug` on its machine.
+//! The report that a node serves to `milena debug` on the same machine.
 
 mod sections;
 pub mod socket;

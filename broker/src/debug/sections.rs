@@ -1,4 +1,4 @@
-//! The report of a node: tables of what it does, in which the names of users are marked.
+//! A node's debug report: tables of its current activity, with user-defined names marked.
 
 use std::time::Duration;
 
@@ -16,18 +16,18 @@ use crate::text::duration::shown_duration;
 use crate::text::names::{Name, NameKind};
 use crate::traffic::recorder::{RecordedRequest, Stage};
 
-/// The time between two looks. What is the same at both stands still, if only for a moment.
+/// The time between the two samples. Work that is unchanged in both has stalled, at least briefly.
 const BETWEEN_LOOKS: Duration = Duration::from_millis(250);
-/// The most rows of a table.
+/// The maximum number of rows per table.
 const MAX_ROWS: usize = 200;
 
-/// What a node tells of itself.
+/// A node's debug report.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NodeReport {
-    /// What stands still now, in sentences with marked names.
+    /// The current stalls, as sentences with marked names.
     pub findings: Vec<String>,
-    /// Its tables.
+    /// The report's tables.
     pub sections: Vec<Section>,
 }
 
@@ -35,11 +35,9 @@ pub struct NodeReport {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Section {
-    /// What it is about.
     pub title: String,
-    /// The names of its columns; `>` stands before one that is aligned to the right.
+    /// The column names; a leading `>` means right-aligned.
     pub columns: Vec<String>,
-    /// Its rows.
     pub rows: Vec<Vec<String>>,
 }
 
@@ -58,7 +56,7 @@ impl Section {
 }
 
 impl NodeReport {
-    /// Looks at a node twice. Waits for none of its locks for long.
+    /// Builds the report from two samples of the node. Never waits long for a lock.
     #[must_use]
     pub fn of(broker: &Broker) -> Self {
         let (works, tasks) = (thread_work::now(), broker.tasks.states());
@@ -108,7 +106,7 @@ fn node(broker: &Broker) -> Section {
     Section::new("Node", ["WHAT", "VALUE"], rows.map(|(what, value)| [what.to_owned(), value]))
 }
 
-/// Locks and calls to the disk that have lasted since the first look.
+/// Lists the locks and disk operations that have lasted since the first sample.
 fn held(broker: &Broker, before: &[ThreadWork]) -> Section {
     let now = thread_work::now();
     let same = now.iter().filter(|work| before.contains(work));
@@ -180,7 +178,7 @@ fn millis(time: Duration) -> String {
     time.as_millis().to_string()
 }
 
-/// The settings that are not at their defaults.
+/// Lists the settings that differ from their defaults.
 fn configuration(broker: &Broker) -> Section {
     let image = broker.metadata.image_owned();
     let all = describe_broker(&broker.resolver(&image), false, None);
@@ -201,7 +199,7 @@ fn configuration(broker: &Broker) -> Section {
     Section::new("Settings that are not at their defaults", ["KEY", "VALUE", "SET FOR"], rows)
 }
 
-/// The value of a setting: numbers and words that Milena knows as they are, other text as a name.
+/// Formats a setting's value: numbers and known keywords verbatim, other text marked as a name.
 fn shown_value(setting: &ConfigDescription) -> String {
     let Some(value) = &setting.value else { return "(hidden)".to_owned() };
     let is_plain = setting.declaration.is_some_and(|it| {

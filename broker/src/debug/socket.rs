@@ -1,7 +1,7 @@
-//! A socket in the node's data directory that answers `milena debug`, on a thread of its own: also
-//! when the runtime hangs. Only the node's user and root can connect.
+//! A Unix socket in the node's data directory that serves `milena debug`. It has its own thread, so
+//! it works even when the runtime hangs. Only the node's user and root can connect.
 //!
-//! Who connects gets a [`NodeReport`] as JSON, and sends nothing.
+//! A client sends nothing and receives a [`NodeReport`] as JSON.
 
 use std::fs::{self, File};
 use std::io::{self, BufReader, Read as _, Write as _};
@@ -19,18 +19,18 @@ use socket2::{Domain, SockAddr, SockRef, Socket, Type};
 use super::sections::NodeReport;
 use crate::broker::Broker;
 
-/// The name of the socket.
+/// The socket's file name.
 const NAME: &str = "debug.sock";
-/// Connections that may wait for their turn.
+/// The listen backlog.
 const MAX_WAITING: i32 = 8;
-/// How long a reader may take to receive a part of the report.
+/// The timeout for writing part of the report to a client.
 const READER_PATIENCE: Duration = Duration::from_secs(5);
-/// A report is smaller.
+/// The maximum size of a report.
 const MAX_REPORT_BYTES: u64 = 64 << 20;
-/// How long a node may take to answer. It looks twice, a moment apart.
+/// The timeout for the node's response, which includes taking two samples a moment apart.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// An open socket. It closes when this is dropped.
+/// An open debug socket, closed on drop.
 #[derive(Debug)]
 pub struct DebugSocket {
     listener: Arc<UnixListener>,
@@ -48,15 +48,15 @@ impl Drop for DebugSocket {
 /// Opens the socket of a node.
 ///
 /// # Errors
-/// When the file system has no sockets, or the system gives no thread.
+/// When the file system does not support sockets, or the thread cannot be spawned.
 pub fn open(directory: &Path, broker: &Arc<Broker>) -> io::Result<DebugSocket> {
     let path = directory.join(NAME);
-    // Of a process that has ended; this one has locked the directory.
+    // An existing socket is left over from a dead process, since this one holds the directory lock.
     if fs::symlink_metadata(&path).is_ok_and(|it| it.file_type().is_socket()) {
         fs::remove_file(&path)?;
     }
     let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
-    // The file gets this mode when it is made, so that it is never open to others.
+    // The file is created with this mode, so it is never accessible to other users.
     rustix::fs::fchmod(&socket, Mode::RUSR | Mode::WUSR)?;
     let parent = File::open(directory)?;
     socket.bind(&address(&parent)?)?;
@@ -69,8 +69,8 @@ pub fn open(directory: &Path, broker: &Arc<Broker>) -> io::Result<DebugSocket> {
     Ok(socket)
 }
 
-/// The address of the socket in an open directory. The path of a directory may be longer than an
-/// address.
+/// Returns the socket's address relative to an open directory, whose full path might be too long
+/// for a socket address.
 fn address(directory: &File) -> io::Result<SockAddr> {
     SockAddr::unix(format!("/proc/self/fd/{}/{NAME}", directory.as_raw_fd()))
 }
@@ -95,10 +95,10 @@ pub fn exists(directory: &Path) -> bool {
     directory.join(NAME).exists()
 }
 
-/// Asks the node that uses a data directory.
+/// Requests a report from the node that uses a data directory.
 ///
 /// # Errors
-/// When it has no socket there, or does not answer within seconds.
+/// When the directory has no socket, or the node does not respond within seconds.
 pub fn ask(directory: &Path) -> io::Result<NodeReport> {
     let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
     socket.connect_timeout(&address(&File::open(directory)?)?, PATIENCE)?;

@@ -1,4 +1,4 @@
-//! Finds the nodes whose clocks are wrong: those that are far from most others.
+//! Finds nodes whose clocks are far from those of most others.
 
 use std::time::Duration;
 
@@ -6,11 +6,11 @@ use milena_protocol::ids::NodeId;
 
 use crate::text::duration::shown_duration;
 
-/// An answer may be under way for some of this time.
+/// The tolerated skew, which includes the time that a response is in transit.
 const TOLERANCE_MS: u64 = 10_000;
 
-/// Describes the clocks that are far from the median. Takes by how many milliseconds each is ahead
-/// of one and the same clock.
+/// Describes the clocks that are far from the median. Takes each clock's offset from a common
+/// reference, in milliseconds.
 pub fn apart(clocks: Vec<(NodeId, i64)>) -> Vec<String> {
     let mut sorted: Vec<i64> = clocks.iter().map(|(_, ahead)| *ahead).collect();
     sorted.sort_unstable();
@@ -31,8 +31,8 @@ pub fn apart(clocks: Vec<(NodeId, i64)>) -> Vec<String> {
 mod tests {
     use super::*;
 
-    /// A clock that has been wrong for longer than a jump is shown would look right, or those of
-    /// all others wrong.
+    /// Skew is still reported after the jump no longer is, and only for the node whose clock is
+    /// wrong.
     #[test]
     fn the_odd_clock_is_named() {
         let told = |clocks: &[i64]| {

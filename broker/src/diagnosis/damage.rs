@@ -11,9 +11,7 @@ use super::finding::Finding;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct DamageReport {
-    /// The topic's name.
     pub topic: String,
-    /// The partition's index.
     pub partition: i32,
     /// The first unreadable offset.
     pub start_offset: i64,
@@ -30,14 +28,14 @@ pub struct DamageReport {
 }
 
 impl DamageReport {
-    /// The command that gives up the records.
+    /// Returns the command that skips the damaged records.
     #[must_use]
     pub fn skip_command(&self) -> String {
         format!("milena topic skip-damaged {} --partition {}", self.topic, self.partition)
     }
 }
 
-/// The partition and the offsets: `orders-0 offsets 10 to 19`.
+/// Formats the partition and the offsets: `orders-0 offsets 10 to 19`.
 impl fmt::Display for DamageReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { topic, partition, start_offset, end_offset, .. } = self;
@@ -53,7 +51,7 @@ impl fmt::Display for DamageReport {
 /// The damage that all nodes report.
 #[derive(Debug, Default)]
 pub(super) struct ClusterDamage {
-    /// `None` where the caller may not know the topic.
+    /// `None` where the caller is not authorized to see the topic.
     repairable: Vec<Option<String>>,
     lost: Vec<Option<String>>,
 }

@@ -1,20 +1,20 @@
-//! What a diagnosis says of one kind of problem.
+//! A diagnosis entry for one kind of problem.
 
 use serde::Serialize;
 use utoipa::ToSchema;
 
-/// A problem, or a hint.
+/// A problem, warning or hint about the cluster's health.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
 pub struct Finding {
-    /// What it is about.
+    /// The kind of finding.
     #[schema(example = "under-replicated partitions")]
     pub kind: &'static str,
-    /// How many things are affected.
+    /// The number of affected items.
     pub count: usize,
-    /// The affected things that the caller may know by name.
+    /// The names of the affected items that the caller is authorized to see.
     #[schema(example = json!(["orders-0"]))]
     pub which: Vec<String>,
-    /// What it means, and what to do about it.
+    /// What the finding means and how to resolve it.
     pub advice: &'static str,
 }
 

@@ -1,4 +1,4 @@
-//! The problems of a node that only the node itself can notice, as nodes tell them to others.
+//! Problems that only a node itself can detect, in the form in which it reports them to others.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,42 +13,42 @@ use crate::system::clock::WallClock;
 use crate::text::counts::counted;
 use crate::text::duration::shown_duration;
 
-/// The problems of a node that only the node itself can notice.
+/// Problems that only a node itself can detect.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NodeObservations {
-    /// Groups that share out their partitions again and again, with how often in the last minutes.
+    /// Groups that keep rebalancing, with the number of rebalances in the last few minutes.
     pub restless_groups: BTreeMap<String, i32>,
-    /// Partitions whose readers of committed records wait for an open transaction, with for how
-    /// many seconds.
+    /// Partitions whose `read_committed` consumers are blocked by an open transaction, with the
+    /// duration in seconds.
     pub held_readers: BTreeMap<String, u64>,
-    /// Certificates that others refuse or soon will, with the time of their validity.
+    /// Certificates that peers reject or soon will, with their validity periods.
     pub certificates: BTreeMap<String, String>,
     /// What an operator has to do about the CA of a secure cluster, in sentences.
     pub ca_warnings: Vec<String>,
-    /// Share groups whose dead letters cannot be written, with how many and why.
+    /// Share groups whose dead letters cannot be written, with the count and the reason.
     pub held_letters: BTreeMap<String, HeldLetters>,
-    /// Ranges of its logs that cannot be read.
+    /// Unreadable ranges of the node's logs.
     pub damaged_ranges: Vec<DamageReport>,
-    /// What stands still now, in sentences with marked [names](crate::text::names).
+    /// The current stalls, as sentences with marked [names](crate::text::names).
     pub stalls: Vec<String>,
-    /// For how many seconds the oldest of them has lasted.
+    /// The duration of the oldest stall, in seconds.
     pub stalled_seconds: u64,
-    /// Followers that have lacked records of partitions that the node leads for seconds.
+    /// Followers that have lagged for several seconds on partitions that the node leads.
     pub slow_followers: BTreeMap<i32, SlowFollower>,
     /// Data directories and logs that are offline.
     pub offline_storage: OfflineStorage,
     /// Records that its replicas have lost.
     pub replica_losses: ReplicaLosses,
-    /// The time at the node when it answered, in milliseconds since 1970; 0 if it does not tell.
+    /// The node's time when it responded, in milliseconds since the Unix epoch; 0 if not reported.
     pub wall_clock_ms: i64,
-    /// By how much that was ahead of the clock of who asked.
+    /// How far that time was ahead of the requester's clock, in milliseconds.
     #[serde(skip)]
     pub clock_ahead_ms: Option<i64>,
 }
 
 impl NodeObservations {
-    /// Compares the node's clock with the one here. For an answer that has just come.
+    /// Compares the node's clock with the local one. Call it as soon as the response arrives.
     #[must_use]
     pub fn received(mut self) -> Self {
         let is_told = self.wall_clock_ms > 0;
@@ -57,26 +57,26 @@ impl NodeObservations {
     }
 }
 
-/// What a follower lacks that copies more slowly than producers write.
+/// The lag of a follower that replicates more slowly than producers write.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SlowFollower {
-    /// Of how many partitions it lacks records.
+    /// The number of partitions on which it lags.
     pub partitions: usize,
-    /// The most records that it lacks of one partition.
+    /// Its largest lag on one partition, in records.
     pub records: i64,
-    /// For how many seconds it has lacked some.
+    /// How long it has lagged, in seconds.
     pub seconds: u64,
 }
 
 impl SlowFollower {
-    /// Adds what it lacks of other partitions.
+    /// Merges in the lag on other partitions.
     pub fn add(&mut self, other: &Self) {
         self.partitions += other.partitions;
         self.records = self.records.max(other.records);
         self.seconds = self.seconds.max(other.seconds);
     }
 
-    /// Describes what a follower lacks of a leader.
+    /// Describes a follower's lag behind a leader.
     #[must_use]
     pub fn told(&self, follower: NodeId, leader: NodeId) -> String {
         let records = counted(usize::try_from(self.records).unwrap_or(0), "record");
@@ -92,8 +92,8 @@ impl SlowFollower {
 /// Dead letters of a share group that cannot be written.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HeldLetters {
-    /// How many records wait for theirs.
+    /// The number of records that are waiting to be dead-lettered.
     pub records: i64,
-    /// Why.
+    /// Why the write fails.
     pub why: String,
 }

@@ -86,7 +86,7 @@ impl OfflineStorageCheck {
     }
 }
 
-/// The topic of the last component of a path that is named like a log, `TOPIC-PARTITION`.
+/// Extracts the topic from the last path component that is named like a log, `TOPIC-PARTITION`.
 fn topic_in(path: &str) -> Option<&str> {
     path.rsplit(['/', ':']).find_map(|component| {
         let (topic, partition) = component.rsplit_once('-')?;

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::finding::Finding;
 
-/// What a node knows of its own replicas, by the name of the partition.
+/// A node's report on its own replicas, by partition name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ReplicaLosses {
@@ -19,7 +19,7 @@ pub struct ReplicaLosses {
     pub incomplete: usize,
 }
 
-/// The losses of all nodes. An entry is `None` if the caller may not know the topic.
+/// The losses of all nodes. An entry is `None` if the caller is not authorized to see the topic.
 #[derive(Debug, Default)]
 pub(super) struct ClusterLosses {
     lost: Vec<Option<String>>,
@@ -27,7 +27,7 @@ pub(super) struct ClusterLosses {
 }
 
 impl ClusterLosses {
-    /// Adds what a node reports.
+    /// Adds a node's report.
     pub(super) fn add(
         &mut self,
         node: NodeId,

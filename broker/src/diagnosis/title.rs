@@ -1,10 +1,10 @@
-//! The titles of findings, for people.
+//! Human-readable titles of findings.
 
 use super::Finding;
 use crate::text::counts::shown_count;
 
 impl Finding {
-    /// The number and the kind: `1 fenced broker`, `2 fenced brokers`.
+    /// Formats the count and the kind: `1 fenced broker`, `2 fenced brokers`.
     #[must_use]
     pub fn title(&self) -> String {
         match (self.count, self.kind.strip_prefix("the ")) {
@@ -42,7 +42,6 @@ fn singular(word: &str) -> &str {
 mod tests {
     use super::*;
 
-    /// An operator would read "1 brokers that do not answer".
     #[test]
     fn one_thing_is_named_in_the_singular() {
         let title = |count, kind| Finding { kind, count, which: Vec::new(), advice: "" }.title();

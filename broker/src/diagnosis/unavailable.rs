@@ -1,4 +1,4 @@
-//! Brokers that do not serve: those that do not run, and those that hang.
+//! Brokers that are down or hung.
 
 use std::fmt;
 use std::time::Duration;
@@ -9,16 +9,15 @@ use milena_protocol::ids::NodeId;
 use super::finding::Finding;
 use crate::text::duration::shown_duration;
 
-/// A broker that does not serve.
+/// A broker that is down or hung.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnavailableBroker {
-    /// Its id.
     pub node_id: NodeId,
-    /// Its address.
     pub address: String,
-    /// For how long it has not answered, if that is known.
+    /// How long it has been unresponsive, if known.
     pub silent_for: Option<Duration>,
-    /// Whether a process takes connections at its address. The broker hangs then, or starts.
+    /// Whether a process accepts connections at its address, which means that the broker is hung or
+    /// starting.
     pub takes_connections: bool,
 }
 
@@ -32,17 +31,18 @@ impl fmt::Display for UnavailableBroker {
     }
 }
 
-/// Brokers that do not serve.
+/// The brokers that are down or hung.
 #[derive(Clone, Debug, Default)]
 pub struct UnavailableBrokers {
     /// Brokers that the controller has fenced.
     pub fenced: Vec<UnavailableBroker>,
-    /// Brokers that are not fenced, and did not answer for this diagnosis.
+    /// Unfenced brokers that did not respond during this diagnosis.
     pub silent: Vec<UnavailableBroker>,
 }
 
 impl UnavailableBrokers {
-    /// What to do about them. The leader of the quorum knows since when a fenced broker is silent.
+    /// Returns the findings for these brokers. The quorum leader knows how long a fenced broker has
+    /// been silent.
     pub(super) fn findings(&self, quorum: Option<&QuorumStatus>) -> [Finding; 2] {
         let since = |broker: &UnavailableBroker| {
             let known = || quorum?.silent_for(broker.node_id);
@@ -73,7 +73,8 @@ impl UnavailableBrokers {
 mod tests {
     use super::*;
 
-    /// Someone would start a second process beside one that hangs, or search a dead one for stacks.
+    /// The advice must not be to start a second process next to a hung one, or to collect stacks
+    /// from a dead one.
     #[test]
     fn a_broker_that_hangs_is_not_to_be_started() {
         let broker = |takes_connections| UnavailableBroker {

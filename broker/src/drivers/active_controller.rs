@@ -22,20 +22,21 @@ use crate::peers::{NodeDialer, PeerPurpose};
 /// The pause between two attempts.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
-/// One connection to the active controller, wherever that is. Answers come in the order of the
-/// requests, so requests that must not wait for others have an `ActiveController` of their own.
+/// A connection to the active controller, on whichever node it runs. Responses arrive in request
+/// order, so requests that must not wait for others use a separate `ActiveController`.
 pub struct ActiveController {
     local: ControllerHandle,
     /// The cluster id, and the controllers' listener for brokers.
     link: WireContext,
     dialer: NodeDialer,
-    /// The connection, and the controller that it has reached.
+    /// The connection, and the controller that it leads to.
     connection: Mutex<Option<(NodeId, Arc<Connection>)>>,
     refusals: parking_lot::Mutex<LogSuppressor>,
 }
 
 impl ActiveController {
-    /// Connects when it is first used. `listener` is the controllers' listener for brokers.
+    /// Creates a client that connects on first use. `listener` is the controllers' listener for
+    /// brokers.
     #[must_use]
     pub fn new(local: ControllerHandle, listener: &str, config: &Config) -> Self {
         Self {
@@ -50,7 +51,7 @@ impl ActiveController {
         }
     }
 
-    /// One that finds no controller.
+    /// Creates a client that never finds a controller.
     #[cfg(test)]
     pub fn disconnected(node: NodeId) -> Self {
         Self::new(ControllerHandle::disconnected(node), "", &Config::default())
@@ -62,12 +63,12 @@ impl ActiveController {
         &self.local
     }
 
-    /// Sends a request to the active controller on another node, once. It gives up as soon as this
-    /// node learns of another leader: the old one may be paused or cut off.
+    /// Sends a request to the active controller on another node, without retries. Gives up as soon
+    /// as this node learns of a new leader, since the old one may be paused or partitioned.
     ///
     /// # Errors
-    /// NOT_CONTROLLER where no active controller is known, or it is on this node;
-    /// BROKER_NOT_AVAILABLE where no answer came.
+    /// NOT_CONTROLLER if no active controller is known or it is on this node; BROKER_NOT_AVAILABLE
+    /// if no response arrived.
     pub async fn ask<R: Request>(&self, request: &R) -> Result<R::Response, ErrorCode> {
         let mut watch = self.local.watch();
         let view = watch.borrow_and_update().clone();
@@ -89,7 +90,7 @@ impl ActiveController {
         let connection = tokio::select! {
             biased;
             connection = self.connection(view) => connection?,
-            // Connecting to the address that the leader has left may take until the timeout.
+            // Connecting to the leader's old address could block until the timeout.
             _ = watch.wait_for(has_moved) => return Err(ErrorCode::BROKER_NOT_AVAILABLE),
         };
         connection.ask(request).await.map_err(|error| {
@@ -122,8 +123,8 @@ impl ActiveController {
         Ok(connection)
     }
 
-    /// Logs once while it goes on that the active controller does not take this node for one of the
-    /// cluster, and refuses what it forwards.
+    /// Logs, once per episode, that the active controller does not recognise this node as a cluster
+    /// member and rejects its forwarded requests.
     pub fn log_refusal(&self) {
         if self.refusals.lock().is_news() {
             tracing::error!(
@@ -133,8 +134,8 @@ impl ActiveController {
         }
     }
 
-    /// Waits a moment before the next attempt, less where this node learns of another leader.
-    /// Returns false once the deadline has passed.
+    /// Backs off before the next attempt, waking early if this node learns of a new leader. Returns
+    /// false once the deadline has passed.
     pub async fn rest(&self, deadline: Instant) -> bool {
         let mut view = self.local.watch();
         view.mark_unchanged();
@@ -143,7 +144,8 @@ impl ActiveController {
     }
 }
 
-/// The `HOST:PORT` of a controller's listener with this name, else of its first one.
+/// Returns the `HOST:PORT` of a controller's listener with this name, or else of its first
+/// listener.
 #[must_use]
 pub fn listener_address(endpoints: &[QuorumEndpoint], listener: &str) -> Option<String> {
     let named = |endpoint: &&QuorumEndpoint| endpoint.name.eq_ignore_ascii_case(listener);

@@ -23,9 +23,9 @@ pub const TOPIC: &str = "__cluster_metadata";
 pub const DIRECTORY: &str = "__cluster_metadata-0";
 
 const QUORUM_STATE: &str = "quorum-state";
-/// The file beside the log in which Apache Kafka up to 4.3 keeps the first records of a cluster.
+/// The file next to the log in which Apache Kafka up to 4.3 keeps a cluster's bootstrap records.
 const FIRST_RECORDS: &str = "bootstrap.checkpoint";
-/// The longest first batch of a snapshot, which has the time at which it was written.
+/// The maximum size of a snapshot's first batch, which holds its creation time.
 const MAX_HEADER_BYTES: u64 = 256;
 
 /// The snapshots and the vote of a quorum member.
@@ -36,7 +36,7 @@ pub struct QuorumFiles {
 }
 
 impl QuorumFiles {
-    /// The files in the metadata log's directory, which is created if there is none.
+    /// Opens the files in the metadata log's directory, creating it if necessary.
     ///
     /// # Errors
     /// When it cannot be created.
@@ -64,7 +64,7 @@ impl QuorumFiles {
     /// Replaces the quorum state, durably.
     ///
     /// # Errors
-    /// When the disk refuses; the old state then remains.
+    /// When the write fails; the old state is then kept.
     pub fn write_state(&self, state: &QuorumState) -> io::Result<()> {
         self.replace(QUORUM_STATE, state.to_text().as_bytes())
     }
@@ -90,9 +90,9 @@ impl QuorumFiles {
         Ok(MetadataSnapshot::default())
     }
 
-    /// The records that Apache Kafka's tool has left for the first leader of a new cluster when it
-    /// formatted the directory: levels of features, and users. The leader writes them to the log,
-    /// since other nodes do not have these files.
+    /// Reads the bootstrap records (feature levels and users) that Apache Kafka's tool left when it
+    /// formatted the directory. A new cluster's first leader writes them to the log, since other
+    /// nodes do not have these files.
     ///
     /// # Errors
     /// When a file cannot be read.
@@ -117,7 +117,7 @@ impl QuorumFiles {
     /// Writes a snapshot of an image.
     ///
     /// # Errors
-    /// When the disk refuses; the older snapshots then remain.
+    /// When the write fails; the older snapshots are then kept.
     pub fn write_snapshot(
         &self,
         image: &MetadataImage,
@@ -150,7 +150,7 @@ impl QuorumFiles {
     /// Removes the snapshots that end before an offset.
     ///
     /// # Errors
-    /// When the disk refuses.
+    /// On a disk error.
     pub fn remove_snapshots_before(&self, end_offset: Offset) -> io::Result<()> {
         for (found, _, path) in self.snapshots()? {
             if found < end_offset {
@@ -160,8 +160,8 @@ impl QuorumFiles {
         Ok(())
     }
 
-    /// The size of a snapshot, and at most `max_bytes` of it from a position on; none if there is
-    /// no such snapshot.
+    /// Returns a snapshot's size and at most `max_bytes` of it from `position`, or `None` if there
+    /// is no such snapshot.
     ///
     /// # Errors
     /// When it cannot be read.
@@ -184,10 +184,10 @@ impl QuorumFiles {
         Ok(Some((size, bytes.into())))
     }
 
-    /// Writes a piece of a snapshot that is being downloaded. Position 0 starts the download again.
+    /// Writes a chunk of a snapshot that is being downloaded. Position 0 restarts the download.
     ///
     /// # Errors
-    /// When the disk refuses.
+    /// When the write fails.
     pub fn write_piece(&self, snapshot: SnapshotId, position: u64, bytes: &[u8]) -> io::Result<()> {
         let path = self.download(snapshot);
         let is_new = position == 0 || !path.exists();
@@ -207,7 +207,7 @@ impl QuorumFiles {
     /// Deletes a downloaded snapshot that is damaged.
     ///
     /// # Errors
-    /// When the disk refuses.
+    /// When the file cannot be removed.
     pub fn drop_download(&self, snapshot: SnapshotId) -> io::Result<()> {
         self.disk.remove_file(&self.download(snapshot))
     }
@@ -215,7 +215,7 @@ impl QuorumFiles {
     /// Adds a downloaded snapshot to the snapshots of this node, durably.
     ///
     /// # Errors
-    /// When the disk refuses; the snapshot then remains a download.
+    /// On a disk error; the snapshot then remains a download.
     pub fn keep_download(&self, snapshot: SnapshotId) -> io::Result<()> {
         let from = self.download(snapshot);
         self.disk.sync_data(&self.disk.open(&from, OpenMode::Read)?)?;
@@ -241,7 +241,7 @@ impl QuorumFiles {
         Ok(found)
     }
 
-    /// Replaces a file durably. After a crash there is the old or the new one.
+    /// Replaces a file atomically and durably.
     fn replace(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
         replace_atomically(
             &*self.disk,

@@ -1,4 +1,4 @@
-//! Lets committed metadata take effect on this broker, image by image.
+//! Applies committed metadata to this broker, image by image.
 //!
 //! Images from before this run of the broker are skipped, because partitions have moved since. The
 //! first image to take effect is the first that has this run's registration.
@@ -19,22 +19,20 @@ use crate::security::{CredentialKind, Sessions};
 use crate::system::descriptors::DescriptorAllocation;
 use crate::telemetry::metrics::Metrics;
 
-/// The parts of a broker on which metadata takes effect.
+/// The parts of a broker to which metadata is applied.
 #[derive(Clone)]
 pub struct PublishTargets {
-    /// The partitions.
     pub replicas: Arc<ReplicaManager>,
     /// The image that handlers read.
     pub metadata: Arc<MetadataCache>,
-    /// The limits of connections.
+    /// Connection limits.
     pub limits: Arc<ClientLimits>,
     /// The authenticated sessions.
     pub users: Arc<Sessions>,
-    /// Counters.
     pub metrics: Metrics,
 }
 
-/// Lets committed metadata take effect.
+/// Applies committed metadata to this broker.
 pub struct MetadataPublisher {
     node: NodeId,
     /// This run of the broker; none on a node that is only a controller.
@@ -42,15 +40,15 @@ pub struct MetadataPublisher {
     static_values: StaticValues,
     targets: PublishTargets,
     deleted_topics: UnboundedSender<Vec<Text>>,
-    /// How the descriptors are shared out, once an image has taken effect.
+    /// The allocation of file descriptors, once an image has taken effect.
     descriptors: Option<DescriptorAllocation>,
     /// Whether an image has taken effect.
     has_begun: bool,
 }
 
 impl MetadataPublisher {
-    /// A publisher for this run of a broker; `incarnation_id` is none on a node that is only a
-    /// controller. The names of deleted topics go to `deleted_topics`.
+    /// Creates a publisher for this run of a broker; `incarnation_id` is `None` on a
+    /// controller-only node. The names of deleted topics are sent to `deleted_topics`.
     #[must_use]
     pub fn new(
         node: NodeId,
@@ -94,9 +92,9 @@ impl MetadataPublisher {
         self.targets.users.recheck(CredentialKind::Node);
     }
 
-    /// Keeps the broker's epoch on the disk before any partition gets a role. Without it the next
-    /// run would believe that this one never heard of its registration, take the registration over,
-    /// and lead in the same leader epoch with other records.
+    /// Persists the broker epoch before any partition gets a role. Otherwise the next run would
+    /// assume that this one never learned of its registration, take the registration over, and lead
+    /// in the same leader epoch with different records.
     fn persist_broker_epoch(&self, epoch: BrokerEpoch) {
         for directory in self.targets.replicas.directories() {
             // The partitions of an offline directory get no role.

@@ -1,5 +1,5 @@
-//! Drivers of the machines in `milena_cluster`: they execute the machines' outputs and hold no
-//! rules.
+//! Drivers for the state machines in `milena_cluster`. They execute the machines' outputs and
+//! contain no rules.
 
 pub mod active_controller;
 pub mod controller;

@@ -18,13 +18,13 @@ impl ProducerIds {
     /// Allocates an id that no other producer of the cluster has.
     ///
     /// # Errors
-    /// The controller's error if it gives no new block.
+    /// The controller's error if it does not allocate a new block.
     pub async fn next(
         &self,
         metadata: &MetadataCache,
         controller: &ActiveController,
     ) -> Result<ProducerId, ErrorCode> {
-        // The lock is held while the controller is asked, because all callers need the same block.
+        // The lock is held during the controller request, because all callers need the same block.
         let mut block = self.block.lock().await;
         if block.0 >= block.1 {
             let node = controller.local().node();

@@ -5,7 +5,7 @@ use milena_protocol::record::batch::Batch;
 use milena_protocol::record::run::Batches;
 use milena_storage::{LogReader, ReadLimit};
 
-/// Bytes that are read at a time.
+/// The number of bytes per read.
 const READ_BYTES: usize = 4 << 20;
 
 /// Calls `take` for each batch that ends at or after `from`, in order. Returns the end of the last

@@ -19,7 +19,7 @@ fn wanted(offset: i64) -> PartitionFetchParams {
     }
 }
 
-/// One client could fill the memory with partitions, which need not even exist.
+/// A client must not be able to exhaust memory with partitions, which need not even exist.
 #[test]
 fn all_sessions_together_have_a_bound_of_partitions() {
     let sessions = FetchSessionCache::new(10);
@@ -54,7 +54,7 @@ fn without_records(high_watermark: i64) -> PartitionUpdate {
     PartitionUpdate { offsets, has_records: false, must_include: false }
 }
 
-/// A client with a wrong id or epoch would read from the session of another client.
+/// A wrong id or epoch must not give access to another client's session.
 #[test]
 fn ids_and_epochs_are_checked() {
     let sessions = FetchSessionCache::new(10);
@@ -70,7 +70,6 @@ fn ids_and_epochs_are_checked() {
     assert_eq!(code(by_id), Some(ErrorCode::FETCH_SESSION_TOPIC_ID_ERROR));
 }
 
-/// An answer would repeat unchanged partitions, or leave out changed ones.
 #[test]
 fn an_update_tells_whether_a_partition_has_changed() {
     let sessions = FetchSessionCache::new(10);
@@ -86,7 +85,7 @@ fn an_update_tells_whether_a_partition_has_changed() {
     assert!(!session.update(&key(0), without_records(6)));
 }
 
-/// A partition whose records were sent would be read first again, and starve the others.
+/// This keeps a busy partition from starving the others.
 #[test]
 fn partitions_with_sent_records_move_to_the_end() {
     let sessions = FetchSessionCache::new(10);
@@ -96,7 +95,6 @@ fn partitions_with_sent_records_move_to_the_end() {
     assert_eq!(order, [1, 2, 0]);
 }
 
-/// A session without partitions would stay for ever.
 #[test]
 fn forgetting_the_last_partition_closes_the_session() {
     let sessions = FetchSessionCache::new(10);
@@ -107,7 +105,6 @@ fn forgetting_the_last_partition_closes_the_session() {
     assert_eq!(sessions.count(), 0);
 }
 
-/// The cache would grow with every client, or never have room for new ones.
 #[test]
 fn the_cache_is_bounded_and_evicts_the_idle() {
     let sessions = FetchSessionCache::new(1);

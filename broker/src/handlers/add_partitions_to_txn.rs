@@ -1,8 +1,8 @@
 //! AddPartitionsToTxn (24), versions 0–5: adds partitions to a transaction.
 //!
 //! Clients send versions 0–3, for one transaction. Brokers send versions 4–5, which add or verify
-//! the partitions of several transactions. If one partition is refused, none of its transaction is
-//! added: the others get OPERATION_NOT_ATTEMPTED.
+//! the partitions of several transactions. If one partition is rejected, none of that transaction's
+//! partitions is added: the others get OPERATION_NOT_ATTEMPTED.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -52,7 +52,7 @@ pub async fn handle(
         let error_code = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
         return AddPartitionsToTxnResponse { error_code, ..Default::default() };
     }
-    // All at the same time: the answer then takes as long as the slowest transaction.
+    // Run them concurrently, so that the response takes only as long as the slowest transaction.
     let ask = |transaction| {
         transactions::ask_partitions_for_broker(&broker, context.version, transaction)
     };

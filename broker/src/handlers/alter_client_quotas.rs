@@ -16,7 +16,7 @@ use crate::broker::Broker;
 use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource};
 
-/// Changes the quotas of each entity that is named. One entity's error leaves the others alone.
+/// Changes the quotas of each named entity. An error for one entity does not affect the others.
 pub async fn handle(
     broker: Arc<Broker>,
     context: RequestContext,
@@ -59,7 +59,7 @@ fn alteration(entry: &AlterClientQuotasEntry) -> QuotaAlteration {
     }
 }
 
-/// The response with a result for each entry, in their order.
+/// Builds a response with one result per entry, in request order.
 fn response(
     request: &AlterClientQuotasRequest,
     results: impl Iterator<Item = Result<(), ControllerError>>,

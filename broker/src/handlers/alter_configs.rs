@@ -25,7 +25,7 @@ pub async fn handle(
     request.resources.retain(|resource| {
         let set = resource.configs.iter().map(|config| (&*config.name, config.value.as_deref()));
         let (kind, name) = (resource.resource_type, &resource.resource_name);
-        // A client without the right gets no other answer than the controller's refusal.
+        // An unauthorized client must get only the controller's authorization error.
         let message = unknown_directory(&broker, (kind, name), set)
             .filter(|_| may_alter(&broker, &context, kind, name).is_ok());
         refused.extend(message.iter().map(|message| AlterConfigsResourceResponse {

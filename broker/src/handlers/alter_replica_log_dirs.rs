@@ -1,5 +1,5 @@
-//! AlterReplicaLogDirs (34), versions 1–2: moves replicas between the data directories of this
-//! broker. The answer does not wait for the copies.
+//! AlterReplicaLogDirs (34), versions 1–2: moves replicas between this broker's data directories.
+//! The response does not wait for the moves to finish.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource};
 use crate::system::blocking;
 
-/// Begins to move each replica, or answers why not.
+/// Starts moving each replica, or returns an error for it.
 pub async fn handle(
     broker: Arc<Broker>,
     context: RequestContext,
@@ -36,7 +36,7 @@ pub async fn handle(
     answered.await.unwrap_or_default()
 }
 
-/// One answer for each replica, by topic.
+/// Builds a response with one result per replica, grouped by topic.
 fn answer(
     request: &AlterReplicaLogDirsRequest,
     begin: impl Fn(&Text, PartitionIndex, &Text) -> ErrorCode,

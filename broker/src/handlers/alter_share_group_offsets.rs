@@ -1,7 +1,7 @@
-//! AlterShareGroupOffsets (91), version 0: sets from where a share group without members reads
+//! AlterShareGroupOffsets (91), version 0: sets the start offsets of an empty share group
 //! (KIP-932).
 //!
-//! Topics that the client may not read are refused here; the other rules are in
+//! Topics that the client may not read are denied here; the other rules are in
 //! `milena_cluster::group::share`.
 
 use std::sync::Arc;
@@ -24,7 +24,7 @@ use crate::security::audit::{self, AuditedChange};
 use crate::security::{AclOperation, AclResourceType};
 use crate::telemetry::names::TruncatedList;
 
-/// Sets offsets. The states of the partitions have them when this answers.
+/// Sets the offsets, and responds once the partitions' states reflect them.
 pub async fn handle(
     broker: Arc<Broker>,
     context: RequestContext,
@@ -39,7 +39,7 @@ pub async fn handle(
     altered.await.unwrap_or_else(|| refused(ErrorCode::UNKNOWN_SERVER_ERROR))
 }
 
-/// Tells the audit log which offsets of a group are set.
+/// Records the altered offsets of a group in the audit log.
 pub fn tell(
     broker: &Broker,
     context: &RequestContext,

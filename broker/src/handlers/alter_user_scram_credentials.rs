@@ -21,7 +21,7 @@ use crate::broker::Broker;
 use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource, Principal};
 
-/// Changes the credentials of each user that is named. One user's error leaves the others alone.
+/// Changes the credentials of each named user. An error for one user does not affect the others.
 pub async fn handle(
     broker: Arc<Broker>,
     context: RequestContext,
@@ -97,8 +97,8 @@ fn changes(request: &AlterUserScramCredentialsRequest) -> Vec<CredentialChange> 
     removals.chain(request.upsertions.iter().map(new_credential)).collect()
 }
 
-/// The credential with the keys that follow from the salted password. The controller refuses one
-/// for an unknown mechanism, which has no keys.
+/// Derives a credential's keys from the salted password. An unknown mechanism yields no keys, and
+/// the controller rejects it.
 fn new_credential(upsertion: &AlterUserScramCredentialsUpsertion) -> CredentialChange {
     let AlterUserScramCredentialsUpsertion { name, mechanism, iterations, salt, salted_password } =
         upsertion;
@@ -116,7 +116,7 @@ fn new_credential(upsertion: &AlterUserScramCredentialsUpsertion) -> CredentialC
     })
 }
 
-/// The same error for every user.
+/// Builds a response with the same error for every user.
 fn refused(
     request: &AlterUserScramCredentialsRequest,
     error_code: ErrorCode,

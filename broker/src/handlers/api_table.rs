@@ -1,7 +1,7 @@
 //! Every API of the protocol, one row each. `CONTRIBUTING.md` says how an API is added.
 //!
-//! From a row follow the versions that are accepted and advertised, the node that answers, the
-//! handler that `dispatch` runs, and the line in `docs/protocol-support.md`.
+//! A row determines the accepted and advertised versions, the node that responds, the handler that
+//! `dispatch` runs, and the entry in `docs/protocol-support.md`.
 
 use milena_protocol::api::{self, ApiKey, Request};
 use milena_protocol::message::{Message, Versions};
@@ -9,10 +9,11 @@ use milena_protocol::message::{Message, Versions};
 use crate::request::ListenerScope;
 use crate::security::{AclOperation, AclResourceType};
 
-/// Hands the rows to a macro that makes code of them: `find` here, `start_handler` in `dispatch`.
+/// Passes the rows to a macro that generates code from them: `find` here, `start_handler` in
+/// `dispatch`.
 ///
-/// A row names the request, its versions, the node that answers ([`AnsweringNode`]), the rights
-/// ([`ServedApi::rights`]), and the handler:
+/// A row names the request, its versions, the node that responds ([`AnsweringNode`]), the
+/// permissions ([`ServedApi::rights`]), and the handler:
 ///
 /// - `answer_later(module::function)`: an async function in a module of `handlers`.
 /// - `answer_now(module::function)`: a function that never waits.
@@ -21,8 +22,8 @@ use crate::security::{AclOperation, AclResourceType};
 /// An API without a row does not compile: "pattern `ApiKey::…` not covered".
 macro_rules! with_api_rows {
     ($make_code:ident) => { $make_code! { served {
-        // Versions 0–2 are refused. They are advertised because old librdkafka takes a higher
-        // minimum for a broker that is too new (KAFKA-18659).
+        // Versions 0–2 are rejected. They are advertised because old librdkafka misreads a higher
+        // minimum as a broker that is too new (KAFKA-18659).
         produce::ProduceRequest 3..=13 (advertised from 0), Broker,
             [Write Topic, Write TransactionalId] => start_produce;
         fetch::FetchRequest 4..=18, BrokerOrController, [Read Topic, ClusterAction Cluster]
@@ -157,7 +158,7 @@ macro_rules! with_api_rows {
         fetch_snapshot::FetchSnapshotRequest 0..=1, Controller, [ClusterAction Cluster]
             => answer_later(quorum::fetch_snapshot);
         describe_cluster::DescribeClusterRequest 0..=2, BrokerOrController,
-            // Only a controller asks for it.
+            // Only a controller requires this permission.
             [Alter Cluster]
             => answer_later(describe_cluster::handle);
         describe_producers::DescribeProducersRequest 0..=0, Broker, [Read Topic]
@@ -255,28 +256,27 @@ pub(super) use with_api_rows;
 /// An API that is served.
 #[derive(Debug)]
 pub struct ServedApi {
-    /// The API.
     pub key: ApiKey,
     /// The versions that are accepted.
     pub versions: Versions,
-    /// The versions that ApiVersions names.
+    /// The versions advertised in ApiVersions.
     pub advertised: Versions,
-    /// The node that answers.
+    /// The node that responds.
     pub answered_by: AnsweringNode,
-    /// The rights that the API needs, as in Apache Kafka; which of them depends on the request. The
-    /// handler asks for them, because it knows the names and how to answer a refusal. The test
-    /// `rights` checks that it does, and writes `docs/rights.md`.
+    /// The permissions that the API requires, as in Apache Kafka; which of them apply depends on
+    /// the request. The handler checks them, because it knows the resource names and how to report
+    /// a denial. The `rights` test verifies this and generates `docs/rights.md`.
     pub rights: &'static [(AclOperation, AclResourceType)],
 }
 
-/// The node that answers an API.
+/// The node that responds to an API's requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AnsweringNode {
-    /// The broker to which the request comes.
+    /// The broker that receives the request.
     Broker,
-    /// The controller to which the request comes, from a broker or another controller.
+    /// The controller that receives the request from a broker or another controller.
     Controller,
-    /// The node to which the request comes, as broker or as controller.
+    /// The node that receives the request, as broker or as controller.
     BrokerOrController,
     /// The active controller. Other nodes forward the request to it.
     ActiveController,
@@ -359,7 +359,7 @@ mod tests {
         format!("{advertised} | {served} | {answered_by} | {rights}")
     }
 
-    /// The document would promise other versions than the broker serves.
+    /// The documented versions match those that the broker serves.
     #[test]
     fn protocol_support_is_written_down() {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/protocol-support.md");

@@ -1,11 +1,11 @@
 //! ApiVersions (18), versions 0–5.
 //!
-//! An unknown version is answered in version 0 with UNSUPPORTED_VERSION and the versions of this
-//! API alone, so that the client can ask again (KIP-511). The answer's header is always version 0.
+//! An unknown version gets a version 0 response with UNSUPPORTED_VERSION and only this API's
+//! versions, so that the client can retry (KIP-511). The response header is always version 0.
 //!
-//! From version 5 on a client can name the cluster and the node that it wants to reach (KIP-1242).
-//! Any other node answers REBOOTSTRAP_REQUIRED, so that the client starts again from its bootstrap
-//! servers. `milena.cluster.check.enable=false` switches that off, for networks where one address
+//! From version 5 a client can name the cluster and node that it wants to reach (KIP-1242). Any
+//! other node returns REBOOTSTRAP_REQUIRED, so that the client starts again from its bootstrap
+//! servers. `milena.cluster.check.enable=false` disables this check, for networks where one address
 //! leads to several nodes. Other brokers are always checked.
 
 use milena_cluster::configs::broker_keys;
@@ -23,7 +23,7 @@ use crate::broker::Broker;
 use crate::peers::PeerPurpose;
 use crate::request::{ClientSoftware, ListenerScope, RequestContext};
 
-/// The answer to a version that does not exist; it is written in version 0.
+/// Builds the response to an unknown version, to be encoded as version 0.
 #[must_use]
 pub fn unsupported_version() -> ApiVersionsResponse {
     let versions = ApiVersionsRequest::VERSIONS;
@@ -53,15 +53,15 @@ pub fn handle(
             broker.readiness.mark_reached();
         }
     } else if context.peer.scope != ListenerScope::Controllers {
-        // A request that names the node repeats the first one of its connection, unless the client
-        // begins with it.
+        // A request that names the node repeats the connection's first one, unless the client
+        // starts with it.
         if request.node_id == NodeId::NONE || context.peer.named_software.get().is_none() {
             broker.clients.note(context, &request);
         }
         if context.version >= 3 {
             let (name, version) = (&request.client_software_name, &request.client_software_version);
             let software = ClientSoftware { name: name.to_string(), version: version.to_string() };
-            // A client that asks again names the same library.
+            // A repeated request names the same library.
             let _ = context.peer.named_software.set(software);
         }
     }
@@ -132,7 +132,8 @@ fn is_valid_client(request: &ApiVersionsRequest) -> bool {
     is_valid_word(&request.client_software_name) && is_valid_word(&request.client_software_version)
 }
 
-/// Letters, digits, dots and dashes, with a letter or digit at both ends (KIP-511).
+/// Whether a word has only letters, digits, dots and dashes, and starts and ends with a letter or
+/// digit (KIP-511).
 fn is_valid_word(word: &str) -> bool {
     let inner = |byte: &u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-');
     let ends = |byte: Option<&u8>| byte.is_some_and(u8::is_ascii_alphanumeric);
@@ -144,7 +145,7 @@ fn is_valid_word(word: &str) -> bool {
 mod tests {
     use super::is_valid_word;
 
-    /// Clients with odd names would be refused, or log lines forged.
+    /// Unusual client names are accepted, but not ones that could forge log lines.
     #[test]
     fn client_words_follow_the_pattern() {
         for good in ["a", "librdkafka", "2.3.0", "apache-kafka-java", "4"] {

@@ -17,9 +17,9 @@ use crate::security::{AclOperation, AclResource};
 /// How long a Metadata request waits for the topics that it creates, in milliseconds.
 const TIMEOUT_MS: i32 = 30_000;
 
-/// Creates the topics that are named and missing, with the cluster's defaults. Returns those that
-/// the client may not create. Topics that it may not describe are left alone: whether they exist is
-/// none of its business.
+/// Creates the named topics that are missing, with the cluster's defaults. Returns those that the
+/// client may not create. Topics that it may not describe are skipped, so as not to reveal whether
+/// they exist.
 pub async fn create_missing(
     broker: &Arc<Broker>,
     context: &RequestContext,

@@ -1,8 +1,8 @@
 //! The log levels of this broker as a configurable resource (type 8, KIP-412), for
 //! `kafka-configs --entity-type broker-loggers`.
 //!
-//! The broker that is asked answers: levels are not in the metadata, and last until its process
-//! ends.
+//! The receiving broker handles the request itself: levels are not in the metadata, and last until
+//! its process exits.
 
 use milena_protocol::api::describe_configs::DescribeConfigsConfig;
 use milena_protocol::api::incremental_alter_configs::IncrementalAlterConfigsConfig;
@@ -24,10 +24,10 @@ const DELETE: i8 = 1;
 const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
 
-/// The code and the message of a refusal.
+/// The error code and message of a rejected change.
 type LoggerChangeError = (ErrorCode, String);
 
-/// The level of each logger that is asked for.
+/// Returns the level of each requested logger.
 pub fn describe(wanted: Option<&[Text]>) -> Vec<DescribeConfigsConfig> {
     let is_wanted = |logger: &str| wanted.is_none_or(|names| names.iter().any(|it| it == logger));
     let levels = logging::levels().map(|levels| levels.all()).unwrap_or_default();
@@ -43,12 +43,12 @@ pub fn describe(wanted: Option<&[Text]>) -> Vec<DescribeConfigsConfig> {
         .collect()
 }
 
-/// Changes all levels that are named, or none if one of them is refused. `tell` gets each change
-/// before it is made: afterwards the log may not have it.
+/// Changes all named levels, or none if one is rejected. `tell` is called before each change,
+/// because the new level might suppress the log line.
 ///
 /// # Errors
-/// INVALID_REQUEST for another broker or an operation that makes no sense, INVALID_CONFIG for a
-/// logger or a level that does not exist.
+/// INVALID_REQUEST for another broker or an unsupported operation, INVALID_CONFIG for an unknown
+/// logger or level.
 pub fn alter(
     node: NodeId,
     resource_name: &str,
@@ -79,7 +79,7 @@ fn check_node(node: NodeId, resource_name: &str) -> Result<(), LoggerChangeError
     Err((ErrorCode::INVALID_REQUEST, message))
 }
 
-/// The logger to change and its new level; none for the level that it had at start.
+/// Returns the logger to change and its new level; `None` restores its level at startup.
 fn change(
     asked: &IncrementalAlterConfigsConfig,
 ) -> Result<(&'static str, Option<LogLevel>), LoggerChangeError> {

@@ -23,7 +23,7 @@ use crate::security::{AclOperation, AclResource};
 /// Stands for the expiry of a token that was not changed.
 const NO_TIME: Timestamp = Timestamp(-1);
 
-/// Lets a token expire later.
+/// Extends a token's expiry time.
 pub async fn renew(
     broker: Arc<Broker>,
     context: RequestContext,
@@ -37,7 +37,7 @@ async fn decide_renewal(
     context: RequestContext,
     request: RenewDelegationTokenRequest,
 ) -> RenewDelegationTokenResponse {
-    // Zero asks for the usual time too.
+    // Zero also requests the default period.
     let period = period(request.renew_period_ms).filter(|period| !period.is_zero());
     let renew = move |controller: &Controller, now, id: &str, requester: &str| {
         controller.renew_token(now, id, requester, period)
@@ -46,7 +46,7 @@ async fn decide_renewal(
     RenewDelegationTokenResponse { error_code, expiry_timestamp_ms, ..Default::default() }
 }
 
-/// Lets a token expire earlier, or at once.
+/// Expires a token earlier, or immediately.
 pub async fn expire(
     broker: Arc<Broker>,
     context: RequestContext,
@@ -103,7 +103,8 @@ async fn try_change(
         return Err(ErrorCode::DELEGATION_TOKEN_REQUEST_NOT_ALLOWED);
     }
     let key = broker.token_key.as_ref().ok_or(ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED)?;
-    // Secrets are not stored, so each token's is computed. That is not for the controller's thread.
+    // Secrets are not stored, so each token's must be computed. Keep that work off the controller
+    // thread.
     let image = broker.controller.committed().await?;
     let token = image.tokens().find(|token| key.is_secret_of(secret, &token.token_id));
     let id = token.ok_or(ErrorCode::DELEGATION_TOKEN_NOT_FOUND)?.token_id.clone();

@@ -1,4 +1,4 @@
-//! Changes that clients ask for. All of them pass here, so that the audit log has each.
+//! Changes requested by clients. All of them pass through here, so that each is audited.
 
 use std::future::Future;
 use std::time::Duration;
@@ -15,11 +15,11 @@ use crate::request::RequestContext;
 use crate::security::audit::changes_in;
 use crate::telemetry::stages;
 
-/// How long the answer to a change of a group's settings waits for brokers that do not know it.
+/// How long the response to a group config change waits for all brokers to learn of it.
 const GROUP_CHANGE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Lets the active controller decide for a client. The answer comes once the decision is committed
-/// and has taken effect on this node's broker.
+/// Runs a decision on the active controller for a client. Returns once it is committed and has
+/// taken effect on this node's broker.
 ///
 /// # Errors
 /// As [`ControllerHandle::call`](crate::drivers::controller::ControllerHandle::call).
@@ -58,7 +58,7 @@ pub async fn decide_with<A: Send + 'static>(
         let (answer, changes, is_about_group) = controller.call_with(decide).await?;
         changes.into_iter().for_each(|change| audit.changed(context.origin(), change));
         if is_about_group {
-            // A member that joins right after the answer may meet any broker.
+            // A member that joins right after the response may connect to any broker.
             let known = metadata.image().offset().plus(1);
             controller.known_to_all(known, GROUP_CHANGE_TIMEOUT).await;
         }
@@ -74,8 +74,8 @@ fn is_about_group(record: &MetadataRecord) -> bool {
     change.resource_type == ConfigResource::GROUP
 }
 
-/// Runs a change in a task of its own: a client that closes its connection before the answer has
-/// made the change all the same, and the audit log must have it. None if the node stops.
+/// Runs a change in its own task, so that it is audited even if the client disconnects before the
+/// response. Returns `None` if the node is shutting down.
 pub async fn to_its_end<T: Send + 'static>(
     change: impl Future<Output = T> + Send + 'static,
 ) -> Option<T> {

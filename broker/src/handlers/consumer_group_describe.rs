@@ -1,8 +1,8 @@
 //! ConsumerGroupDescribe (69), versions 0–1: the states, members and assignments of consumer
 //! groups.
 //!
-//! A group with a topic that the client may not describe is refused: its assignments would name the
-//! topic.
+//! A group is denied if it has a topic that the client may not describe, because its assignments
+//! would reveal the topic.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

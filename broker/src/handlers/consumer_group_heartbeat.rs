@@ -1,7 +1,7 @@
 //! ConsumerGroupHeartbeat (68), versions 0–1: a member of a consumer group joins, reports or leaves
 //! (KIP-848).
 //!
-//! A topic that the client names, and may not describe, refuses the whole request. Its regular
+//! The whole request is denied if it names a topic that the client may not describe. A regular
 //! expression does not match such topics.
 //!
 //! `milena_cluster::group::consumer` has the rules.
@@ -18,7 +18,7 @@ use crate::broker::Broker;
 use crate::request::RequestContext;
 use crate::security::AclOperation;
 
-/// Answers with the member's assignment and the interval of its heartbeats.
+/// Responds with the member's assignment and heartbeat interval.
 pub async fn handle(
     broker: Arc<Broker>,
     context: RequestContext,

@@ -1,5 +1,6 @@
-//! Requests that the active controller decides without further work here. `milena_cluster` reads,
-//! decides and answers them; this file checks the rights and finds the active controller.
+//! Requests that the active controller handles without further work here. `milena_cluster` parses
+//! them, decides and builds the response; this file authorizes them and finds the active
+//! controller.
 
 use std::sync::Arc;
 
@@ -46,7 +47,7 @@ fn is_from_its_node(broker: &Broker, context: &RequestContext, request: &impl No
     may(broker, context, AclOperation::ClusterAction) && context.peer.may_act_as(request.sender())
 }
 
-/// Answers a broker or another controller.
+/// Handles a request from a broker or another controller.
 pub async fn handle_node_request<R>(
     broker: Arc<Broker>,
     context: RequestContext,
@@ -62,7 +63,7 @@ where
     decide_for_node(&broker, request).await
 }
 
-/// Answers a heartbeat, and notes whose connection it is: if the connection breaks, the broker may
+/// Handles a heartbeat and records which broker owns the connection: if it breaks, the broker may
 /// be gone long before its session times out.
 pub async fn heartbeat(
     broker: Arc<Broker>,
@@ -100,7 +101,7 @@ where
     decided.unwrap_or_else(R::fail)
 }
 
-/// Answers a client, which may send the request to any broker.
+/// Handles a request from a client, which may send it to any broker.
 pub async fn handle_client_request<R>(
     broker: Arc<Broker>,
     context: RequestContext,

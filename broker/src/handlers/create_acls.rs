@@ -1,5 +1,4 @@
-//! CreateAcls (30), versions 1–3: creates access control entries. One that exists already is no
-//! error.
+//! CreateAcls (30), versions 1–3: creates ACLs. Creating an existing one is not an error.
 
 use std::sync::Arc;
 
@@ -18,7 +17,7 @@ use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource, NO_AUTHORIZER};
 use crate::system::entropy::new_uuid;
 
-/// Creates each entry, or says why it cannot be.
+/// Creates each ACL, or returns an error for it.
 pub async fn handle(
     broker: Arc<Broker>,
     context: RequestContext,

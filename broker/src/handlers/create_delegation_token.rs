@@ -93,7 +93,7 @@ async fn create(
     if !requester.principal.may_use_tokens() {
         return Err(ErrorCode::DELEGATION_TOKEN_REQUEST_NOT_ALLOWED);
     }
-    // It would have all rights, and be given to programs.
+    // Such a token would have all permissions, and tokens are handed to applications.
     if owner.is_of_nodes() {
         return Err(ErrorCode::DELEGATION_TOKEN_REQUEST_NOT_ALLOWED);
     }

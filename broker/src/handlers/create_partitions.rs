@@ -1,5 +1,5 @@
-//! CreatePartitions (37), versions 0–3: adds partitions to topics. From version 3 on, partitions
-//! beyond the client's quota are refused (KIP-599).
+//! CreatePartitions (37), versions 0–3: adds partitions to topics. From version 3, partitions
+//! beyond the client's quota are rejected (KIP-599).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

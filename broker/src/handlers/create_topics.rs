@@ -1,8 +1,8 @@
 //! CreateTopics (19), versions 2–7.
 //!
-//! Each topic has an error of its own; the topics without one are created together, in one atomic
-//! batch of metadata records. The answer leaves when the active controller's node has applied them.
-//! From version 6 on, topics beyond the client's quota are refused (KIP-599).
+//! Each topic has its own error; the valid topics are created together, in one atomic batch of
+//! metadata records. The response is sent once the active controller's node has applied them. From
+//! version 6, topics beyond the client's quota are rejected (KIP-599).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -25,11 +25,11 @@ pub async fn handle(
         tell(&broker, &context, &response);
         response
     });
-    // Without an answer the node stops.
+    // There is no result only if the node is shutting down.
     deleted.await.unwrap_or_default()
 }
 
-/// Tells the audit log which groups are deleted.
+/// Records the deleted groups in the audit log.
 pub fn tell(broker: &Broker, context: &RequestContext, response: &DeleteGroupsResponse) {
     for deleted in response.results.iter().filter(|result| result.error_code.is_none()) {
         let resource = audit::resource(AclResourceType::Group, &deleted.group_id);

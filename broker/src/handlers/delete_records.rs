@@ -1,7 +1,7 @@
 //! DeleteRecords (21), versions 0–2: moves a partition's log start offset forward (KIP-107).
 //!
-//! Offset −1 means the high watermark. Topics that are compacted and never deleted refuse it. The
-//! answer leaves when all live replicas have moved their start too.
+//! Offset −1 means the high watermark. Compact-only topics reject the request. The response is sent
+//! once all live replicas have advanced their log start offset too.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,7 +32,7 @@ pub async fn handle(
 ) -> DeleteRecordsResponse {
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let deadline = tokio::time::Instant::now() + timeout;
-    // Each new start is written to disk before it is answered.
+    // Each new log start offset is written to disk before the response.
     let deleted = blocking::spawn(move || delete_all(&broker, &context, request));
     // The task is lost only when the broker stops.
     let (mut response, deleted) = deleted.await.unwrap_or_default();

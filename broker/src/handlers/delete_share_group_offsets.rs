@@ -1,7 +1,7 @@
-//! DeleteShareGroupOffsets (92), version 0: has a share group without members start anew with
-//! topics (KIP-932).
+//! DeleteShareGroupOffsets (92), version 0: deletes an empty share group's offsets for some topics,
+//! so that it starts over with them (KIP-932).
 //!
-//! Topics that the client may not read are refused here; the other rules are in
+//! Topics that the client may not read are denied here; the other rules are in
 //! `milena_cluster::group::share`.
 
 use std::sync::Arc;
@@ -36,7 +36,7 @@ pub async fn handle(
     deleted.await.unwrap_or_else(|| refused(ErrorCode::UNKNOWN_SERVER_ERROR))
 }
 
-/// Tells the audit log of which topics the offsets are deleted.
+/// Records in the audit log the topics whose offsets were deleted.
 pub fn tell(
     broker: &Broker,
     context: &RequestContext,

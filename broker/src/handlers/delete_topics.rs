@@ -1,8 +1,8 @@
 //! DeleteTopics (20), versions 1–6: by name, and from version 6 on by id.
 //!
 //! A topic is gone when its record is committed; its files are renamed and unlinked later. From
-//! version 5 on, deletions beyond the client's quota are refused (KIP-599). A client that may not
-//! describe a topic does not learn whether it exists, nor which name an id has.
+//! version 5, deletions beyond the client's quota are rejected (KIP-599). A client that may not
+//! describe a topic learns neither whether it exists nor the name behind an id.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -94,7 +94,7 @@ async fn decide(
     DeleteTopicsResponse { throttle_time_ms: throttle::millis(wait), responses: results }
 }
 
-/// Makes the checks that need no controller. Returns the code and a message.
+/// Runs the checks that need no controller. Returns the error code and a message.
 fn refusal(
     broker: &Broker,
     context: &RequestContext,
@@ -118,8 +118,8 @@ fn refusal(
 /// Why a topic is not deleted, and its name if the client gave an id and may know the name.
 type DeletionRefusal = (Option<Text>, ControllerError);
 
-/// Deletes the topics that the client may delete. The controller's own image says which names the
-/// ids have: the broker's may be older.
+/// Deletes the topics that the client may delete. Ids are resolved in the controller's image,
+/// because the broker's may be older.
 fn delete(
     controller: &Controller,
     rights: &DeletionRights,
@@ -139,7 +139,7 @@ fn delete(
     ControllerDecision { records, answer: answer.collect() }
 }
 
-/// What a client may do to the topics that it wants to delete.
+/// A client's permissions on the topics that it wants to delete.
 struct DeletionRights {
     broker: Arc<Broker>,
     context: RequestContext,

@@ -1,6 +1,7 @@
 //! DescribeCluster (60), versions 0–2: the cluster's id and its brokers or controllers.
 //!
-//! Every client may see the brokers. The controllers need the right Alter Cluster.
+//! Every client may see the brokers. Listing the controllers requires the Alter permission on the
+//! cluster.
 
 use std::sync::Arc;
 
@@ -56,7 +57,7 @@ pub async fn handle(
     }
 }
 
-/// Whether the client may have what only a controller can tell.
+/// Authorizes access to the information that only a controller provides.
 fn check_rights(
     broker: &Broker,
     context: &RequestContext,
@@ -119,9 +120,9 @@ fn brokers(broker: &Broker, peer: &ConnectionPeer, with_fenced: bool) -> Describ
     (controller.map_or(NodeId::NONE, |node| node.broker_id), brokers)
 }
 
-/// The active controller and all voters. A voter has the address that it registered for this
-/// listener, or else its address in the quorum. One that has moved has the address at which this
-/// node found it, from which other voters learn it while there is no leader.
+/// Lists the active controller and all voters. A voter's address is the one it registered for this
+/// listener, or else its quorum address. A voter that has moved is listed at the address where this
+/// node found it, which is how other voters learn it while there is no leader.
 fn controllers(broker: &Broker, context: &RequestContext) -> DescribedNodes {
     let peer = &context.peer;
     // Without a leader the registrations in the image may be older than the voter set.

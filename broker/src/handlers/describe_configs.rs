@@ -33,7 +33,7 @@ const GROUP: i8 = 32;
 /// The longest text that one setting can have in the protocol.
 const MAX_PART_BYTES: usize = 32_000;
 
-/// Counts the resources of a request that have a configuration under countless names.
+/// Counts a request's resources of the types that have a configuration under any name.
 #[derive(Default)]
 struct ResourceCounts {
     brokers: usize,
@@ -69,7 +69,7 @@ pub async fn handle(
         synonyms: request.include_synonyms,
         documentation: request.include_documentation,
     };
-    // Each resource once: a small request must not cause a huge answer.
+    // Deduplicate resources: a small request must not cause a huge response.
     let mut seen = BTreeSet::new();
     let mut counts = ResourceCounts::default();
     let results = request
@@ -141,8 +141,8 @@ fn describe(
     Ok(described.into_iter().map(|config| show.config(config)).collect())
 }
 
-/// What the broker has observed, if only that is asked for. It belongs to the health of the
-/// cluster, and takes the same right.
+/// Returns the broker's observations, if only those are requested. They are part of the cluster
+/// health and require the same permission.
 fn observed(
     broker: &Broker,
     context: &RequestContext,
@@ -168,8 +168,8 @@ fn observed(
     Some(Ok(parts_of(&value).map(config).collect()))
 }
 
-/// What the broker has observed, as the value of a setting that [`observations`] names; none if the
-/// key is another one.
+/// Returns an observation as the value of a setting that [`observations`] names, or `None` for any
+/// other key.
 #[must_use]
 pub fn observation(broker: &Broker, key: &str) -> Option<String> {
     if key == CA_STATUS_KEY && broker.config.secure.is_some() {
@@ -201,7 +201,7 @@ fn parts_of(text: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// Checks that the request is about this broker: each one answers for itself.
+/// Checks that the request is about this broker: each broker describes only itself.
 fn check_broker(node: NodeId, asked: &DescribeConfigsResource) -> Result<(), (ErrorCode, String)> {
     let name = &asked.resource_name;
     let or_empty = if asked.resource_type == BROKER { " or empty string," } else { "" };

@@ -15,7 +15,7 @@ use crate::broker::Broker;
 use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource};
 
-/// Describes all directories, with the partitions that are asked for; null means all.
+/// Describes all directories, with the requested partitions; null means all.
 pub async fn handle(
     broker: Arc<Broker>,
     context: RequestContext,

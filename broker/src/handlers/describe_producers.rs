@@ -29,10 +29,10 @@ pub async fn handle(
             return Err(ErrorCode::INVALID_TOPIC_EXCEPTION);
         }
         let topic = resolve::existing_topic(&broker, TopicKey::Name(topic))?;
-        // Followers answer too, from their own logs.
+        // Followers respond too, from their own logs.
         Ok(broker.replicas.hosting(&topic.id, index)?.producers())
     };
-    // Each partition once: a small request must not cause a huge answer.
+    // Deduplicate partitions: a small request must not cause a huge response.
     let mut seen = BTreeSet::new();
     let topics = request
         .topics

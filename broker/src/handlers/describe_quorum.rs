@@ -1,5 +1,5 @@
-//! DescribeQuorum (55), versions 0–2: the leader, the voters and the observers of the metadata
-//! quorum, and how far each of them is.
+//! DescribeQuorum (55), versions 0–2: the leader, voters and observers of the metadata quorum, and
+//! their replication progress.
 
 use std::sync::Arc;
 

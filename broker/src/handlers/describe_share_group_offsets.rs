@@ -1,9 +1,7 @@
-//! DescribeShareGroupOffsets (90), versions 0–1: where share groups are in their partitions
-//! (KIP-932).
+//! DescribeShareGroupOffsets (90), versions 0–1: the offsets of share groups (KIP-932).
 //!
-//! The offsets come from the share coordinators. Version 1 has the lag, for which the leaders of
-//! the partitions are asked for their end offsets. A partition without an offset has −1 and no
-//! error.
+//! The offsets come from the share coordinators. Version 1 adds the lag, which requires querying
+//! the partition leaders for their end offsets. A partition without an offset has −1 and no error.
 
 use std::sync::Arc;
 
@@ -29,7 +27,7 @@ use crate::security::AclOperation;
 
 /// The first version with the lag.
 const HAS_LAG: i16 = 1;
-/// How many states are read at a time.
+/// The maximum number of concurrent state reads.
 const MAX_CONCURRENT: usize = 1000;
 
 /// Describes the offsets of groups.
@@ -184,8 +182,8 @@ fn with_offset(
     }
 }
 
-/// The offset at which the group would be if it had done the same number of records without gaps;
-/// none if that is not known.
+/// Returns the offset that the group would have reached if its completed records had no gaps, if
+/// known.
 fn done_offset(summary: ShareStateSummary) -> Option<Offset> {
     let (start, count) = summary.start.zip(summary.delivery_complete_count)?;
     Some(start.plus(i64::from(count)))

@@ -23,7 +23,7 @@ use crate::broker::Broker;
 use crate::request::RequestContext;
 use crate::security::AclOperation;
 
-/// Answers with one page.
+/// Responds with one page.
 pub async fn handle(
     broker: Arc<Broker>,
     context: RequestContext,
@@ -45,7 +45,7 @@ pub async fn handle(
         Some(cursor) => (cursor.topic_name.clone(), cursor.partition_index),
         None => (Text::default(), PartitionIndex(0)),
     };
-    // A cursor must be at one of the topics that are asked for.
+    // A cursor must point to one of the requested topics.
     let is_foreign = request.cursor.is_some() && !all && !names.contains(&from_topic);
     if is_foreign || from_partition < PartitionIndex(0) {
         let refused = |name| fault(name, ErrorCode::INVALID_REQUEST, i32::MIN);

@@ -58,7 +58,7 @@ fn all(image: &MetadataImage) -> Vec<DescribeUserScramCredentialsResult> {
     results
 }
 
-/// Describes a user that the request names so many times.
+/// Describes a user that the request names `count` times.
 fn one(image: &MetadataImage, user: Text, count: usize) -> DescribeUserScramCredentialsResult {
     let credentials = image.credentials_of(&user);
     let credential_infos: Vec<_> = credentials.map(summary).collect();

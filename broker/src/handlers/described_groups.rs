@@ -1,6 +1,5 @@
-//! What the descriptions of consumer groups, share groups and streams groups have in common: each
-//! group is described by its own coordinator, and refused if it names a topic that the client may
-//! not describe.
+//! Logic shared by the descriptions of consumer, share and streams groups: each group is described
+//! by its own coordinator, and denied if it names a topic that the client may not describe.
 
 use std::collections::BTreeSet;
 
@@ -31,11 +30,9 @@ pub trait DescribedGroup: Default + TryFrom<Answer, Error = Answer> {
 pub struct DescriptionHead<'a> {
     /// Why there is no description, or NONE.
     pub error_code: &'a mut ErrorCode,
-    /// The same in words.
     pub error_message: &'a mut Option<Text>,
-    /// The group.
     pub group_id: &'a mut Text,
-    /// What the client may do to the group, as bits.
+    /// The client's authorized operations on the group, as a bit field.
     pub authorized_operations: &'a mut i32,
 }
 
@@ -54,8 +51,8 @@ macro_rules! description_head {
 }
 pub(super) use description_head;
 
-/// Describes groups in the order of their ids. `is_served` refuses all if the cluster does not
-/// serve groups of this type, and `ask` makes the request to a coordinator.
+/// Describes groups in the order of their ids. `is_served` rejects all of them if the cluster does
+/// not support this group type, and `ask` builds the coordinator request.
 pub async fn describe<G: DescribedGroup>(
     broker: &Broker,
     context: &RequestContext,
@@ -82,7 +79,8 @@ pub async fn describe<G: DescribedGroup>(
     described
 }
 
-/// The group, or a refusal in its place if it names a topic that the client may not describe.
+/// Returns the group, or an authorization error if it names a topic that the client may not
+/// describe.
 #[must_use]
 pub fn checked_topics<G: DescribedGroup>(
     broker: &Broker,

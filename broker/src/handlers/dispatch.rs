@@ -1,7 +1,8 @@
-//! Runs a request: checks that its API is served, starts its handler, writes and counts the answer.
+//! Dispatches a request: checks that its API is served, starts its handler, then encodes and counts
+//! the response.
 //!
-//! A handler that never waits is answered at once, without a box or a task. A produce appends at
-//! once too, in the order of its connection; only its acknowledgement may wait.
+//! A handler that never waits responds immediately, without a box or a task. A produce also appends
+//! immediately, in connection order; only its acknowledgement may wait.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -45,7 +46,8 @@ pub fn read_header(
         .and_then(api_table::find)
         .filter(|api| peer.is_forwarded || api.is_served_on(peer.scope))
         .ok_or(RequestRejection::UnknownApi(header.api_key))?;
-    // An unknown version of ApiVersions is answered: the client then learns the known ones.
+    // An unknown ApiVersions version gets a response, from which the client learns the supported
+    // ones.
     if !api.versions.contains(header.api_version) && api.key != ApiKey::ApiVersions {
         return Err(RequestRejection::UnsupportedVersion(api.key, header.api_version));
     }
@@ -54,7 +56,7 @@ pub fn read_header(
         api: api.key,
         version: header.api_version,
         correlation_id: header.correlation_id,
-        // In memory of its own: a produce that waits must not hold its frame.
+        // Copy it: a waiting produce must not keep its frame alive.
         client_id: header.client_id.map(|id| id.detach()).unwrap_or_default(),
         received_at: Instant::now(),
         frame_bytes,
@@ -62,8 +64,8 @@ pub fn read_header(
     Ok(IncomingRequest { context, key: api.key, body })
 }
 
-/// Waits until this node serves clients. Requests that a controller answers do not wait, because
-/// the node needs the quorum to get ready.
+/// Waits until this node serves clients. Requests for the controller do not wait, because the node
+/// needs the quorum to become ready.
 pub async fn wait_until_ready(broker: &Broker, request: &IncomingRequest) {
     let is_for_controllers = api_table::find(request.key)
         .is_some_and(|api| api.is_served_on(ListenerScope::Controllers));
@@ -96,7 +98,7 @@ pub fn start(
     })
 }
 
-/// Lets a span last until the answer is sent.
+/// Keeps a span open until the response is sent.
 fn with_span(started: StartedRequest, span: OpenSpan) -> StartedRequest {
     let traced = |later: ResponseFuture, span: OpenSpan| -> ResponseFuture {
         Box::pin(async move {
@@ -158,7 +160,7 @@ where
     Ok(StartedRequest::Done(finish::<R>(broker, &context, response, &time)))
 }
 
-/// Makes the future of a handler that may wait.
+/// Creates the future of a handler that may wait.
 fn answer_later<R, F>(
     broker: &Arc<Broker>,
     request: IncomingRequest,
@@ -194,8 +196,8 @@ where
     }))
 }
 
-/// Charges the request to its client, writes the answer, and counts the request. Only an error of
-/// the whole request counts as a failure here: one partition of many is counted where it fails.
+/// Charges the request to its client, encodes the response, and counts the request. Only a
+/// top-level error counts as a failure here: a partition's error is counted where it occurs.
 fn finish<R: Request>(
     broker: &Broker,
     context: &RequestContext,
@@ -205,7 +207,8 @@ fn finish<R: Request>(
     finish_parts::<R>(broker, context, &mut response, time, ErrorCode::NONE)
 }
 
-/// As [`finish`], for an answer whose parts have errors of their own, of which this is the first.
+/// As [`finish`], for a response whose parts have their own errors; takes the first of those
+/// errors.
 fn finish_parts<R: Request>(
     broker: &Broker,
     context: &RequestContext,
@@ -290,7 +293,7 @@ fn start_share_write(
 /// Starts a request that another node forwards for its client.
 ///
 /// # Errors
-/// UNSUPPORTED_VERSION for bytes that are no request which this node knows, INVALID_REQUEST for an
+/// UNSUPPORTED_VERSION if the bytes are not a request that this node knows, INVALID_REQUEST for an
 /// API that is not forwarded.
 fn start_forwarded(
     broker: &Arc<Broker>,
@@ -306,7 +309,7 @@ fn start_forwarded(
     start(broker, request).map_err(|_| ErrorCode::UNSUPPORTED_VERSION)
 }
 
-/// Starts a fetch. Those of followers and of the metadata quorum keep no quota.
+/// Starts a fetch. Fetches from followers and the metadata quorum are exempt from client quotas.
 fn start_fetch(
     broker: &Arc<Broker>,
     request: IncomingRequest,
@@ -348,7 +351,7 @@ fn start_share_fetch(
     })))
 }
 
-/// Starts a produce, with a span if its records or chance say so.
+/// Starts a produce, with a span if its records are traced or it is sampled.
 fn start_produce(
     broker: &Arc<Broker>,
     request: IncomingRequest,
@@ -367,8 +370,8 @@ fn start_produce(
     })
 }
 
-/// Begins a produce. Its bytes are charged at once, because the client may have sent more requests
-/// that do not wait for the answer.
+/// Starts a produce. Its bytes are charged immediately, because the client may have pipelined
+/// further requests.
 fn begin_produce(
     broker: &Arc<Broker>,
     context: RequestContext,
@@ -413,7 +416,7 @@ fn finish_produce(
     if acks != 0 {
         return finish_parts::<ProduceRequest>(broker, context, &mut response, time, error);
     }
-    // acks=0 has no answer: the client learns of an error only when the connection closes.
+    // acks=0 has no response: the client learns of an error only when the connection closes.
     let answer = if !error.is_none() {
         broker.metrics.request_failed(ApiKey::Produce);
         ResponseAction::Close(RequestRejection::UnacknowledgedFailure)

@@ -12,12 +12,13 @@ use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex, Timestam
 
 use crate::broker::Broker;
 
-/// The timestamp that asks for the end offset.
+/// The timestamp sentinel for the end offset.
 const LATEST: Timestamp = Timestamp(-1);
 /// The newest version of ListOffsets that is needed for it.
 const VERSION: i16 = 6;
 
-/// The end offsets of a topic's partitions, as consumers see them, or why a leader does not tell.
+/// Queries the leaders for the end offsets of a topic's partitions, as consumers see them. Each
+/// partition yields an offset or an error.
 pub async fn of_partitions(
     broker: &Broker,
     topic: &TopicImage,

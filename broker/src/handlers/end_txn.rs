@@ -13,7 +13,7 @@ use crate::broker::Broker;
 use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource};
 
-/// Answers when the decision is committed. The markers are written after that.
+/// Responds once the decision is committed. The markers are written afterwards.
 pub async fn handle(
     broker: Arc<Broker>,
     context: RequestContext,

@@ -1,4 +1,4 @@
-//! Envelope (58), version 0: a client's request that another broker passes on (KIP-590).
+//! Envelope (58), version 0: a client's request forwarded by another broker (KIP-590).
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
@@ -11,14 +11,14 @@ use crate::broker::Broker;
 use crate::request::{ConnectionPeer, RequestContext, ResponseAction, StartedRequest};
 use crate::security::{AclOperation, AclResource, Principal, Requester};
 
-/// Bytes of a frame's length.
+/// The size of a frame's length prefix.
 const LENGTH_BYTES: usize = 4;
 
 /// Starts the request in an envelope, which came from this client, with this header and body.
 pub type StartForwarded =
     fn(&Arc<Broker>, &Arc<ConnectionPeer>, Bytes) -> Result<StartedRequest, ErrorCode>;
 
-/// Answers the request in the envelope as if its client had sent it here, if this node is the
+/// Handles the enclosed request as if its client had sent it here, provided that this node is the
 /// active controller.
 pub async fn handle(
     broker: Arc<Broker>,
@@ -69,7 +69,7 @@ async fn answer(
     }
 }
 
-/// A frame in one piece, without the length before it.
+/// Joins a frame's chunks and strips its length prefix.
 fn without_length(chunks: Vec<Bytes>) -> Bytes {
     let mut frame: Bytes = match <[Bytes; 1]>::try_from(chunks) {
         Ok([whole]) => whole,

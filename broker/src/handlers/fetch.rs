@@ -1,12 +1,12 @@
 //! Fetch (1), versions 4–18.
 //!
-//! The answer leaves at once if there are enough records, if a partition has an error, or if the
-//! client does not want to wait. Otherwise the fetch waits until the partitions' offsets move. The
-//! answer holds views of the log, no copies. Its first batch may exceed the limits.
+//! The response is sent immediately if there are enough records, if a partition has an error, or if
+//! the client does not want to wait. Otherwise the fetch waits for the partitions' offsets to
+//! advance. The response holds zero-copy views of the log. Its first batch may exceed the limits.
 //!
-//! A follower reads up to the log's end, and its fetch offset tells the leader how far it is. Only
-//! nodes may be followers. A consumer may read from a follower, up to the high watermark that the
-//! follower knows (KIP-392).
+//! A follower reads up to the log end offset, and its fetch offset reports its progress to the
+//! leader. Only nodes may be followers. A consumer may read from a follower, up to the high
+//! watermark that the follower knows (KIP-392).
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -40,9 +40,9 @@ mod read;
 mod throttled;
 mod wait;
 
-/// The replica id of a tool, which may read any replica up to the end of its log.
+/// The debugging replica id, which may read any replica up to its log end offset.
 const DEBUGGING_REPLICA: i32 = -2;
-/// Up to this many partitions, a fetch is not searched for repeated ones.
+/// A fetch with at most this many partitions is not checked for duplicates.
 const FEW_PARTITIONS: usize = 1_000;
 
 /// The error of the first partition that failed, or NONE.
@@ -59,10 +59,9 @@ pub fn is_for_node(request: &FetchRequest, version: i16) -> bool {
     replica_id(request, version).0 >= 0 || quorum::is_of_the_quorum(request)
 }
 
-/// The answer to a fetch.
+/// The result of a fetch.
 #[derive(Debug)]
 pub struct FetchOutcome {
-    /// The answer.
     pub response: FetchResponse,
     /// The span of the fetch, if it has one.
     pub span: Option<OpenSpan>,
@@ -133,7 +132,7 @@ pub async fn handle(
     }
     let span = times.and_then(|times| operation.span(times, &targets, &results));
     if let Some(quota) = quota {
-        // One answer may exceed the quota, or large batches would never be read. The client waits
+        // One response may exceed the quota, or large batches would never be read. The client waits
         // before the next one.
         let bytes: usize = results.iter().map(|found| found.records.len()).sum();
         quota.charge_ahead(bytes as f64);
@@ -142,8 +141,8 @@ pub async fn handle(
     FetchOutcome { response, span }
 }
 
-/// An answer without partitions, for a client that has to wait (KIP-219). A session that the
-/// request would have begun does not begin.
+/// Builds an empty response for a throttled client (KIP-219). Any session that the request would
+/// have opened is not opened.
 fn throttled_response(broker: &Broker, session: &FetchContext, wait: Duration) -> FetchResponse {
     let session_id = match session {
         FetchContext::Sessionless(_) => 0,
@@ -157,7 +156,7 @@ fn throttled_response(broker: &Broker, session: &FetchContext, wait: Duration) -
     FetchResponse { throttle_time_ms: throttle::millis(wait), session_id, ..Default::default() }
 }
 
-/// Who sends the request, as it says itself.
+/// Returns the kind of fetcher that the request claims to come from.
 fn fetcher(version: i16, request: &FetchRequest) -> Result<FetcherKind, ErrorCode> {
     let replica = replica_id(request, version);
     match replica.0 {
@@ -176,16 +175,16 @@ fn replica_id(request: &FetchRequest, version: i16) -> NodeId {
     if version >= 15 { request.replica_state.replica_id } else { request.replica_id }
 }
 
-/// How long a fetch waits for records. Clients round their wait down to whole milliseconds, and
-/// some (kafka-go) take an answer without records that comes before their own time is over for a
-/// broken connection: so the last millisecond is a full one.
+/// Returns how long a fetch waits for records, adding one millisecond. Clients round their wait
+/// down to whole milliseconds, and some (kafka-go) treat an empty response that arrives before
+/// their own deadline as a broken connection.
 fn full_wait(max_wait_ms: i32) -> Duration {
     let wait_ms = u64::try_from(max_wait_ms).unwrap_or(0);
     Duration::from_millis(if wait_ms > 0 { wait_ms + 1 } else { 0 })
 }
 
-/// Keeps a fetch from costing more than one for all partitions of the broker. Only a fetch that
-/// names more than those pays for the search.
+/// Removes duplicate partitions, so that a fetch costs no more than one for all of the broker's
+/// partitions. Only a fetch that names more than those pays for the search.
 fn remove_repeats(broker: &Broker, wanted: &mut Vec<(FetchPartitionKey, PartitionFetchParams)>) {
     if wanted.len() > FEW_PARTITIONS && wanted.len() > broker.replicas.count() {
         let mut seen = HashSet::new();
@@ -239,7 +238,7 @@ struct FetchLimits {
     committed_only: bool,
 }
 
-/// Who sends a fetch.
+/// The sender of a fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum FetcherKind {
     /// A client, which sees acknowledged records only.
@@ -267,13 +266,13 @@ struct PartitionReadResult {
     diverging: Option<(LeaderEpoch, Offset)>,
     aborted: Option<Vec<FetchAbortedTransaction>>,
     records: Bytes,
-    /// A replica nearer to the consumer, which should read there.
+    /// A replica closer to the consumer, from which it should fetch.
     preferred_replica: Option<NodeId>,
     /// The follower needs the new high watermark at once.
     has_new_high_watermark: bool,
     /// The records count against the replication quota.
     is_throttled: bool,
-    /// Nothing was read: the replication quota has no room before this.
+    /// Nothing was read, because the replication quota is exhausted until this time.
     withheld_until: Option<Instant>,
     /// Nothing was read: the records may have to be read from the disk.
     is_on_disk: bool,
@@ -290,13 +289,13 @@ impl PartitionReadResult {
         }
     }
 
-    /// Whether the client has to learn of this although there are no records.
+    /// Whether the partition must be in the response even without records.
     fn must_include(&self) -> bool {
         !self.error_code.is_none() || self.diverging.is_some() || self.preferred_replica.is_some()
     }
 }
 
-/// One fetch: what it may read, and for whom.
+/// One fetch, with its sender and its limits.
 #[derive(Clone)]
 struct FetchOperation {
     broker: Arc<Broker>,
@@ -304,7 +303,7 @@ struct FetchOperation {
     by_id: bool,
     limits: FetchLimits,
     fetcher: FetcherKind,
-    /// The consumer's rack; empty if it does not say.
+    /// The consumer's rack; empty if not provided.
     rack: Text,
 }
 
@@ -326,8 +325,8 @@ impl FetchOperation {
         self.broker.tracer.as_ref()?.fetch(&self.context, times, follower, read)
     }
 
-    /// The partitions to read. A topic is looked up, and the right to it asked for, once for all of
-    /// its partitions that follow each other.
+    /// Resolves the partitions to read. A topic is looked up and authorized once per run of
+    /// consecutive partitions.
     fn targets(
         &self,
         wanted: Vec<(FetchPartitionKey, PartitionFetchParams)>,
@@ -369,8 +368,8 @@ impl FetchOperation {
         }
     }
 
-    /// Whether a client says that it is a follower, and is no node. It would get records that are
-    /// not acknowledged, and move the high watermark.
+    /// Whether a client claims to be a follower without being a node. It could otherwise read
+    /// unacknowledged records and advance the high watermark.
     fn is_impostor(&self) -> bool {
         let (operation, resource) = (AclOperation::ClusterAction, AclResource::Cluster);
         let FetcherKind::Follower(follower, _) = self.fetcher else { return false };
@@ -414,7 +413,7 @@ impl FetchOperation {
         }
     }
 
-    /// Lets a replica that does not serve as the leader yet learn where a follower's log ends.
+    /// Reports a follower's log end to a replica that does not serve as the leader yet.
     fn note_rejected(&self, partition: (Uuid, PartitionIndex), wanted: PartitionFetchParams) {
         let FetcherKind::Follower(follower, broker_epoch) = self.fetcher else { return };
         let extent =
@@ -423,7 +422,7 @@ impl FetchOperation {
         self.broker.replicas.note_rejected_fetch(partition, follower, log);
     }
 
-    /// Whether only the leader may answer. Consumers before version 11 expect that (KIP-392).
+    /// Whether only the leader may respond. Consumers before version 11 expect that (KIP-392).
     fn needs_leader(&self) -> bool {
         match self.fetcher {
             FetcherKind::Consumer => self.context.version < 11,

@@ -77,8 +77,8 @@ async fn find(
     })
 }
 
-/// Checks the type of the key, and the client's right to describe the group or transactional id.
-/// Only brokers ask for share partitions.
+/// Checks the key type and the client's permission to describe the group or transactional id. Only
+/// brokers look up share partitions.
 fn may_ask(
     broker: &Broker,
     context: &RequestContext,

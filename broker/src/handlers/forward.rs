@@ -19,11 +19,11 @@ use crate::broker::Broker;
 use crate::request::RequestContext;
 use crate::telemetry::stages;
 
-/// How long a change waits for an active controller: longer than an election takes, and shorter
-/// than clients wait for an answer.
+/// How long a change waits for an active controller: longer than an election, and shorter than
+/// clients' request timeout.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a request waits that changes nothing: its client wants to know soon that no controller
-/// is active.
+/// How long a read-only request waits. Its client should learn quickly that no controller is
+/// active.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Calls `decide` if this node has the active controller, and forwards the request to it otherwise.
@@ -46,7 +46,7 @@ where
         }
         let _stage = stages::begin("forward to the active controller");
         let asked = ask(&broker, &context, &request);
-        // Only the answer tells whether a change was made, so it is waited for without a deadline.
+        // Only the response shows whether a change was made, so wait for it without a deadline.
         let answered = if is_read {
             timeout_at(deadline, asked).await.unwrap_or(Err(ErrorCode::REQUEST_TIMED_OUT))
         } else {
@@ -62,20 +62,20 @@ where
         }
         let gives_up = is_final(error) || !broker.active_controller.rest(deadline).await;
         if gives_up || context.peer.session.as_ref().is_some_and(|it| it.end().is_some()) {
-            // `decide` answers each part of the request with the error that no controller is active
-            // here.
+            // `decide` fails each part of the request with the error that this controller is not
+            // active.
             return decide(broker, context, request).await;
         }
     }
 }
 
-/// Whether a request changes nothing.
+/// Whether a request is read-only.
 fn is_read(api: ApiKey) -> bool {
     matches!(api, ApiKey::DescribeQuorum | ApiKey::ListPartitionReassignments)
 }
 
-/// Whether the active controller would give the same error again: it refuses the envelope, and has
-/// not looked at the request in it.
+/// Whether a retry would get the same error: the active controller rejected the envelope without
+/// looking at the request in it.
 fn is_final(error: ErrorCode) -> bool {
     matches!(
         error,
@@ -104,7 +104,7 @@ async fn ask<R: Request>(
     decode_response::<R>(data, context.version).ok_or(ErrorCode::UNKNOWN_SERVER_ERROR)
 }
 
-/// The request as its client sent it: header and body, without the length.
+/// Encodes the request as its client sent it: header and body, without the length prefix.
 fn encode_request<R: Request>(context: &RequestContext, request: &R) -> Result<Bytes, ErrorCode> {
     let mut writer = Writer::new();
     let header = RequestHeader {

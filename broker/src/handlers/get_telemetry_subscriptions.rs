@@ -1,7 +1,8 @@
-//! GetTelemetrySubscriptions (71), version 0: which metrics a client is to send, and how often
+//! GetTelemetrySubscriptions (71), version 0: which metrics a client should push, and how often
 //! (KIP-714).
 //!
-//! Apache Kafka has this API only with a plug-in that takes the metrics. Milena takes them itself.
+//! Apache Kafka offers this API only with a plug-in that receives the metrics. Milena receives them
+//! itself.
 
 use std::time::Duration;
 
@@ -21,7 +22,7 @@ use crate::system::entropy::new_uuid;
 const CODECS: [Compression; 4] =
     [Compression::Zstd, Compression::Lz4, Compression::Gzip, Compression::Snappy];
 
-/// Tells a client what to send. One that has no instance id gets one.
+/// Returns a client's subscription, and assigns it an instance id if it has none.
 #[must_use]
 pub fn handle(
     broker: &Broker,
@@ -47,7 +48,7 @@ pub fn handle(
     }
 }
 
-/// The metrics that are wanted of a client.
+/// Returns the metrics that a client should push.
 pub(super) fn wanted_metrics(
     broker: &Broker,
     context: &RequestContext,

@@ -1,4 +1,4 @@
-//! Shared by the handlers of groups: asks the coordinator of a group.
+//! Shared by the group handlers: sends requests to a group's coordinator.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource};
 use crate::system::entropy::new_uuid;
 
-/// What the coordinator needs to know about the client.
+/// Returns the client details that the coordinator needs.
 #[must_use]
 pub fn caller(context: &RequestContext) -> GroupRequestContext {
     GroupRequestContext {
@@ -24,10 +24,11 @@ pub fn caller(context: &RequestContext) -> GroupRequestContext {
     }
 }
 
-/// The topics that the client may describe, as the coordinator asks for them from now on.
+/// Returns a filter for the topics that the client may describe, which the coordinator keeps and
+/// evaluates later.
 #[must_use]
 pub fn visible_topics(broker: &Arc<Broker>, context: &RequestContext) -> TopicFilter {
-    // The broker owns the coordinators, which keep this.
+    // A weak reference avoids a cycle: the broker owns the coordinators, which keep this filter.
     let (broker, requester) = (Arc::downgrade(broker), context.peer.requester.clone());
     TopicFilter::new(move |topic| {
         let resource = AclResource::Topic(topic);
@@ -53,7 +54,7 @@ pub fn check_consumer_protocol(broker: &Broker) -> Result<(), ErrorCode> {
 /// of `streams.version` decide.
 ///
 /// # Errors
-/// UNSUPPORTED_VERSION, which ends a Streams application.
+/// UNSUPPORTED_VERSION, which terminates a Streams application.
 pub fn check_streams_protocol(broker: &Broker) -> Result<(), ErrorCode> {
     let protocols = broker.config.get(broker_keys::GROUP_COORDINATOR_REBALANCE_PROTOCOLS);
     let is_on = protocols.iter().any(|protocol| protocol == "streams")
@@ -70,7 +71,7 @@ pub fn check_share_protocol(broker: &Broker) -> Result<(), ErrorCode> {
     if is_on { Ok(()) } else { Err(ErrorCode::UNSUPPORTED_VERSION) }
 }
 
-/// Checks that the client may do the operation to a group, which need not exist.
+/// Authorizes an operation on a group, which need not exist.
 ///
 /// # Errors
 /// GROUP_AUTHORIZATION_FAILED.
@@ -87,10 +88,10 @@ pub fn check(
     }
 }
 
-/// Asks the coordinator of a group, if the client may do the operation to the group.
+/// Authorizes an operation on a group, then sends a request to its coordinator.
 ///
 /// # Errors
-/// GROUP_AUTHORIZATION_FAILED, or why the coordinator does not answer.
+/// GROUP_AUTHORIZATION_FAILED, or why the coordinator is unavailable.
 pub async fn ask<T: TryFrom<Answer, Error = Answer>>(
     broker: &Broker,
     context: &RequestContext,
@@ -125,11 +126,10 @@ pub async fn ask_while_allowed<T: TryFrom<Answer, Error = Answer>>(
     }
 }
 
-/// Asks the coordinator of a group, after the client's right was checked, for the answer that
-/// belongs to the request.
+/// Sends an already authorized request to a group's coordinator, and returns the matching response.
 ///
 /// # Errors
-/// Why the coordinator does not answer.
+/// Why the coordinator is unavailable.
 pub async fn ask_coordinator<T: TryFrom<Answer, Error = Answer>>(
     broker: &Broker,
     group: &str,

@@ -12,7 +12,7 @@ use crate::broker::Broker;
 use crate::request::RequestContext;
 use crate::security::AclOperation;
 
-/// Notes that the member is alive. The answer may tell it to join again.
+/// Records that the member is alive. The response may require it to rejoin.
 pub async fn handle(
     broker: Arc<Broker>,
     context: RequestContext,

@@ -1,7 +1,7 @@
 //! IncrementalAlterConfigs (44), versions 0–1: changes single settings of resources
 //! (KIP-339).
 //!
-//! The broker that is asked changes the levels of its own loggers; the active controller changes
+//! The receiving broker changes the levels of its own loggers; the active controller changes
 //! everything else.
 
 use std::collections::BTreeMap;
@@ -25,7 +25,7 @@ use crate::request::RequestContext;
 use crate::security::audit::AuditedChange;
 use crate::security::{AclOperation, AclResource};
 
-/// Changes configurations. If one change of a resource is refused, that resource stays as it is.
+/// Changes configurations. If one change to a resource is rejected, that resource stays unchanged.
 pub async fn handle(
     broker: Arc<Broker>,
     context: RequestContext,
@@ -49,7 +49,7 @@ pub async fn handle(
             answered.push(response);
             return false;
         }
-        // A client without the right gets no other answer than the controller's refusal.
+        // An unauthorized client must get only the controller's authorization error.
         let (kind, name) = (resource.resource_type, &resource.resource_name);
         let refused = unknown_directory_of(&broker, resource)
             .filter(|_| may_alter(&broker, &context, kind, name).is_ok());
@@ -67,7 +67,7 @@ pub async fn handle(
     response
 }
 
-/// Refuses a resource that cordons directories which this broker does not have.
+/// Rejects a resource that cordons directories which this broker does not have.
 fn unknown_directory_of(
     broker: &Broker,
     resource: &IncrementalAlterConfigsResource,
@@ -221,8 +221,7 @@ pub(super) fn may_alter(
     check_config_right(broker, context, AclOperation::AlterConfigs, (kind, name))
 }
 
-/// Checks that the client may do the operation to the configuration of a resource: of a topic, of a
-/// group, or else of the cluster.
+/// Authorizes an operation on the configuration of a topic, a group, or else the cluster.
 ///
 /// # Errors
 /// As [`may_alter`].

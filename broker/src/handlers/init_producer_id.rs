@@ -1,8 +1,8 @@
 //! InitProducerId (22), versions 0–5: gives a producer its id and epoch.
 //!
 //! Ids come from blocks that the controller allocates (KIP-730). With a transactional id, its
-//! coordinator answers, and fences the producer that had it before. Without one, a client needs the
-//! right to write to any topic.
+//! coordinator responds and fences the previous producer. Without one, a client needs write
+//! permission on at least one topic.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use crate::broker::Broker;
 use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource};
 
-/// Answers with the id and epoch of the producer.
+/// Responds with the producer's id and epoch.
 pub async fn handle(
     broker: Arc<Broker>,
     context: RequestContext,

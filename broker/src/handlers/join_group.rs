@@ -14,7 +14,7 @@ use crate::request::RequestContext;
 /// The first version in which the protocol's name may be null. In older ones it is then empty.
 const FIRST_WITH_NULL_PROTOCOL: i16 = 7;
 
-/// Answers when the next generation of the group begins.
+/// Responds when the group's next generation starts.
 pub async fn handle(
     broker: Arc<Broker>,
     context: RequestContext,

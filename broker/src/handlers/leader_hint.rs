@@ -1,5 +1,5 @@
-//! Names the current leader of a partition in the answers of a broker that does not lead it. The
-//! client then goes there without a Metadata request (KIP-951).
+//! Adds a partition's current leader to the responses of a non-leader, so that the client can go
+//! there without a Metadata request (KIP-951).
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use crate::broker::Broker;
 use crate::broker::advertised_endpoints::AdvertisedEndpoint;
 use crate::request::ConnectionPeer;
 
-/// The leaders that an answer names. An answer that names none allocates nothing.
+/// The leaders named in a response. Allocates nothing if there are none.
 pub struct LeaderHints<'a> {
     broker: &'a Broker,
     peer: &'a ConnectionPeer,
@@ -17,7 +17,7 @@ pub struct LeaderHints<'a> {
 }
 
 impl<'a> LeaderHints<'a> {
-    /// No leader yet.
+    /// Creates an empty set of hints.
     #[must_use]
     pub fn new(broker: &'a Broker, peer: &'a ConnectionPeer) -> Self {
         Self { broker, peer, named: BTreeSet::new() }

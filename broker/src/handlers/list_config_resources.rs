@@ -19,7 +19,7 @@ const BROKER_LOGGER: i8 = 8;
 const CLIENT_METRICS: i8 = 16;
 const GROUP: i8 = 32;
 
-/// Lists resources of the types that are asked for; no type means all.
+/// Lists resources of the requested types; an empty list means all.
 pub async fn handle(
     broker: Arc<Broker>,
     context: RequestContext,
@@ -41,7 +41,7 @@ pub async fn handle(
         (_, []) => vec![TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP],
         (_, kinds) => kinds.to_vec(),
     };
-    // Each type once: a small request must not cause a huge answer.
+    // Deduplicate types: a small request must not cause a huge response.
     kinds.sort_unstable();
     kinds.dedup();
     let mut config_resources = Vec::new();

@@ -1,6 +1,6 @@
 //! ListGroups (16), versions 0–5: lists the groups that this broker coordinates.
 //!
-//! Version 4 can filter by state, 5 by type. If a coordinator does not answer, the answer has its
+//! Version 4 can filter by state, 5 by type. If a coordinator is unavailable, the response has its
 //! error and the groups of the others.
 
 use std::sync::Arc;

@@ -1,8 +1,8 @@
 //! ListOffsets (2), versions 1–11.
 //!
 //! Sentinels: −1 latest, −2 earliest, −3 the record with the largest timestamp, −4 earliest local,
-//! −5 latest tiered, −6 earliest not yet tiered. Nothing is tiered here, so −4 is −2, and −5 and
-//! −6 answer as Kafka does for a topic without a remote tier.
+//! −5 latest tiered, −6 earliest not yet tiered. Nothing is tiered here, so −4 is −2, and −5 and −6
+//! return what Kafka does for a topic without a remote tier.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -133,8 +133,8 @@ impl OffsetLookup {
         let epoch = partition.leader_epoch();
         let looks_back = matches!(asked.timestamp.0, EARLIEST | EARLIEST_LOCAL);
         if self.is_consumer && !looks_back && partition.is_catching_up() {
-            // The high watermark of a new leader may still be below the one that the former leader
-            // showed. Consumers must not see it go back (KIP-207).
+            // A new leader's high watermark may still be below the one that the previous leader
+            // reported. Consumers must not see it go back (KIP-207).
             return Err(match self.version {
                 ..5 => ErrorCode::LEADER_NOT_AVAILABLE,
                 _ => ErrorCode::OFFSET_NOT_AVAILABLE,

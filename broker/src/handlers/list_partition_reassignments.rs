@@ -1,4 +1,4 @@
-//! ListPartitionReassignments (46), version 0: lists partitions whose replicas are being moved
+//! ListPartitionReassignments (46), version 0: lists the partition reassignments in progress
 //! (KIP-455).
 
 use std::sync::Arc;

@@ -1,8 +1,8 @@
 //! ListTransactions (66), versions 0–2: lists the transactions that this broker coordinates
 //! (KIP-664).
 //!
-//! Version 1 can filter by duration, 2 by a regular expression. If a coordinator does not answer,
-//! the answer has its error and the transactions of the others.
+//! Version 1 can filter by duration, 2 by a regular expression. If a coordinator is unavailable,
+//! the response has its error and the transactions of the others.
 
 use std::sync::Arc;
 

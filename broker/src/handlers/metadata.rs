@@ -1,8 +1,8 @@
 //! Metadata (3), versions 0–13.
 //!
 //! Missing topics are created if the request and `auto.create.topics.enable` allow it. Kafka first
-//! answers UNKNOWN_TOPIC_OR_PARTITION, and lets the client ask again. Here the answer waits for the
-//! new topic, as if another client had created it a moment before.
+//! returns UNKNOWN_TOPIC_OR_PARTITION and lets the client retry. Here the response waits for the
+//! new topic, as if another client had just created it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ use crate::security::AclOperation;
 
 /// A broken connection is noticed within this time on a busy machine.
 const CONNECTION_LOSS_DELAY: Duration = Duration::from_millis(3);
-/// How long an answer waits for new leaders.
+/// How long a response waits for new leaders.
 const NEW_LEADER_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Describes brokers and topics.
@@ -52,7 +52,7 @@ pub async fn handle(
     } else {
         BTreeSet::new()
     };
-    // An answer without topics names no leader.
+    // A response without topics names no leader.
     if all || !asked.is_empty() {
         wait_for_leader_changes(&broker).await;
     }
@@ -98,15 +98,15 @@ pub async fn handle(
     }
 }
 
-/// Waits for changes of leaders that this broker is about to learn of. When the process of a leader
-/// ends, its followers and its clients notice in the same moment, and the clients ask for metadata
-/// at once. If the answer named the dead leader, librdkafka would ask again only after up to a
-/// second.
+/// Waits for leader changes that this broker is about to learn of. When a leader's process exits,
+/// its followers and clients notice at the same moment, and the clients immediately request
+/// metadata. If the response named the dead leader, librdkafka would take up to a second to retry.
 async fn wait_for_leader_changes(broker: &Broker) {
     if broker.replicas.lanes().has_any() {
         tokio::time::sleep(CONNECTION_LOSS_DELAY).await;
         let absent = broker.replicas.shared().absent();
-        // Without a majority of controllers there are no new leaders, and the answer shows that.
+        // Without a majority of controllers there are no new leaders, and the response reflects
+        // that.
         let _ = tokio::time::timeout(
             NEW_LEADER_TIMEOUT,
             wait_for_new_leaders(&broker.metadata, absent),
@@ -131,7 +131,7 @@ async fn wait_for_new_leaders(metadata: &MetadataCache, absent: &UnreachableLead
     }
 }
 
-/// Each topic once: a small request must not cause a huge answer.
+/// Deduplicates topics: a small request must not cause a huge response.
 fn distinct(asked: &[MetadataRequestTopic]) -> impl Iterator<Item = &MetadataRequestTopic> {
     let mut seen = BTreeSet::new();
     asked.iter().filter(move |topic| {
@@ -140,8 +140,8 @@ fn distinct(asked: &[MetadataRequestTopic]) -> impl Iterator<Item = &MetadataReq
     })
 }
 
-/// Refuses topics without a name or with an id before version 12, the first one in which ids can be
-/// used. From then on a name beside an id is ignored: the Java client sends an empty one.
+/// Rejects topics without a name or with an id before version 12, the first that supports ids. From
+/// then on a name next to an id is ignored: the Java client sends an empty one.
 fn refuse(context: &RequestContext, asked: &[MetadataRequestTopic]) -> Option<MetadataResponse> {
     let is_unnamed = |topic: &MetadataRequestTopic| topic.name.is_none() || is_by_id(topic);
     let is_refused = context.version < 12 && asked.iter().any(is_unnamed);
@@ -282,8 +282,8 @@ mod tests {
         waiting.poll(&mut Context::from_waker(Waker::noop())).is_ready()
     }
 
-    /// A client would get an answer without a leader, and ask again up to a second too late; or it
-    /// would wait although the leader has long been back.
+    /// Waiting saves the client a retry of up to a second, but must end as soon as the leader is
+    /// back.
     #[tokio::test]
     async fn an_answer_waits_until_a_lost_leader_is_fenced_or_found() {
         let metadata = MetadataCache::new(Arc::new(MetadataImage::default()));

@@ -1,7 +1,7 @@
 //! OffsetCommit (8), versions 2–10: stores the offsets up to which a group has consumed.
 //!
-//! Topics are given by name up to version 9, and by id from 10 on. Each partition that does not
-//! exist, or that the client may not read, is refused here; the coordinator decides on the others.
+//! Topics are given by name up to version 9, and by id from 10. Partitions that do not exist, or
+//! that the client may not read, are rejected here; the coordinator handles the others.
 
 use std::sync::Arc;
 
@@ -70,7 +70,7 @@ pub async fn handle(
     OffsetCommitResponse { topics, ..Default::default() }
 }
 
-/// The answer that refuses every partition.
+/// Builds a response that rejects every partition.
 fn refused(request: OffsetCommitRequest, error_code: ErrorCode) -> OffsetCommitResponse {
     let refused = |topic: OffsetCommitRequestTopic| OffsetCommitResponseTopic {
         name: topic.name,
@@ -88,7 +88,8 @@ fn refused(request: OffsetCommitRequest, error_code: ErrorCode) -> OffsetCommitR
     OffsetCommitResponse { topics, ..Default::default() }
 }
 
-/// The answer for the refused partitions of a topic, and the partitions for the coordinator.
+/// Splits a topic into the response for its rejected partitions and the partitions for the
+/// coordinator.
 fn admit(
     broker: &Broker,
     context: &RequestContext,

@@ -1,6 +1,6 @@
 //! OffsetDelete (47), version 0: deletes offsets of a group (KIP-496).
 //!
-//! Topics and partitions that do not exist, or may not be read, are refused here one by one; the
+//! Topics and partitions that do not exist, or may not be read, are rejected here individually; the
 //! other rules are in `milena_cluster::group`.
 
 use std::collections::BTreeMap;
@@ -34,11 +34,11 @@ pub async fn handle(
         tell(&broker, &context, &group, &response);
         response
     });
-    // Without an answer the node stops.
+    // There is no result only if the node is shutting down.
     deleted.await.unwrap_or_default()
 }
 
-/// Tells the audit log which offsets of a group are deleted.
+/// Records the deleted offsets of a group in the audit log.
 pub fn tell(
     broker: &Broker,
     context: &RequestContext,
@@ -88,7 +88,7 @@ async fn delete(
     answer
 }
 
-/// The refused partitions of a topic, and the partitions for the coordinator.
+/// Splits a topic into its rejected partitions and the partitions for the coordinator.
 fn admit(
     broker: &Broker,
     context: &RequestContext,
@@ -122,7 +122,7 @@ fn admit(
     )
 }
 
-/// Adds the refused partitions to the coordinator's answer, topic by topic.
+/// Merges the rejected partitions into the coordinator's response, by topic.
 fn join(answered: &mut Vec<OffsetDeleteResponseTopic>, refused: Vec<OffsetDeleteResponseTopic>) {
     let mut positions: BTreeMap<_, _> =
         answered.iter().map(|it| it.name.clone()).zip(0..).collect();

@@ -1,9 +1,9 @@
 //! OffsetFetch (9), versions 1–10: the offsets that groups have committed.
 //!
-//! Version 1 names topics; 2 can ask for all of them, 8 for several groups; 10 has topics by id. A
-//! partition without an offset has −1 and no error. Offsets of a deleted topic are none of a new
-//! topic with the same name. Topics that the client may not describe are refused if the request
-//! names them, and left out if it asks for all.
+//! Version 1 names topics; 2 can request all of them, 8 several groups; 10 has topics by id. A
+//! partition without an offset has −1 and no error. Offsets of a deleted topic do not carry over to
+//! a new topic with the same name. Topics that the client may not describe are denied if the
+//! request names them, and omitted if it requests all.
 
 use std::sync::Arc;
 
@@ -29,7 +29,7 @@ const FIRST_WITH_GROUP_ERROR: i16 = 2;
 /// The first version that has topics by id.
 const FIRST_BY_ID: i16 = 10;
 
-/// Answers with the offsets of one group, or of several from version 8 on.
+/// Responds with the offsets of one group or, from version 8, of several.
 pub async fn handle(
     broker: Arc<Broker>,
     context: RequestContext,
@@ -165,8 +165,8 @@ fn as_before_version_8(topic: OffsetFetchResponseTopics) -> OffsetFetchResponseT
     }
 }
 
-/// Removes the partitions that the request has named before. Returns false if the entry asks for
-/// all offsets of its group once more.
+/// Removes the partitions that the request has already named. Returns false if the entry repeats a
+/// request for all of its group's offsets.
 fn remove_repeats(named: &mut NamedOffsets, group: &mut OffsetFetchRequestGroup) -> bool {
     let Some(topics) = &mut group.topics else { return named.add_whole_group(&group.group_id) };
     let named = named.of_group(&group.group_id);

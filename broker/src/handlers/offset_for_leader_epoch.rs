@@ -13,8 +13,8 @@ use crate::broker::Broker;
 use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource};
 
-/// Answers with the largest epoch up to the one that is asked for, and its end offset: the start of
-/// the next epoch, or the end of the log. Both are −1 if there is none.
+/// Responds with the largest epoch up to the requested one, and its end offset: the start of the
+/// next epoch, or the end of the log. Both are −1 if there is none.
 #[must_use]
 pub fn handle(
     broker: &Broker,
@@ -22,7 +22,7 @@ pub fn handle(
     request: OffsetForLeaderEpochRequest,
 ) -> OffsetForLeaderEpochResponse {
     let requester = &context.peer.requester;
-    // Clients need the right to the topics, so that it is no fault if they lack this one.
+    // Clients are authorized per topic, so lacking this permission is not a denial.
     let is_node =
         broker.authorizer.sees(requester, AclOperation::ClusterAction, AclResource::Cluster);
     let topics = request

@@ -1,11 +1,11 @@
 //! Produce (0), versions 3–13.
 //!
-//! Topics are named up to version 12 and given by id from 13 on. One batch per partition. Before
-//! the first batch of a transaction in a partition the coordinator is asked; the request keeps its
-//! place among those of its connection.
+//! Topics are given by name up to version 12 and by id from 13. Each partition has one batch. A
+//! transaction's first batch in a partition is verified with the coordinator; meanwhile the request
+//! keeps its position in the connection's order.
 //!
-//! Unlike in Apache Kafka, a batch that follows one which this connection has refused for now is no
-//! gap in the sequences: see [`crate::request::refused_batches`].
+//! Unlike in Apache Kafka, a batch that follows one which this connection temporarily rejected does
+//! not count as a sequence gap: see [`crate::request::refused_batches`].
 
 use std::sync::Arc;
 
@@ -43,17 +43,17 @@ use crate::telemetry::stages;
 /// The client id that may write to Kafka's internal topics.
 const ADMIN_CLIENT_ID: &str = "__admin_client";
 
-/// How far a produce is.
+/// The state of a produce request after its first step.
 pub enum ProduceOutcome {
-    /// It can be answered.
+    /// The response is ready.
     Done(ProduceResponse),
-    /// It has appended, and waits for its acknowledgement.
+    /// The batches are appended and await acknowledgement.
     Waiting(PendingAppends),
-    /// Nothing is appended: a coordinator has to be asked first.
+    /// Nothing is appended yet: the transaction must first be verified with its coordinator.
     Asking(UnverifiedProduce),
 }
 
-/// A request that has to ask the coordinator of its transaction.
+/// A request whose transaction must be verified with the coordinator.
 pub struct UnverifiedProduce {
     broker: Arc<Broker>,
     context: RequestContext,
@@ -69,26 +69,26 @@ pub struct PendingAppends {
     deadline: Instant,
 }
 
-/// One append, and the place of its answer in the response.
+/// One append, and the position of its result in the response.
 struct PendingAppend {
     partition: Arc<Partition>,
     acknowledgement: AckRequirement,
     batch: BatchInRequest,
 }
 
-/// What is known of a batch apart from its records.
+/// A batch's details other than its records.
 #[derive(Clone, Copy)]
 struct BatchInRequest {
     at: PartitionSlot,
     index: PartitionIndex,
     /// None if its producer is not idempotent.
     sequences: Option<BatchSequences>,
-    /// The error with which this connection has refused the producer's batch before this one.
+    /// The error with which this connection rejected the producer's previous batch.
     error_before: Option<ErrorCode>,
 }
 
-/// Appends all batches, unless a coordinator has to be asked first. The answer is ready unless an
-/// append still waits for its acknowledgement.
+/// Appends all batches, unless the transaction must be verified first. The response is ready unless
+/// an append still awaits acknowledgement.
 #[must_use]
 pub fn begin(
     broker: &Arc<Broker>,
@@ -109,7 +109,7 @@ pub fn begin(
 }
 
 impl UnverifiedProduce {
-    /// Asks, appends, and waits for the acknowledgement.
+    /// Verifies the transaction, appends, and waits for the acknowledgement.
     pub async fn answered(self) -> ProduceResponse {
         let Self { broker, context, question, request } = self;
         let verified = question.ask(&broker, &context).await;
@@ -150,7 +150,7 @@ fn append(
     if request.acks != -1 || run.appends.is_empty() {
         return ProduceOutcome::Done(response);
     }
-    // The time runs from here: answers before this one may hold it up.
+    // The timeout starts here, since earlier responses may delay this one.
     let deadline = Instant::now() + request.timeout;
     // The names are slices of the request's frame, which would stay in memory as long as they do.
     for topic in &mut response.responses {
@@ -169,7 +169,7 @@ pub fn first_error(response: &ProduceResponse) -> ErrorCode {
 }
 
 impl PendingAppends {
-    /// Waits for all of them, at most as long as the request allows.
+    /// Waits for all acknowledgements, up to the request's timeout.
     pub async fn acknowledged(self) -> ProduceResponse {
         let Self { peer, mut response, appends, deadline } = self;
         let _stage = stages::begin("wait for replicas");
@@ -184,7 +184,7 @@ impl PendingAppends {
                     ErrorCode::KAFKA_STORAGE_ERROR
                 }
                 Ok(Err(NotAcknowledged::Refused(code))) => code,
-                // Replicas may still take the records, which count then.
+                // The records may still be replicated and committed.
                 Err(_) => ErrorCode::REQUEST_TIMED_OUT,
             };
             let BatchInRequest { at, index, sequences, .. } = append.batch;
@@ -284,7 +284,7 @@ impl ProduceAppender<'_> {
         }
     }
 
-    /// Stores a batch if the refused one before it has reached the log since. Otherwise it gets the
+    /// Stores a batch if its rejected predecessor has since reached the log. Otherwise it gets the
     /// same error.
     fn store_after_refusal(
         &self,
@@ -294,7 +294,8 @@ impl ProduceAppender<'_> {
         error_before: ErrorCode,
     ) -> Result<AppendReceipt, AppendFault> {
         let wait = || AppendFault::explained(error_before, FOLLOWS_REFUSED);
-        // The log would take it as the producer's first, and refuse the one before it for good.
+        // The log would accept it as the producer's first batch, and permanently reject its
+        // predecessor.
         if !partition.knows_producer(batch.view().producer_id()) {
             return Err(wait());
         }
@@ -363,8 +364,8 @@ impl ProduceAppender<'_> {
         }
     }
 
-    /// Counts a refused batch and answers it. Unknown topics are not counted, because clients could
-    /// fill the metrics with invented names.
+    /// Counts a rejected batch and builds its response. Unknown topics are not counted, because
+    /// clients could fill the metrics with invented names.
     fn refused(
         &self,
         partition: &Partition,
@@ -386,8 +387,8 @@ impl ProduceAppender<'_> {
     }
 }
 
-/// Names the leader to a client that asked another broker, from version 10 on (KIP-951): it tries
-/// again there without asking for metadata.
+/// Provides the leader to a client that produced to another broker, so that it retries there
+/// without a Metadata request. Requires version 10 (KIP-951).
 fn hint(
     hints: &mut LeaderHints<'_>,
     context: &RequestContext,
@@ -407,9 +408,9 @@ fn node_endpoint(endpoint: AdvertisedEndpoint) -> ProduceNodeEndpoint {
     ProduceNodeEndpoint { node_id, host, port, rack }
 }
 
-/// A compressed batch from this size on may hold so many records that others would wait for them.
+/// A compressed batch of at least this size may hold enough records to delay other connections.
 const COSTLY_FROM_BYTES: usize = 4 * 1024;
-/// The same for the compressed batches of a request together, however small each is.
+/// The same threshold for the total size of a request's compressed batches.
 const COSTLY_REQUEST_BYTES: usize = 64 * 1024;
 
 /// Whether checking a batch may take longer than the connections of this thread should wait.

@@ -1,5 +1,5 @@
-//! The record batches of a produce request, parsed as they enter: all that follows, down to the
-//! log, looks at the same header and parses nothing again.
+//! The record batches of a produce request, parsed once on entry. All later stages, down to the
+//! log, share the parsed header.
 
 use std::time::Duration;
 
@@ -26,15 +26,15 @@ const FIRST_ZSTD: i16 = 7;
 pub struct ProducedBatches {
     /// The transactional id; none outside of transactions.
     pub transactional_id: Option<Text>,
-    /// Who has to have the records: 0 none, 1 the leader, −1 all replicas in sync.
+    /// The required acknowledgements: 0 for none, 1 for the leader, −1 for all in-sync replicas.
     pub acks: i16,
-    /// How long to wait for them.
+    /// How long to wait for the acknowledgements.
     pub timeout: Duration,
     /// The topics, in the order of the request.
     pub topics: Vec<TopicBatches>,
 }
 
-/// What a request holds for one topic.
+/// A request's batches for one topic.
 pub struct TopicBatches {
     /// The topic's name; empty if the request has its id.
     pub name: Text,
@@ -44,23 +44,22 @@ pub struct TopicBatches {
     pub partitions: Vec<PartitionBatch>,
 }
 
-/// What a request holds for one partition.
+/// A request's batch for one partition.
 ///
-/// As large as [`ProducePartitionData`], which is why the refusal is boxed: the list of the request
-/// becomes this one where it lies, without another allocation.
+/// The error is boxed to keep this the same size as [`ProducePartitionData`], so that the request's
+/// list is converted in place, without another allocation.
 pub struct PartitionBatch {
-    /// The partition.
     pub index: PartitionIndex,
-    /// Its one batch, or why no log would take it.
+    /// The partition's single batch, or why no log would accept it.
     pub batch: Result<SharedBatch, Box<AppendFault>>,
 }
 
-/// Where a partition stands in a request, and in its response.
+/// A partition's position in a request and in its response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PartitionSlot {
-    /// Which of the request's topics it belongs to.
+    /// The index among the request's topics.
     pub topic: usize,
-    /// Which of that topic's partitions it is.
+    /// The index among that topic's partitions.
     pub partition: usize,
 }
 
@@ -92,7 +91,8 @@ impl ProducedBatches {
 }
 
 impl PartitionBatch {
-    /// The sequences of the batch; none if it is no batch, or its producer is not idempotent.
+    /// Returns the batch's sequence numbers, or `None` if it is invalid or its producer is not
+    /// idempotent.
     #[must_use]
     pub fn sequences(&self) -> Option<BatchSequences> {
         BatchSequences::of(&self.batch.as_ref().ok()?.view())
@@ -108,7 +108,7 @@ fn parse_topic(topic: ProduceTopicData, version: i16) -> TopicBatches {
     TopicBatches { name, topic_id, partitions: partition_data.into_iter().map(parse).collect() }
 }
 
-/// Checks what follows from the request alone.
+/// Parses a batch and runs the checks that need only the request.
 fn parse_batch(records: Option<Records>, version: i16) -> Result<SharedBatch, AppendFault> {
     let refused = |code, why| Err(AppendFault::explained(code, why));
     let Some(Records(bytes)) = records.filter(|records| !records.0.is_empty()) else {
@@ -133,7 +133,7 @@ mod tests {
 
     use super::*;
 
-    /// Every produce would allocate a list of partitions for nothing.
+    /// Parsing must not allocate a new partition list for every produce.
     #[test]
     fn the_list_of_partitions_is_used_again() {
         let mut batch = BatchBuilder::new(BatchOptions::default());

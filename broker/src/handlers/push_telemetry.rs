@@ -1,4 +1,4 @@
-//! PushTelemetry (72), version 0: takes the metrics of a client (KIP-714).
+//! PushTelemetry (72), version 0: receives a client's metrics (KIP-714).
 //!
 //! They are kept in memory, and passed on to a collector and a topic if there is one. Most error
 //! codes make a client stop until it is restarted, so metrics that are too large once they are
@@ -17,10 +17,10 @@ use crate::broker::Broker;
 use crate::request::RequestContext;
 use crate::telemetry::client_metrics::PushedMetrics;
 
-/// How much larger metrics may become by what the broker adds to them.
+/// The factor by which the broker's additions may enlarge the metrics.
 const GROWTH: usize = 4;
 
-/// Takes the metrics, or says what the client is to do instead.
+/// Accepts the metrics, or returns an error that directs the client's next step.
 #[must_use]
 pub fn handle(
     broker: &Broker,
@@ -93,7 +93,8 @@ fn read(
     Ok(report)
 }
 
-/// Hands the metrics to the collector and the topic, with what the connection tells of the client.
+/// Forwards the metrics to the collector and the topic, with the client's identity from the
+/// connection.
 fn pass_on(
     broker: &Broker,
     client: Uuid,

@@ -1,6 +1,6 @@
-//! The requests of the metadata quorum, between its members: Vote (52), BeginQuorumEpoch (53),
+//! Requests between members of the metadata quorum: Vote (52), BeginQuorumEpoch (53),
 //! EndQuorumEpoch (54), FetchSnapshot (59), UpdateRaftVoter (82), and Fetch (1) for the metadata
-//! log. This node's member of the quorum answers them.
+//! log. This node's quorum member handles them.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use crate::broker::Broker;
 use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource};
 
-/// Answers a candidate that asks for a vote.
+/// Handles a candidate's vote request.
 pub async fn vote(
     broker: Arc<Broker>,
     context: RequestContext,
@@ -28,7 +28,7 @@ pub async fn vote(
     relay(broker, context, request, QuorumRequest::Vote).await
 }
 
-/// Answers a new leader.
+/// Handles a new leader's announcement.
 pub async fn begin_epoch(
     broker: Arc<Broker>,
     context: RequestContext,
@@ -37,7 +37,7 @@ pub async fn begin_epoch(
     relay(broker, context, request, QuorumRequest::BeginQuorumEpoch).await
 }
 
-/// Answers a leader that steps down.
+/// Handles a leader's resignation.
 pub async fn end_epoch(
     broker: Arc<Broker>,
     context: RequestContext,
@@ -46,7 +46,7 @@ pub async fn end_epoch(
     relay(broker, context, request, QuorumRequest::EndQuorumEpoch).await
 }
 
-/// Answers with a piece of a snapshot.
+/// Responds with a snapshot chunk.
 pub async fn fetch_snapshot(
     broker: Arc<Broker>,
     context: RequestContext,
@@ -55,7 +55,7 @@ pub async fn fetch_snapshot(
     relay(broker, context, request, QuorumRequest::FetchSnapshot).await
 }
 
-/// Notes the endpoints of a voter.
+/// Updates the endpoints of a voter.
 pub async fn update_voter(
     broker: Arc<Broker>,
     context: RequestContext,
@@ -64,7 +64,7 @@ pub async fn update_voter(
     relay(broker, context, request, QuorumRequest::UpdateVoter).await
 }
 
-/// Asks this node's member of the quorum.
+/// Relays a request to this node's quorum member.
 pub async fn relay<M: WireMessage>(
     broker: Arc<Broker>,
     context: RequestContext,

@@ -1,5 +1,5 @@
-//! What a request names several times is answered once. Otherwise a few bytes for each repetition
-//! would buy a copy of a large group, topic or set of offsets.
+//! Deduplicates the items of a request. Otherwise each repetition, a few bytes long, would add a
+//! copy of a large group, topic or set of offsets to the response.
 
 use std::collections::{BTreeMap, BTreeSet};
 

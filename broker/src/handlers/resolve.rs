@@ -1,7 +1,7 @@
 //! Finds the topics of requests, which have names in old versions and ids in new ones.
 //!
-//! The client's right is checked before a name is looked up, so that names that it may not see look
-//! the same whether they exist or not. Ids are no secret: an unknown one is reported as such.
+//! The client is authorized before a name is looked up, so that names it may not see look the same
+//! whether or not they exist. Ids are not secret: an unknown one is reported as such.
 
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
@@ -31,15 +31,13 @@ impl<'a> TopicKey<'a> {
 /// A topic that exists.
 #[derive(Clone, Debug)]
 pub struct ResolvedTopic {
-    /// Its name.
     pub name: Text,
-    /// Its id.
     pub id: Uuid,
     /// Whether it is one of Kafka's internal topics.
     pub is_internal: bool,
 }
 
-/// Finds a topic if the client may do the operation to it.
+/// Authorizes an operation on a topic and looks the topic up.
 ///
 /// # Errors
 /// TOPIC_AUTHORIZATION_FAILED, UNKNOWN_TOPIC_ID or UNKNOWN_TOPIC_OR_PARTITION.
@@ -62,7 +60,7 @@ pub fn topic(
     }
 }
 
-/// Finds a topic for a node, or for a client whose right was checked.
+/// Looks up a topic for a node, or for a client that is already authorized.
 ///
 /// # Errors
 /// UNKNOWN_TOPIC_ID or UNKNOWN_TOPIC_OR_PARTITION.
@@ -88,7 +86,7 @@ pub fn is_visible(broker: &Broker, context: &RequestContext, topic: &str) -> boo
     broker.authorizer.sees(&context.peer.requester, AclOperation::Describe, resource)
 }
 
-/// Checks that the client may do the operation to a topic, which need not exist.
+/// Authorizes an operation on a topic, which need not exist.
 ///
 /// # Errors
 /// TOPIC_AUTHORIZATION_FAILED.

@@ -1,5 +1,5 @@
-//! SaslHandshake (17) and SaslAuthenticate (36) from clients that do not have to log in: on a
-//! listener without SASL, or after a login that does not end. `network::login` has the others.
+//! SaslHandshake (17) and SaslAuthenticate (36) from clients that need not authenticate: on a
+//! listener without SASL, or in a session that never expires. `network::login` handles the others.
 
 use milena_protocol::api::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 use milena_protocol::api::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
@@ -8,7 +8,7 @@ use milena_protocol::error_code::ErrorCode;
 use crate::broker::Broker;
 use crate::request::RequestContext;
 
-/// Refuses SaslHandshake.
+/// Rejects SaslHandshake.
 #[must_use]
 pub fn refuse_handshake(
     _: &Broker,
@@ -18,7 +18,7 @@ pub fn refuse_handshake(
     SaslHandshakeResponse { error_code: ErrorCode::ILLEGAL_SASL_STATE, ..Default::default() }
 }
 
-/// Refuses SaslAuthenticate.
+/// Rejects SaslAuthenticate.
 #[must_use]
 pub fn refuse_authenticate(
     _: &Broker,

@@ -1,8 +1,8 @@
-//! ShareAcknowledge (79), versions 1–2: a member of a share group says what has become of records
-//! that it has (KIP-932).
+//! ShareAcknowledge (79), versions 1–2: a share group member acknowledges records that it has
+//! acquired (KIP-932).
 //!
-//! The answer comes when that is stored. The request counts in the member's share session, as
-//! ShareFetch does.
+//! The response is sent once the acknowledgements are stored. Like ShareFetch, the request is part
+//! of the member's share session.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ use crate::broker::advertised_endpoints::AdvertisedEndpoint;
 use crate::request::RequestContext;
 use crate::share::sessions::{FINAL_EPOCH, FIRST_EPOCH, ShareSessionRequest};
 
-/// Applies the acknowledgements, and answers once they are stored.
+/// Applies the acknowledgements, and responds once they are stored.
 pub async fn handle(
     broker: Arc<Broker>,
     context: RequestContext,

@@ -1,12 +1,11 @@
 //! ShareFetch (78), versions 1–2: records of a share group, acquired for one member (KIP-932).
 //!
-//! Acknowledgements that come with the request are stored first. Then the member gets what is
-//! available, or waits for it; a request that brought acknowledgements does not wait. The answer
-//! holds views of the log, no copies: whole batches, of which only the acquired records are for the
-//! member.
+//! Acknowledgements in the request are stored first. The member then gets the available records or
+//! waits for some; a request with acknowledgements does not wait. The response holds zero-copy
+//! views of the log: whole batches, of which only the acquired records are for the member.
 //!
-//! Errors of the share coordinator are not told, because clients do not expect them: the partition
-//! has no records until the coordinator answers.
+//! Share coordinator errors are not reported, because clients do not expect them: the partition
+//! returns no records until the coordinator responds.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -40,13 +39,13 @@ use crate::share::sessions::{
 };
 use crate::share::wait::ShareWaiterRegistration;
 
-/// How soon a share partition is asked for again whose state could not be read.
+/// The backoff before retrying a share partition whose state could not be read.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
-/// What was found in the partitions that have something to tell.
+/// The acquired records or the error of each partition that has something to report.
 type FoundRecords = BTreeMap<TopicPartition, Result<AcquiredRecords, ErrorCode>>;
 
-/// Answers with records for the member, and with the results of its acknowledgements.
+/// Responds with records for the member and the results of its acknowledgements.
 pub async fn handle(
     broker: Arc<Broker>,
     context: RequestContext,
@@ -81,7 +80,7 @@ async fn fetch(
         share_member::connection(broker, context),
     ));
     if session.as_ref().is_err_and(|code| *code == ErrorCode::SHARE_SESSION_LIMIT_REACHED) {
-        // Else the client would ask again at once.
+        // Otherwise the client would retry immediately.
         sleep_until(deadline).await;
     }
     let session = session?;
@@ -131,7 +130,7 @@ async fn fetch(
     })
 }
 
-/// What the member says about records of each partition.
+/// Extracts the member's acknowledgements for each partition.
 fn acknowledged(
     request: &ShareFetchRequest,
 ) -> Vec<(TopicPartition, Result<Vec<Acknowledgement>, ErrorCode>)> {
@@ -169,7 +168,7 @@ fn session_request<'a>(
     }
 }
 
-/// One fetch: what it may read, and for whom.
+/// One share fetch, with its member and its limits.
 struct ShareFetchOperation<'a> {
     broker: &'a Broker,
     context: &'a RequestContext,
@@ -188,7 +187,7 @@ struct ShareFetchOperation<'a> {
 struct OpenedPartitions {
     live: Vec<Arc<LiveSharePartition>>,
     refused: FoundRecords,
-    /// Whether a state could not be read, and is to be read again.
+    /// Whether a state could not be read and must be retried.
     has_failed: bool,
 }
 
@@ -205,7 +204,8 @@ impl ShareFetchOperation<'_> {
             if self.broker.metadata.security_version() != self.security_version {
                 groups::check(self.broker, self.context, AclOperation::Read, &self.member.group)?;
             }
-            // Made before the look, so that nothing between the look and the wait is missed.
+            // Registered before the check, so that no notification between the check and the wait
+            // is missed.
             let mut settled = pin!(self.broker.share_partitions.settled());
             settled.as_mut().enable();
             let OpenedPartitions { live, refused, has_failed } = self.open(partitions);
@@ -299,7 +299,7 @@ impl ShareFetchOperation<'_> {
         }
     }
 
-    /// The answer has the partitions with records, errors or results, and those that are new.
+    /// Builds the response from the partitions that have records, errors or results, or are new.
     fn respond(
         &self,
         session: &SessionPartitions,
@@ -359,8 +359,8 @@ fn acquired_range(range: &AcquiredRange) -> ShareFetchAcquiredRecords {
     ShareFetchAcquiredRecords { first_offset: first, last_offset: last, delivery_count }
 }
 
-/// The error of a partition that a client understands. There is none for what passes, or is not the
-/// client's concern: Apache Kafka's own consumer ends with an exception at any other code.
+/// Maps a partition's error to one that clients understand, or to `None` if it is transient or
+/// irrelevant to them. Apache Kafka's own consumer throws an exception on any other code.
 fn fetch_code(code: ErrorCode) -> Option<ErrorCode> {
     match code {
         ErrorCode::UNKNOWN_SERVER_ERROR

@@ -1,6 +1,7 @@
 //! ShareGroupDescribe (77), version 1: states and members of share groups (KIP-932).
 //!
-//! A group that reads a topic which the client may not describe is refused, without its members.
+//! A group that reads a topic which the client may not describe is denied, and its members are
+//! omitted.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 //! ShareGroupHeartbeat (76), version 1: a member of a share group joins, stays or leaves (KIP-932).
 //!
-//! A topic that the client names, and may not describe, refuses the whole request.
+//! The whole request is denied if it names a topic that the client may not describe.
 //!
 //! `milena_cluster::group::share` has the rules.
 
@@ -17,7 +17,7 @@ use crate::broker::Broker;
 use crate::request::RequestContext;
 use crate::security::AclOperation;
 
-/// Answers with the member's assignment and the interval of its heartbeats.
+/// Responds with the member's assignment and heartbeat interval.
 pub async fn handle(
     broker: Arc<Broker>,
     context: RequestContext,

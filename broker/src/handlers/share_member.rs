@@ -1,5 +1,5 @@
-//! Shared by ShareFetch and ShareAcknowledge: who asks, and what the member says about records that
-//! it has (KIP-932).
+//! Shared by ShareFetch and ShareAcknowledge: identifies the member and applies its
+//! acknowledgements (KIP-932).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,10 +20,10 @@ use crate::request::RequestContext;
 use crate::security::AclOperation;
 use crate::share::sessions::{ShareMember, TopicPartition};
 
-/// The answer for each partition for which there were acknowledgements.
+/// The result for each partition that had acknowledgements.
 pub type AcknowledgeResults = BTreeMap<TopicPartition, Result<(), ErrorCode>>;
 
-/// The member for which a request is made.
+/// Validates and authorizes the member that sends a request.
 ///
 /// # Errors
 /// UNSUPPORTED_VERSION while share groups are off, INVALID_REQUEST without a group or with a bad
@@ -41,13 +41,13 @@ pub fn check(
     Ok(ShareMember { group: group.detach(), id: member.detach() })
 }
 
-/// The number of the request's connection, with which its session ends.
+/// Returns the id of the request's connection. The share session ends when that connection closes.
 #[must_use]
 pub fn connection(broker: &Broker, context: &RequestContext) -> u64 {
     *context.peer.share_sessions.get_or_init(|| broker.share_sessions.connection())
 }
 
-/// A partition of which the client may read records here.
+/// Looks up a partition that the client may read on this broker.
 ///
 /// # Errors
 /// TOPIC_AUTHORIZATION_FAILED, UNKNOWN_TOPIC_ID, UNKNOWN_TOPIC_OR_PARTITION, NOT_LEADER_OR_FOLLOWER
@@ -61,20 +61,20 @@ pub fn partition(
     broker.replicas.leading(&topic.id, index)
 }
 
-/// The name of a share partition.
+/// Builds the key of a share partition.
 #[must_use]
 pub fn key(member: &ShareMember, (topic_id, partition): TopicPartition) -> SharePartitionKey {
     SharePartitionKey { group: member.group.clone(), topic_id, partition }
 }
 
-/// Acknowledgements whose results are not there yet.
+/// Acknowledgements that await their results.
 pub struct PendingAcknowledgements(
     Vec<(TopicPartition, tokio::sync::oneshot::Receiver<Result<(), ErrorCode>>)>,
     AcknowledgeResults,
 );
 
 impl PendingAcknowledgements {
-    /// Applies what a member says about records of several partitions.
+    /// Applies a member's acknowledgements for several partitions.
     #[must_use]
     pub fn begin(
         broker: &Broker,
@@ -105,7 +105,7 @@ impl PendingAcknowledgements {
     pub async fn results(self) -> AcknowledgeResults {
         let Self(waiting, mut results) = self;
         for (partition, result) in waiting {
-            // The broker stops.
+            // The broker is shutting down.
             let result = result.await.unwrap_or(Err(ErrorCode::NOT_LEADER_OR_FOLLOWER));
             let known = results.entry(partition).or_insert(Ok(()));
             *known = known.and(result);
@@ -114,8 +114,8 @@ impl PendingAcknowledgements {
     }
 }
 
-/// The current leader of a partition, for a client that asked a broker which does not lead it.
-/// Clients take every leader from 0 on for a hint, so there is none otherwise.
+/// Returns a partition's current leader for a client that contacted a non-leader. Clients treat any
+/// leader id from 0 as a hint, so none is given in other cases.
 pub fn leader(
     hints: &mut LeaderHints<'_>,
     (topic_id, index): TopicPartition,

@@ -1,6 +1,6 @@
 //! InitializeShareGroupState (83), ReadShareGroupState (84), WriteShareGroupState (85),
-//! DeleteShareGroupState (86) and ReadShareGroupStateSummary (87): what the share coordinators on
-//! this broker are asked by leaders of partitions and coordinators of groups (KIP-932).
+//! DeleteShareGroupState (86) and ReadShareGroupStateSummary (87): requests from partition leaders
+//! and group coordinators to this broker's share coordinators (KIP-932).
 
 use std::sync::Arc;
 
@@ -13,10 +13,10 @@ use crate::broker::Broker;
 use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource};
 
-/// Share partitions that are asked about at the same time.
+/// The maximum number of share partitions handled concurrently.
 const MAX_AT_ONCE: usize = 500;
 
-/// Asks the coordinator of each share partition. Answers when all changes are committed.
+/// Calls the coordinator of each share partition, and responds once all changes are committed.
 pub async fn handle<A: ShareStateApi>(
     broker: Arc<Broker>,
     context: RequestContext,

@@ -1,4 +1,4 @@
-//! Gives up damaged offsets of one of this broker's replicas, for `milena topic skip-damaged`.
+//! Skips damaged offsets in one of this broker's replicas, for `milena topic skip-damaged`.
 //!
 //! The request is an IncrementalAlterConfigs that sets [`SKIP_DAMAGED_KEY`] of this broker. Nothing
 //! is stored under the key. The broker handles it itself, and responds before the offsets are

@@ -1,8 +1,8 @@
 //! StreamsGroupDescribe (89), versions 0–1: states, topologies and members of streams groups
 //! (KIP-1071).
 //!
-//! A group that uses a topic which the client may not describe is refused, without its members.
-//! The description of the topology (KIP-1331) is left out if it names such a topic.
+//! A group that uses a topic which the client may not describe is denied, and its members are
+//! omitted. The topology description (KIP-1331) is omitted if it names such a topic.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,9 +20,9 @@ use crate::broker::Broker;
 use crate::request::RequestContext;
 use crate::security::AclOperation;
 
-/// The status of a description that was asked for and is not there.
+/// The status of a description that was requested but is not stored.
 const NOT_STORED: i8 = 1;
-/// The status of a description that is there.
+/// The status of a description that is available.
 const PRESENT: i8 = 3;
 
 /// Describes groups, each by its own coordinator.

@@ -1,9 +1,9 @@
 //! StreamsGroupHeartbeat (88), versions 0–1: a member of a streams group joins, reports its tasks
 //! and leaves (KIP-1071).
 //!
-//! The broker that answers creates the application's internal topics, with the rights of the
-//! client. Why one cannot be created is in the status of the answer; the next heartbeat tries
-//! again.
+//! The receiving broker creates the application's internal topics, with the client's permissions.
+//! If one cannot be created, the response's status gives the reason, and the next heartbeat
+//! retries.
 //!
 //! `milena_cluster::group::streams` has the rules.
 
@@ -29,10 +29,10 @@ use crate::security::AclOperation;
 
 /// How long a heartbeat waits for the topics that it creates, in milliseconds.
 const TIMEOUT_MS: i32 = 5_000;
-/// The most failures that an answer names.
+/// The maximum number of failures named in a response.
 const NAMED_FAILURES: usize = 3;
 
-/// Answers with the member's tasks and the interval of its heartbeats.
+/// Responds with the member's tasks and heartbeat interval.
 pub async fn handle(
     broker: Arc<Broker>,
     context: RequestContext,

@@ -1,5 +1,5 @@
-//! StreamsGroupTopologyDescriptionUpdate (93), version 0: a member of a streams group describes its
-//! topology (KIP-1331), because the answer to a heartbeat has asked for it.
+//! StreamsGroupTopologyDescriptionUpdate (93), version 0: a streams group member describes its
+//! topology (KIP-1331), as requested in a heartbeat response.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::broker::Broker;
 use crate::request::RequestContext;
 use crate::security::AclOperation;
 
-/// Has the group's coordinator keep the description.
+/// Stores the description in the group's coordinator.
 pub async fn handle(
     broker: Arc<Broker>,
     context: RequestContext,

@@ -11,7 +11,7 @@ use super::groups;
 use crate::broker::Broker;
 use crate::request::RequestContext;
 
-/// Answers when the group's leader has sent the assignments.
+/// Responds once the group's leader has sent the assignments.
 pub async fn handle(
     broker: Arc<Broker>,
     context: RequestContext,

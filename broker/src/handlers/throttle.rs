@@ -1,8 +1,7 @@
-//! What a request costs its client: the time that it keeps a processor busy, and the wait for the
-//! quotas that the client has exceeded.
+//! Client throttling: measures a request's handling time and applies the delay for exceeded quotas.
 //!
-//! The answer leaves at once and names the wait. Then the connection is not read for that long
-//! (KIP-219).
+//! The response is sent immediately and carries the throttle time. The connection is then muted for
+//! that long (KIP-219).
 
 use std::pin::pin;
 use std::time::{Duration, Instant};
@@ -26,11 +25,11 @@ pub struct HandlingTime {
     is_costly: bool,
 }
 
-/// The size from which a request may name so many things that its handler takes milliseconds.
+/// The size from which a request may have enough items for its handler to take milliseconds.
 const COSTLY_FROM_BYTES: usize = 32 * 1024;
 
 impl HandlingTime {
-    /// Begins to measure, if a quota needs it.
+    /// Starts measuring, if a quota requires it.
     #[must_use]
     pub fn new(broker: &Broker) -> Self {
         let is_needed = broker.limits.quotas().are_limited(QuotaKind::Request);
@@ -73,8 +72,8 @@ impl HandlingTime {
     }
 }
 
-/// Charges a request to the quota of its client for handling time. If that or the response says
-/// that the client has to wait, says so in the response, and mutes the client's connection.
+/// Charges a request's handling time to its client's quota. If that or the response calls for
+/// throttling, sets the response's throttle time and mutes the client's connection.
 pub fn settle<R: Request>(
     broker: &Broker,
     context: &RequestContext,
@@ -102,8 +101,8 @@ pub fn settle<R: Request>(
     }
 }
 
-/// Charges the bytes of a produce, and mutes the client's connection if it has to wait. Returns the
-/// wait for the response.
+/// Charges the bytes of a produce, and mutes the client's connection if it is throttled. Returns
+/// the throttle time for the response.
 #[must_use]
 pub fn charge_produce(broker: &Broker, context: &RequestContext) -> i32 {
     let quota = broker.limits.quotas().find(QuotaKind::Produce, context);
@@ -115,7 +114,7 @@ pub fn charge_produce(broker: &Broker, context: &RequestContext) -> i32 {
     millis(wait)
 }
 
-/// A wait as responses have it.
+/// Converts a throttle time to the milliseconds used in responses.
 #[must_use]
 pub fn millis(wait: Duration) -> i32 {
     i32::try_from(wait.as_millis()).unwrap_or(i32::MAX)

@@ -1,9 +1,9 @@
-//! Whether a producer may write in its transaction (KIP-890).
+//! Verifies that a producer may write in its transaction (KIP-890).
 //!
-//! Where the producer has a transaction open in the partition, it goes on. Otherwise the
-//! transaction's coordinator is asked before anything is appended: from Produce version 12 on it
-//! adds the partition to the transaction, for older clients it says whether they have added it. Its
-//! answer counts until the next marker.
+//! If the producer already has an open transaction in the partition, the write proceeds. Otherwise
+//! the transaction coordinator is called before anything is appended: from Produce version 12 it
+//! adds the partition to the transaction, and for older clients it verifies that they have added
+//! it. Its result is valid until the next marker.
 
 use std::cell::LazyCell;
 use std::collections::BTreeMap;
@@ -34,28 +34,28 @@ const FIRST_IMPLICIT: i16 = 12;
 /// The first version of Produce that knows TRANSACTION_ABORTABLE.
 const FIRST_ABORTABLE: i16 = 11;
 
-/// The coordinator's answer for each partition; partitions whose transaction is open already are
-/// left out.
+/// The coordinator's result for each partition; partitions whose transaction is already open are
+/// omitted.
 pub type VerificationResults = BTreeMap<PartitionSlot, Result<VerificationGuard, ErrorCode>>;
 
-/// What has to be known before a request is appended.
+/// Whether a request needs verification before it is appended.
 pub enum VerificationStatus {
-    /// Nothing more.
+    /// No further verification is needed.
     Cleared(VerificationResults),
-    /// The coordinator has to be asked.
+    /// The coordinator must be called.
     Ask(VerificationRequest),
-    /// The request is refused as a whole.
+    /// The whole request is rejected.
     Refused(ErrorCode),
 }
 
-/// How often a coordinator is asked if a marker overtakes each of its answers.
+/// The maximum number of coordinator calls if a marker overtakes every response.
 const MAX_ASKED: usize = 3;
 
-/// What the coordinator is asked.
+/// The request to the coordinator.
 pub struct VerificationRequest {
     transaction: AddPartitionsToTxnTransaction,
     producer: ProducerIdentity,
-    /// The partitions that the answer is for.
+    /// The partitions to verify.
     places: Vec<UnverifiedPartition>,
 }
 
@@ -78,14 +78,13 @@ fn transactional_producer(partition: &PartitionBatch) -> Option<ProducerIdentity
     producer_in_transaction(&partition.batch.as_ref().ok()?.view())
 }
 
-/// Whether the coordinator is asked for older clients:
-/// `transaction.partition.verification.enable`.
+/// Whether older clients' transactions are verified: `transaction.partition.verification.enable`.
 fn is_verification_enabled(broker: &Broker) -> bool {
     let image = broker.metadata.image_owned();
     broker.resolver(&image).broker(broker_keys::TRANSACTION_PARTITION_VERIFICATION_ENABLE)
 }
 
-/// Finds out whether the coordinator has to be asked.
+/// Determines whether the coordinator must be called.
 ///
 /// Whether a request is part of a transaction follows from its batches, not from its transactional
 /// id, which a client could leave out.
@@ -135,8 +134,8 @@ pub fn status(
     VerificationStatus::Ask(VerificationRequest { transaction, producer, places })
 }
 
-/// The partitions in which the producer has no transaction open. Those that cannot be written to
-/// are left out: the append says why.
+/// Returns the partitions in which the producer has no open transaction. Unwritable ones are
+/// omitted: the append reports their error.
 fn unopened(
     broker: &Arc<Broker>,
     context: &RequestContext,
@@ -169,15 +168,15 @@ fn unopened(
     unopened
 }
 
-/// How a producer begins in a partition that does not know it.
+/// Returns the sequence with which a producer may start in a partition that does not know it.
 #[must_use]
 pub fn start_of(context: &RequestContext) -> InitialSequence {
     if context.version >= FIRST_IMPLICIT { InitialSequence::Zero } else { InitialSequence::Any }
 }
 
 impl VerificationRequest {
-    /// Asks the coordinator, and asks again where a marker came after its answer: the answer may
-    /// have waited for that marker, and be right all the same.
+    /// Calls the coordinator, and repeats the call for partitions where a marker overtook the
+    /// response: the response may have waited for that marker and still be correct.
     pub async fn ask(self, broker: &Broker, context: &RequestContext) -> VerificationResults {
         let Self { transaction, producer, mut places } = self;
         let _stage = stages::begin("verify the transaction");
@@ -220,8 +219,8 @@ async fn ask_once(
     places.iter().map(verify).collect()
 }
 
-/// The code that the producer gets for the coordinator's: if the coordinator does not answer, the
-/// producer has to try again.
+/// Maps the coordinator's error code to the producer's. If the coordinator is unavailable, the
+/// producer must retry.
 fn producer_error_code(code: ErrorCode, context: &RequestContext) -> ErrorCode {
     match code {
         ErrorCode::PRODUCER_FENCED => ErrorCode::INVALID_PRODUCER_EPOCH,

@@ -1,8 +1,8 @@
-//! Shared by the handlers of transactions: asks the coordinator of a transactional id.
+//! Shared by the transaction handlers: sends requests to the coordinator of a transactional id.
 //!
-//! Clients send their requests to the coordinator's broker, so that a coordinator on this one
-//! answers. Only questions about the partitions of a transaction also go to other brokers: the
-//! leader of a partition asks them before it appends (KIP-890).
+//! Clients send their requests to the coordinator's broker, so a local coordinator handles them.
+//! Only requests about a transaction's partitions also go to other brokers: a partition leader
+//! sends them before it appends (KIP-890).
 
 use std::time::Duration;
 
@@ -20,22 +20,23 @@ use tokio::time::Instant;
 use crate::broker::Broker;
 use crate::inter_broker::MissingResponse;
 
-/// How long a request waits for the markers of the previous transaction, before it gets a retriable
-/// error. Clients wait 30 seconds for an answer by default.
+/// How long a request waits for the previous transaction's markers before it gets a retriable
+/// error. Clients' default request timeout is 30 seconds.
 const MARKERS_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The same for a request of another broker. It may be about several transactions, none of which
 /// should wait for the markers of the others.
 const MARKERS_TIMEOUT_FOR_BROKERS: Duration = Duration::from_millis(50);
-/// The time between two questions about a transaction whose markers are being written.
+/// The retry interval while a transaction's markers are being written.
 const RETRY_INTERVAL: Duration = Duration::from_millis(5);
 /// The version of AddPartitionsToTxn that brokers send.
 const BROKERS_VERSION: i16 = 5;
 
-/// Asks the coordinator of a transactional id, and again with a producer id if it needs one.
+/// Sends a request to the coordinator of a transactional id, and repeats it with a producer id if
+/// one is needed.
 ///
 /// # Errors
-/// Why the coordinator does not answer, or why there is no producer id.
+/// Why the coordinator is unavailable or no producer id could be allocated.
 pub async fn ask(
     broker: &Broker,
     id: &str,
@@ -63,7 +64,7 @@ async fn ask_for(
     coordinator.ask(TransactionRequest::Ask(asked)).await
 }
 
-/// Asks the coordinator on this broker about the partitions of one transaction, for a client.
+/// Sends a client's request about one transaction's partitions to the local coordinator.
 pub async fn ask_partitions(
     broker: &Broker,
     version: i16,
@@ -72,7 +73,7 @@ pub async fn ask_partitions(
     ask_partitions_for(broker, version, transaction, MARKERS_TIMEOUT).await
 }
 
-/// The same for another broker.
+/// Sends another broker's request about one transaction's partitions to the local coordinator.
 pub async fn ask_partitions_for_broker(
     broker: &Broker,
     version: i16,
@@ -81,7 +82,7 @@ pub async fn ask_partitions_for_broker(
     ask_partitions_for(broker, version, transaction, MARKERS_TIMEOUT_FOR_BROKERS).await
 }
 
-/// If the coordinator does not answer, all partitions get the reason.
+/// Calls the local coordinator. If it is unavailable, every partition gets its error.
 async fn ask_partitions_for(
     broker: &Broker,
     version: i16,
@@ -128,7 +129,7 @@ pub async fn verify_partitions(
     }
 }
 
-/// Asks the coordinator on another broker, for as long as that broker has the coordinator.
+/// Calls the coordinator on another broker, for as long as that broker remains the coordinator.
 async fn ask_remote_coordinator(
     broker: &Broker,
     leader: NodeId,
@@ -157,7 +158,7 @@ fn is_being_ended(result: &AddPartitionsToTxnResult) -> bool {
     results.any(|result| result.partition_error_code == ErrorCode::CONCURRENT_TRANSACTIONS)
 }
 
-/// A code for each partition.
+/// Builds the results with an error code for each partition.
 pub fn results(
     topics: &[AddPartitionsToTxnTopic],
     code: impl Fn(&str, PartitionIndex) -> ErrorCode,

@@ -1,9 +1,9 @@
 //! TxnOffsetCommit (28), versions 0–6: stores offsets that take effect when a transaction commits.
 //!
-//! From version 5 on the coordinator of the transaction adds the group's partition; for older
-//! clients it verifies that they have added it (KIP-890). Topics are given by name up to version 5,
-//! and by id from 6 on. Each partition that does not exist, or that the client may not read, is
-//! refused here; the group's coordinator decides on the others.
+//! From version 5 the transaction coordinator adds the group's partition; for older clients it
+//! verifies that they have added it (KIP-890). Topics are given by name up to version 5, and by id
+//! from 6. Partitions that do not exist, or that the client may not read, are rejected here; the
+//! group coordinator handles the others.
 
 use std::sync::Arc;
 
@@ -47,7 +47,7 @@ pub async fn handle(
         .zip(&found)
         .map(|(topic, found)| topic.partitions.iter().map(|p| refusal(&broker, found, p)).collect())
         .collect();
-    // Topics without partitions stay in, so that the coordinator's answer has the request's order.
+    // Keep topics without partitions, so that the coordinator's response is in request order.
     let known: Vec<TxnOffsetCommitRequestTopic> = request
         .topics
         .iter()
@@ -101,7 +101,7 @@ fn check(
     groups::check(broker, context, AclOperation::Read, &request.group_id)
 }
 
-/// The answer that refuses every partition.
+/// Builds a response that rejects every partition.
 fn refused(request: TxnOffsetCommitRequest, error_code: ErrorCode) -> TxnOffsetCommitResponse {
     let refused = |topic: TxnOffsetCommitRequestTopic| TxnOffsetCommitResponseTopic {
         name: topic.name,
@@ -142,7 +142,7 @@ fn refusal(
     (!exists).then_some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
 }
 
-/// The codes of all partitions, topic by topic.
+/// Stores the offsets and returns each partition's error code, by topic.
 async fn store(
     broker: &Arc<Broker>,
     context: &RequestContext,
@@ -187,10 +187,10 @@ async fn join_transaction(
     }
     match code {
         None => Ok(()),
-        // Clients know this error by another code than brokers.
+        // Clients expect a different code for this error than brokers do.
         Some(ErrorCode::PRODUCER_FENCED) => Err(ErrorCode::INVALID_PRODUCER_EPOCH),
-        // The transaction's coordinator does not answer. The client must try again here, and not
-        // look for another coordinator of the group.
+        // The transaction coordinator is unavailable. The client must retry here instead of looking
+        // for another group coordinator.
         Some(
             ErrorCode::COORDINATOR_NOT_AVAILABLE
             | ErrorCode::NETWORK_EXCEPTION

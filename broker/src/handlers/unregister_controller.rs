@@ -1,8 +1,8 @@
 //! UnregisterController (94), version 0: removes the registration of a controller that is gone for
 //! good (KIP-1312).
 //!
-//! Apache Kafka 4.4.0 does it for a voter too, which then votes on without an address that others
-//! can learn. Here its vote has to be removed first.
+//! Apache Kafka 4.4.0 also allows this for a voter, which then keeps voting without an address that
+//! others can learn. Here it must be removed as a voter first.
 
 use std::sync::Arc;
 

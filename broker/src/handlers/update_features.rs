@@ -15,7 +15,7 @@ use crate::request::RequestContext;
 use crate::security::audit::AuditedChange;
 use crate::security::{AclOperation, AclResource};
 
-/// Changes all feature levels that are named, or none if one is refused.
+/// Changes all named feature levels, or none if one is rejected.
 pub async fn handle(
     broker: Arc<Broker>,
     context: RequestContext,
@@ -56,7 +56,7 @@ async fn decide(
         Ok(results) => results,
         Err(code) => return fault(code, None),
     };
-    // If one feature is refused, none is changed, so its error is that of the whole request.
+    // If one feature is rejected, none is changed, so its error applies to the whole request.
     if let Some(refused) = results.iter().find_map(|(_, result)| result.as_ref().err()) {
         let message = format!(
             "The update failed for all features since the following feature had an error: {}",
@@ -76,8 +76,8 @@ async fn decide(
 
 type FeatureUpdateResults = Vec<(String, Result<(), ControllerError>)>;
 
-/// Changes levels: `kraft.version` in the records of the quorum, all others in the metadata. If one
-/// is refused, none is changed.
+/// Changes levels: `kraft.version` in the quorum's records, all others in the metadata. If one is
+/// rejected, none is changed.
 async fn change(
     broker: &Broker,
     context: &RequestContext,

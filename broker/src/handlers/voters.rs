@@ -5,8 +5,8 @@
 //! writes it there. Voters that are configured can be changed only after `kraft.version` was
 //! raised, as in Apache Kafka.
 //!
-//! The number of voters has no limit here, because a request does not tell whether it comes from an
-//! operator or from a node that offers itself. If too many nodes did that, some step back
+//! The number of voters is not limited here, because a request does not show whether it comes from
+//! an operator or from a node that volunteers. If too many nodes volunteer, some withdraw
 //! (`membership::voter_candidacy`).
 
 use std::sync::Arc;
@@ -76,8 +76,8 @@ fn may_change(broker: &Broker, context: &RequestContext) -> bool {
     broker.authorizer.allows(context.origin(), AclOperation::Alter, AclResource::Cluster)
 }
 
-/// Checks that the new voter answers Vote requests at its address, as Apache Kafka does. The quorum
-/// could lose its majority to a voter that cannot be reached.
+/// Checks that the new voter serves Vote requests at its address, as Apache Kafka does. An
+/// unreachable voter could cost the quorum its majority.
 async fn check_listener(
     broker: &Broker,
     request: &AddRaftVoterRequest,
@@ -87,7 +87,7 @@ async fn check_listener(
     let mut listeners = request.listeners.iter();
     let listener = listeners.find(|listener| *listener.name == *broker.quorum_link.listener);
     let Some(listener) = listener.filter(|_| !votes) else {
-        // The quorum refuses the request for that.
+        // The quorum rejects the request in that case.
         return Ok(());
     };
     let place = HostPort { host: listener.host.to_string(), port: listener.port }.to_string();
@@ -111,7 +111,7 @@ async fn check_listener(
     Err((ErrorCode::INVALID_REQUEST, message))
 }
 
-/// Changes the voters. `what` is the change in the words of the audit log.
+/// Changes the voters. `what` describes the change for the audit log.
 async fn change<M: WireMessage>(
     broker: Arc<Broker>,
     context: RequestContext,
@@ -151,7 +151,7 @@ async fn change<M: WireMessage>(
     }
 }
 
-/// Asks until the quorum has finished the change before this one.
+/// Retries the request until the quorum has finished the previous change.
 async fn ask_quorum(
     broker: &Broker,
     request: quorum::QuorumRequest,

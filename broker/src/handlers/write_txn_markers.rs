@@ -35,7 +35,7 @@ struct PendingMarker {
     topics: Vec<(Text, Vec<(PartitionIndex, MarkerAppendResult)>)>,
 }
 
-/// Writes every marker, and answers when they are committed.
+/// Writes every marker, and responds once they are committed.
 pub async fn handle(
     broker: Arc<Broker>,
     context: RequestContext,

@@ -1,5 +1,5 @@
-//! Sends one kind of request to brokers, over one connection to each. Items that come while a
-//! request is under way go together in the next one.
+//! Sends one kind of request to brokers, over one connection each. Items that arrive while a
+//! request is in flight are batched into the next one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -15,22 +15,23 @@ use tokio::sync::oneshot;
 use super::batched_request::BatchedRequest;
 use crate::peers::BrokerConnector;
 
-/// Items in one request at most.
+/// The maximum number of items per request.
 const MAX_BATCH_ITEMS: usize = 500;
-/// Items that may wait for one broker. Further ones are refused, and their callers try again.
+/// The maximum number of queued items per broker. Further ones are rejected, and their callers
+/// retry.
 const MAX_QUEUED_ITEMS: usize = 10_000;
 
-/// The items of one request, and the callers that wait for their answers.
+/// The items of one request, and the callers that await their results.
 type PendingBatch<J> =
     (Vec<<J as BatchedRequest>::Item>, BTreeMap<<J as BatchedRequest>::Key, BatchReplySender<J>>);
 type BatchReplySender<J> = oneshot::Sender<Result<<J as BatchedRequest>::Answer, MissingResponse>>;
 
-/// Why there is no answer.
+/// Why there is no response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MissingResponse {
     /// The request was not sent, and will not be.
     NotSent,
-    /// The broker may have done what it was asked, or may still do it.
+    /// The broker may have executed the request, or may still do so.
     NoResponse,
 }
 
@@ -46,14 +47,14 @@ pub struct BatchingClient<J: BatchedRequest> {
 }
 
 impl<J: BatchedRequest> BatchingClient<J> {
-    /// A client that connects to a broker for its first item.
+    /// Creates a client that connects to each broker on first use.
     #[must_use]
     pub fn new(network: BrokerConnector) -> Self {
         Self { network: Arc::new(network), by_broker: Mutex::default() }
     }
 
-    /// Asks a broker for one item, in a request that may hold items of other callers. An item whose
-    /// caller drops the future before the request is sent is left out.
+    /// Sends one item to a broker, in a request that may hold other callers' items. The item is
+    /// omitted if its caller drops the future before the request is sent.
     ///
     /// # Errors
     /// [`MissingResponse`].
@@ -112,8 +113,8 @@ async fn send_batches<J: BatchedRequest>(
     }
 }
 
-/// Takes the first item of each key; a second item with the same key waits for the next request,
-/// because their answers could not be told apart. Items whose callers have gone are dropped.
+/// Takes the first item of each key. A second item with the same key waits for the next request,
+/// because their results would be indistinguishable. Abandoned items are dropped.
 fn take_batch<J: BatchedRequest>(waiting: &mut Vec<QueuedItem<J>>) -> PendingBatch<J> {
     let (mut items, mut replies) = (Vec::new(), BTreeMap::new());
     let mut seen = BTreeSet::new();
@@ -130,7 +131,7 @@ fn take_batch<J: BatchedRequest>(waiting: &mut Vec<QueuedItem<J>>) -> PendingBat
     (items, replies)
 }
 
-/// Sends all requests before it waits for their answers.
+/// Sends all requests before waiting for their responses.
 async fn ask<J: BatchedRequest>(
     network: &BrokerConnector,
     broker: NodeId,
@@ -174,8 +175,7 @@ mod tests {
         (QueuedItem { item, reply }, answer)
     }
 
-    /// A caller would get the answer to another caller's item, or an item be sent that no caller
-    /// waits for.
+    /// A caller must not get another caller's result, and abandoned items must not be sent.
     #[test]
     fn items_with_the_same_key_go_in_separate_requests() {
         let (mut waiting, mut answers) = (Vec::new(), Vec::new());

@@ -17,9 +17,9 @@ use crate::peers::{BrokerConnector, PeerPurpose};
 pub struct InterBrokerClients {
     /// Transaction markers, to the leaders of partitions.
     pub markers: BatchingClient<TxnMarkerBatch>,
-    /// Partitions of transactions, to the coordinators of these.
+    /// Transaction partitions, to the transaction coordinators.
     pub txn_partitions: BatchingClient<TxnPartitionBatch>,
-    /// What was asked over HTTP, to coordinators of groups and leaders of partitions.
+    /// Requests made on behalf of HTTP clients, to group coordinators and partition leaders.
     pub questions: BrokerConnectionPool,
     /// Reads of records over HTTP, to leaders of partitions.
     pub records: BrokerConnectionPool,
@@ -28,7 +28,7 @@ pub struct InterBrokerClients {
 }
 
 impl InterBrokerClients {
-    /// Clients that connect when they are first used.
+    /// Creates clients that connect on first use.
     #[must_use]
     pub fn new(config: &Config, metadata: &Arc<MetadataCache>) -> Self {
         let to_brokers = |purpose| BrokerConnector::new(purpose, config, Arc::clone(metadata));

@@ -1,4 +1,4 @@
-//! Single requests to other brokers, over one connection to each that is kept.
+//! Single requests to other brokers, over one persistent connection each.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,21 +18,21 @@ pub struct BrokerConnectionPool {
 }
 
 impl BrokerConnectionPool {
-    /// A pool that connects to a broker for the first request to it.
+    /// Creates a pool that connects to each broker on first use.
     #[must_use]
     pub fn new(network: BrokerConnector) -> Self {
         Self { network, by_broker: Arc::default() }
     }
 
-    /// A pool with connections of its own, for requests that the other broker holds back: no other
-    /// request waits behind them.
+    /// Creates a pool with separate connections, so that requests which the other broker delays do
+    /// not block others.
     #[must_use]
     pub fn apart(&self) -> Self {
         Self::new(self.network.clone())
     }
 
-    /// Asks a broker in this version, or in the newest version before it that the broker serves.
-    /// None where no answer came; the broker may have executed the request all the same.
+    /// Sends a request in this version, or in the newest earlier one that the broker serves.
+    /// Returns `None` if no response arrived; the broker may still have executed the request.
     pub async fn ask<R: Request>(
         &self,
         broker: NodeId,

@@ -1,5 +1,5 @@
-//! Requests of this broker to others: transaction markers, partitions of transactions, and what
-//! clients ask over HTTP of brokers that they did not connect to.
+//! Requests from this broker to others: transaction markers, transaction partitions, and requests
+//! on behalf of HTTP clients.
 
 mod batched_request;
 mod batching_client;

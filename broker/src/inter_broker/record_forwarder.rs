@@ -1,5 +1,5 @@
-//! Records that came over HTTP for partitions that other brokers lead. They are produced to these
-//! as by any client: in order, once each, and to the next leader when a leader is lost.
+//! Forwards records received over HTTP to the brokers that lead their partitions. They are produced
+//! as by any client: in order, without duplicates, and to the next leader after a failover.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,12 +12,12 @@ use super::former_leaders::leave_former_leaders;
 use crate::metadata::MetadataCache;
 use crate::peers::BrokerConnector;
 
-/// How long delivery of a record is tried: longer than it takes to fence a silent broker and to
-/// elect other leaders for its partitions.
+/// The delivery timeout of a record: longer than it takes to fence an unresponsive broker and elect
+/// new leaders for its partitions.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(15);
-/// The largest record: the largest body of an HTTP request, and what a record has beside its data.
+/// The maximum record size: the largest HTTP request body plus the record overhead.
 const MAX_RECORD_BYTES: usize = 17 << 20;
-/// What all records that are not acknowledged may take together. Further records wait.
+/// The maximum total size of unacknowledged records. Further records wait.
 const BUFFER_BYTES: usize = 2 * MAX_RECORD_BYTES;
 
 /// Produces records to the leaders of their partitions.
@@ -30,7 +30,7 @@ pub struct RecordForwarder {
 }
 
 impl RecordForwarder {
-    /// A forwarder that connects for its first record.
+    /// Creates a forwarder that connects on first use.
     #[must_use]
     pub fn new(network: BrokerConnector, metadata: Arc<MetadataCache>) -> Self {
         Self { network, metadata, producer: Mutex::default() }
@@ -40,11 +40,11 @@ impl RecordForwarder {
     /// calls. Waits while too many bytes are unacknowledged, not for the acknowledgement itself.
     ///
     /// # Errors
-    /// When no broker answers, or there is no such partition.
+    /// When no broker responds, or there is no such partition.
     pub async fn send(&self, record: NewRecord) -> Result<Delivery, ClientError> {
         let producer = self.producer().await?;
         match producer.send(record.clone()).await {
-            // The topic may have got partitions since the producer read its metadata.
+            // The topic may have gained partitions since the producer read its metadata.
             Err(ClientError::NoSuchPartition { .. }) => {
                 self.retire(producer).await;
                 self.producer().await?.send(record).await
@@ -60,7 +60,7 @@ impl RecordForwarder {
         }
         let options = ProducerOptions {
             linger: Duration::ZERO,
-            // One record in each batch, so that a refusal concerns only the record at fault.
+            // One record per batch, so that a rejection affects only the offending record.
             batch_bytes: 1,
             max_request_bytes: MAX_RECORD_BYTES,
             buffer_bytes: BUFFER_BYTES,

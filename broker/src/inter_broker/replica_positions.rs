@@ -1,4 +1,4 @@
-//! Queries the other replicas of a partition for how far they have its log.
+//! Queries the other replicas of a partition for their log positions.
 //!
 //! The query is a Fetch of no bytes with the replica id of a debugging tool, to which every replica
 //! responds with its high watermark, also on Apache Kafka.
@@ -12,7 +12,7 @@ use super::connection_pool::BrokerConnectionPool;
 use crate::replicas::partition::Partition;
 
 const DEBUGGING_REPLICA: NodeId = NodeId(-2);
-/// Names topics by id, and has the replica id in its old place.
+/// This version names topics by id, and still has the replica id in its original field.
 const FETCH_VERSION: i16 = 13;
 
 /// One report for each replica other than `node`. Replicas outside the ISR are not queried.

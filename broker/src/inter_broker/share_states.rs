@@ -65,7 +65,7 @@ pub struct ShareStateClients {
 }
 
 impl ShareStateClients {
-    /// Clients that connect when they are first used.
+    /// Creates clients that connect on first use.
     #[must_use]
     pub fn new(config: &Config, metadata: &Arc<MetadataCache>) -> Self {
         let network =

@@ -10,11 +10,12 @@ use milena_cluster::time::MonotonicTime;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Addresses that are counted. Others are admitted while all of these are busy.
+/// The maximum number of tracked addresses. While all of them are active, others are admitted
+/// uncounted.
 const MAX_ADDRESSES: usize = 20_000;
-/// How often idle addresses may be looked for.
+/// The minimum interval between sweeps for idle addresses.
 const SWEEP_EVERY: Duration = Duration::from_secs(1);
-/// Refused connections that are held open at a time.
+/// The maximum number of rejected connections held open at a time.
 const MAX_HELD: usize = 1_000;
 
 /// The connections that addresses have opened.
@@ -88,8 +89,8 @@ impl AddressMeters {
 }
 
 impl RefusedConnection {
-    /// Holds the connection open until the address may connect again, one window at most, so that
-    /// the client does not try again at once.
+    /// Holds the connection open until the address may connect again, for at most one window, so
+    /// that the client does not retry immediately.
     pub async fn hold<T>(self, connection: T) {
         if self.place.is_some() {
             tokio::time::sleep(self.wait).await;

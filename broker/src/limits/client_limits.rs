@@ -31,7 +31,7 @@ pub struct ClientLimits {
 }
 
 impl ClientLimits {
-    /// The limits at start. `listeners` are names.
+    /// Creates the startup limits. `listeners` holds the listener names.
     #[must_use]
     pub fn new(
         max_request_bytes: usize,

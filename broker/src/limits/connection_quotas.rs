@@ -1,11 +1,11 @@
-//! Limits on connections: in all, on each listener, from each address, and per second.
+//! Connection limits: in total, per listener, per address, and per second.
 //!
-//! At a limit, one idle connection is closed for each new client: of those with the lowest
-//! [`ConnectionPriority`], the one that has been idle longest. A connection that waits for an
-//! answer is not idle. If none is idle, accepting waits, as in Kafka (KIP-402), and new clients
-//! stay in the system's queue. Listeners for the cluster's own nodes are protected: their
-//! connections are always accepted, and another one is closed instead. A client whose address has
-//! reached its limit is refused at once.
+//! At a limit, one idle connection is closed for each new client: the longest idle of those with
+//! the lowest [`ConnectionPriority`]. A connection that awaits a response is not idle. If none is
+//! idle, accepting pauses, as in Kafka (KIP-402), and new clients stay in the listen backlog.
+//! Listeners for the cluster's own nodes are protected: their connections are always accepted, and
+//! another one is closed instead. A client whose address has reached its limit is rejected
+//! immediately.
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
@@ -44,9 +44,9 @@ struct ConnectionQuotaState {
 #[derive(Debug, Default)]
 struct ConnectionGroup {
     open: usize,
-    /// Open connections that were told to close.
+    /// Open connections that were signalled to close.
     closing: usize,
-    /// Clients that wait for room.
+    /// Clients that wait for a free slot.
     waiting: usize,
     rate: ConnectionRate,
 }
@@ -60,7 +60,7 @@ struct IdleConnection {
 /// The limits on connections.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConnectionLimits {
-    /// In all.
+    /// The limit across all listeners.
     pub all: ConnectionCap,
     /// What an operator has to raise for more connections: `max.connections`, or the process's
     /// limit of open files.
@@ -87,7 +87,7 @@ impl ConnectionCap {
     pub const UNLIMITED: Self = Self { count: usize::MAX, per_second: usize::MAX };
 }
 
-/// How much an idle connection deserves to stay open: the lowest is closed first.
+/// The eviction priority of an idle connection: the lowest is closed first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ConnectionPriority {
     /// It has not sent a valid request yet.
@@ -106,7 +106,7 @@ struct EvictionRank {
     number: u64,
 }
 
-/// The client's address has as many connections as it may have.
+/// The client's address has reached its connection limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TooManyConnections;
 
@@ -121,7 +121,7 @@ pub struct ConnectionPermit {
     closer: Arc<CloseSignal>,
 }
 
-/// Tells a connection to close.
+/// Signals a connection to close.
 #[derive(Debug, Default)]
 struct CloseSignal {
     is_told: AtomicBool,
@@ -135,7 +135,7 @@ pub struct IdleGuard<'a> {
     rank: EvictionRank,
 }
 
-/// A client that waits for room.
+/// A client that waits for a free slot.
 struct WaitingClient<'a> {
     connections: &'a ConnectionQuotas,
     listener: &'a Arc<str>,
@@ -143,7 +143,7 @@ struct WaitingClient<'a> {
 }
 
 impl ConnectionQuotas {
-    /// No connections yet.
+    /// Creates the quotas with no open connections.
     #[must_use]
     pub fn new(allowed: ConnectionLimits) -> Arc<Self> {
         let state = ConnectionQuotaState {
@@ -172,8 +172,8 @@ impl ConnectionQuotas {
         self.state.lock().close_first(None);
     }
 
-    /// Admits a connection, as soon as there is room and the rate allows it. For a protected
-    /// listener only its own limits count.
+    /// Admits a connection as soon as a slot is free and the rate allows it. A protected listener
+    /// is subject only to its own limits.
     ///
     /// # Errors
     /// [`TooManyConnections`], at once, if the address has reached its limit.
@@ -223,7 +223,7 @@ impl ConnectionQuotas {
                     allowed.count_is_set_by
                 );
             }
-            // Checks again after a change or when the time is over.
+            // Check again after a change or the timeout.
             let _ = tokio::time::timeout(patience, changed).await;
         }
     }
@@ -338,12 +338,13 @@ impl ConnectionPermit {
 }
 
 impl IdleGuard<'_> {
-    /// Waits until the connection has to close for another one.
+    /// Waits until the connection is evicted.
     pub async fn told(&self) {
         self.permit.closer.told.notified().await;
     }
 
-    /// Whether the connection has to close, even if its client sends a request in the same moment.
+    /// Whether the connection was evicted. It must then close even if a request arrives at the same
+    /// moment.
     #[must_use]
     pub fn is_told(&self) -> bool {
         self.permit.closer.is_told.load(Ordering::Acquire)

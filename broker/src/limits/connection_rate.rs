@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// The rate is an average over this span, as in Kafka, so that a restarted fleet of clients
-/// connects at once.
+/// The rate is averaged over this span, as in Kafka, so that a restarted fleet of clients can
+/// connect at once.
 const SPAN: Duration = Duration::from_secs(10);
 
 /// New connections over time.
@@ -40,8 +40,7 @@ impl ConnectionRate {
 mod tests {
     use super::*;
 
-    /// Clients that reconnect in a loop would overload the broker, or a restarted fleet would have
-    /// to wait.
+    /// A restarted fleet connects without delay, but a reconnect loop cannot overload the broker.
     #[tokio::test(start_paused = true)]
     async fn a_burst_is_let_in_and_then_the_rate_holds() {
         let mut pace = ConnectionRate::default();

@@ -1,10 +1,10 @@
-//! Logs a condition once while it goes on.
+//! Logs a recurring condition once per episode.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// After so long without an occurrence, the next one is logged again.
+/// After this long without an occurrence, the next one is logged again.
 const QUIET: Duration = Duration::from_secs(60);
 
 /// A condition that may recur with every client.
@@ -14,7 +14,8 @@ pub struct LogSuppressor {
 }
 
 impl LogSuppressor {
-    /// Notes an occurrence. True if it is the first after a quiet time, and has to be logged.
+    /// Records an occurrence. Returns true if it is the first after a quiet period and should be
+    /// logged.
     pub fn is_news(&mut self) -> bool {
         let is_news = self.last_at.is_none_or(|last_at| last_at.elapsed() >= QUIET);
         self.last_at = Some(Instant::now());
@@ -26,7 +27,7 @@ impl LogSuppressor {
 mod tests {
     use super::*;
 
-    /// The log would have a line for every client, or none when the condition comes back.
+    /// A condition is logged once per episode, and again when it comes back.
     #[tokio::test(start_paused = true)]
     async fn an_episode_is_told_once() {
         let mut episode = LogSuppressor::default();

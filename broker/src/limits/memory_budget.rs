@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
-/// How long a connection waits for room before it is closed.
+/// How long a connection waits for memory before it is closed.
 pub const WAIT_FOR_ROOM: Duration = Duration::from_secs(10);
 
 /// The bytes that all buffers may hold together.
@@ -20,7 +20,7 @@ pub struct MemoryBudget {
 }
 
 impl MemoryBudget {
-    /// A budget of this many bytes.
+    /// Creates a budget of `limit_bytes`.
     #[must_use]
     pub fn new(limit_bytes: usize) -> Self {
         Self { limit_bytes, held_bytes: AtomicUsize::new(0), freed: Notify::new() }
@@ -58,15 +58,15 @@ pub struct MemoryReservation<'a> {
 }
 
 impl<'a> MemoryReservation<'a> {
-    /// No bytes yet.
+    /// Creates an empty reservation.
     #[must_use]
     pub fn new(budget: &'a MemoryBudget) -> Self {
         Self { budget, bytes: 0 }
     }
 
-    /// Changes the reservation to `bytes`, and waits for room if it grows.
+    /// Resizes the reservation to `bytes`, waiting for memory if it grows.
     ///
-    /// False if there is no room within [`WAIT_FOR_ROOM`].
+    /// Returns false if the memory is not available within [`WAIT_FOR_ROOM`].
     pub async fn resize(&mut self, bytes: usize) -> bool {
         if bytes <= self.bytes {
             self.budget.give_back(self.bytes - bytes);
@@ -103,7 +103,6 @@ impl Drop for MemoryReservation<'_> {
 mod tests {
     use super::*;
 
-    /// The bytes of a closed connection would stay reserved for ever.
     #[tokio::test]
     async fn released_bytes_can_be_reserved_again() {
         let budget = MemoryBudget::new(100);
@@ -116,7 +115,7 @@ mod tests {
         assert_eq!(budget.held_bytes(), 0);
     }
 
-    /// Buffers would grow beyond the budget, or a connection would wait for ever.
+    /// Buffers never exceed the budget, and a connection does not wait for ever.
     #[tokio::test(start_paused = true)]
     async fn growth_waits_and_gives_up() {
         let budget = MemoryBudget::new(100);

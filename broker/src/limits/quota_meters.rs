@@ -1,8 +1,8 @@
-//! Counts what clients use of their quotas, and says how long they have to wait.
+//! Meters clients' quota usage and computes their throttle times.
 //!
-//! Clients share a meter as the quota that applies to them says, whatever their connections. While
-//! no quota of a kind is set, a request looks at one flag. Otherwise it finds its meter under a
-//! shared lock, and charges it with one atomic update.
+//! The applicable quota determines which clients share a meter, regardless of their connections.
+//! While no quota of a kind is set, a request checks a single flag. Otherwise it finds its meter
+//! under a shared lock and charges it with one atomic update.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
@@ -29,12 +29,12 @@ mod client_meter;
 
 use client_meter::{AtomicMeter, ClientMeter, MeterOwner};
 
-/// The most meters. Client ids beyond them share one, because clients can invent ids.
+/// The maximum number of meters. Further client ids share one, because clients can invent ids.
 const MAX_METERS: usize = 20_000;
-/// From so many meters on, those of idle clients are removed, once per [`SWEEP_EVERY`].
+/// From this many meters on, those of idle clients are removed once per [`SWEEP_EVERY`].
 const SWEEP_FROM: usize = 1_000;
 const SWEEP_EVERY: Duration = Duration::from_secs(1);
-/// Clients that metrics name.
+/// The maximum number of clients named in metrics.
 const MAX_NAMED: usize = 100;
 /// Throttled clients are logged ten at once, then one every six seconds.
 const LOG_LINES: QuotaRule = QuotaRule {
@@ -67,14 +67,14 @@ struct MeterTable {
     swept_at: MonotonicTime,
 }
 
-/// How often clients had to wait, and for how long.
+/// How often clients were throttled, and for how long.
 #[derive(Debug, Default)]
 struct ThrottleCounts {
     count: AtomicU64,
     total_ms: AtomicU64,
 }
 
-/// A quota that applies to a client, with what is used of it.
+/// A quota that applies to a client, with its usage.
 #[derive(Clone, Debug)]
 pub struct ClientQuota {
     meters: Arc<QuotaMeters>,
@@ -90,7 +90,7 @@ pub struct ClientMutations {
 }
 
 impl QuotaMeters {
-    /// Meters without any quota.
+    /// Creates the meters with no quotas set.
     #[must_use]
     pub fn new(resolver: &ConfigResolver<'_>) -> Self {
         let windows = |count, size| QuotaWindows {
@@ -159,8 +159,8 @@ impl QuotaMeters {
         Some(ClientQuota { meters: self.clone(), meter, rule })
     }
 
-    /// What a request may create and delete of partitions. Changes beyond a strict quota are
-    /// refused; others are made, and the client waits afterwards.
+    /// Returns a request's quota for creating and deleting partitions. Changes beyond a strict
+    /// quota are rejected; otherwise they are made, and the client is throttled afterwards.
     #[must_use]
     pub fn mutations(
         self: &Arc<Self>,
@@ -181,7 +181,7 @@ impl QuotaMeters {
         self.addresses.connect(address.to_canonical(), self.clock.now(), &rule)
     }
 
-    /// The waits since the start, by kind.
+    /// Returns the throttling totals since startup, by kind.
     #[must_use]
     pub fn totals(&self) -> Vec<ThrottleTotals> {
         let totals = |(kind, counts): (QuotaKind, &ThrottleCounts)| ThrottleTotals {
@@ -192,7 +192,7 @@ impl QuotaMeters {
         QuotaKind::ALL.into_iter().zip(&self.waits).map(totals).collect()
     }
 
-    /// The clients that had to wait in the last minute: the longest waits first, a hundred at most.
+    /// Returns up to 100 clients that were throttled in the last minute, the longest waits first.
     #[must_use]
     pub fn throttled(&self) -> Vec<ThrottledClient> {
         let now = self.clock.now();
@@ -242,19 +242,19 @@ impl MeterTable {
 }
 
 impl ClientQuota {
-    /// Counts an amount, and returns how long the client has to wait now.
+    /// Charges an amount and returns the client's throttle time.
     #[must_use]
     pub fn charge(&self, amount: f64) -> Duration {
         let now = self.meters.clock.now();
         self.noted(self.meter.used.charge(now, amount, &self.rule), now)
     }
 
-    /// Counts an amount for which the client waits before its next request.
+    /// Charges an amount whose throttle time applies before the client's next request.
     pub fn charge_ahead(&self, amount: f64) {
         self.meter.used.charge(self.meters.clock.now(), amount, &self.rule);
     }
 
-    /// How long the client has to wait for what it has used before.
+    /// Returns the throttle time for the client's earlier usage.
     #[must_use]
     pub fn wait(&self) -> Duration {
         let now = self.meters.clock.now();
@@ -276,7 +276,8 @@ impl ClientQuota {
 }
 
 impl ClientMutations {
-    /// Lets the controller decide within the quota. Returns the decision and the client's wait.
+    /// Runs a controller decision within the quota. Returns the decision and the client's throttle
+    /// time.
     pub fn spend<T>(self, decide: impl FnOnce(&mut MutationQuota) -> T) -> (T, Duration) {
         let Some(ClientQuota { meters, meter, rule }) = &self.quota else {
             return (decide(&mut MutationQuota::unlimited()), Duration::ZERO);

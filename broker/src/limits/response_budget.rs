@@ -39,7 +39,7 @@ pub struct HeldResponse {
 }
 
 impl ResponseBudget {
-    /// A budget of this many bytes.
+    /// Creates a budget of `limit_bytes`.
     #[must_use]
     pub fn new(limit_bytes: usize) -> Self {
         Self { limit_bytes, state: Mutex::default() }

@@ -1,11 +1,12 @@
-//! `bootstrap-servers`, a file beside the metadata log: the servers of the cluster that the node
-//! has joined. With it the node finds its cluster at every start, and never begins one of its own.
+//! `bootstrap-servers`, a file next to the metadata log that lists the servers of the cluster that
+//! the node has joined. With it the node finds its cluster at every start and never bootstraps its
+//! own.
 //!
 //! | key | meaning |
 //! | --- | --- |
-//! | `servers` | controllers as HOST:PORT, with commas; empty after `milena quorum recover` |
-//! | `wants.vote` | whether this node still asks for a vote; false once it had one |
-//! | `listed` | whether `controller.quorum.bootstrap.servers` named it: then it votes however many nodes do |
+//! | `servers` | the controllers as comma-separated HOST:PORT; empty after `milena quorum recover` |
+//! | `wants.vote` | whether this node still wants to become a voter; false once it has been one |
+//! | `listed` | whether `controller.quorum.bootstrap.servers` listed it, so that it always becomes a voter |
 //! | `towards` | the server that it joined: by default the node listens where that server reaches it |
 
 use std::io;
@@ -21,12 +22,12 @@ const NAME: &str = "bootstrap-servers";
 pub struct BootstrapRecord {
     /// The controllers.
     pub servers: Vec<HostPort>,
-    /// Whether this node asks for a vote. Once it had one, it was removed on purpose.
+    /// Whether this node wants to become a voter. Once it has been one, any removal was deliberate.
     pub wants_vote: bool,
-    /// Whether it votes however many nodes do, because `controller.quorum.bootstrap.servers` names
-    /// it.
+    /// Whether it becomes a voter regardless of their number, because
+    /// `controller.quorum.bootstrap.servers` lists it.
     pub is_listed: bool,
-    /// The server that it joined, which decides on which of its addresses it listens by default.
+    /// The server that it joined, which determines its default listen address.
     pub towards: Option<HostPort>,
 }
 
@@ -34,7 +35,7 @@ impl BootstrapRecord {
     /// Reads the record in a directory; none if the node has not joined a cluster.
     ///
     /// # Errors
-    /// When the file cannot be read. The node must not start then, because it might begin a new
+    /// When the file cannot be read. The node must not start then, because it might bootstrap a new
     /// cluster.
     pub fn read(directory: &Path) -> io::Result<Option<Self>> {
         let Some(text) = property_file::read(directory, NAME)? else { return Ok(None) };
@@ -54,7 +55,7 @@ impl BootstrapRecord {
     /// Writes the record to a directory, durably.
     ///
     /// # Errors
-    /// When the disk refuses; the old record then remains.
+    /// When the write fails; the old record is then kept.
     pub fn write(&self, directory: &Path) -> io::Result<()> {
         let servers: Vec<String> = self.servers.iter().map(ToString::to_string).collect();
         let mut text = format!("servers={}\nwants.vote={}\n", servers.join(","), self.wants_vote);
@@ -71,7 +72,7 @@ impl BootstrapRecord {
     /// listening on the same address, where other nodes will join it.
     ///
     /// # Errors
-    /// When the disk refuses, or the file cannot be read.
+    /// When the file cannot be read or written.
     pub fn forget_servers(directory: &Path) -> io::Result<()> {
         let Some(found) = Self::read(directory)? else { return Ok(()) };
         if found.towards.is_some() {
@@ -85,7 +86,7 @@ impl BootstrapRecord {
 mod tests {
     use super::*;
 
-    /// A node that has joined would start as a cluster of its own, with the same cluster id.
+    /// A node that has joined must not restart as a separate cluster with the same cluster id.
     #[test]
     fn the_cluster_is_remembered() {
         let directory = tempfile::tempdir().unwrap();

@@ -14,8 +14,8 @@ use crate::metadata::MetadataCache;
 /// The pause after an attempt.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Keeps the endpoints and features of this node's controller up to date in the metadata, while it
-/// votes together with others. `directory_id` is the directory of its metadata log.
+/// Keeps this controller's endpoints and features up to date in the metadata while it is one of
+/// several voters. `directory_id` is the directory of its metadata log.
 pub async fn keep_registered(
     registration: ControllerRegistration,
     directory_id: Uuid,

@@ -1,5 +1,5 @@
-//! What a node that wants to join learns from the servers of a cluster: the cluster's id, the
-//! controllers, and from the active one a node id that is free.
+//! Cluster discovery for a joining node: the cluster id, the controllers, and a free node id from
+//! the active controller.
 
 use std::time::Duration;
 
@@ -41,7 +41,6 @@ pub enum JoinError {
         .servers.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
     )]
     Unreachable {
-        /// The servers.
         servers: Vec<HostPort>,
         /// The last error.
         why: String,
@@ -52,37 +51,35 @@ pub enum JoinError {
          set log.dirs to an empty directory, or name a server of {ours}"
     )]
     OtherCluster {
-        /// The server that was asked.
+        /// The server that was queried.
         server: String,
         /// The server's cluster.
         theirs: String,
         /// The cluster of the directory, or the configured one.
         ours: String,
     },
-    /// The cluster refuses this node.
+    /// The cluster rejected this node.
     #[error("cannot join: {server} does not take this node: {code}")]
     Refused {
-        /// The server that was asked.
+        /// The server that was queried.
         server: String,
-        /// The error.
         code: ErrorCode,
     },
-    /// The node is no broker, and only brokers get an id from the cluster.
+    /// The node is not a broker, and the cluster assigns ids only to brokers.
     #[error(
         "cannot join: only brokers are given an id, and process.roles has no broker: choose one \
          that no other node has, such as --set node.id={free}"
     )]
     NeedsNodeId {
-        /// An id that no node has.
+        /// An unused node id.
         free: NodeId,
     },
-    /// Another node with this id votes already, and is alive.
+    /// Another live node with this id is already a voter.
     #[error(
         "cannot join: another node with node.id={id} votes in the metadata quorum and is alive; \
          give this one a node.id that no other node has, and empty log.dirs"
     )]
     NodeIdTaken {
-        /// The id.
         id: NodeId,
     },
     /// Another new node of the same cluster has the same id.
@@ -91,7 +88,6 @@ pub enum JoinError {
          node.id of its own"
     )]
     NodeIdShared {
-        /// The id.
         id: NodeId,
         /// The address of the other node.
         server: String,
@@ -103,7 +99,6 @@ pub enum JoinError {
 
 /// A cluster, as one of its servers describes it.
 pub(super) struct DiscoveredCluster {
-    /// Its id.
     pub id: String,
     /// Its controllers, or the server itself if no controller is known.
     pub controllers: Vec<HostPort>,
@@ -113,7 +108,7 @@ pub(super) struct DiscoveredCluster {
     pub free_id: NodeId,
 }
 
-/// The id of a server's cluster.
+/// Queries a server for its cluster id.
 pub(super) async fn cluster_id(
     dialer: &NodeDialer,
     server: &HostPort,
@@ -122,7 +117,8 @@ pub(super) async fn cluster_id(
     Ok(describe(&connection).await?.cluster_id.to_string())
 }
 
-/// The id and the vote of a server that is a new node; none if it belongs to a cluster.
+/// Queries a new node for its id and vote. Returns `None` if the server already belongs to a
+/// cluster.
 pub(super) async fn vote(
     dialer: &NodeDialer,
     server: &HostPort,
@@ -131,7 +127,7 @@ pub(super) async fn vote(
     Ok(wire::vote_of(&describe_quorum(&connection).await?))
 }
 
-/// Asks a server about its cluster.
+/// Queries a server for a description of its cluster.
 pub(super) async fn discover_cluster(
     dialer: &NodeDialer,
     server: &HostPort,
@@ -162,7 +158,7 @@ pub(super) async fn discover_cluster(
     })
 }
 
-/// Describes the cluster. A listener for brokers describes brokers, one for controllers
+/// Describes the cluster. A broker listener describes the brokers, and a controller listener the
 /// controllers.
 async fn describe(connection: &Connection) -> Result<DescribeClusterResponse, ClientError> {
     let ask = |endpoint_type| DescribeClusterRequest {
@@ -178,8 +174,8 @@ async fn describe(connection: &Connection) -> Result<DescribeClusterResponse, Cl
     Ok(answer)
 }
 
-/// Refuses an answer with an error, or without a cluster id, which a server gives before it has a
-/// cluster.
+/// Rejects a response that has an error, or that lacks a cluster id because the server has no
+/// cluster yet.
 fn check(answer: &DescribeClusterResponse) -> Result<(), Refused> {
     Refused::check(answer.error_code, answer.error_message.as_deref())?;
     if answer.cluster_id.is_empty() {
@@ -197,9 +193,7 @@ async fn describe_quorum(connection: &Connection) -> Result<DescribeQuorumRespon
 
 /// A broker that needs an id.
 pub(super) struct BrokerApplicant<'a> {
-    /// Its endpoints.
     pub endpoints: &'a [EndpointImage],
-    /// Its rack.
     pub rack: Option<Text>,
     /// The id of this run.
     pub incarnation_id: Uuid,
@@ -211,7 +205,7 @@ pub(super) enum RegistrationOutcome {
     Taken(NodeId),
     /// No controller has decided, for this reason; the broker may try again.
     Later(String),
-    /// The cluster refuses the broker.
+    /// The cluster rejected the broker.
     Refused(ErrorCode),
 }
 
@@ -272,7 +266,6 @@ pub(super) async fn rest() {
 mod tests {
     use super::*;
 
-    /// A node would join a cluster with an empty id.
     #[test]
     fn an_answer_without_a_cluster_id_is_refused() {
         let answer = |error_code, id: &str| DescribeClusterResponse {

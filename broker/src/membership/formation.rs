@@ -1,9 +1,9 @@
 //! Finds or forms the cluster of a new node with `controller.quorum.bootstrap.servers`. If one of
 //! these servers belongs to a cluster, the node joins it. If they are all new, they agree on one
-//! node that begins a cluster.
+//! node to bootstrap a cluster.
 //!
-//! [`ClusterFormation`] has the rules. This file asks the other nodes, answers them, and keeps the
-//! vote.
+//! [`ClusterFormation`] has the rules. This file queries the other nodes, responds to them, and
+//! persists the vote.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -24,9 +24,9 @@ use crate::network::listener::BoundListener;
 use crate::peers::NodeDialer;
 use crate::system::entropy::new_uuid;
 
-/// The pause before a server is asked again while answers change.
+/// The polling interval while responses keep changing.
 const SHORT_REST: Duration = Duration::from_millis(10);
-/// The pause when no answer has changed for a while.
+/// The polling interval when no response has changed for a while.
 const LONG_REST: Duration = Duration::from_millis(200);
 /// How often the node logs what it waits for.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
@@ -46,7 +46,7 @@ pub(super) struct NewNode<'a> {
 
 /// What the nodes have agreed on for this one.
 pub(super) enum FormationDecision {
-    /// It begins the cluster.
+    /// It bootstraps the cluster.
     Begin,
     /// It joins a cluster.
     Join {
@@ -57,12 +57,12 @@ pub(super) enum FormationDecision {
     },
 }
 
-/// The answer of a server: its id and vote if it is a new node, or why there is no answer.
+/// A server's response: its id and vote if it is a new node, or why the query failed.
 type ServerReply = Result<Option<(NodeId, FormationVote)>, String>;
 
 impl NewNode<'_> {
-    /// Asks the servers, and answers other nodes on the controller listeners, until it is decided
-    /// what this node does.
+    /// Polls the servers, and responds to other nodes on the controller listeners, until this
+    /// node's role is decided.
     ///
     /// # Errors
     /// [`JoinError::Unreachable`], [`JoinError::NodeIdShared`], [`JoinError::Io`].
@@ -127,8 +127,8 @@ impl NewNode<'_> {
         Ok(vote)
     }
 
-    /// The meaning of a server's answer. An error if it is a new node with the same `node.id` as
-    /// this one.
+    /// Interprets a server's response. Fails if it is a new node with the same `node.id` as this
+    /// one.
     fn answer(
         &self,
         server: &HostPort,
@@ -146,8 +146,8 @@ impl NewNode<'_> {
         Ok(answer)
     }
 
-    /// The place of this node among the servers. A member may have answered before this node has
-    /// heard itself, so it waits for the answers that are on their way.
+    /// Returns this node's index among the servers. A member may respond before this node has
+    /// received its own response, so this waits for the queries in flight.
     async fn own_place(
         &self,
         formation: &ClusterFormation,
@@ -167,8 +167,8 @@ impl NewNode<'_> {
         None
     }
 
-    /// The decision to join the cluster of one of the servers. This node is not among the servers
-    /// to ask.
+    /// Builds the decision to join one server's cluster. This node is omitted from the servers to
+    /// query.
     fn join(&self, member: usize, own: Option<usize>) -> FormationDecision {
         let places = (member..self.servers.len()).chain(0..member);
         let others = places.filter(|place| Some(*place) != own);
@@ -177,7 +177,7 @@ impl NewNode<'_> {
     }
 }
 
-/// Asks a server after a pause.
+/// Queries a server after a delay.
 async fn ask(
     dialer: NodeDialer,
     place: usize,
@@ -199,18 +199,18 @@ struct FormationWait {
 impl FormationWait {
     fn new(patience: Duration) -> Self {
         let now = Instant::now();
-        // Nodes that start together find each other before the first line.
+        // Nodes that start together find each other before the first log line.
         Self { deadline: now + patience, log_at: now + LOG_INTERVAL / 5, rest: SHORT_REST }
     }
 
-    /// The pause before a server is asked again.
+    /// Returns the delay before a server is queried again.
     fn rest(&mut self, has_changed: bool) -> Duration {
         self.rest = if has_changed { SHORT_REST } else { LONG_REST.min(self.rest * 2) };
         self.rest
     }
 
-    /// Checks after a missing answer whether to go on, and logs now and then which servers are
-    /// missing. A node that is one of the servers waits for the others without a limit.
+    /// Decides after a missing response whether to keep waiting, and periodically logs the missing
+    /// servers. A node that is one of the servers waits indefinitely.
     fn check(
         &mut self,
         node: &NewNode<'_>,

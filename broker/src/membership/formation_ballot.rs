@@ -3,8 +3,8 @@
 //! | key | meaning |
 //! | --- | --- |
 //! | `voter` | the id by which other new nodes know this one |
-//! | `candidate` | the id of the node that it votes for, and that may begin the cluster |
-//! | `begun` | whether this node has begun the cluster, as the first voter of its quorum |
+//! | `candidate` | the id of the node that it votes for to bootstrap the cluster |
+//! | `begun` | whether this node has bootstrapped the cluster, as the first voter of its quorum |
 
 use std::io;
 use std::path::Path;
@@ -16,7 +16,7 @@ use super::property_file;
 
 const NAME: &str = "formation";
 
-/// The vote of a new node, and whether the node has begun the cluster.
+/// A new node's vote, and whether the node has bootstrapped the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct FormationBallot {
     pub(super) vote: FormationVote,
@@ -42,7 +42,7 @@ impl FormationBallot {
     /// Writes the vote to a directory, durably.
     ///
     /// # Errors
-    /// When the disk refuses; the old vote then remains.
+    /// When the write fails; the old vote is then kept.
     pub(super) fn write(&self, directory: &Path) -> io::Result<()> {
         let Self { vote: FormationVote { voter, candidate }, has_begun } = self;
         let text = format!("voter={voter}\ncandidate={candidate}\nbegun={has_begun}\n");
@@ -52,7 +52,7 @@ impl FormationBallot {
     /// Removes the vote of a node that has joined a cluster.
     ///
     /// # Errors
-    /// When the disk refuses.
+    /// On a disk error.
     pub(super) fn remove(directory: &Path) -> io::Result<()> {
         property_file::remove(directory, NAME)
     }
@@ -62,8 +62,8 @@ impl FormationBallot {
 mod tests {
     use super::*;
 
-    /// A node that is killed while a cluster forms could vote for two nodes, and each would begin a
-    /// cluster.
+    /// Otherwise a node killed during formation could vote for two nodes, and both would bootstrap
+    /// a cluster.
     #[test]
     fn a_vote_survives_a_restart() {
         let directory = tempfile::tempdir().unwrap();

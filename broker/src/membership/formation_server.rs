@@ -1,7 +1,6 @@
-//! Answers other new nodes on the controller listeners of a node without a cluster, so that they
-//! learn its vote (`docs/nodes.md`). Connections of other clients are closed, and these try again
-//! later. With an authorizer the vote is for super users alone, because there are no access control
-//! lists yet.
+//! Serves this node's vote to other new nodes on the controller listeners while it has no cluster
+//! (`docs/nodes.md`). Other clients are disconnected and retry later. With an authorizer, only
+//! super users may see the vote, because there are no ACLs yet.
 
 use std::io;
 use std::sync::Arc;
@@ -42,7 +41,7 @@ use crate::security::{
     AclOperation, AclResource, AuditLog, AuthenticationGuard, Authorizer, RequestOrigin,
 };
 
-/// The largest request.
+/// The maximum request size.
 const MAX_REQUEST_BYTES: usize = 1024;
 /// The number of connections that are served at a time; further ones wait.
 const MAX_CONNECTIONS: usize = 64;
@@ -51,7 +50,7 @@ const CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause after a connection could not be accepted, for example for lack of descriptors.
 const ACCEPT_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// What this node tells other new nodes.
+/// The state that this node advertises to other new nodes.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct AnnouncedVote {
     /// Its `node.id`; −1 if it has none yet.
@@ -60,7 +59,7 @@ pub(super) struct AnnouncedVote {
     pub(super) vote: FormationVote,
 }
 
-/// What the connections share.
+/// The state shared by the connections.
 pub(super) struct FormationDesk {
     config: Config,
     said: watch::Receiver<AnnouncedVote>,
@@ -72,7 +71,8 @@ pub(super) struct FormationDesk {
 }
 
 impl FormationDesk {
-    /// Tells the node's current vote to those that the configuration allows.
+    /// Creates the state for serving the node's current vote to the clients that the configuration
+    /// allows.
     pub(super) fn new(config: &Config, said: watch::Receiver<AnnouncedVote>) -> Self {
         let no_metadata = Arc::new(MetadataCache::new(Arc::default()));
         let audit = AuditLog::default();
@@ -87,7 +87,7 @@ impl FormationDesk {
         }
     }
 
-    /// Whether the client may learn the vote. A refusal is logged once while it goes on.
+    /// Whether the client may see the vote. Denials are logged once per episode.
     fn admits(&self, peer: &ConnectionPeer) -> bool {
         let (operation, resource) = (AclOperation::ClusterAction, AclResource::Cluster);
         let origin =
@@ -127,7 +127,7 @@ impl LoginHost for Arc<FormationDesk> {
     }
 }
 
-/// Answers until the returned tasks are dropped.
+/// Serves the listeners until the returned tasks are dropped.
 ///
 /// # Errors
 /// When a socket cannot be registered with the runtime.
@@ -186,7 +186,7 @@ async fn converse(
     }
 }
 
-/// The answer to another new node; none to other clients.
+/// Builds the response to another new node. Other clients get none.
 fn answer(
     peer: &Arc<ConnectionPeer>,
     frame: Bytes,
@@ -208,7 +208,7 @@ fn answer(
     }
 }
 
-/// The answer to ApiVersions.
+/// Builds the ApiVersions response.
 fn versions(context: &RequestContext) -> ResponseAction {
     if !ApiVersionsRequest::VERSIONS.contains(context.version) {
         let response = api_versions::unsupported_version();

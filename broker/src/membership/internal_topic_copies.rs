@@ -1,9 +1,9 @@
-//! Gives the topics that brokers write more replicas as a cluster grows: those of the coordinators,
-//! of the audit log and of clients' metrics. In a cluster that begins with one node they have one
-//! replica, and all groups would be lost with that node. So a node that is new in its cluster adds
-//! itself to each of their partitions that has too few replicas.
+//! Raises the replication factor of the brokers' own topics (coordinators, audit log, client
+//! metrics) as a cluster grows. In a cluster that starts with one node they have one replica, and
+//! all groups would be lost with that node. So a new node adds itself to each of their partitions
+//! that has too few replicas.
 //!
-//! It does so only once, because a replica that is removed later is removed on purpose.
+//! It does so only once, because any later removal of a replica is deliberate.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,18 +25,18 @@ use crate::system::entropy::new_uuid;
 
 /// The shortest pause between two checks: longer than all brokers take to read a change.
 const REST: Duration = Duration::from_millis(500);
-/// The task ends after so many checks in a row without a missing replica.
+/// The task ends after this many consecutive checks without a missing replica.
 const QUIET_CHECKS: usize = 2;
-/// How long the task tries, if partitions still have too few replicas.
+/// How long the task keeps retrying while partitions have too few replicas.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// How long the controller may take to begin the reassignments.
+/// The timeout for the controller to start the reassignments.
 const TIMEOUT_MS: i32 = 30_000;
 
 /// A topic, and the number of replicas that its partitions need.
 type ReplicationTarget<'a> = (&'a str, i16);
 
-/// Adds this node to the replicas of the brokers' own topics where there are too few. Returns once
-/// the reassignments have begun.
+/// Adds this node as a replica of the brokers' own topics where there are too few. Returns once the
+/// reassignments have started.
 ///
 /// If several nodes are new at the same time, the last request for a partition wins. So each node
 /// checks again after its request.
@@ -78,16 +78,16 @@ pub async fn copy_internal_topics(broker: Arc<Broker>) {
             );
             return;
         }
-        // The random part keeps nodes that started together from asking together for ever.
+        // Jitter keeps nodes that started together from retrying in lockstep.
         let chance = u32::from(new_uuid().0[0]);
         tokio::time::sleep(REST + REST * chance / 256).await;
     }
 }
 
-/// Has the active controller begin reassignments.
+/// Submits reassignments to the active controller.
 ///
 /// # Errors
-/// The first error, if some were refused.
+/// The first error, if any were rejected.
 async fn begin(
     broker: &Broker,
     topics: Vec<AlterPartitionReassignmentsTopic>,
@@ -220,7 +220,7 @@ mod tests {
         partitions.map(shown).collect()
     }
 
-    /// All groups would be lost with the first node, or one new node would replace another.
+    /// A new node adds itself without displacing a replica that another new node is adding.
     #[test]
     fn a_new_node_joins_the_replicas_that_a_partition_has_or_gets() {
         let partitions: [[&[i32]; 3]; 6] = [
@@ -237,7 +237,7 @@ mod tests {
         assert_eq!(added(&image, 4, &[OFFSETS]), expected);
     }
 
-    /// The first node of a cluster would coordinate all groups for ever.
+    /// The first node of a cluster must not remain the coordinator of all groups.
     #[test]
     fn nodes_that_join_one_after_the_other_lead_their_share() {
         let mut replicas: Vec<Vec<i32>> = vec![vec![1]; 12];
@@ -252,7 +252,7 @@ mod tests {
         assert_eq!([1, 2, 3].map(led), [4, 4, 4]);
     }
 
-    /// Topics would get more replicas than configured, or a replica on a cordoned broker.
+    /// Topics get no more replicas than configured, and none on a cordoned broker.
     #[test]
     fn no_replica_is_added_beyond_the_configuration() {
         let partitions: [[&[i32]; 3]; 1] = [[&[1], &[], &[]]];

@@ -1,6 +1,6 @@
-//! Joining a cluster. A node that knows one server of a cluster learns the rest from it, records
-//! that beside its data, and asks for a vote in the metadata quorum while few nodes have one. New
-//! nodes that find only each other agree on one that begins the cluster.
+//! Joining a cluster. A node that knows one server discovers the others from it, records them next
+//! to its data, and joins the metadata quorum as a voter if there are few. New nodes that find only
+//! each other agree on one to bootstrap the cluster.
 
 mod bootstrap_record;
 mod controller_registration;

@@ -5,18 +5,16 @@ use std::time::Duration;
 use milena_protocol::ids::{LeaderEpoch, Timestamp};
 use tokio::time::Instant;
 
-/// Watches a voter that has the id of this node and another directory. It is either another node
-/// with the same id, which fetches, or this node's own vote with a directory that is lost, which
-/// never does.
+/// Watches a voter that has this node's id but a different directory. It is either another node
+/// with the same id, which fetches, or this node's own entry from a lost directory, which never
+/// does.
 ///
-/// The leader tells when the voter last fetched. Clocks of two nodes are not compared, only whether
-/// that time changes. A new leader has not heard of any voter yet, so the watch begins anew with
-/// it.
+/// The leader reports when the voter last fetched. Clocks are not compared across nodes; only
+/// changes of that time matter. A new leader has no fetch times yet, so the watch restarts with it.
 pub(super) struct NamesakeWatch {
     /// How long the voter must be silent to count as lost.
     silence: Duration,
-    /// The leader's epoch at the first look, the voter's last fetch then, and the time of that
-    /// look.
+    /// The leader epoch, the voter's last fetch and the local time at the first observation.
     seen: Option<(LeaderEpoch, Timestamp, Instant)>,
     /// Whether the voter has fetched since.
     pub(super) is_alive: bool,
@@ -27,8 +25,8 @@ impl NamesakeWatch {
         Self { silence, seen: None, is_alive: false }
     }
 
-    /// Takes what the leader tells. Returns true once the voter has been silent for long enough
-    /// under one leader.
+    /// Takes the leader's report. Returns true once the voter has been silent for long enough under
+    /// one leader.
     pub(super) fn is_gone(
         &mut self,
         epoch: LeaderEpoch,
@@ -58,7 +56,7 @@ mod tests {
         watch.is_gone(LeaderEpoch(epoch), Timestamp(last_fetch), now)
     }
 
-    /// A node whose disk was lost could never vote again.
+    /// A node whose disk was lost must be able to become a voter again.
     #[test]
     fn a_namesake_that_never_fetches_is_gone() {
         let (mut watch, begin) = (NamesakeWatch::new(SILENCE), Instant::now());
@@ -68,7 +66,7 @@ mod tests {
         assert!(!watch.is_alive);
     }
 
-    /// Another node with the same id could remove a live voter.
+    /// Another node with the same id must not be able to remove a live voter.
     #[test]
     fn a_namesake_that_fetches_is_alive() {
         let (mut watch, begin) = (NamesakeWatch::new(SILENCE), Instant::now());
@@ -78,7 +76,7 @@ mod tests {
         assert!(!look(&mut watch, 1, 900, begin + 3 * SILENCE));
     }
 
-    /// A live voter would count as lost because a new leader has not heard of it yet.
+    /// A live voter must not count as lost just because a new leader has had no fetch from it yet.
     #[test]
     fn a_new_leader_begins_the_watch_anew() {
         let (mut watch, begin) = (NamesakeWatch::new(SILENCE), Instant::now());

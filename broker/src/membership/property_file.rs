@@ -37,7 +37,7 @@ pub(super) fn value<'a>(text: &'a str, key: &str) -> Option<&'a str> {
 /// Replaces a file, durably.
 ///
 /// # Errors
-/// When the disk refuses; the old file then remains.
+/// When the write fails; the old file is then kept.
 pub(super) fn replace(directory: &Path, name: &str, text: &str) -> io::Result<()> {
     write_and_rename(directory, name, text).map_err(|error| with_path(directory, name, &error))
 }
@@ -55,7 +55,7 @@ fn write_and_rename(directory: &Path, name: &str, text: &str) -> io::Result<()> 
 /// Removes a file, durably, if there is one.
 ///
 /// # Errors
-/// When the disk refuses.
+/// On a disk error.
 pub(super) fn remove(directory: &Path, name: &str) -> io::Result<()> {
     match fs::remove_file(directory.join(name)) {
         Ok(()) => File::open(directory)?.sync_all(),

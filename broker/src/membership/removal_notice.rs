@@ -33,7 +33,7 @@ impl RemovalNotice {
     /// Writes the notice to a directory, durably.
     ///
     /// # Errors
-    /// When the disk refuses.
+    /// When the write fails.
     pub fn write(directory: &Path, node: NodeId) -> io::Result<Self> {
         let place = directory.join(NAME);
         let mut file = File::create(&place)?;
@@ -58,8 +58,8 @@ impl fmt::Display for RemovalNotice {
     }
 }
 
-/// The part of a node in the cluster. A voter counts as a member even if it is no registered
-/// broker, because the quorum may have no majority without it.
+/// A node's membership in the cluster. A voter counts as a member even if it is not a registered
+/// broker, because the quorum may lack a majority without it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeMembership {
     /// It votes in the metadata quorum.
@@ -74,7 +74,7 @@ impl NodeMembership {
     /// Looks a node up in the metadata that is committed by now.
     ///
     /// # Errors
-    /// When no active controller answers.
+    /// When no active controller responds.
     pub async fn look_up(channel: &ActiveController, id: NodeId) -> Result<Self, ErrorCode> {
         let local = channel.local();
         if local.is_active() {
@@ -98,9 +98,9 @@ impl NodeMembership {
     }
 }
 
-/// The offset up to which a node must have read committed metadata, to know all that was committed
-/// before the leader answered. That is the end of the leader's log: a new leader holds everything
-/// that is committed, but learns how far that goes only with the first commit of its own epoch.
+/// Returns the offset up to which a node must read the metadata to know everything committed before
+/// the leader responded. That is the leader's log end offset: a new leader has all committed
+/// records, but learns their extent only with the first commit of its own epoch.
 fn newest_end(quorum: &QuorumStatus) -> Option<Offset> {
     let mut replicas = quorum.voters.iter().chain(&quorum.observers);
     let leader = replicas.find(|replica| replica.node_id == quorum.leader_id)?;
@@ -116,8 +116,8 @@ mod tests {
 
     use super::*;
 
-    /// A broker that restarts together with the controllers would find itself missing in the
-    /// metadata that it has not read yet, and stay out of its cluster for good.
+    /// A broker that restarts together with the controllers must not conclude from unread metadata
+    /// that it was removed.
     #[test]
     fn a_new_leader_that_knows_no_commit_yet_does_not_hide_a_registration() {
         let replica = |node, end| QuorumReplica {
@@ -138,7 +138,7 @@ mod tests {
         assert_eq!(newest_end(&quorum), Some(Offset(40)));
     }
 
-    /// A removed node would be back as soon as its supervisor starts it.
+    /// A removed node must not rejoin when its supervisor restarts it.
     #[test]
     fn a_node_stays_out_until_the_notice_is_deleted() {
         let directory = tempfile::tempdir().unwrap();

@@ -1,5 +1,5 @@
-//! Finds out what a node has to know before it opens its directories: its cluster, its node id, and
-//! the servers to ask for the quorum.
+//! Determines what a node must know before it opens its directories: its cluster, its node id, and
+//! the quorum's bootstrap servers.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -21,7 +21,7 @@ use crate::system::entropy::new_uuid;
 
 /// How long a node that has a cluster waits for the server in `--join`.
 const JOIN_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
-/// How often the node logs that a server does not answer.
+/// How often the node logs that a server does not respond.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// What is known about a node before it joins a cluster.
@@ -34,7 +34,7 @@ pub struct JoinContext<'a> {
     pub cluster_id: Option<String>,
     /// The node id in its data directory.
     pub node_id: Option<NodeId>,
-    /// The directory for what it learns.
+    /// The directory in which the results are recorded.
     pub directory: &'a Path,
 }
 
@@ -78,7 +78,7 @@ pub async fn resolve_cluster(
 ) -> Result<Option<Uuid>, JoinError> {
     config.quorum.join_server = config.join.clone();
     if config.join.as_ref().is_some_and(|server| is_this_node(server, joining.bound)) {
-        // A node that is to join itself is the first one.
+        // A node whose `--join` names itself is the first node.
         config.join = None;
         if joining.cluster_id.is_none() {
             tracing::warn!(
@@ -95,7 +95,8 @@ pub async fn resolve_cluster(
         return_to(config, found);
         return Ok(None);
     }
-    // A kill may have come between the record and the mark of the cluster.
+    // The node may have crashed between writing the record and marking the directory with the
+    // cluster id.
     if let Some(found) = &found {
         config.quorum.wants_vote = found.wants_vote;
         config.quorum.is_listed = found.is_listed;
@@ -123,7 +124,7 @@ pub async fn resolve_cluster(
     learn_cluster(config, &joining, &servers).await
 }
 
-/// Whether a new node may have to begin the cluster: it is a controller with
+/// Whether a new node may have to bootstrap the cluster: it is a controller with
 /// `controller.quorum.bootstrap.servers`, which may all be new.
 fn may_begin(config: &Config) -> bool {
     let quorum = &config.quorum;
@@ -131,7 +132,7 @@ fn may_begin(config: &Config) -> bool {
     config.join.is_none() && config.process_roles.controller && is_told
 }
 
-/// Agrees with other new nodes on one that begins the cluster.
+/// Agrees with other new nodes on one to bootstrap the cluster.
 async fn agree_on_founder(
     config: &Config,
     joining: &mut JoinContext<'_>,
@@ -148,9 +149,9 @@ async fn agree_on_founder(
     node.decide(joining.bound).await
 }
 
-/// The servers to ask for the cluster. Configured voters derive the cluster's id from their
-/// configuration. Other nodes ask them, because the id may have changed since, or the voters be
-/// written in another way here.
+/// Returns the servers to query for the cluster. Configured voters derive the cluster id from their
+/// configuration. Other nodes query them, because the id may have changed since, or the voters may
+/// be spelled differently here.
 fn servers(config: &Config) -> Vec<HostPort> {
     let is_voter = config.process_roles.controller;
     match (&config.join, config.quorum.voters.as_slice()) {
@@ -175,7 +176,7 @@ fn is_this_node(server: &HostPort, bound: &[BoundListener]) -> bool {
     })
 }
 
-/// Refuses to start if the server in `--join` belongs to another cluster than the data directory.
+/// Fails if the server in `--join` belongs to a different cluster than the data directory.
 async fn check_cluster(config: &Config, ours: &str) -> Result<(), JoinError> {
     let Some(server) = &config.join else { return Ok(()) };
     let dialer = NodeDialer::new(PeerPurpose::Join, config);
@@ -195,7 +196,7 @@ async fn check_cluster(config: &Config, ours: &str) -> Result<(), JoinError> {
     }
 }
 
-/// Takes over what the node recorded when it joined its cluster.
+/// Applies what the node recorded when it joined its cluster.
 fn return_to(config: &mut Config, found: Option<BootstrapRecord>) {
     let Some(found) = found.filter(|found| !found.servers.is_empty()) else { return };
     if config.quorum.voters.is_empty() && config.quorum.bootstrap_servers.is_empty() {
@@ -275,7 +276,7 @@ fn keep(
     Ok(())
 }
 
-/// Asks servers in turn until one answers, or the time is up.
+/// Queries servers in turn until one responds or the timeout expires.
 struct ServerSearch<'a> {
     servers: &'a [HostPort],
     dialer: NodeDialer,
@@ -292,7 +293,7 @@ impl<'a> ServerSearch<'a> {
         Self { servers, dialer, asked_count: 0, deadline: now + patience, log_at: now }
     }
 
-    /// The server to ask now.
+    /// The server to query next.
     fn server(&self) -> &HostPort {
         let place = self.asked_count % self.servers.len().max(1);
         self.servers.get(place).expect("a search has servers")
@@ -307,7 +308,7 @@ impl<'a> ServerSearch<'a> {
         }
     }
 
-    /// Waits before the next server is asked.
+    /// Backs off before the next server is queried.
     async fn try_next(&mut self, why: String) -> Result<(), JoinError> {
         let now = Instant::now();
         if now >= self.deadline {
@@ -328,8 +329,7 @@ mod tests {
     use super::*;
     use crate::config::{ConfigSources, Secret};
 
-    /// After a restart without `--join` a node would advertise 127.0.0.1, and clients and voters on
-    /// other machines would connect to themselves.
+    /// After a restart without `--join`, a node must not fall back to advertising 127.0.0.1.
     #[test]
     fn a_node_that_joined_keeps_its_address() {
         let directory = tempfile::tempdir().unwrap();

@@ -1,5 +1,4 @@
-//! Decides which voters give up their votes when several nodes were added at once and too many
-//! vote.
+//! Decides which voters step down when concurrent joins have produced too many.
 
 use std::time::Duration;
 
@@ -18,14 +17,14 @@ pub(super) struct VoterSnapshot {
     pub(super) is_leading: bool,
 }
 
-/// What a voter does that was added at its own request.
+/// The next action of a voter that was added at its own request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum VoterAction {
     /// It keeps its vote, because there are not too many voters.
     Stay,
     /// It waits, because other voters go first.
     Wait,
-    /// It gives up the lead, without which it cannot be removed.
+    /// It hands over leadership, which it must do before it can be removed.
     HandOver,
     /// It gives up its vote.
     StepDown,
@@ -102,7 +101,7 @@ mod tests {
         voters
     }
 
-    /// Too many nodes would vote, or two that see each other would both go and leave too few.
+    /// Surplus voters step down, but two that see each other do not both leave.
     #[test]
     fn as_many_voters_stay_as_the_limit_says() {
         let moments = [Some(0), Some(1), Some(3), None];

@@ -1,4 +1,4 @@
-//! Asks for a vote in the metadata quorum for a controller that has none.
+//! Adds a controller that is not yet a voter to the metadata quorum.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -23,33 +23,33 @@ use crate::system::entropy::new_uuid;
 
 /// The shortest pause between two attempts.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
-/// How many fetch timeouts a voter with this node's id must be silent before this node takes its
-/// place.
+/// How many fetch timeouts a voter with this node's id must be silent before this node replaces it.
 const SILENT_FETCH_TIMEOUTS: u32 = 2;
 /// How long a leader that gives up its vote waits for another leader.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A controller that asks for a vote.
+/// A controller that wants to become a voter.
 pub struct VoterCandidacy {
     /// This node as a voter.
     pub me: Voter,
-    /// It asks while there are fewer voters, and gives up its vote if several nodes were added at
-    /// once and there are more. Without a limit it asks however many nodes vote (KIP-1186).
+    /// The node applies while there are fewer voters than this, and steps down if concurrent joins
+    /// exceed it. Without a limit it always joins as a voter (KIP-1186).
     pub limit: Option<usize>,
     /// The active controller.
     pub channel: ActiveController,
-    /// The cluster id and the listener in messages of the quorum.
+    /// The cluster id and listener name used in quorum messages.
     pub link: WireContext,
     /// The directory that records that this node has become a voter.
     pub directory: PathBuf,
     /// How long a voter may go without fetching.
     pub fetch_timeout: Duration,
-    /// `controller.quorum.voters`, if the node is a candidate only because these name it: it then
-    /// asks only to replace its own vote on a lost disk, so that a removed voter stays removed.
+    /// `controller.quorum.voters`, if the node is a candidate only because it is listed there. It
+    /// then applies only to replace its own entry from a lost disk, so that a removed voter stays
+    /// removed.
     pub configured: Option<Vec<HostPort>>,
 }
 
-/// Asks for a vote until the node has one, or needs none.
+/// Applies to become a voter until the node is one or no longer needs to be.
 ///
 /// # Errors
 /// [`JoinError::NodeIdTaken`], [`JoinError::Io`].
@@ -78,21 +78,21 @@ pub async fn run_candidacy(candidacy: VoterCandidacy) -> Result<(), JoinError> {
             }
             Err(code) => tracing::debug!(%code, "not a voter yet"),
         }
-        // The random part keeps nodes that started together from asking together for ever.
+        // Jitter keeps nodes that started together from retrying in lockstep.
         let random = u32::from(new_uuid().0[0]);
         tokio::time::sleep(RETRY_INTERVAL + RETRY_INTERVAL * random / 256).await;
     }
 }
 
-/// How far a candidacy is.
+/// The progress of a candidacy.
 struct CandidacyProgress {
     namesake: NamesakeWatch,
     /// The end of the log when it first named this node as a voter.
     named_at: Option<Offset>,
-    /// Whether this node may have asked for its vote itself, now or before a restart. A voter that
-    /// an operator adds stays, however many there are.
+    /// Whether this node may have requested its vote itself, now or before a restart. A voter that
+    /// an operator adds stays, regardless of the number of voters.
     has_asked: bool,
-    /// Whether it has asked to be removed since.
+    /// Whether it has since requested its own removal.
     has_left: bool,
 }
 
@@ -104,8 +104,8 @@ impl CandidacyProgress {
 }
 
 impl VoterCandidacy {
-    /// Whether the node has to ask for a vote. A configured voter votes with any directory, so the
-    /// question arises only once the log has the voters.
+    /// Whether the node must apply to become a voter. A configured voter votes with any directory,
+    /// so this matters only once the voters are in the log.
     async fn is_needed(&self) -> Result<bool, JoinError> {
         let own = |view: &QuorumView| {
             view.members.iter().map(|voter| voter.key).find(|key| key.id == self.me.key.id)
@@ -122,8 +122,8 @@ impl VoterCandidacy {
         if key.is_none_or(|key| key == self.me.key) {
             return Ok(false);
         }
-        // After a restart between the removal of the old vote and the addition of the new one,
-        // only this record tells the node from one that an operator has removed.
+        // After a restart between removing the old voter and adding the new one, only this record
+        // distinguishes the node from one that an operator removed.
         let record = BootstrapRecord { servers, wants_vote: true, is_listed: true, towards: None };
         record.write(&self.directory).map_err(JoinError::Io)?;
         Ok(true)
@@ -143,7 +143,8 @@ impl VoterCandidacy {
         Ok(votes && self.stays(progress).await?)
     }
 
-    /// Asks for a vote if there is room for one. Returns true once the quorum has committed it.
+    /// Requests to become a voter if the limit allows it. Returns true once the quorum has
+    /// committed that.
     async fn ask(
         &self,
         view: &QuorumView,
@@ -155,7 +156,7 @@ impl VoterCandidacy {
             return Ok(false);
         }
         if let Some(old) = same_node {
-            // This node's own vote with a directory that it has lost, or another node with its id.
+            // This is the node's own entry from a lost directory, or another node with its id.
             if !self.is_gone(old, &mut progress.namesake).await? {
                 return Ok(false);
             }
@@ -179,16 +180,15 @@ impl VoterCandidacy {
         checked(answer.error_code).map(|()| true)
     }
 
-    /// Whether this node keeps its vote. Several nodes may have asked at the same moment, and the
-    /// leader adds them one after the other without a limit. A node that gives up its vote may ask
-    /// again.
+    /// Whether this node remains a voter. Several nodes may have applied at once, and the leader
+    /// adds them all without a limit. A node that steps down may apply again.
     async fn stays(&self, progress: &mut CandidacyProgress) -> Result<bool, ErrorCode> {
         let Some(limit) = self.limit else { return Ok(true) };
         let mut policy = StepDownPolicy::new(self.me.key.id, limit);
         loop {
             let snapshot = self.voters().await?;
             if !snapshot.voters.contains(&self.me.key.id) {
-                // If this node has not asked for it, an operator has removed it on purpose.
+                // If this node did not request its removal, an operator removed it deliberately.
                 return Ok(!progress.has_left);
             }
             if !progress.has_asked {
@@ -245,8 +245,8 @@ impl VoterCandidacy {
         Ok(namesake.is_gone(status.leader_epoch, last_fetch, Instant::now()))
     }
 
-    /// Records that this node votes. If it is removed later, that is on purpose, and it does not
-    /// ask again.
+    /// Records that this node is a voter. Any later removal is deliberate, so it does not apply
+    /// again.
     fn record_vote(&self) {
         let written = BootstrapRecord::read(&self.directory).and_then(|found| match found {
             Some(found) if found.wants_vote => {

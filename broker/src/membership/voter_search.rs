@@ -46,7 +46,7 @@ pub struct VoterLocator {
 }
 
 impl VoterLocator {
-    /// A locator for the node `me`, which need not be a voter.
+    /// Creates a locator for the node `me`, which need not be a voter.
     #[must_use]
     pub fn new(
         me: Voter,

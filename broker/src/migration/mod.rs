@@ -1,5 +1,5 @@
-//! Moves of replicas between brokers: where they go, how fast, and how they come to an end. The
-//! command line and the console use the same ones, over a client of the cluster.
+//! Partition reassignment: planning, throttling and running it to completion. The command line and
+//! the console share this code, through a cluster client.
 
 mod plan;
 mod run;

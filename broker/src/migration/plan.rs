@@ -1,8 +1,8 @@
 //! Plans where replicas move: to a live broker without a replica of the partition, in the rack with
 //! the fewest of its replicas, and there to the broker with the fewest replicas overall.
 //!
-//! Plans start from where partitions will be, not from where they are: a reassignment in progress
-//! is planned with the same target, so that starting it again changes nothing. A reassignment ends
+//! Plans start from where partitions will be, not where they are: a reassignment in progress is
+//! planned with the same target, so that restarting it changes nothing. A reassignment completes
 //! only when all its new replicas are in sync, so fenced brokers are never a target.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,7 +20,7 @@ use crate::text::node_ids::join_ids;
 /// A topic's name and a partition.
 pub type PartitionId = (String, PartitionIndex);
 
-/// The goal of a migration.
+/// The goal of a partition reassignment.
 #[derive(Clone, Debug)]
 pub enum PlacementGoal {
     /// The broker has no replicas.
@@ -36,9 +36,7 @@ pub enum PlacementGoal {
 /// The state of the cluster at one time.
 #[derive(Debug)]
 pub struct ClusterSnapshot {
-    /// Its brokers.
     pub brokers: Vec<DescribedBroker>,
-    /// Its topics.
     pub topics: Vec<Arc<Topic>>,
     /// The reassignments in progress.
     pub moving: Vec<Reassignment>,
@@ -65,12 +63,12 @@ pub struct PlannedMove {
 /// Planned reassignments, and partitions that cannot be moved.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct ReassignmentPlan {
-    /// The reassignments.
     pub moves: Vec<PlannedMove>,
     /// Reassignments that leave a partition with fewer replicas than wanted, because there are not
     /// enough live brokers.
     pub shrinking: Vec<PlannedMove>,
-    /// Fenced brokers that would lose replicas by these. If started, they could keep them.
+    /// Fenced brokers that would lose replicas through these reassignments. They could keep them if
+    /// they were started.
     pub missed: BTreeSet<NodeId>,
     /// Partitions that no live broker can take.
     pub unplaceable: Vec<String>,
@@ -148,7 +146,7 @@ impl PlannedMove {
     }
 }
 
-/// For how many partitions each broker is the preferred leader, in each topic and overall.
+/// The number of partitions for which each broker is the preferred leader, per topic and overall.
 #[derive(Debug, Default)]
 struct PreferredLeaders<'a> {
     of_topic: BTreeMap<(&'a str, NodeId), usize>,
@@ -190,7 +188,7 @@ impl<'a> PreferredLeaders<'a> {
 }
 
 impl ClusterSnapshot {
-    /// The state that a node's metadata has.
+    /// Builds a snapshot from a node's metadata.
     #[must_use]
     pub fn of(image: &MetadataImage) -> Self {
         let brokers = image.brokers().map(|broker| DescribedBroker {
@@ -241,12 +239,12 @@ impl ClusterSnapshot {
         self.moving.iter().map(step).collect()
     }
 
-    /// For partitions of a topic, replicas on these brokers only: as many as each has now. Those
-    /// that are there already stay. For one partition with as many replicas, the order is kept: the
-    /// first broker is the preferred leader.
+    /// Builds a goal that places a topic's partitions on these brokers only, keeping their
+    /// replication factor. Replicas that are already there stay. For a single partition and exactly
+    /// as many brokers as replicas, the order is kept: the first broker is the preferred leader.
     ///
     /// # Errors
-    /// Why that is impossible, and what to do.
+    /// Why that is impossible, and how to fix it.
     pub fn move_to(
         &self,
         topic: &str,
@@ -356,7 +354,7 @@ impl ClusterSnapshot {
         plan
     }
 
-    /// Plans a move to given replicas. One to a fenced broker would not end.
+    /// Plans a reassignment to the given replicas. One to a fenced broker would never complete.
     fn plan_exactly(
         &self,
         wanted: &BTreeMap<PartitionId, Vec<NodeId>>,
@@ -535,8 +533,7 @@ mod tests {
         steps.iter().map(ids).collect()
     }
 
-    /// The replicas of a drained broker would gather on one broker, in one rack, or on a dead
-    /// broker.
+    /// A drained broker's replicas are spread over live brokers and racks.
     #[test]
     fn replicas_go_to_the_emptiest_live_broker_of_another_rack() {
         let seen = seen(&["a", "b", "b", "C"], &[&[1, 2], &[2, 1], &[1], &[1], &[2]]);
@@ -550,7 +547,7 @@ mod tests {
         assert_eq!((plan.shrinking, plan.unplaceable), (Vec::new(), Vec::new()));
     }
 
-    /// A partition would lose some or all of its replicas without the operator's consent.
+    /// A partition must not lose replicas without the operator's consent.
     #[test]
     fn what_has_no_other_place_is_told() {
         let aim = PlacementGoal::DrainBroker(NodeId(1));
@@ -559,8 +556,8 @@ mod tests {
         assert_eq!(plan(&aim, &seen(&["a"], &[&[1]])).unplaceable, ["t-0"]);
     }
 
-    /// One dead broker would keep others from being drained, or would lose its replicas although it
-    /// is only restarting.
+    /// A dead broker neither blocks draining another nor silently loses its replicas while it
+    /// restarts.
     #[test]
     fn dead_replicas_get_heirs_too_or_are_missed() {
         let aim = PlacementGoal::DrainBroker(NodeId(1));
@@ -571,7 +568,7 @@ mod tests {
         assert_eq!(full.missed, BTreeSet::from([NodeId(2)]));
     }
 
-    /// An interrupted command could not be repeated, or would copy everything twice.
+    /// An interrupted command can be repeated without copying everything twice.
     #[test]
     fn what_moves_already_is_planned_as_it_is() {
         let aim = PlacementGoal::DrainBroker(NodeId(3));
@@ -594,7 +591,8 @@ mod tests {
         assert_eq!(settled, ReassignmentPlan::default());
     }
 
-    /// A move to named brokers would end elsewhere, copy what is there already, or never end.
+    /// Replicas end up on the named brokers without needless copying, and impossible targets are
+    /// rejected.
     #[test]
     fn partitions_move_to_the_brokers_that_are_named() {
         let seen = seen(&["a", "b", "c", "D"], &[&[1, 2], &[2, 3], &[3, 1]]);
@@ -609,7 +607,7 @@ mod tests {
         assert!(to(Some(7), &[1, 2]).unwrap_err().contains("no topic t with partition 7"));
     }
 
-    /// Partitions without a surviving replica would stay unusable, or all move to one broker.
+    /// Partitions without a surviving replica are spread over the live brokers.
     #[test]
     fn lost_partitions_go_to_live_brokers() {
         let seen = seen(&["a", "b", "C"], &[&[3], &[3], &[3, 1]]);
@@ -618,7 +616,7 @@ mod tests {
         assert_eq!([&heirs[&places[0]], &heirs[&places[1]]], [&nodes(&[2]), &nodes(&[1])]);
     }
 
-    /// The first node of a cluster would lead every partition for ever.
+    /// The first node of a cluster must not remain the leader of every partition.
     #[test]
     fn a_topic_that_gets_replicas_is_led_by_all_brokers() {
         let more = seen(&["a", "b", "c"], &[&[1][..]; 6]);
@@ -628,8 +626,7 @@ mod tests {
         assert_eq!(leaders, [1, 1, 2, 2, 3, 3]);
     }
 
-    /// A topic created while the cluster was a single node would keep one replica for ever, or lose
-    /// its leader.
+    /// A topic's replication factor can be changed without losing its leader.
     #[test]
     fn a_topic_has_as_many_replicas_as_are_wanted() {
         let aim = |count| PlacementGoal::ReplicationFactor("t".to_owned(), count);

@@ -1,6 +1,6 @@
-//! Runs a migration to its end. An old replica is removed only when the new one is in sync, so no
-//! partition ever has fewer replicas in sync than before. An interrupted migration can be repeated,
-//! and continues the moves that it finds.
+//! Runs a partition reassignment to completion. An old replica is removed only when the new one is
+//! in sync, so no partition ever has fewer in-sync replicas than before. An interrupted run can be
+//! repeated, and resumes the moves that it finds.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -17,26 +17,26 @@ use crate::outage::{ControllerOutage, await_controller};
 use crate::text::counts::counted;
 use crate::text::node_ids::join_ids;
 
-/// The most reassignments in one request.
+/// The maximum number of reassignments per request.
 const MOVES_AT_ONCE: usize = 500;
 /// The delay between checks of the progress.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The number of checks without a move in progress after which the moves are started again.
 const MAX_IDLE_POLLS: usize = 20;
 
-/// Why a migration did not come to its end.
+/// Why a reassignment did not complete.
 #[derive(Debug, thiserror::Error)]
 pub enum MigrationError {
     /// A broker does not answer, or refuses.
     #[error(transparent)]
     Client(#[from] ClientError),
-    /// It is not possible in the current state. Says why and what to do.
+    /// It is not possible in the current state. The text gives the reason and the fix.
     #[error("{0}")]
     Cannot(String),
     /// The operator has stopped it. Its moves in progress are cancelled.
     #[error("it was stopped")]
     Stopped,
-    /// It failed and left something behind that the operator must know.
+    /// It failed and left behind state that the operator must know about.
     #[error("{0}; {1}")]
     LeftBehind(Box<Self>, String),
 }
@@ -47,15 +47,15 @@ impl From<ControllerOutage> for MigrationError {
     }
 }
 
-/// Receives the progress of a migration, for a terminal or the console.
+/// Receives the progress of a reassignment, for a terminal or the console.
 pub trait MigrationObserver {
-    /// Takes a line about the progress.
+    /// Receives a progress line.
     fn tell(&mut self, line: &str);
 
-    /// Takes a line that the operator must not miss.
+    /// Receives a warning that the operator must not miss.
     fn warn(&mut self, line: &str);
 
-    /// Takes moves that are about to start, or to go on. They do not if this fails.
+    /// Called before moves start or resume. An error prevents them.
     fn begins(
         &mut self,
         _admin: &Admin,
@@ -65,7 +65,7 @@ pub trait MigrationObserver {
         std::future::ready(Ok(()))
     }
 
-    /// Whether a partition is to stay where it is.
+    /// Whether a partition should stay where it is.
     fn gives_up(&self, _place: &PartitionId) -> bool {
         false
     }
@@ -75,7 +75,7 @@ pub trait MigrationObserver {
         false
     }
 
-    /// Reports moves in progress in more detail, now and then. `line` is what was told last.
+    /// Periodically reports the moves in progress in more detail. `line` is the last reported line.
     fn report(
         &mut self,
         _admin: &Admin,
@@ -86,18 +86,17 @@ pub trait MigrationObserver {
     }
 }
 
-/// A migration of replicas that an operator asked for.
+/// A partition reassignment requested by an operator.
 #[derive(Clone, Debug)]
 pub struct ReplicaMigration {
-    /// What it is to achieve.
     pub goal: PlacementGoal,
     /// Whether partitions may have fewer replicas if no other live broker can take one.
     pub may_shrink: bool,
 }
 
 impl ReplicaMigration {
-    /// Runs the migration and waits for its end. Returns the number of partitions that were moved.
-    /// `throttle` limits it; the limits of before return at the end.
+    /// Runs the reassignment to completion and returns the number of partitions moved. `throttle`
+    /// limits its rate; the previous limits are restored at the end.
     ///
     /// # Errors
     /// [`MigrationError`]. Moves that have started continue, and keep their limit.
@@ -180,7 +179,7 @@ impl ReplicaMigration {
     /// Checks that a plan fulfils the goal.
     ///
     /// # Errors
-    /// Why it does not, and what to do.
+    /// Why it does not, and how to fix it.
     pub fn check(&self, seen: &ClusterSnapshot, plan: &ReassignmentPlan) -> Result<(), String> {
         let why_not = match &self.goal {
             PlacementGoal::DrainBroker(node) => self.why_not_empty(*node, seen, plan),
@@ -244,14 +243,14 @@ impl ReplicaMigration {
     }
 }
 
-/// The progress of a migration.
+/// The progress of a reassignment.
 #[derive(Default)]
 struct MigrationState {
-    /// Partitions whose move has started, perhaps by an interrupted migration.
+    /// Partitions whose move has started, perhaps in an interrupted run.
     begun: BTreeSet<PartitionId>,
     idle_looks: usize,
     leaderless_looks: usize,
-    /// The fenced brokers that the migration waits for.
+    /// The fenced brokers that the reassignment waits for.
     fenced: BTreeSet<NodeId>,
     /// The last reported line.
     told: String,
@@ -284,7 +283,7 @@ impl MigrationState {
         seen.moving.iter().filter(has_begun).cloned().collect()
     }
 
-    /// Reports each fenced broker that the migration waits for, once.
+    /// Reports each fenced broker that the reassignment waits for, once.
     fn report_fenced(
         &mut self,
         seen: &ClusterSnapshot,
@@ -347,7 +346,7 @@ impl MigrationState {
     }
 }
 
-/// Fetches the state of the cluster. Tries another broker if the one that was asked fails.
+/// Fetches the state of the cluster, trying another broker if one fails.
 async fn take_snapshot(admin: &Admin) -> Result<ClusterSnapshot, MigrationError> {
     let began_at = Instant::now();
     loop {
@@ -361,8 +360,8 @@ async fn take_snapshot(admin: &Admin) -> Result<ClusterSnapshot, MigrationError>
     }
 }
 
-/// Fetches the state of the cluster. Asks the controller for the reassignments first, and waits a
-/// moment, because brokers learn of completed moves slightly later.
+/// Fetches the state of the cluster. Queries the controller for the reassignments first, then waits
+/// briefly, because brokers learn of completed moves slightly later.
 async fn fetch_snapshot(admin: &Admin) -> Result<ClusterSnapshot, ClientError> {
     let moving = admin.reassignments().await?;
     tokio::time::sleep(POLL_INTERVAL).await;

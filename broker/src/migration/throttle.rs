@@ -54,7 +54,7 @@ pub struct ReplicationThrottle {
 }
 
 impl ReplicationThrottle {
-    /// A limit in bytes per second for each broker, not set anywhere yet.
+    /// Creates a per-broker limit in bytes per second, without applying it yet.
     pub fn new(bytes_per_second: i64) -> Self {
         Self { bytes_per_second, topics: BTreeMap::new(), brokers: BTreeMap::new() }
     }
@@ -114,7 +114,7 @@ impl ReplicationThrottle {
     /// Changes the rate where the limit has been set.
     ///
     /// # Errors
-    /// When a broker does not answer, or refuses.
+    /// When a broker does not respond or rejects the change.
     pub async fn change_rate(
         &mut self,
         admin: &Admin,
@@ -149,7 +149,7 @@ impl ReplicationThrottle {
         failed.map_or(Ok(()), Err)
     }
 
-    /// What to tell the operator if the limit could not be removed.
+    /// Returns the message for the operator if the limit could not be removed.
     pub fn left_behind(&self) -> String {
         let topics: Vec<&str> = self.topics.keys().map(String::as_str).collect();
         let bytes = counted(usize::try_from(self.bytes_per_second).unwrap_or(0), "byte");
@@ -187,7 +187,7 @@ impl ReplicationThrottle {
         brokers.chain(topics)
     }
 
-    /// What to tell the operator if brokers have their previous limits again.
+    /// Returns the message for the operator if brokers had their previous limits restored.
     pub fn brought_back(&self) -> Option<String> {
         let limited = self.brokers.iter().filter(|(_, before)| before.iter().any(Option::is_some));
         let limited = join_ids(limited.map(|(id, _)| id));
@@ -198,7 +198,7 @@ impl ReplicationThrottle {
 /// Limits what a broker sends and receives for throttled replicas, in bytes per second.
 ///
 /// # Errors
-/// When it does not answer, or refuses.
+/// When the broker does not respond or rejects the change.
 pub async fn set_rates(
     admin: &Admin,
     id: NodeId,
@@ -209,10 +209,10 @@ pub async fn set_rates(
     admin.alter_configs(&Resource::Broker(id), &rates, false).await
 }
 
-/// Removes the limits that a migration has left behind on a broker or in the lists of a topic.
+/// Removes the limits that a reassignment left behind on a broker or in a topic's lists.
 ///
 /// # Errors
-/// When no broker answers, or one refuses.
+/// When no broker responds, or one rejects the change.
 pub async fn remove_limits(admin: &Admin, resource: &Resource) -> Result<(), ClientError> {
     let keys = if matches!(resource, Resource::Topic(_)) { REPLICA_LIST_KEYS } else { RATE_KEYS };
     let changes = keys.map(|name| ConfigChange::Delete(name.to_owned()));
@@ -278,7 +278,6 @@ mod tests {
     use super::*;
     use milena_client::admin::Move;
 
-    /// Moving replicas would not be throttled, or others would be.
     #[test]
     fn senders_and_receivers_are_throttled() {
         let mut sides = ThrottledSides::default();
@@ -291,7 +290,7 @@ mod tests {
         assert_eq!(merge_replicas(None, &sides.followers), "0:3,2:4");
     }
 
-    /// Replicas that an operator has throttled would run without a limit during a reassignment.
+    /// Replicas that an operator has throttled stay throttled during a reassignment.
     #[test]
     fn a_list_keeps_what_was_in_it() {
         let more = ThrottledReplicas::from([

@@ -1,5 +1,5 @@
-//! What a new connection goes through before its requests are served: the TLS handshake and the
-//! login, within one time limit and a small budget of memory of their own.
+//! Admits a new connection before its requests are served: the TLS handshake and authentication
+//! share one timeout and a small memory budget of their own.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -34,24 +34,23 @@ use crate::request::{
 };
 use crate::security::{AuthenticationGuard, Credential, Principal, sasl::AuthenticatedUser};
 
-/// How long a client may take for its TLS handshake and its login together.
+/// The timeout for the TLS handshake and authentication together.
 const TIME_LIMIT: Duration = Duration::from_secs(10);
-/// After so long the connection may be closed for a new client.
+/// After this long the connection may be evicted for a new client.
 const SLOW_AFTER: Duration = Duration::from_secs(2);
-/// How long a client that is refused has to read the answer, before the connection closes.
+/// How long a rejected client has to read the response before the connection closes.
 pub const READING_TIME: Duration = Duration::from_millis(500);
-/// The memory for requests of all clients of a listener that have not logged in, in bytes.
+/// The request memory shared by a listener's unauthenticated clients, in bytes.
 pub const LOGIN_BUDGET_BYTES: usize = 16 << 20;
 
 /// A connection whose requests can be served.
 pub struct AdmittedConnection {
-    /// The connection.
     pub stream: ClientStream,
-    /// The client, with the user that it logged in as.
+    /// The client, with its authenticated principal.
     pub peer: ConnectionPeer,
-    /// Bytes that arrived after the login.
+    /// Bytes that arrived after authentication.
     pub buffer: FrameBuffer,
-    /// The login; `None` on a listener without SASL.
+    /// The SASL session; `None` on a listener without SASL.
     pub session: Option<SaslSession>,
     /// What the client authenticated with. The connection closes when one of them is revoked.
     pub credentials: Vec<Credential>,
@@ -60,23 +59,23 @@ pub struct AdmittedConnection {
 /// Why a client was not admitted.
 #[derive(Debug)]
 pub enum AdmissionError {
-    /// The client closed the connection, or another needed its place.
+    /// The client closed the connection, or it was evicted.
     Closed,
     /// The client took too long.
     TimedOut,
-    /// There was no TLS handshake.
+    /// The TLS handshake failed.
     Tls(io::Error),
-    /// No rule of `ssl.principal.mapping.rules` gives the owner of this certificate a name.
+    /// No rule of `ssl.principal.mapping.rules` maps this certificate to a principal.
     NoPrincipal(String),
-    /// The login failed.
+    /// Authentication failed.
     Login(LoginError),
     /// The certificate with this subject is not that of a node of the cluster.
     NotANode(String),
-    /// A frame has an impossible length.
+    /// A frame has an invalid length.
     BadFrame(BadFrame),
-    /// A request that is not allowed before the login.
+    /// A request that is not allowed before authentication.
     BadRequest(RequestRejection),
-    /// Too many other clients are logging in.
+    /// Too many other clients are authenticating.
     NoRoom,
     /// The socket failed.
     Failed(io::Error),
@@ -141,18 +140,17 @@ fn is_without_tls(error: &io::Error) -> bool {
     matches!(error, Some(TlsError::InvalidMessage(InvalidMessage::InvalidContentType)))
 }
 
-/// What a client logs in to: a broker, or a new node that has no cluster yet.
+/// The server that a client authenticates to: a broker, or a new node without a cluster.
 pub trait LoginHost: Sync {
-    /// The configuration.
     fn config(&self) -> &Config;
 
-    /// The metadata, which has users.
+    /// The metadata, which holds the users.
     fn image(&self) -> Arc<MetadataImage>;
 
     /// Throttles and audits the authentication of a client.
     fn guard_for<'a>(&'a self, peer: &'a ConnectionPeer) -> AuthenticationGuard<'a>;
 
-    /// Answers ApiVersions.
+    /// Responds to ApiVersions.
     ///
     /// # Errors
     /// [`AdmissionError::BadRequest`].
@@ -186,7 +184,8 @@ impl LoginHost for Arc<Broker> {
     }
 }
 
-/// Has a client of a new node do what its listener requires. The caller limits the time.
+/// Runs the handshake and authentication for a client of a new node. The caller applies the
+/// timeout.
 ///
 /// # Errors
 /// As [`admit`].
@@ -200,10 +199,10 @@ pub async fn admit_to_new_node(
     Admission { host, security, budget, gate: None }.run(stream, peer).await
 }
 
-/// Has a new client do what its listener requires.
+/// Runs the handshake and authentication that a new client's listener requires.
 ///
 /// # Errors
-/// [`AdmissionError`]; the client got the answer that there is for it.
+/// [`AdmissionError`]; any applicable response has been sent to the client.
 pub async fn admit(
     broker: &Arc<Broker>,
     security: &ListenerSecurity,
@@ -233,7 +232,7 @@ struct Admission<'a, H> {
     host: &'a H,
     security: &'a ListenerSecurity,
     budget: &'a MemoryBudget,
-    /// On the listener for nodes of a secure cluster.
+    /// Set only on the node listener of a secure cluster.
     gate: Option<&'a NodeGate>,
 }
 
@@ -351,8 +350,8 @@ impl<H: LoginHost> Admission<'_, H> {
                 LoginStep::Failed(answer, error) => {
                     sleep(pause_after_failure(self.host.config())).await;
                     client.write(answer).await?;
-                    // kafka-python drops an answer that arrives together with the end of the
-                    // connection, and its user would not learn the cause.
+                    // kafka-python drops a response that arrives together with the connection's
+                    // close, which would hide the cause from its user.
                     let _ = timeout(READING_TIME, client.read_frame(max_bytes)).await;
                     return Err(AdmissionError::Login(error));
                 }
@@ -361,12 +360,13 @@ impl<H: LoginHost> Admission<'_, H> {
     }
 }
 
-/// How long the answer to a failed login waits, so that guessing passwords takes long.
+/// Returns the delay before responding to failed authentication, which slows down password
+/// guessing.
 pub fn pause_after_failure(config: &Config) -> Duration {
     config.get(broker_keys::CONNECTION_FAILED_AUTHENTICATION_DELAY_MS)
 }
 
-/// The connection of a client that has not logged in, or of a new node.
+/// The connection of an unauthenticated client or a new node.
 pub struct StrangerConnection<'a> {
     stream: ClientStream,
     buffer: FrameBuffer,
@@ -374,13 +374,13 @@ pub struct StrangerConnection<'a> {
 }
 
 impl<'a> StrangerConnection<'a> {
-    /// Goes on with an admitted connection.
+    /// Continues with an admitted connection.
     #[must_use]
     pub fn new(stream: ClientStream, buffer: FrameBuffer, budget: &'a MemoryBudget) -> Self {
         Self { stream, buffer, memory: MemoryReservation::new(budget) }
     }
 
-    /// The next frame, without its length.
+    /// Reads the next frame, without its length prefix.
     ///
     /// # Errors
     /// When the client closes the connection, or the frame is too large.
@@ -406,10 +406,10 @@ impl<'a> StrangerConnection<'a> {
         }
     }
 
-    /// Sends an answer.
+    /// Sends a response.
     ///
     /// # Errors
-    /// When the socket fails, or there is no answer to send.
+    /// When the socket fails, or there is no response to send.
     pub async fn write(&mut self, answer: ResponseAction) -> Result<(), AdmissionError> {
         let chunks = match answer {
             ResponseAction::Send(chunks) | ResponseAction::SendTraced(chunks, _) => chunks,

@@ -1,6 +1,5 @@
-//! The address of this node that other nodes and clients get: the configured one, else the one that
-//! is bound. If all interfaces are bound, it is the address from which this machine reaches the
-//! cluster.
+//! The address that this node advertises: the configured one, or else the bound one. If all
+//! interfaces are bound, it is the address from which this machine reaches the cluster.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 
@@ -27,7 +26,7 @@ fn reachable(config: &Config, ip: IpAddr) -> IpAddr {
         return ip;
     }
     let quorum = &config.quorum;
-    // If this node began the cluster, the first bootstrap server may be the node itself.
+    // If this node bootstrapped the cluster, the first bootstrap server may be the node itself.
     let told = quorum.bootstrap_servers.first().filter(|_| !quorum.has_begun);
     let server = config.join.as_ref().or(told);
     let server = server.and_then(|server| server.bind_addresses().ok());
@@ -49,7 +48,7 @@ pub fn local_address(towards: SocketAddr) -> Option<IpAddr> {
     Some(socket.local_addr().ok()?.ip()).filter(|ip| !ip.is_unspecified())
 }
 
-/// Whether an address is one of this machine.
+/// Whether an address belongs to this machine.
 #[must_use]
 pub fn is_local(ip: IpAddr) -> bool {
     UdpSocket::bind((ip, 0)).is_ok()
@@ -59,7 +58,7 @@ pub fn is_local(ip: IpAddr) -> bool {
 mod tests {
     use super::*;
 
-    /// Other nodes would get an address of this machine that they cannot reach.
+    /// The advertised address must be one that other nodes can reach.
     #[test]
     fn the_route_decides_on_the_address() {
         let loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, 9092));

@@ -1,4 +1,4 @@
-//! The connection of a client, plain or with TLS, with calls that do not wait.
+//! A client's connection, plain or TLS, with non-blocking calls.
 //!
 //! TLS uses the same socket calls as plain connections, so that both have one loop, the same time
 //! limits and one memory budget.
@@ -18,7 +18,7 @@ use milena_storage::{ensure_intact, send_views};
 /// Encrypted bytes that may wait for the socket.
 const MAX_UNENCRYPTED_BYTES: usize = 256 * 1024;
 
-/// The least and the most bytes that one system call reads from a connection with TLS.
+/// The minimum and maximum bytes that one system call reads from a TLS connection.
 const MIN_READ_BYTES: usize = 4 * 1024;
 const READ_BYTES: usize = 128 * 1024;
 
@@ -44,7 +44,7 @@ impl ClientStream {
         }
     }
 
-    /// Waits until the socket may take bytes.
+    /// Waits until the socket may be writable.
     pub async fn writable(&mut self) -> io::Result<()> {
         match self {
             Self::Plain(stream) => stream.writable().await,
@@ -52,7 +52,7 @@ impl ClientStream {
         }
     }
 
-    /// Reads the bytes that have arrived into the free part of a buffer. 0 is the end.
+    /// Reads the available bytes into a buffer's spare capacity. Returns 0 at end of stream.
     pub fn try_read_buf(&mut self, buffer: &mut BytesMut) -> io::Result<usize> {
         match self {
             Self::Plain(stream) => stream.try_read_buf(buffer),
@@ -103,7 +103,7 @@ pub struct TlsServerStream {
 }
 
 impl TlsServerStream {
-    /// Does the handshake with a client. `choose` finds the configuration for its first message.
+    /// Performs the TLS handshake. `choose` selects the configuration from the ClientHello.
     ///
     /// # Errors
     /// When the client closes the connection or does not speak TLS, or when one side does not
@@ -153,7 +153,7 @@ impl TlsServerStream {
         self.tls.peer_certificates()
     }
 
-    /// Reads from the socket and decrypts; 0 is the end.
+    /// Reads from the socket and decrypts. Returns 0 at end of stream.
     fn receive(&mut self) -> io::Result<usize> {
         let count = self.tls.read_tls(&mut NonBlocking(&mut self.socket))?;
         self.decrypt()?;
@@ -188,8 +188,8 @@ impl TlsServerStream {
                     reader.consume(count);
                     return Ok(count);
                 }
-                // Many clients close without the closing message of TLS. Frames have a length, so
-                // nothing can be cut off unnoticed.
+                // Many clients close without a TLS close_notify. Frames are length-prefixed, so
+                // truncation cannot go unnoticed.
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(0),
                 Err(error) if !is_temporary(&error) => return Err(error),
                 Err(_) => {}
@@ -202,8 +202,9 @@ impl TlsServerStream {
         }
     }
 
-    /// Reads many records with one system call, and decrypts them into the buffer. `rustls` itself
-    /// reads 4 KiB at a time. The buffer may grow by the one record of which a part came before.
+    /// Reads many TLS records with one system call and decrypts them into the buffer; `rustls`
+    /// itself reads 4 KiB at a time. The buffer may grow by one record that was partly received
+    /// earlier.
     fn receive_into(&mut self, buffer: &mut BytesMut) -> io::Result<()> {
         CIPHER_TEXT.with_borrow_mut(|cipher_text| {
             cipher_text.clear();
@@ -214,7 +215,7 @@ impl TlsServerStream {
                 // Tells `rustls` that no bytes will follow.
                 self.tls.read_tls(&mut rest)?;
             }
-            // `rustls` takes no bytes that follow the closing message; they are dropped.
+            // `rustls` accepts no bytes after close_notify; they are dropped.
             while !rest.is_empty() && self.tls.read_tls(&mut rest)? > 0 {
                 self.decrypt()?;
                 let mut reader = self.tls.reader();
@@ -286,7 +287,7 @@ async fn first_message(socket: &mut TcpStream) -> io::Result<Accepted> {
     }
 }
 
-/// Tells the client what was wrong with its first message.
+/// Sends the client an alert about its invalid ClientHello.
 fn refuse(socket: &mut TcpStream, (error, mut alert): (TlsError, AcceptedAlert)) -> io::Error {
     let _ = alert.write_all(&mut NonBlocking(socket));
     io::Error::new(io::ErrorKind::InvalidData, error)

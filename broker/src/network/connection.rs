@@ -1,9 +1,9 @@
-//! One connection: reads frames, and sends the answers in the order of the requests.
+//! One connection: reads frames and sends the responses in request order.
 //!
-//! The requests of a connection run on its one task. They begin in order. A produce may begin while
-//! produces before it wait for their acknowledgement, and so may writes of other brokers to the
-//! share coordinator. Every other request waits until all answers before it are sent, as clients of
-//! Kafka expect.
+//! A connection's requests run on its single task and start in order. A produce may start while
+//! earlier produces await acknowledgement, and so may other brokers' writes to the share
+//! coordinator. Every other request waits until all earlier responses are sent, as Kafka clients
+//! expect.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -37,22 +37,23 @@ use crate::security::{SessionEnd, SessionWatch};
 use crate::telemetry::otlp::span::OpenSpan;
 use crate::traffic::recorder::{ConnectionActivity, RequestMark, Stage};
 
-/// Unanswered produces on one connection before the next request is read.
+/// The maximum number of in-flight produces per connection; beyond it, no request is read.
 const MAX_PENDING: usize = 64;
-/// Finished answers are sent once they reach this size, or when no complete request is left to run.
+/// Finished responses are sent once they reach this size, or when no complete request is left to
+/// run.
 const SEND_AT_BYTES: usize = 64 * 1024;
 /// How long a frame may take to arrive, plus time for its bytes.
 const FRAME_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long a client may take to receive its answers, plus time for their bytes.
+/// How long a client may take to receive its responses, plus time for their bytes.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(120);
-/// The slowest transfer that is accepted, on average over a frame or an answer.
+/// The minimum transfer rate, averaged over a frame or a response.
 const SLOWEST_BYTES_PER_SECOND: usize = 1024;
-/// The most time that bytes can add, because a partial frame holds memory.
+/// The maximum extra time granted for bytes, because a partial frame holds memory.
 const LONGEST_TRANSFER: Duration = Duration::from_secs(600);
-/// A connection without requests for so long is idle: it frees a large buffer, and may be closed
+/// A connection without requests for this long is idle: it frees a large buffer, and may be evicted
 /// for a new client.
 const IDLE_AFTER: Duration = Duration::from_secs(2);
-/// Chunks that one call hands to the socket.
+/// The maximum number of chunks per vectored write.
 const MAX_SLICES: usize = 64;
 
 /// Why a connection ended.
@@ -62,21 +63,21 @@ pub enum DisconnectReason {
     ByPeer,
     /// No request came for `connections.max.idle.ms`.
     Idle,
-    /// It was idle, and a new client needed the place.
+    /// It was idle and was evicted for a new client.
     Displaced,
     /// The client stopped in the middle of a frame, or sent it too slowly.
     PartialFrame,
-    /// The client did not receive its answers, or too slowly.
+    /// The client did not read its responses, or read them too slowly.
     NotTaken,
-    /// A frame had an impossible length.
+    /// A frame had an invalid length.
     BadFrame(BadFrame),
-    /// A request cannot be answered.
+    /// A request was rejected without a response.
     BadRequest(RequestRejection),
     /// The client did not re-authenticate in time.
     SessionExpired,
     /// The client's credential was revoked or has expired.
     SessionEnded(SessionEnd),
-    /// The client could not renew its login.
+    /// Re-authentication failed.
     BadLogin(LoginError),
     /// The memory for requests is used up.
     NoRoom,
@@ -117,7 +118,7 @@ pub async fn serve(
     log_closed(&closed, address, &listener, refused);
 }
 
-/// Logs why a connection ended. Clients that do not get in by mistake are told to the operator.
+/// Logs why a connection ended, so that the operator notices misconfigured clients.
 fn log_closed(
     closed: &DisconnectReason,
     address: SocketAddr,
@@ -169,7 +170,7 @@ fn log_closed(
 
 type PendingResponse = Pin<Box<dyn Future<Output = ResponseAction> + Send>>;
 
-/// A produce that has begun and is not answered.
+/// A produce that has started and awaits its response.
 struct PendingProduce {
     mark: RequestMark,
     answer: PendingResponse,
@@ -180,28 +181,28 @@ struct ClientConnection<'a> {
     stream: ClientStream,
     peer: Arc<ConnectionPeer>,
     permit: &'a ConnectionPermit,
-    /// The login of the client, where the listener requires one.
+    /// The client's SASL session, if the listener requires one.
     session: Option<SaslSession>,
     /// Reports the revocation of the client's credentials.
     revocation: SessionWatch,
-    /// Whether a valid request has come.
+    /// Whether a valid request has been received.
     has_asked: bool,
     buffer: FrameBuffer,
     memory: MemoryReservation<'a>,
     /// Produces that wait for their acknowledgement, oldest first.
     pending: VecDeque<PendingProduce>,
-    /// Answers that are finished and not sent yet.
+    /// Responses that are finished but not yet sent.
     ready: Vec<Bytes>,
     ready_bytes: usize,
     /// Whether the latest request is for records, which are views of the logs and take no memory.
     is_fetching: bool,
-    /// The spans of requests whose answers are among them.
+    /// The spans of the requests whose responses are in `ready`.
     traced: Vec<OpenSpan>,
     /// When the current frame began to arrive.
     frame_began_at: Option<Instant>,
-    /// What others see of this connection.
+    /// The connection's activity, as visible to observers.
     activity: Arc<ConnectionActivity>,
-    /// The request that began last.
+    /// The most recently started request.
     latest: Option<RequestMark>,
 }
 
@@ -239,7 +240,7 @@ impl<'a> ClientConnection<'a> {
                 break closed;
             }
         };
-        // Answers that were finished before the error are still sent.
+        // Responses that were finished before the error are still sent.
         let _ = self.send().await;
         closed
     }
@@ -273,7 +274,8 @@ impl<'a> ClientConnection<'a> {
         self.receive_or_settle().await
     }
 
-    /// Reads nothing until then, because the client has exceeded a quota. Answers still leave.
+    /// Stops reading until `until`, because the client has exceeded a quota. Responses are still
+    /// sent.
     async fn rest(&mut self, until: Instant) -> Result<(), DisconnectReason> {
         if !self.pending.is_empty() {
             return self.settle_one().await;
@@ -330,7 +332,7 @@ impl<'a> ClientConnection<'a> {
                 Ok(())
             }
             StartedRequest::Other(later) => {
-                // A produce that first has to ask another broker waits for those before it, too.
+                // A produce that must first call another broker also waits for earlier ones.
                 while !self.pending.is_empty() {
                     self.send().await?;
                     self.settle_one().await?;
@@ -353,7 +355,7 @@ impl<'a> ClientConnection<'a> {
                 tokio::time::sleep(admission::pause_after_failure(&self.broker.config)).await;
                 self.take(answer)?;
                 self.send().await?;
-                // As after a first login that fails.
+                // As after a failed initial authentication.
                 let _ = timeout(admission::READING_TIME, self.stream.closed_or_readable()).await;
                 Err(DisconnectReason::BadLogin(error))
             }
@@ -400,12 +402,12 @@ impl<'a> ClientConnection<'a> {
         }
     }
 
-    /// Shows others the request that waits the longest.
+    /// Publishes the longest-waiting request to observers.
     fn note_oldest(&self) {
         self.activity.set(self.pending.front().map(|oldest| oldest.mark.at(Stage::Waiting)));
     }
 
-    /// Waits for the oldest pending answer.
+    /// Waits for the oldest pending response.
     async fn settle_one(&mut self) -> Result<(), DisconnectReason> {
         let Some(oldest) = self.pending.front_mut() else {
             return Ok(());
@@ -416,7 +418,7 @@ impl<'a> ClientConnection<'a> {
         self.take(answer)
     }
 
-    /// Waits for more requests or for the oldest pending answer, whichever is first.
+    /// Waits for more requests or for the oldest pending response, whichever comes first.
     async fn receive_or_settle(&mut self) -> Result<(), DisconnectReason> {
         let Some(oldest) = self.pending.front_mut() else {
             return Ok(());
@@ -435,7 +437,7 @@ impl<'a> ClientConnection<'a> {
                 self.note_oldest();
                 self.take(answer)
             }
-            // The socket may have nothing after all; then the loop waits for the answer again.
+            // Readiness may be spurious; the loop then waits for the response again.
             None => self.read_once().await.map(|_| ()),
         }
     }
@@ -464,7 +466,7 @@ impl<'a> ClientConnection<'a> {
         }
     }
 
-    /// Waits for bytes, as long as the client may take.
+    /// Waits for bytes, up to the client's timeout.
     async fn wait_readable(&mut self) -> Result<(), DisconnectReason> {
         let idle = self.broker.limits.idle_timeout();
         let is_between_frames = self.buffer.is_empty();
@@ -500,7 +502,7 @@ impl<'a> ClientConnection<'a> {
             ready = timeout(patience - soon, self.stream.readable()) => ready,
         };
         match ready {
-            // The new client has the place already.
+            // The slot already belongs to the new client.
             _ if silence.is_told() => Err(DisconnectReason::Displaced),
             Ok(ready) => ready.map_err(DisconnectReason::Failed),
             Err(_) if is_between_frames => Err(DisconnectReason::Idle),
@@ -533,7 +535,7 @@ impl<'a> ClientConnection<'a> {
         }
     }
 
-    /// Sends all finished answers.
+    /// Sends all finished responses.
     async fn send(&mut self) -> Result<(), DisconnectReason> {
         if self.ready.is_empty() {
             return Ok(());
@@ -578,7 +580,7 @@ impl<'a> ClientConnection<'a> {
                 flushed => flushed.map_err(DisconnectReason::Failed)?,
             }
         }
-        // Keeps the vector's memory for the next answers.
+        // Keep the vector's allocation for the next responses.
         self.ready = Vec::from(chunks);
         self.traced.clear();
         Ok(())
@@ -606,8 +608,7 @@ fn drop_sent(chunks: &mut VecDeque<Bytes>, mut sent: usize) {
 mod tests {
     use super::*;
 
-    /// A client that sends a byte now and then would hold memory for ever, or a client with a slow
-    /// line be disconnected in the middle of a large batch.
+    /// A client that trickles bytes times out, but a slow link can still deliver a large batch.
     #[test]
     fn a_transfer_has_time_for_its_bytes() {
         let ago = |seconds| Instant::now().checked_sub(Duration::from_secs(seconds)).unwrap();

@@ -11,7 +11,7 @@ pub const FIRST_BYTES: usize = 8 * 1024;
 /// The largest buffer that an idle connection keeps.
 pub const IDLE_BYTES: usize = 16 * 1024;
 
-/// Why a length is not that of a frame.
+/// An invalid frame length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BadFrame {
     /// A negative length.
@@ -48,7 +48,7 @@ impl FrameBuffer {
     /// The next frame, without its length, if all of it has arrived.
     ///
     /// # Errors
-    /// [`BadFrame`] if the length is impossible.
+    /// [`BadFrame`] if the length is invalid.
     pub fn next_frame(&mut self, max_bytes: usize) -> Result<Option<Bytes>, BadFrame> {
         let Some(length) = self.announced(max_bytes)? else {
             return Ok(None);
@@ -125,7 +125,6 @@ impl FrameBuffer {
 mod tests {
     use super::*;
 
-    /// A client could reserve memory by announcing a large frame.
     #[test]
     fn an_announced_length_reserves_nothing() {
         let mut buffer = FrameBuffer::default();
@@ -135,7 +134,6 @@ mod tests {
         assert!(buffer.wanted_capacity(100_000_000) <= FIRST_BYTES);
     }
 
-    /// A frame would be cut, or joined with the next one.
     #[test]
     fn frames_come_out_whole_and_in_order() {
         let mut buffer = FrameBuffer::default();
@@ -147,7 +145,6 @@ mod tests {
         assert_eq!(buffer.next_frame(10), Ok(Some(Bytes::from_static(&[7]))));
     }
 
-    /// The broker would wait for a frame of impossible length.
     #[test]
     fn impossible_lengths_are_refused() {
         let mut buffer = FrameBuffer::default();

@@ -35,7 +35,7 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 pub struct BoundListener {
     /// The listener's name, such as `PLAINTEXT`.
     pub name: Arc<str>,
-    /// What it serves.
+    /// The APIs that it serves.
     pub scope: ListenerScope,
     /// The bound address. If port 0 was configured, it has the port that the system chose.
     pub address: SocketAddr,
@@ -63,7 +63,7 @@ impl BoundListener {
         Ok(listener)
     }
 
-    /// Sets the receive buffer of accepted connections, unless the system refuses.
+    /// Sets the receive buffer size of accepted connections, ignoring errors.
     pub fn size_receive_buffer(&self, bytes: usize) {
         if let ListenerSocket::Bound(socket) = &self.socket {
             let _ = SockRef::from(socket).set_recv_buffer_size(bytes);
@@ -71,7 +71,7 @@ impl BoundListener {
     }
 }
 
-/// What all connections of a listener have in common.
+/// State shared by all connections of a listener.
 struct ListenerContext {
     name: Arc<str>,
     scope: ListenerScope,
@@ -79,7 +79,7 @@ struct ListenerContext {
     is_for_nodes: bool,
     send_buffer_bytes: Option<usize>,
     security: ListenerSecurity,
-    /// The memory for requests before their clients have logged in.
+    /// The request memory of unauthenticated clients.
     login_budget: MemoryBudget,
     /// Only on the listener for nodes of a secure cluster.
     gate: Option<NodeGate>,
@@ -90,7 +90,7 @@ struct ListenerContext {
 /// Binds a listener.
 ///
 /// # Errors
-/// When the address is in use, or not one of this machine.
+/// When the address is in use or does not belong to this machine.
 pub fn bind(
     name: &str,
     scope: ListenerScope,
@@ -118,7 +118,7 @@ pub fn bind(
     Ok(BoundListener { name: name.into(), scope, address, socket: ListenerSocket::Bound(socket) })
 }
 
-/// Accepts connections until the runtime ends.
+/// Accepts connections until the runtime shuts down.
 ///
 /// # Errors
 /// When the socket cannot be registered with the runtime.
@@ -170,8 +170,8 @@ fn is_for_nodes(config: &Config, name: &str) -> bool {
         || is_for_brokers && names.any(|other| other != name && !is_for_controllers(other))
 }
 
-/// Sets the options of an accepted socket, and returns its local address. Options that the system
-/// refuses are left out.
+/// Sets the options of an accepted socket and returns its local address. Options that the system
+/// rejects are skipped.
 fn prepare(stream: &TcpStream, send_buffer_bytes: Option<usize>) -> io::Result<SocketAddr> {
     let _ = stream.set_nodelay(true);
     if let Some(system) = tcp::of_system(stream) {
@@ -186,7 +186,7 @@ fn prepare(stream: &TcpStream, send_buffer_bytes: Option<usize>) -> io::Result<S
     stream.local_addr()
 }
 
-/// Serves a connection on a task of its own, once there is room for it.
+/// Serves a connection on its own task, once a slot is free.
 async fn start(
     broker: &Arc<Broker>,
     context: &Arc<ListenerContext>,
@@ -245,7 +245,7 @@ mod tests {
 
     use super::*;
 
-    /// Buffers that were configured for a fast line over a long distance would stay small.
+    /// Large buffers matter on fast long-distance links.
     #[tokio::test]
     async fn buffers_have_the_configured_size() {
         let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));

@@ -1,7 +1,7 @@
-//! The requests with which a client logs in (KIP-43, KIP-152) and renews its login (KIP-368).
+//! SASL authentication (KIP-43, KIP-152) and re-authentication (KIP-368).
 //!
-//! Before its login a client may send one ApiVersions, SaslHandshake, and the messages of the
-//! exchange. The connection closes after any other request.
+//! Before it is authenticated, a client may send one ApiVersions, SaslHandshake, and the messages
+//! of the exchange. Any other request closes the connection.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,20 +24,20 @@ use crate::security::sasl::{
     AuthenticatedUser, SaslExchange, SaslMechanism, SaslReply, SaslSettings,
 };
 
-/// The shortest time between two logins of a connection.
+/// The minimum interval between two authentications of a connection.
 const MIN_RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What follows from a request of a login.
+/// The result of one authentication request.
 pub enum LoginStep {
-    /// The login goes on after this answer.
+    /// Authentication continues after this response.
     Continue(ResponseAction),
-    /// The client has logged in.
+    /// The client is authenticated.
     Done(ResponseAction, AuthenticatedUser),
-    /// The login failed. The connection sends this answer after a pause, and closes.
+    /// Authentication failed. The connection sends this response after a delay, and closes.
     Failed(ResponseAction, LoginError),
 }
 
-/// Why a login failed, for the log.
+/// Why authentication failed, for the log.
 #[derive(Debug, thiserror::Error)]
 pub enum LoginError {
     /// The client wants a mechanism that is not enabled.
@@ -46,7 +46,7 @@ pub enum LoginError {
     /// The exchange failed.
     #[error(transparent)]
     Exchange(SaslError),
-    /// A renewal is for another user or in another mechanism than the first login.
+    /// Re-authentication used a different user or mechanism than the original authentication.
     #[error("a connection cannot change its user or mechanism")]
     OtherUser,
     /// The password was not checked, because the client's address has tried too many.
@@ -54,7 +54,7 @@ pub enum LoginError {
     Throttled,
 }
 
-/// One login of a client.
+/// One authentication attempt of a client.
 pub struct SaslLogin {
     settings: Arc<SaslSettings>,
     exchange: Option<SaslExchange>,
@@ -65,7 +65,7 @@ pub struct SaslLogin {
 }
 
 impl SaslLogin {
-    /// A login that has not begun.
+    /// Creates an attempt that has not started.
     #[must_use]
     pub fn new(settings: Arc<SaslSettings>) -> Self {
         Self { settings, exchange: None, is_bare: false, claimed_user: None }
@@ -80,7 +80,7 @@ impl SaslLogin {
     /// Handles a message without a header.
     ///
     /// # Errors
-    /// When the login fails: this form has no answer for that.
+    /// When authentication fails: this format has no error response.
     pub async fn take_bare(
         &mut self,
         guard: AuthenticationGuard<'_>,
@@ -98,7 +98,7 @@ impl SaslLogin {
     /// Handles SaslHandshake and SaslAuthenticate.
     ///
     /// # Errors
-    /// When the connection has to close without an answer.
+    /// When the connection must close without a response.
     pub async fn take(
         &mut self,
         guard: AuthenticationGuard<'_>,
@@ -201,7 +201,7 @@ fn claimed_user(mechanism: SaslMechanism, message: &[u8]) -> Option<String> {
     }
 }
 
-/// What a connection knows about the login of its client.
+/// The SASL session of a connection.
 pub struct SaslSession {
     settings: Arc<SaslSettings>,
     user: AuthenticatedUser,
@@ -210,30 +210,30 @@ pub struct SaslSession {
 }
 
 impl SaslSession {
-    /// A session that begins now.
+    /// Starts a session now.
     #[must_use]
     pub fn new(settings: Arc<SaslSettings>, user: AuthenticatedUser) -> Self {
         Self { settings, user, logged_in_at: Instant::now(), renewal: None }
     }
 
-    /// Whether the client has to log in again before it may send other requests.
+    /// Whether the client must re-authenticate before it may send other requests.
     #[must_use]
     pub fn is_over(&self) -> bool {
         self.user.lifetime.is_some_and(|lifetime| self.logged_in_at.elapsed() >= lifetime)
     }
 
-    /// Whether the client may renew its login now: the login ends some time, and the last one is
-    /// not too recent.
+    /// Whether the client may re-authenticate now: the session has a limited lifetime, and the last
+    /// authentication is not too recent.
     #[must_use]
     pub fn is_renewable(&self) -> bool {
         self.user.lifetime.is_some()
             && (self.renewal.is_some() || self.logged_in_at.elapsed() >= MIN_RENEWAL_INTERVAL)
     }
 
-    /// Handles SaslHandshake and SaslAuthenticate on a connection that has logged in before.
+    /// Handles SaslHandshake and SaslAuthenticate on an already authenticated connection.
     ///
     /// # Errors
-    /// When the connection has to close without an answer.
+    /// When the connection must close without a response.
     pub async fn renew(
         &mut self,
         guard: AuthenticationGuard<'_>,
@@ -267,7 +267,7 @@ impl SaslSession {
 fn accepted(message: Vec<u8>, user: Option<&AuthenticatedUser>) -> SaslAuthenticateResponse {
     let lifetime = user.and_then(|user| user.lifetime).unwrap_or_default();
     SaslAuthenticateResponse {
-        // Kafka sends an empty text instead of none.
+        // Kafka sends an empty string instead of null.
         error_message: Some(Text::default()),
         auth_bytes: message.into(),
         session_lifetime_ms: i64::try_from(lifetime.as_millis()).unwrap_or(i64::MAX),
@@ -283,7 +283,7 @@ fn failed(why: String) -> SaslAuthenticateResponse {
     }
 }
 
-/// A message without a header, as a frame.
+/// Frames a message without a header.
 pub(super) fn bare_frame(message: &[u8]) -> ResponseAction {
     let mut frame = BytesMut::with_capacity(4 + message.len());
     frame.put_i32(i32::try_from(message.len()).unwrap_or(i32::MAX));

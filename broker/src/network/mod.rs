@@ -1,5 +1,5 @@
-//! Connections of clients and other nodes to this one: accepting them, reading frames, and keeping
-//! the order of answers. [`crate::peers`] has the connections in the other direction.
+//! Inbound connections from clients and other nodes: accepting them, reading frames, and keeping
+//! responses in order. [`crate::peers`] has the outbound connections.
 
 pub mod admission;
 pub mod advertised_address;

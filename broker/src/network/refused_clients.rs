@@ -1,4 +1,4 @@
-//! Log lines about clients that cannot connect or log in.
+//! Rate-limited logging of clients that fail to connect or authenticate.
 
 use std::collections::HashMap;
 use std::fmt::Display;
@@ -9,11 +9,12 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// Addresses whose last lines are remembered.
+/// The maximum number of tracked addresses.
 const MAX_ADDRESSES: usize = 1000;
-/// Causes that are logged for an address within a minute. Clients choose parts of some.
+/// The maximum number of causes logged per address and minute. Clients control parts of some
+/// causes.
 const MAX_CAUSES: usize = 8;
-/// A cause that goes on is logged so often, with the number of failures since.
+/// How often a persistent cause is logged, with the number of failures since the last line.
 const INTERVAL: Duration = Duration::from_secs(60);
 
 /// Logs one line a minute for each cause for which an address keeps failing, because a client may
@@ -25,7 +26,7 @@ pub struct RefusedClients(Mutex<HashMap<IpAddr, HashMap<u64, LoggedCause>>>);
 #[derive(Debug)]
 struct LoggedCause {
     at: Instant,
-    /// Failures since.
+    /// The number of failures since it was logged.
     repeated: u64,
 }
 
@@ -36,7 +37,7 @@ impl LoggedCause {
 }
 
 impl RefusedClients {
-    /// Logs why a client was not admitted, if that is news.
+    /// Logs why a client was not admitted, unless that was logged recently.
     pub fn log(&self, client: SocketAddr, listener: &str, error: &dyn Display) {
         if let Some(repeated) = self.news(client.ip(), &error.to_string()) {
             tracing::info!(%client, listener, %error, repeated, "a client was not admitted");
@@ -45,7 +46,8 @@ impl RefusedClients {
         }
     }
 
-    /// Notes a failure. If it has to be logged, the number of those since the last line.
+    /// Records a failure. If it should be logged, returns the number of failures since the last
+    /// line.
     fn news(&self, address: IpAddr, error: &str) -> Option<u64> {
         let mut cause = DefaultHasher::new();
         // Lengths and times differ with each attempt.
@@ -81,7 +83,7 @@ mod tests {
 
     use super::*;
 
-    /// A client that tries passwords for hours would get one line in the log.
+    /// A client that guesses passwords for hours must keep appearing in the log.
     #[tokio::test(start_paused = true)]
     async fn a_cause_that_goes_on_is_told_again_with_its_count() {
         let refused = RefusedClients::default();
@@ -93,8 +95,7 @@ mod tests {
         assert_eq!(told, [0, 5, 5]);
     }
 
-    /// An operator would not learn why a client is refused while another one at the same address
-    /// keeps failing, or a client could fill the log.
+    /// One failing client neither hides another at the same address nor floods the log.
     #[tokio::test]
     async fn each_cause_is_told_once() {
         let refused = RefusedClients::default();

@@ -44,7 +44,7 @@ use crate::traffic::tracer::Tracer;
 /// Memory for requests on all connections where `queued.max.request.bytes` sets no limit.
 const DEFAULT_REQUEST_BUDGET_BYTES: usize = 1 << 30;
 
-/// The parts of a broker on which committed metadata takes effect, as they are before any metadata.
+/// Creates the parts of a broker to which metadata is applied, in their initial state.
 pub(super) fn publish_targets(config: &Config, resources: &NodeResources) -> PublishTargets {
     let image = Arc::new(MetadataImage::default());
     let (node, static_values) = (resources.node_id, config.static_values());
@@ -71,7 +71,7 @@ pub(super) fn publish_targets(config: &Config, resources: &NodeResources) -> Pub
     }
 }
 
-/// The broker, which answers no client yet.
+/// Builds the broker, which does not serve clients yet.
 pub(super) fn new_broker(
     config: &Config,
     resources: &NodeResources,

@@ -35,7 +35,7 @@ const EACCES: i32 = rustix::io::Errno::ACCESS.raw_os_error();
 const EROFS: i32 = rustix::io::Errno::ROFS.raw_os_error();
 const EIO: i32 = rustix::io::Errno::IO.raw_os_error();
 
-/// What an operator does about an error in a data directory.
+/// Returns advice for the operator on a data directory error.
 pub(super) fn next_step(error: &io::Error) -> String {
     match error.kind() {
         ErrorKind::PermissionDenied => format!(

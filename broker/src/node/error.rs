@@ -22,7 +22,7 @@ pub enum StartError {
         key: &'static str,
         /// The listener.
         listener: String,
-        /// What the system said.
+        /// The underlying I/O error.
         error: io::Error,
     },
     /// The metadata cannot be read or written.
@@ -31,9 +31,9 @@ pub enum StartError {
     Join(membership::JoinError),
     /// An operator has removed the node from its cluster.
     Removed(RemovalNotice),
-    /// The configuration asks for something that cannot be.
+    /// The configuration is not supported.
     Unsupported(String),
-    /// The operating system refused a thread or a socket.
+    /// The operating system could not create a thread or a socket.
     System(io::Error),
 }
 
@@ -83,13 +83,13 @@ impl From<FatalError> for StartError {
 pub enum ServeError {
     /// Its broker could not join the cluster.
     Join(JoinError),
-    /// Its broker joined the cluster, and cannot go on.
+    /// Its broker joined the cluster, but cannot continue.
     Ended(EndOfLife),
     /// An operator has removed it from the cluster.
     Removed(RemovalNotice),
     /// It cannot take part in the metadata quorum.
     Quorum(membership::JoinError),
-    /// The operating system refused a signal handler.
+    /// A signal handler could not be installed.
     System(io::Error),
 }
 

@@ -1,5 +1,5 @@
-//! What is checked and learned before a node opens its directories: whether it may start, which
-//! cluster it belongs to, and which node it is.
+//! The steps before a node opens its directories: whether it may start, which cluster it belongs
+//! to, and which node it is.
 
 use milena_protocol::ids::{NodeId, Uuid};
 
@@ -13,7 +13,7 @@ use crate::membership::{self, BootstrapRecord, JoinContext};
 use crate::network::listener::BoundListener;
 use crate::request::ListenerScope;
 
-/// Refuses to start a node that an operator has removed from its cluster.
+/// Fails if an operator has removed the node from its cluster.
 pub(super) fn check_not_removed(config: &Config) -> Result<(), StartError> {
     let notice = RemovalNotice::find(&config.metadata_log_dir);
     notice.map_or(Ok(()), |notice| Err(StartError::Removed(notice)))
@@ -72,8 +72,8 @@ fn certified_node_id(
     Ok(Some(NodeId(id)))
 }
 
-/// Learns from the cluster that this node is told to join what it has to know. Returns the
-/// incarnation id of the registration that the cluster made for this node, if it made one.
+/// Discovers the cluster that this node is configured to join. Returns the incarnation id of the
+/// registration that the cluster made for this node, if any.
 pub(super) async fn join_cluster(
     config: &mut Config,
     bound: &mut [BoundListener],
@@ -92,8 +92,8 @@ pub(super) async fn join_cluster(
     }
     let is_new = config.node_id.or(joining.node_id).is_none();
     if config.join.is_some() && is_new && !config.quorum.voters.is_empty() {
-        // The cluster would allocate a node id that is not among the configured voters: refuse
-        // first.
+        // Fail first, or the cluster would allocate a node id that is not among the configured
+        // voters.
         check_roles(config)?;
     }
     membership::resolve_cluster(config, joining).await.map_err(StartError::Join)

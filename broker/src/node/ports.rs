@@ -19,8 +19,8 @@ pub(super) fn controller_listener(config: &Config) -> String {
     own.unwrap_or(&config.inter_broker_listener_name).clone()
 }
 
-/// What a listener serves. Controllers without a listener of their own share that of the brokers,
-/// also while there is only one controller, because others may join it.
+/// Returns a listener's scope. Controllers without a listener of their own share the brokers', even
+/// while there is only one controller, because others may join it.
 fn scope(config: &Config, listener: &str) -> ListenerScope {
     let is_shared = config.process_roles.controller && config.controller_listener_names.is_empty();
     if config.controller_listener_names.iter().any(|name| name == listener) {

@@ -1,5 +1,4 @@
-//! A node's part in the metadata quorum: its member, its controller, and whether it asks for a
-//! vote.
+//! A node's part in the metadata quorum: its member, its controller, and its candidacy as a voter.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,7 +29,7 @@ use crate::system::clock::WallClock;
 use crate::system::entropy::new_uuid;
 use crate::system::environment::NodeEnvironment;
 
-/// A node that joins asks for a vote while fewer nodes have one: three survive the loss of one.
+/// A joining node becomes a voter while there are fewer than this: three survive the loss of one.
 const ENOUGH_VOTERS: usize = 3;
 
 /// What a controller needs to take part in the quorum.
@@ -40,13 +39,13 @@ pub(super) struct QuorumSeat {
     directory_id: Uuid,
     /// The connection on which the controller registers.
     registrar: ActiveController,
-    /// None where the node does not ask for a vote by itself.
+    /// `None` if the node does not apply to become a voter by itself.
     candidacy: Option<VoterCandidacy>,
 }
 
 impl QuorumSeat {
-    /// The seat of a node that is a controller. `to_controller` makes connections to the active
-    /// one.
+    /// Creates the seat of a controller node. `to_controller` opens connections to the active
+    /// controller.
     pub(super) fn new(
         config: &Config,
         resources: &NodeResources,
@@ -61,9 +60,9 @@ impl QuorumSeat {
         }
     }
 
-    /// Registers the controller and asks for a vote. The caller has seen the registration of this
-    /// node's broker committed, so the metadata that this node knows is recent. The task ends only
-    /// if the node cannot be part of the quorum.
+    /// Registers the controller and applies to become a voter. The caller has seen this broker's
+    /// registration committed, so the node's metadata is recent. The task ends only if the node
+    /// cannot be part of the quorum.
     pub(super) fn take(
         self,
         metadata: Arc<MetadataCache>,
@@ -138,8 +137,8 @@ pub(super) fn own_voter(config: &Config, resources: &NodeResources) -> Voter {
     Voter { endpoints: controller_endpoints(config, resources), ..Voter::bare(key) }
 }
 
-/// The configured voters. A node that knows no other controllers, or has begun its cluster, is the
-/// only voter.
+/// Returns the configured voters. A node that knows no other controllers, or has bootstrapped its
+/// cluster, is the only voter.
 fn voters(config: &Config, me: &Voter) -> VoterSet {
     let quorum = &config.quorum;
     let knows_others = !quorum.bootstrap_servers.is_empty() && !quorum.has_begun;
@@ -206,10 +205,11 @@ fn controller_registration(config: &Config, resources: &NodeResources) -> Contro
     }
 }
 
-/// Whether the node asks for a vote. A node that joined a cluster does so while there are fewer
-/// than [`ENOUGH_VOTERS`]. With `controller.quorum.auto.join.enable` (KIP-1186), or if it is one of
-/// `controller.quorum.bootstrap.servers`, it asks however many nodes vote. So does one of
-/// `controller.quorum.voters` that has lost its disk.
+/// Returns the node's candidacy, if it should apply to become a voter. A node that joined a cluster
+/// applies while there are fewer than [`ENOUGH_VOTERS`]. It always applies with
+/// `controller.quorum.auto.join.enable` (KIP-1186), if it is one of
+/// `controller.quorum.bootstrap.servers`, or if it is one of `controller.quorum.voters` and has
+/// lost its disk.
 fn candidacy(
     config: &Config,
     resources: &NodeResources,

@@ -1,5 +1,5 @@
-//! What a node holds before it does anything: its id, its ports, its directories, and what the run
-//! before it left there.
+//! The resources that a node acquires first: its id, its ports, its directories, and the state left
+//! by the previous run.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -25,7 +25,7 @@ use crate::system::environment::{NodeEnvironment, ThreadingMode};
 /// The id of a new node for which none is configured.
 const DEFAULT_NODE_ID: NodeId = NodeId(1);
 
-/// What a node is built from.
+/// The resources that a node is built from.
 pub(super) struct NodeResources {
     pub(super) node_id: NodeId,
     pub(super) cluster_id: String,
@@ -38,7 +38,7 @@ pub(super) struct NodeResources {
 }
 
 impl NodeResources {
-    /// Settles the node's id and opens its directories.
+    /// Determines the node's id and opens its directories.
     pub(super) fn open(
         config: &mut Config,
         bound: Vec<BoundListener>,
@@ -70,8 +70,8 @@ impl NodeResources {
         })
     }
 
-    /// How this run of the broker registers. `registered_as` is the incarnation id of a
-    /// registration that the cluster has made for this run already.
+    /// Builds the registration for this run of the broker. `registered_as` is the incarnation id of
+    /// a registration that the cluster has already made for this run.
     pub(super) fn registration(
         &self,
         config: &Config,
@@ -121,8 +121,8 @@ fn known_node_id(config: &Config) -> NodeId {
     known_property(config, "node.id").and_then(|id| id.parse().ok()).map_or(DEFAULT_NODE_ID, NodeId)
 }
 
-/// An id for a new cluster. Nodes with the same `controller.quorum.voters` derive the same id from
-/// these, without asking each other.
+/// Generates an id for a new cluster. Nodes with the same `controller.quorum.voters` derive the
+/// same id from them, without communicating.
 fn new_cluster_id(config: &Config) -> String {
     let voters = &config.quorum.voters;
     if voters.len() < 2 {
@@ -192,8 +192,8 @@ fn open_directory(
     Ok(Arc::new(directory))
 }
 
-/// The incarnation id of a run that asked for a registration and ended before the answer, if no
-/// record of that run is lost: this run takes the registration over
+/// Returns the incarnation id of a run that requested a registration and exited before the
+/// response, provided that none of its records is lost. This run then takes over the registration
 /// (`docs/decisions/0005`).
 fn unconfirmed_incarnation(directories: &[Arc<LogDirectory>]) -> Option<Uuid> {
     let mut known = directories.iter().map(|directory| directory.unconfirmed_incarnation());

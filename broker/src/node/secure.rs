@@ -1,5 +1,5 @@
-//! A node whose cluster makes its own certificates: what happens before its configuration is read,
-//! and what it does once it has its ports and the metadata.
+//! Startup of a node that uses the built-in CA: the steps before its configuration is read, and
+//! those once it has its ports and the metadata.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -35,7 +35,7 @@ use crate::security::Principal;
 use crate::security::sasl::scram_credential;
 use crate::system::private_file;
 
-/// How often the password of the administrator is hashed.
+/// The SCRAM iteration count for the administrator's password.
 const ITERATIONS: u32 = 8192;
 
 /// Why a node cannot be made secure.
@@ -44,7 +44,7 @@ pub enum SecureError {
     /// The settings do not allow it.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// The node has joined a cluster that does not make its own certificates.
+    /// The node has joined a cluster that does not use the built-in CA.
     #[error(
         "--secure is for the first node of a cluster, and {} belongs to a node that has joined \
          one; set log.dirs to an empty directory, or secure the running cluster node by node with \
@@ -52,7 +52,7 @@ pub enum SecureError {
         .0.directory().display()
     )]
     HasOpenCluster(SecureFiles),
-    /// It is to join a secure cluster, and was given no token.
+    /// It should join a secure cluster, but was given no token.
     #[error(
         "a node joins a secure cluster with a token: `milena cluster token` on one of its nodes \
          prints it, then run `milena serve --join TOKEN` here"
@@ -61,12 +61,12 @@ pub enum SecureError {
     /// Its files cannot be used.
     #[error(transparent)]
     File(#[from] AuthorityFileError),
-    /// It did not get the authority of the cluster.
+    /// It could not fetch the cluster's CA.
     #[error("{0}")]
     Join(TokenJoinError),
 }
 
-/// Makes the files of a secure node, unless it has them. [`Config::load`] then finds them.
+/// Creates the files of a secure node, unless they exist. [`Config::load`] then finds them.
 ///
 /// # Errors
 /// [`SecureError`].
@@ -84,8 +84,8 @@ pub fn make_secure(sources: &ConfigSources) -> Result<(), SecureError> {
     Ok(authority::create(&files)?)
 }
 
-/// Checks that a node which is to join a secure cluster has its files. Those of another authority
-/// would begin a cluster of its own.
+/// Checks that a node which should join a secure cluster has its files. With a different CA it
+/// would bootstrap a separate cluster.
 ///
 /// # Errors
 /// [`SecureError`].
@@ -110,8 +110,8 @@ pub(super) fn node_identity_level() -> MetadataRecord {
     MetadataRecord::FeatureLevel(level)
 }
 
-/// The options with which commands of `milena` on this machine log in to a secure node. They find
-/// its files in the default data directory by themselves.
+/// Returns the options with which local `milena` commands authenticate to a secure node. They find
+/// its files in the default data directory automatically.
 pub(super) fn login_options(config: &Config) -> Option<LoginOptions> {
     let files = config.secure.as_ref()?;
     let is_elsewhere =

@@ -1,4 +1,4 @@
-//! Lets a node serve, from joining its cluster to handing over its work at the end.
+//! Runs a node, from joining its cluster to handing over its work at shutdown.
 
 use std::future::Future;
 use std::io;
@@ -37,14 +37,15 @@ use crate::request::ListenerScope;
 
 /// How long a broker that stops may take to hand over the partitions that it leads.
 const BROKER_HAND_OVER_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a node that stops hands over before it logs what it waits for.
+/// How long a handover may take before the node logs what it is waiting for.
 const SILENT_HAND_OVER: Duration = Duration::from_secs(1);
 /// How long a controller that stops waits until another one is active.
 const CONTROLLER_HAND_OVER_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Node {
-    /// Joins the cluster and serves until a future of `stop` completes. The node then hands over
-    /// its work; a second future ends that at once. `on_ready` is called once clients are served.
+    /// Joins the cluster and serves until a future from `stop` completes. The node then hands over
+    /// its work; a second such future aborts the handover. `on_ready` is called once clients are
+    /// served.
     ///
     /// # Errors
     /// [`ServeError`].
@@ -57,7 +58,7 @@ impl Node {
         let Self { broker, lifecycle, quorum_seat, bound, http_listeners, deleted_topics, .. } =
             self;
         drop(http_listeners);
-        // Before anything that may hang. It closes when the node stops.
+        // Open it before anything that may hang. It closes when the node stops.
         let _debug_socket = open_debug_socket(&broker);
         let write_addresses = secure::address_writer(&broker.config, &bound);
         // A new node's certificate is about to be replaced, so commands have to wait for that.
@@ -151,7 +152,7 @@ impl Node {
         }
     }
 
-    /// What the startup banner shows, before any partition is opened.
+    /// Builds the startup banner, before any partition is opened.
     fn banner(&self) -> StartupBanner {
         let broker = &self.broker;
         let mut bound: Vec<&BoundListener> = self.bound.iter().collect();
@@ -198,7 +199,7 @@ fn removal(
     }
 }
 
-/// Lets `milena debug` ask this node.
+/// Opens the socket through which `milena debug` queries this node.
 fn open_debug_socket(broker: &Arc<Broker>) -> Option<DebugSocket> {
     #[cfg(feature = "simulation")]
     if turmoil::in_simulation() {

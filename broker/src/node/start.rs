@@ -66,8 +66,8 @@ impl Node {
     /// Takes ports and directories, recovers what the disk holds, and starts this node's member of
     /// the quorum, within the current runtime. `began` is when the process started.
     ///
-    /// That may take long: a new node waits for its cluster. `while_starting` gets the bound
-    /// sockets of `http.listeners`, and what it returns is dropped when the start ends.
+    /// This may take long: a new node waits for its cluster. `while_starting` receives the bound
+    /// sockets of `http.listeners`, and its result is dropped when startup ends.
     ///
     /// # Errors
     /// [`StartError`].
@@ -103,8 +103,8 @@ impl Node {
         Self::build(config, began, &environment, ports, incarnation_id)
     }
 
-    /// Builds the parts of a node, each from those before it. `incarnation_id` is that of the
-    /// registration that the cluster made when this node asked for a node id.
+    /// Builds the parts of a node in dependency order. `incarnation_id` belongs to the registration
+    /// that the cluster made when this node requested a node id.
     fn build(
         mut config: Config,
         began: Instant,
@@ -173,7 +173,7 @@ impl Node {
         })
     }
 
-    /// The broker, which serves requests once [`Node::serve_until`] has begun.
+    /// The broker, which serves requests once [`Node::serve_until`] is running.
     #[must_use]
     pub fn broker(&self) -> &Arc<Broker> {
         &self.broker
@@ -188,7 +188,8 @@ impl Node {
     }
 }
 
-/// Directories of earlier versions are open to other users of the machine.
+/// Warns if the metadata holds credentials and its directory is accessible to other users, as those
+/// of earlier versions are.
 fn warn_of_open_metadata(resources: &NodeResources, image: &MetadataImage) {
     let directory = resources.metadata_directory.path().join(metadata_log::DIRECTORY);
     if image.credentials().next().is_some() && is_open_to_all(&directory) {

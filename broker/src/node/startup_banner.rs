@@ -26,21 +26,19 @@ pub enum StartupMode {
     },
 }
 
-/// The options of commands that log in to a secure node.
+/// The command-line options for authenticating to a secure node.
 #[derive(Clone, Debug)]
 pub struct LoginOptions {
-    /// For `milena`, with a blank before each.
+    /// The options for `milena`, each preceded by a space.
     pub milena: String,
-    /// For `curl`, in the same way.
+    /// The options for `curl`, in the same format.
     pub curl: String,
 }
 
-/// The content of the text.
+/// The content of the startup banner.
 #[derive(Clone, Debug)]
 pub struct StartupBanner {
-    /// The node.
     pub node_id: NodeId,
-    /// The cluster.
     pub cluster_id: String,
     /// The bound listeners; clients use the first one.
     pub listeners: Vec<(String, HostPort)>,
@@ -54,9 +52,9 @@ pub struct StartupBanner {
     pub took: Duration,
     /// Whether the node is a broker, and not only a controller.
     pub serves_clients: bool,
-    /// How commands on this machine log in to a secure node.
+    /// How local commands authenticate to a secure node.
     pub login: Option<LoginOptions>,
-    /// The name under which the program was called, for the commands to try.
+    /// The name by which the binary was invoked, for the suggested commands.
     pub program: String,
 }
 
@@ -97,7 +95,7 @@ impl fmt::Display for StartupBanner {
 }
 
 impl StartupBanner {
-    /// Commands to try on this machine.
+    /// Writes the suggested commands to run on this machine.
     fn next_steps(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Some((_, endpoint)) = self.listeners.first() else {
             return Ok(());
@@ -153,7 +151,7 @@ impl StartupBanner {
     }
 }
 
-/// A bound endpoint, with `0.0.0.0` for all interfaces.
+/// Returns a bound endpoint for display, with `0.0.0.0` for all interfaces.
 fn shown(endpoint: &HostPort) -> HostPort {
     let host = if endpoint.host.is_empty() { "0.0.0.0" } else { &endpoint.host };
     HostPort { host: host.to_owned(), port: endpoint.port }
@@ -190,7 +188,6 @@ mod tests {
         }
     }
 
-    /// New users would have to search for addresses and data, and scripts for the port.
     #[test]
     fn the_banner_names_addresses_data_and_commands() {
         let expected = format!(
@@ -211,7 +208,7 @@ Milena {}
         assert_eq!(banner().to_string(), expected);
     }
 
-    /// The printed command would be refused.
+    /// The suggested command must include credentials, or it would be rejected.
     #[test]
     fn the_command_for_https_logs_in() {
         let mut banner = banner();
@@ -222,7 +219,6 @@ Milena {}
         assert!(text.contains("curl -u USER https://127.0.0.1:9644/v3/"), "{text}");
     }
 
-    /// New users would be told to write to a node that takes no records.
     #[test]
     fn a_controller_suggests_no_produce() {
         let mut banner = StartupBanner { serves_clients: false, ..banner() };
@@ -234,7 +230,7 @@ Milena {}
         assert!(!banner.to_string().contains("try"), "{banner}");
     }
 
-    /// The printed commands would not work if a node listens on all interfaces.
+    /// The suggested commands also work if the node listens on all interfaces.
     #[test]
     fn commands_work_on_this_machine() {
         let mut banner = banner();

@@ -32,7 +32,7 @@ pub enum BrokerUnreachable {
     /// It has registered no endpoint.
     #[error("the broker has no listener")]
     NoListener,
-    /// It does not answer.
+    /// It does not respond.
     #[error(transparent)]
     Client(ClientError),
 }

@@ -20,7 +20,7 @@ pub(super) struct ConnectTimeouts {
 }
 
 impl ConnectTimeouts {
-    /// The timeouts that are configured.
+    /// Reads the timeouts from the configuration.
     pub(super) fn new(config: &Config) -> Self {
         Self::between(
             config.get(broker_keys::SOCKET_CONNECTION_SETUP_TIMEOUT_MS),
@@ -38,7 +38,7 @@ impl ConnectTimeouts {
         self.first.saturating_mul(2u32.saturating_pow(failures)).min(self.longest)
     }
 
-    /// Notes how an attempt ended.
+    /// Records the result of an attempt.
     pub(super) fn record(&self, address: &str, is_connected: bool) {
         let mut failures = self.failures.lock();
         if is_connected {
@@ -54,8 +54,8 @@ impl ConnectTimeouts {
 mod tests {
     use super::*;
 
-    /// A node that answers slowly would never be reached, or one that is gone would hold up its
-    /// callers for long at the first attempt.
+    /// A slow node is reached eventually, while a dead one does not delay the first attempt for
+    /// long.
     #[test]
     fn each_failure_gives_the_next_attempt_more_time() {
         let timeouts =

@@ -33,7 +33,7 @@ pub struct NodeDialer {
 }
 
 impl NodeDialer {
-    /// A dialer of the node that has this configuration.
+    /// Creates a dialer from a node's configuration.
     #[must_use]
     pub fn new(purpose: PeerPurpose, config: &Config) -> Self {
         Self {
@@ -46,7 +46,7 @@ impl NodeDialer {
         }
     }
 
-    /// How long each answer may take. Connecting takes at most as long.
+    /// The request timeout, which also bounds connecting.
     #[must_use]
     pub fn timeout(&self) -> Duration {
         self.options.request_timeout
@@ -160,11 +160,11 @@ mod tests {
     use super::*;
     use crate::config::{ConfigSources, Secret};
 
-    /// A node that accepts connections and never answers would hold up its callers for as long as
-    /// an answer may take.
+    /// A node that accepts connections but never responds must not block callers for the whole
+    /// request timeout.
     #[tokio::test]
     async fn connecting_ends_after_the_configured_time() {
-        // It listens and never answers.
+        // It listens but never responds.
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let set = ["socket.connection.setup.timeout.ms=20"];

@@ -23,7 +23,7 @@ pub enum PeerIdentity {
     Confirmed,
     /// It is another node, has another directory, or belongs to another cluster.
     Different,
-    /// It does not say: it is too old, or denies the request.
+    /// The peer is too old to identify itself, or denies the request.
     Unknown,
 }
 

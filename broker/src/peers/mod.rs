@@ -1,9 +1,9 @@
 //! Connections from this node to other nodes.
 //!
-//! [`NodeDialer`] opens all of them, so TLS and authentication between nodes have one place. What a
-//! connection is for, a [`PeerPurpose`], decides its client id and its timeouts.
-//! A connection for a certain node is dropped if it reaches another one.
-//! `broker/clippy.toml` keeps the rest of the crate from opening connections by itself.
+//! [`NodeDialer`] opens all of them, so TLS and authentication between nodes are handled in one
+//! place. A connection's [`PeerPurpose`] determines its client id and timeouts. A connection
+//! intended for a specific node is dropped if it reaches another. `broker/clippy.toml` prevents the
+//! rest of the crate from opening connections directly.
 
 mod broker_connector;
 mod connect_timeouts;

@@ -1,7 +1,7 @@
-//! What connections to other nodes are for.
+//! The purposes of connections to other nodes.
 //!
-//! Answers come in the order of the requests, so requests that may wait at the other node have
-//! connections of their own.
+//! Responses arrive in request order, so requests that may wait at the other node have separate
+//! connections.
 
 use std::time::Duration;
 
@@ -11,11 +11,10 @@ use milena_protocol::ids::NodeId;
 
 use crate::config::Config;
 
-/// A fetch of the metadata quorum answers with a piece of the log or of a snapshot, and at most one
-/// batch more.
+/// A quorum fetch returns a chunk of the log or of a snapshot, plus at most one batch.
 const MAX_QUORUM_ANSWER_BYTES: usize = 64 << 20;
 
-/// What a connection to another node is for.
+/// The purpose of a connection to another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PeerPurpose {
     /// Votes, metadata and snapshots between the members of the metadata quorum.
@@ -34,7 +33,7 @@ pub enum PeerPurpose {
     Repair,
     /// Transaction markers for the leaders of partitions.
     TxnMarkers,
-    /// Partitions of transactions for the coordinators of these.
+    /// Transaction partitions, for the transaction coordinators.
     TxnPartitions,
     /// States of share partitions, for their coordinators.
     ShareStates,
@@ -46,7 +45,7 @@ pub enum PeerPurpose {
     HttpFetch,
     /// Records that were written over HTTP.
     HttpProduce,
-    /// Changes of the cluster that were asked for over HTTP and take several requests.
+    /// Cluster changes that were requested over HTTP and take several requests.
     HttpAdministration,
     /// Events for the audit topic.
     Audit,
@@ -54,20 +53,20 @@ pub enum PeerPurpose {
     DeadLetters,
     /// Metrics of clients for their topic.
     Metrics,
-    /// The check that a new voter answers votes where it says that it listens.
+    /// The check that a new voter serves Vote requests at its advertised address.
     VoterCheck,
     /// The search for voters that have moved.
     VoterSearch,
     /// The check that another broker can be reached at its advertised address.
     Reachability,
-    /// Questions of a node that wants to join a cluster.
+    /// Requests of a node that is joining a cluster.
     Join,
-    /// Questions to nodes that may be as new as this one.
+    /// Requests between nodes that may all be new.
     Formation,
 }
 
 impl PeerPurpose {
-    /// The client id of new nodes that ask each other; they answer no other client.
+    /// The client id that new nodes use with each other; they respond to no other client.
     pub const FORMATION_CLIENT_ID: &str = "milena-new-node";
 
     /// The client id of nodes that check or search for voters.

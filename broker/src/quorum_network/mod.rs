@@ -1,8 +1,8 @@
 //! Requests of this node's quorum member to the other members.
 //!
-//! The controller's thread hands requests in and never waits. A task for each member sends them,
-//! and puts the answers into the thread's queue. Each member has two such tasks, because a fetch
-//! waits at the leader for new records, and a vote must not wait behind it.
+//! The controller thread submits requests and never waits. Tasks send them and put the responses
+//! into the thread's queue. Each member has two such tasks, because a fetch waits at the leader for
+//! new records, and a vote must not wait behind it.
 
 mod outbound_request;
 mod peer_sender;
@@ -22,15 +22,16 @@ use crate::peers::{NodeDialer, PeerPurpose};
 use outbound_request::{OutboundRequest, SenderContext};
 use peer_sender::PeerSender;
 
-/// Requests that may wait for one task. The quorum repeats requests that get no answer.
+/// The maximum number of queued requests per task. The quorum retries requests that get no
+/// response.
 const MAX_QUEUED_REQUESTS: usize = 16;
 
 /// Which of a member's two tasks sends a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum RequestLane {
-    /// Requests that the other member may hold back.
+    /// Requests that the other member may delay.
     Fetches,
-    /// Requests that are answered at once.
+    /// Requests that get an immediate response.
     Others,
 }
 
@@ -47,8 +48,8 @@ impl RequestLane {
 pub struct QuorumNetwork {
     runtime: Handle,
     context: SenderContext,
-    /// `controller.quorum.bootstrap.servers`, which a member asks for the leader while it knows no
-    /// other member.
+    /// `controller.quorum.bootstrap.servers`, which a member queries for the leader while it knows
+    /// no other member.
     bootstrap_servers: Vec<HostPort>,
     senders: BTreeMap<(NodeId, RequestLane), SenderTask>,
 }
@@ -61,8 +62,8 @@ struct SenderTask {
 }
 
 impl QuorumNetwork {
-    /// A network whose tasks run on the current runtime. It connects to a member for the first
-    /// request to it.
+    /// Creates a network whose tasks run on the current runtime. It connects to each member on
+    /// first use.
     #[must_use]
     pub fn new(inbox: ControllerInbox, link: WireContext, config: &Config) -> Self {
         let dialer = NodeDialer::new(PeerPurpose::Quorum, config);

@@ -15,7 +15,7 @@ pub(super) struct OutboundRequest {
     pub(super) request: QuorumRequest,
 }
 
-/// What all sending tasks share.
+/// State shared by all sending tasks.
 #[derive(Clone)]
 pub(super) struct SenderContext {
     pub(super) inbox: ControllerInbox,

@@ -13,24 +13,24 @@ use tokio::time::{Instant, timeout};
 use super::outbound_request::{OutboundRequest, SenderContext};
 use crate::peers::is_refused;
 
-/// How often the address of a lost member is probed: a process that ends does not close all its
-/// sockets at the same moment.
+/// How many times a lost member's address is probed: an exiting process does not close all its
+/// sockets at once.
 const PROBES: usize = 3;
 /// The pause between two probes.
 const PROBE_INTERVAL: Duration = Duration::from_millis(10);
 /// How long a bootstrap server may know no leader before its name is resolved again.
 const BOOTSTRAP_RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Why a request got no answer.
+/// Why a request got no response.
 #[derive(Debug, thiserror::Error)]
 enum PeerRequestError {
     /// The connection failed.
     #[error(transparent)]
     Client(#[from] ClientError),
-    /// The answer cannot be understood.
+    /// The response cannot be decoded.
     #[error(transparent)]
     Answer(BadAnswer),
-    /// The request has no form on the wire between members.
+    /// The request has no wire format between members.
     #[error("members of the quorum do not send this request")]
     NotCarried,
 }
@@ -119,8 +119,8 @@ impl PeerSender {
         M::from_api_response(answer, &self.context.link).map_err(PeerRequestError::Answer)
     }
 
-    /// Tells the quorum that the member's process has ended, where its machine refuses connections:
-    /// then the quorum need not wait until the member has been silent for its timeout.
+    /// Notifies the quorum that the member's process has exited if its machine refuses connections,
+    /// so that the quorum need not wait for the member's timeout.
     async fn report_if_ended(&self, outbound: &OutboundRequest, error: &PeerRequestError) {
         let is_lost = matches!(
             error,

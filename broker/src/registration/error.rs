@@ -11,9 +11,9 @@ use crate::membership::removal_notice::RemovalNotice;
 /// Why a broker could not join its cluster.
 #[derive(Debug)]
 pub enum JoinError {
-    /// The controller refuses it.
+    /// The controller rejected it.
     Refused(ErrorCode),
-    /// No controller answers.
+    /// No controller responds.
     NoController(ErrorCode),
     /// Its epoch cannot be written to this data directory.
     Storage(PathBuf, StorageError),
@@ -30,13 +30,12 @@ pub enum JoinError {
      another"
 )]
 pub struct StaleRegistration {
-    /// The broker.
     pub id: NodeId,
     /// The registration that is gone.
     pub epoch: BrokerEpoch,
 }
 
-/// Why a broker has to leave its cluster and end.
+/// Why a broker must leave its cluster and exit.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EndOfLife {
     /// The controller does not know this run of it.
@@ -48,8 +47,8 @@ pub enum EndOfLife {
     /// It was removed from the cluster, and the notice cannot be written to its disk.
     #[error("this node was removed from its cluster, which cannot be noted on its disk: {0}")]
     NotNoted(String),
-    /// A data directory failed, and the controller did not hear of it within
-    /// `log.dir.failure.timeout.ms`. It still counts on the replicas there.
+    /// A data directory failed, and the controller could not be notified within
+    /// `log.dir.failure.timeout.ms`. It still relies on the replicas there.
     #[error(
         "data directories failed ({0:?}), and no controller could be told within \
          log.dir.failure.timeout.ms. The broker ends so that other replicas take over. Repair the \

@@ -9,13 +9,13 @@ use tokio::time::Instant;
 #[derive(Debug, Default)]
 pub(super) struct UnreportedFailures {
     reported: Vec<Uuid>,
-    /// Since when there is a failure that is not reported.
+    /// Since when a failure has been unreported.
     since: Option<Instant>,
 }
 
 impl UnreportedFailures {
-    /// Notes whether a heartbeat reported these failures. Returns for how long there has been a
-    /// failure that is not reported.
+    /// Records whether a heartbeat reported these failures. Returns how long a failure has been
+    /// unreported.
     pub(super) fn note(&mut self, failed: Vec<Uuid>, is_reported: bool) -> Duration {
         if is_reported {
             *self = Self { reported: failed, since: None };
@@ -30,8 +30,7 @@ impl UnreportedFailures {
 mod tests {
     use super::*;
 
-    /// A broker would end although the controller knows of its failed directory, or stay although
-    /// the controller counts on replicas that are lost.
+    /// A broker exits only while the controller is unaware of its failed directory.
     #[tokio::test(start_paused = true)]
     async fn a_failure_counts_until_it_is_reported() {
         let (first, second) = (Uuid::from_u128(1), Uuid::from_u128(2));

@@ -1,28 +1,28 @@
-//! What becomes of an append to a partition.
+//! The result of an append to a partition.
 
 use milena_protocol::error_code::ErrorCode;
 use milena_storage::{AppendError, AppendInfo};
 
 use super::pending_acks::AckRequirement;
 
-/// Where a batch was appended, and what acknowledges it.
+/// Where a batch was appended, and the condition for acknowledging it.
 #[derive(Debug)]
 pub struct AppendReceipt {
     /// Its offsets.
     pub appended: AppendInfo,
     /// How many records it holds.
     pub records: u64,
-    /// When it counts for acks=all.
+    /// The condition for acknowledging it with acks=all.
     pub acknowledgement: AckRequirement,
 }
 
 /// Why a batch was not appended.
 #[derive(Debug)]
 pub enum ProduceError {
-    /// The partition refuses: this broker does not lead it, too few replicas are in sync, or the
-    /// batch's transaction is over.
+    /// The partition rejected it: this broker is not the leader, too few replicas are in sync, or
+    /// the batch's transaction has ended.
     Refused(ErrorCode),
-    /// The log refuses.
+    /// The log rejected it.
     Append(AppendError),
 }
 

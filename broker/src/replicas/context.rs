@@ -1,4 +1,4 @@
-//! What all partitions of a broker have in common.
+//! State shared by all partitions of a broker.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
@@ -15,21 +15,18 @@ use super::replication_quotas::ReplicationQuotas;
 use super::unreachable_leaders::UnreachableLeaders;
 use crate::system::clock::SteadyClock;
 
-/// A broker that is not registered, so that it neither fetches nor proposes.
+/// The epoch of an unregistered broker, which neither fetches nor proposes.
 const UNREGISTERED: i64 = -1;
 
 /// A leader's proposal for the ISR of a partition, to be sent to the controller.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionProposal {
-    /// The topic.
     pub topic_id: Uuid,
-    /// The partition.
     pub index: PartitionIndex,
-    /// The proposal.
     pub proposal: IsrProposal,
 }
 
-/// What all partitions of a broker have in common.
+/// State shared by all partitions of a broker.
 #[derive(Debug)]
 pub struct ReplicaContext {
     node: NodeId,
@@ -39,7 +36,7 @@ pub struct ReplicaContext {
     proposals: Mutex<Vec<PartitionProposal>>,
     proposed: Notify,
     retry: Notify,
-    /// Replicas that lie in another directory than the metadata says, with that directory.
+    /// Replicas whose directory differs from the metadata, with their actual directory.
     unreported_directories: Mutex<BTreeMap<(Uuid, PartitionIndex), Uuid>>,
     placed: Notify,
     leadership: watch::Sender<u64>,
@@ -56,12 +53,13 @@ pub struct IsrChanges {
     pub shrinks: AtomicU64,
     /// Replicas joined an ISR.
     pub expands: AtomicU64,
-    /// The controller refused a change, or did not answer.
+    /// The controller rejected a change or did not respond.
     pub failures: AtomicU64,
 }
 
 impl ReplicaContext {
-    /// For a broker that is not registered yet. Throttled rates are measured over these windows.
+    /// Creates the context for a broker that is not registered yet. Throttled rates are measured
+    /// over `windows`.
     #[must_use]
     pub fn new(node: NodeId, windows: QuotaWindows) -> Self {
         Self {
@@ -82,7 +80,6 @@ impl ReplicaContext {
         }
     }
 
-    /// This broker.
     #[must_use]
     pub fn node(&self) -> NodeId {
         self.node
@@ -94,7 +91,7 @@ impl ReplicaContext {
         self.clock
     }
 
-    /// This broker has registered.
+    /// Records that this broker has registered.
     pub fn register(&self, epoch: BrokerEpoch) {
         self.broker_epoch.store(epoch.0, Ordering::Release);
         self.registered.notify_waiters();
@@ -129,26 +126,26 @@ impl ReplicaContext {
         }
     }
 
-    /// Has the controller told in which directory a replica lies.
+    /// Queues a report of a replica's directory for the controller.
     pub fn report_directory(&self, placed: DirectoryAssignment) {
         let DirectoryAssignment { directory, topic_id, partition } = placed;
         self.unreported_directories.lock().insert((topic_id, partition), directory);
         self.placed.notify_one();
     }
 
-    /// Has the controller told once more, after a report failed, unless there is a newer report.
+    /// Requeues a failed report, unless there is a newer one.
     pub fn retry_report(&self, placed: DirectoryAssignment) {
         let DirectoryAssignment { directory, topic_id, partition } = placed;
         self.unreported_directories.lock().entry((topic_id, partition)).or_insert(directory);
         self.placed.notify_one();
     }
 
-    /// The controller knows where a replica lies.
+    /// Records that the controller knows a replica's directory.
     pub(super) fn directory_reported(&self, topic_id: Uuid, partition: PartitionIndex) {
         self.unreported_directories.lock().remove(&(topic_id, partition));
     }
 
-    /// Takes up to so many reports for the controller; waits for the first one.
+    /// Takes up to `limit` reports for the controller, waiting for the first one.
     pub async fn next_directory_reports(&self, limit: usize) -> Vec<DirectoryAssignment> {
         loop {
             let placed = self.placed.notified();
@@ -171,18 +168,19 @@ impl ReplicaContext {
         .collect()
     }
 
-    /// This broker begins to lead a partition, leads it in another epoch, or stops to lead it.
+    /// Signals that this broker became a partition's leader, leads it in a new epoch, or stopped
+    /// leading it.
     pub(super) fn leadership_changed(&self) {
         self.leadership.send_modify(|count| *count = count.wrapping_add(1));
     }
 
-    /// Changes whenever this broker begins or stops to lead a partition.
+    /// Subscribes to changes of this broker's partition leadership.
     #[must_use]
     pub fn leadership(&self) -> watch::Receiver<u64> {
         self.leadership.subscribe()
     }
 
-    /// Leaders may have something to try again.
+    /// Signals that leaders may have something to retry.
     pub(super) fn retry(&self) {
         self.retry.notify_one();
     }
@@ -191,7 +189,7 @@ impl ReplicaContext {
         self.retry.notified().await;
     }
 
-    /// Leaders that cannot be asked.
+    /// The leaders that are unreachable.
     #[must_use]
     pub fn absent(&self) -> &UnreachableLeaders {
         &self.absent

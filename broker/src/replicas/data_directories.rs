@@ -1,4 +1,4 @@
-//! The data directories of this broker, and what is done with the logs in them.
+//! This broker's data directories, and operations on the logs in them.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::telemetry::names::PartitionName;
 /// The log of the metadata, which belongs to no topic.
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
-/// A partition's log, and where it was.
+/// A partition's log, and the directory that holds it.
 pub(super) struct OpenedLog {
     pub(super) log: Log,
     pub(super) directory_id: Uuid,
@@ -24,7 +24,7 @@ pub(super) struct OpenedLog {
     pub(super) is_after_power_loss: bool,
 }
 
-/// The data directories of a broker: one at least.
+/// A broker's data directories; there is at least one.
 pub(super) struct DataDirectories {
     all: Vec<Arc<LogDirectory>>,
     full_disks: Arc<FullDisks>,
@@ -32,37 +32,36 @@ pub(super) struct DataDirectories {
 }
 
 impl DataDirectories {
-    /// Directories that are open.
+    /// Wraps directories that are already open.
     pub(super) fn new(all: Vec<Arc<LogDirectory>>) -> Self {
         Self { failures: DiskFailures::watch(&all), all, full_disks: Arc::default() }
     }
 
-    /// All of them.
     pub(super) fn all(&self) -> &[Arc<LogDirectory>] {
         &self.all
     }
 
-    /// Lets all logs together keep so many files open.
+    /// Limits all logs together to `files` open files.
     pub(super) fn share_descriptors(&self, files: usize) {
         for directory in &self.all {
             directory.set_descriptor_budget(files / self.all.len());
         }
     }
 
-    /// Notes that a directory has refused a client's records because its disk is full.
+    /// Records that a directory rejected a client's records because its disk is full.
     pub(super) fn note_full(&self, id: Uuid) {
         drop(self.find(id).and_then(|full| self.full_disks.note(full)));
     }
 
-    /// A directory, by its id.
+    /// Looks up a directory by its id.
     pub(super) fn find(&self, id: Uuid) -> Option<&Arc<LogDirectory>> {
         self.all.iter().find(|directory| directory.id() == id)
     }
 
-    /// Opens a partition's log where it lies. Where there is none, it is made in the directory with
-    /// the id `named`, or else in the one with the fewest logs, as by Apache Kafka. One that is
-    /// cordoned (KIP-1066) is the last choice. With `is_expected` the replica is older than this
-    /// process, so a log that has to be made is incomplete.
+    /// Opens a partition's log in the directory that has it. A missing log is created in the
+    /// directory `named`, or else in the one with the fewest logs, as in Apache Kafka. A cordoned
+    /// directory (KIP-1066) is the last choice. With `is_expected` the replica predates this
+    /// process, so a newly created log is incomplete.
     ///
     /// # Errors
     /// When the log cannot be opened.
@@ -88,8 +87,8 @@ impl DataDirectories {
         let open =
             |directory: &LogDirectory| directory.open_log(topic, topic_id, index, config.clone());
         let log = match open(&directory) {
-            // The topic was deleted and created again while this node was away, or the log's
-            // topic id is damaged.
+            // The topic was deleted and recreated while this node was down, or the log's topic id
+            // is damaged.
             Err(
                 error
                 @ (OpenLogError::TopicIdMismatch { .. } | OpenLogError::TopicIdMissing { .. }),
@@ -145,7 +144,7 @@ impl DataDirectories {
         })
     }
 
-    /// The directory that has a copy of a partition's log, which was on its way there.
+    /// Returns the directory that holds a future log, the partial copy from a move.
     pub(super) fn find_copy(&self, topic: &str, id: Uuid, index: PartitionIndex) -> Option<Uuid> {
         let has_copy = |it: &&Arc<LogDirectory>| it.has_future_log(topic, id, index);
         self.all.iter().find(has_copy).map(|found| found.id())
@@ -167,8 +166,8 @@ impl DataDirectories {
         }
     }
 
-    /// Puts aside the logs that are not open and that this broker does not keep. Nothing is
-    /// deleted, so that an operator can look at them.
+    /// Quarantines the unopened logs that this broker does not keep. Nothing is deleted, so that an
+    /// operator can inspect them.
     pub(super) fn quarantine_stray_logs(&self, is_kept: impl Fn(&str, PartitionIndex) -> bool) {
         for directory in &self.all {
             for (name, index) in directory.unopened() {
@@ -182,7 +181,7 @@ impl DataDirectories {
                 }
             }
             directory.forget_absent_logs(&is_kept);
-            // The log itself is elsewhere, or was put aside.
+            // The log itself is elsewhere, or was quarantined.
             for (name, index) in directory.future_logs() {
                 if !is_kept(&name, index)
                     && let Err(error) = directory.remove_future_log(&name, index)

@@ -5,19 +5,19 @@ use milena_storage::{AppendError, ReadError, StorageError};
 
 use crate::replicas::partition::ProduceError;
 
-/// The answer to a refused append.
+/// The response to a rejected append.
 #[derive(Debug)]
 pub struct AppendFault {
     /// The partition's error.
     pub code: ErrorCode,
-    /// The message for people, which Produce has from version 8 on.
+    /// A human-readable message, which Produce has from version 8.
     pub message: Option<String>,
     /// The bad records of the batch (KIP-467).
     pub records: Vec<(i32, Option<String>)>,
 }
 
 impl AppendFault {
-    /// A refusal of a whole batch, in words.
+    /// Rejects a whole batch with an explanation.
     #[must_use]
     pub fn explained(code: ErrorCode, why: &str) -> Self {
         Self { code, message: Some(code.explained(why)), records: Vec::new() }
@@ -30,7 +30,7 @@ impl From<ErrorCode> for AppendFault {
     }
 }
 
-/// The answer to an append that the log refused.
+/// Maps a log's append error to its response.
 #[must_use]
 pub fn append_fault(error: &AppendError) -> AppendFault {
     let code = match error {
@@ -68,7 +68,7 @@ fn fault_message(code: ErrorCode, error: &AppendError) -> String {
     }
 }
 
-/// The code for an append that the partition or its log refused.
+/// Returns the code for an append that the partition or its log rejected.
 #[must_use]
 pub fn produce_code(error: &ProduceError) -> ErrorCode {
     match error {
@@ -77,19 +77,19 @@ pub fn produce_code(error: &ProduceError) -> ErrorCode {
     }
 }
 
-/// The code for a read that the log refused.
+/// Returns the code for a failed read.
 #[must_use]
 pub fn read_code(error: &ReadError) -> ErrorCode {
     match error {
         ReadError::OutOfRange { .. } => ErrorCode::OFFSET_OUT_OF_RANGE,
-        // Clients and followers retry this one, which lets them go on after the repair.
+        // Clients and followers retry this error, so they continue after the repair.
         ReadError::Corrupt { .. } => ErrorCode::KAFKA_STORAGE_ERROR,
         ReadError::Storage(error) => storage_code(error),
     }
 }
 
-/// The code for an error of the disk. Clients try again after each of them: space may be freed, and
-/// another replica may lead after a disk has failed.
+/// Returns the code for a disk error. All of these are retriable: space may be freed, and another
+/// replica may take over after a disk failure.
 #[must_use]
 pub fn storage_code(error: &StorageError) -> ErrorCode {
     match error {

@@ -1,4 +1,4 @@
-//! One line in the log for an event of many partitions, such as when a broker dies.
+//! Logs an event that affects many partitions, such as a broker's death, as one line.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -10,10 +10,10 @@ use tokio::sync::Notify;
 
 use crate::telemetry::names::TruncatedList;
 
-/// Events of the same kind within this time are told together.
+/// Events of the same kind within this window are logged together.
 const MOMENT: Duration = Duration::from_millis(500);
 
-/// What happened to a partition.
+/// An event that affects a partition.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PartitionEvent {
     /// The ISR of this leader has changed.
@@ -21,9 +21,10 @@ pub enum PartitionEvent {
         /// The brokers whose replicas are not in sync.
         missing: Vec<NodeId>,
     },
-    /// This follower had records that its leader does not have, and has cut them off.
+    /// This follower truncated records that its leader does not have.
     Truncated,
-    /// The leader does not have what this follower would fetch next: its log begins anew.
+    /// The leader does not have the offset that this follower would fetch next, so the follower's
+    /// log was reset.
     BegunAnew,
     /// This broker is not a replica any more, and has deleted its log.
     Deleted,
@@ -31,7 +32,7 @@ pub enum PartitionEvent {
     CoordinatorEnded,
 }
 
-/// Events that are not told yet, each with its partitions.
+/// Events that are not logged yet, each with its partitions.
 #[derive(Debug, Default)]
 pub struct PartitionEventDigest {
     events: Mutex<BTreeMap<PartitionEvent, BTreeSet<String>>>,
@@ -39,14 +40,14 @@ pub struct PartitionEventDigest {
 }
 
 impl PartitionEventDigest {
-    /// Takes note of what happened to a partition.
+    /// Records an event for a partition.
     pub fn note(&self, event: PartitionEvent, partition: &impl fmt::Display) {
         tracing::debug!(%partition, %event, "a partition has changed");
         self.events.lock().entry(event).or_default().insert(partition.to_string());
         self.noted.notify_one();
     }
 
-    /// Writes a line for each kind of event, until the runtime ends.
+    /// Logs one line per kind of event, until the runtime shuts down.
     pub async fn tell(&self) {
         loop {
             self.noted.notified().await;
@@ -88,7 +89,7 @@ mod tests {
     use super::*;
     use crate::telemetry::logging::{LogFormat, subscriber};
 
-    /// The death of a broker with thousands of partitions would fill the logs of all others.
+    /// The death of a broker with thousands of partitions must not flood the other brokers' logs.
     #[tokio::test(start_paused = true)]
     async fn what_happens_to_many_partitions_is_one_line() {
         let mut file = tempfile::tempfile().unwrap();

@@ -1,5 +1,5 @@
-//! Taking a leader's answer into a follower's log: what the follower's machine decides is done
-//! here, step by step.
+//! Applies a leader's fetch response to a follower's log by executing the outputs of the follower's
+//! state machine.
 
 use std::time::Duration;
 
@@ -18,30 +18,30 @@ use super::role::{FollowerState, ReplicaFetch, position};
 use crate::system::blocking::run_blocking_in_place;
 use crate::telemetry::names::PartitionName;
 
-/// What is left to do once an answer is in the log, without the partition's lock.
+/// The work that remains after a response is applied, to be done without the partition lock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FetchFollowUp {
     /// Sync up to here before the next fetch, because its offset tells the leader what this replica
     /// keeps.
     pub sync_to: Option<Offset>,
-    /// Records below this offset are to be deleted.
+    /// Records below this offset must be deleted.
     pub start_at: Option<Offset>,
-    /// Why the follower cannot go on in this leader epoch.
+    /// Why the follower cannot continue in this leader epoch.
     pub failed: Option<ErrorCode>,
 }
 
-/// Whether taking an answer may take long: cutting a log rewrites files.
+/// Whether applying a response may take long: truncating a log rewrites files.
 #[must_use]
 pub fn is_costly(answered: &FetchPartitionResponse) -> bool {
     !answered.error_code.is_none() || answered.diverging_epoch.end_offset != Offset::NONE
 }
 
-/// The bytes of an answer's batches.
+/// Returns the bytes of a response's batches.
 pub(super) fn records_of(answered: &FetchPartitionResponse) -> &[u8] {
     answered.records.as_ref().map(|records| &records.0[..]).unwrap_or_default()
 }
 
-/// Batches that follow each other.
+/// A run of consecutive batches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct BatchSpan {
     base_offset: Offset,
@@ -49,7 +49,7 @@ struct BatchSpan {
     last_epoch: LeaderEpoch,
 }
 
-/// Where batches begin and end; a batch that is cut at the end does not count.
+/// Returns the offset range of the batches, ignoring a partial batch at the end.
 fn span(mut records: &[u8]) -> Option<BatchSpan> {
     let mut span: Option<BatchSpan> = None;
     while let Ok((batch, rest)) = Batch::parse(records) {
@@ -63,7 +63,7 @@ fn span(mut records: &[u8]) -> Option<BatchSpan> {
     span
 }
 
-/// An answer as the follower's machine knows it.
+/// Converts a response to the input of the follower's state machine.
 fn fetch_result(answered: &FetchPartitionResponse, asked: &ReplicaFetch) -> ReplicaFetchResult {
     if !answered.error_code.is_none() {
         let (code, log_start_offset) = (answered.error_code, answered.log_start_offset);
@@ -90,27 +90,27 @@ fn fetch_result(answered: &FetchPartitionResponse, asked: &ReplicaFetch) -> Repl
     }
 }
 
-/// When an answer is taken.
+/// The timing parameters for applying a response.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct AnswerTime {
     /// The time of the append.
     pub(super) appended_at: Timestamp,
-    /// The time of the follower's rests.
+    /// The monotonic time, for the follower's backoff.
     pub(super) now: MonotonicTime,
-    /// How long the follower rests at most after trouble.
+    /// The follower's maximum backoff after an error.
     pub(super) longest_rest: Duration,
 }
 
 /// Why a step ends before all outputs are executed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum StepEnd {
-    /// The follower asks again later.
+    /// The follower retries later.
     Retry,
-    /// The follower cannot go on in this leader epoch.
+    /// The follower cannot continue in this leader epoch.
     Failed(ErrorCode),
 }
 
-/// A follower's log on the way from one answer to the next fetch.
+/// The processing of one fetch response on a follower's log.
 pub(super) struct FollowerStep<'a> {
     log: &'a mut Log,
     following: &'a mut FollowerState,
@@ -121,8 +121,8 @@ pub(super) struct FollowerStep<'a> {
 }
 
 impl<'a> FollowerStep<'a> {
-    /// Takes the leader's answer to a fetch. Returns what is left to do, and what operators should
-    /// hear of. An answer to an outdated fetch is ignored: another fetcher may have taken over the
+    /// Applies the leader's response to a fetch. Returns the remaining work and the events to log.
+    /// A response to an outdated fetch is ignored: another fetcher may have taken over the
     /// partition.
     pub(super) fn take(
         log: &'a mut Log,
@@ -148,7 +148,7 @@ impl<'a> FollowerStep<'a> {
         Some((follow_up, event))
     }
 
-    /// Takes a step of the machine, and the steps that follow from it.
+    /// Steps the state machine, including any follow-up steps.
     fn run(&mut self, input: FollowerInput) {
         let mut next = Some(input);
         while let Some(input) = next.take() {
@@ -214,7 +214,7 @@ impl<'a> FollowerStep<'a> {
         EpochEnd { epoch, end_offset }
     }
 
-    /// Empties a compacted log that cannot go on with this leader's records, and fetches again.
+    /// Empties a compacted log that cannot continue with this leader's records, and fetches again.
     fn check_initial_copy(&mut self) -> Result<(), StepEnd> {
         let FollowerState { ask, leader_high_watermark, initial_copy, .. } = &mut *self.following;
         let (Some(ask), Some(high_watermark)) = (*ask, *leader_high_watermark) else {
@@ -246,7 +246,7 @@ impl<'a> FollowerStep<'a> {
         }
         match self.log.append_as_follower(self.records, self.time.appended_at) {
             Ok(_) => Ok(()),
-            // Bytes that were damaged on the way: what came before them is in the log.
+            // The bytes were damaged in transit; the batches before them are in the log.
             Err(AppendError::Corrupt { reason }) => {
                 let partition = self.partition();
                 tracing::warn!(%partition, reason, "a leader's answer is damaged; asking again");
@@ -290,7 +290,7 @@ impl<'a> FollowerStep<'a> {
         begun.map_err(|error| self.storage_failed(&error))
     }
 
-    /// Asks anew from where the log ends, after a rest.
+    /// Fetches again from the log end offset, after a backoff.
     fn ask_again(&mut self) {
         if let Some(machine) = &self.following.machine {
             let troubles = self.following.troubles;
@@ -304,7 +304,8 @@ impl<'a> FollowerStep<'a> {
         self.following.rest(self.time.now, self.time.longest_rest);
     }
 
-    /// The disk refused. A full disk gets room again, and nothing was changed.
+    /// Handles a disk error. A full disk is retried, since space may be freed and nothing was
+    /// changed.
     fn storage_failed(&mut self, error: &StorageError) -> StepEnd {
         if error.is_offline() {
             return StepEnd::Failed(ErrorCode::KAFKA_STORAGE_ERROR);

@@ -1,5 +1,5 @@
-//! Data directories that refuse clients' records because their disks are full. The log has a line
-//! when that begins and when it ends, not for every request.
+//! Data directories that reject clients' records because their disks are full. The start and the
+//! end of that condition are logged, not every request.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,16 +10,17 @@ use milena_storage::LogDirectory;
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 
-/// How often a disk that was full is looked at.
+/// How often a full disk is checked again.
 const LOOK_AGAIN: Duration = Duration::from_secs(5);
 
-/// The directories whose disks are full, and whether they refused anything since the last check.
+/// The directories whose disks are full, and whether each has rejected a batch since the last
+/// check.
 #[derive(Debug, Default)]
 pub(super) struct FullDisks(Mutex<BTreeMap<Uuid, bool>>);
 
 impl FullDisks {
-    /// Notes that a directory refused a batch. Answers the task that checks for room from now on,
-    /// if it is a new one.
+    /// Records that a directory rejected a batch. Returns the task that watches for free space, if
+    /// a new one was started.
     pub(super) fn note(self: &Arc<Self>, directory: &Arc<LogDirectory>) -> Option<JoinHandle<()>> {
         if self.0.lock().insert(directory.id(), true).is_some() {
             return None;
@@ -34,8 +35,8 @@ impl FullDisks {
         loop {
             tokio::time::sleep(LOOK_AGAIN).await;
             let has_refused = self.0.lock().insert(directory.id(), false).unwrap_or(false);
-            // A batch that was refused since may be larger than the room, or a quota may be used
-            // up.
+            // A batch rejected since the last check may be larger than the free space, or a disk
+            // quota may be exhausted.
             if !has_refused && directory.usage().space.is_some_and(|space| !space.is_full()) {
                 let path = directory.path().display();
                 tracing::warn!(%path, "a disk has room again: clients' records are taken");
@@ -58,7 +59,6 @@ mod tests {
     use super::*;
     use crate::telemetry::logging::{self, LogFormat};
 
-    /// A broker that refuses every record would not say so, or say it with every request.
     #[tokio::test(start_paused = true)]
     async fn a_full_disk_is_told_once() {
         let place = tempfile::tempdir().unwrap();

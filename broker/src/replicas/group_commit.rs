@@ -1,8 +1,8 @@
-//! Putting a partition's records on stable storage, with one sync for many requests.
+//! Flushes a partition's records to stable storage, with one sync for many requests.
 //!
-//! A request that wants records synced says so and starts a sync on a blocking thread, unless one
-//! runs. What is wanted while a sync runs is covered by the next one, which the same thread begins
-//! (group commit). A sync that is wanted happens also if the request is given up.
+//! A request registers the offset that it needs synced and starts a sync on a blocking thread,
+//! unless one is running. Offsets registered during a sync are covered by the next one, which the
+//! same thread starts (group commit). A requested sync happens even if the request is cancelled.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -23,10 +23,10 @@ pub enum NotSynced {
     /// The disk refused.
     #[error(transparent)]
     Storage(#[from] StorageError),
-    /// The log was cut, and they are not in it any more.
+    /// The log was truncated, and the records are no longer in it.
     #[error("the log was cut below {end}")]
     Cut {
-        /// Where they ended.
+        /// The end offset of the records.
         end: Offset,
     },
 }
@@ -38,16 +38,16 @@ pub enum NotSynced {
 #[derive(Debug)]
 pub struct GroupCommit {
     flush: FlushHandle,
-    /// Whether a record has to be on stable storage before it counts (`flush.messages=1`).
+    /// Whether a record must be on stable storage before it is acknowledged (`flush.messages=1`).
     is_required: AtomicBool,
-    /// Everything below is to be on stable storage.
+    /// Everything below this offset must be synced.
     wanted: AtomicI64,
     is_running: AtomicBool,
     finished: Notify,
 }
 
 impl GroupCommit {
-    /// The syncs of a log.
+    /// Creates the sync state for a log.
     #[must_use]
     pub fn new(log: &Log) -> Self {
         Self {
@@ -59,14 +59,14 @@ impl GroupCommit {
         }
     }
 
-    /// Whether a record has to be on stable storage before it counts.
+    /// Whether a record must be on stable storage before it is acknowledged.
     #[must_use]
     pub fn is_required(&self) -> bool {
         self.is_required.load(Ordering::Acquire)
     }
 
-    /// Applies a topic's new configuration. Answers whether records had to be synced before it, and
-    /// need not be any more.
+    /// Applies a topic's new configuration. Returns true if syncing was required before and no
+    /// longer is.
     pub fn configure(&self, config: &LogConfig) -> bool {
         let is_required = requires_sync(config);
         self.is_required.swap(is_required, Ordering::AcqRel) && !is_required
@@ -78,8 +78,8 @@ impl GroupCommit {
         self.flush.flushed_offset()
     }
 
-    /// Has everything below `end` synced, and does not wait for it. `synced` is called on the
-    /// blocking thread after each sync. Answers the task that syncs if it is a new one.
+    /// Requests a sync of everything below `end`, without waiting. `synced` is called on the
+    /// blocking thread after each sync. Returns the sync task, if a new one was started.
     pub fn begin(
         self: &Arc<Self>,
         end: Offset,
@@ -96,13 +96,13 @@ impl GroupCommit {
                 synced();
                 let flushed = commit.flushed_offset().0;
                 if flushed < wanted {
-                    // The log was truncated: what was wanted is not there any more.
+                    // The log was truncated, so the requested offset no longer exists.
                     let (done, other) = (Ordering::AcqRel, Ordering::Acquire);
                     let _ = commit.wanted.compare_exchange(wanted, flushed, done, other);
                 }
                 drop(running);
-                // Only after that: a request that wants more from here on begins a sync, or sees
-                // that one runs.
+                // Check only after the release: from here on a request either starts a sync or sees
+                // that one is running.
                 if flushed >= commit.wanted.load(Ordering::SeqCst) {
                     return Ok(());
                 }
@@ -148,7 +148,7 @@ impl GroupCommit {
                         return Err(StorageError::Offline { reason }.into());
                     }
                 },
-                // The thread may go on for others.
+                // The thread may keep syncing for other requests.
                 () = finished => {}
             }
         }
@@ -159,12 +159,12 @@ fn requires_sync(config: &LogConfig) -> bool {
     config.flush_messages == EVERY_RECORD
 }
 
-/// A sync under way. It lives as long as the sync, not as the request that began it: that may be
-/// given up at any moment, and others would wait for ever.
+/// A sync in progress. It is owned by the sync, not by the request that started it: that may be
+/// cancelled at any time, which would leave others waiting for ever.
 struct ActiveSync(Arc<GroupCommit>);
 
 impl ActiveSync {
-    /// Begins one, unless one is under way.
+    /// Starts a sync, unless one is in progress.
     fn begin(commit: &Arc<GroupCommit>) -> Option<Self> {
         let is_other = commit.is_running.swap(true, Ordering::SeqCst);
         (!is_other).then(|| Self(Arc::clone(commit)))
@@ -213,8 +213,8 @@ mod tests {
         log.log_end_offset()
     }
 
-    /// Records that came while a sync ran would stay hidden from consumers until the next append,
-    /// if the request that waits for them is given up.
+    /// Otherwise records appended during a sync could stay invisible to consumers until the next
+    /// append.
     #[tokio::test]
     async fn what_is_wanted_during_a_sync_is_synced_if_the_request_is_given_up() {
         let root = tempfile::tempdir().unwrap();
@@ -240,7 +240,7 @@ mod tests {
         assert_eq!(commit.flushed_offset(), end);
     }
 
-    /// A request that waits for records that were cut off would have the log synced for ever.
+    /// Waiting for truncated records must not cause an endless sync loop.
     #[tokio::test]
     async fn what_is_not_in_the_log_is_not_waited_for() {
         let root = tempfile::tempdir().unwrap();

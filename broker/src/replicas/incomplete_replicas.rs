@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 
 use super::opening_queue::TopicIdPartition;
 
-/// An incomplete replica, and what it did last.
+/// An incomplete replica, and its last action.
 pub(super) struct TrackedReplica {
     pub(super) machine: IncompleteReplica,
     pub(super) last_action: Option<IncompleteAction>,

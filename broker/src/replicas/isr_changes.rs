@@ -1,7 +1,7 @@
-//! Sending the leaders' proposals for their ISRs to the controller, and its answers back.
+//! Sends leaders' ISR proposals to the controller and delivers its responses.
 //!
-//! One request is under way at a time; newer proposals wait for the next one. The leaders decide
-//! when to propose, and what to do after an answer or without one.
+//! One request is in flight at a time; newer proposals wait for the next one. The leaders decide
+//! when to propose, and how to handle a response or its absence.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -21,16 +21,16 @@ use super::context::{PartitionProposal, ReplicaContext};
 /// The shortest time between two checks of the leaders' deadlines.
 const MIN_TICK: Duration = Duration::from_millis(50);
 
-/// The way to the active controller.
+/// A channel to the active controller.
 pub trait ControllerChannel: Send + Sync + 'static {
-    /// Asks it, and returns its answer; a code where there is none.
+    /// Sends an AlterPartition request. Returns an error code if no response arrives.
     fn alter_partition(
         &self,
         request: AlterPartitionRequest,
     ) -> impl Future<Output = Result<AlterPartitionResponse, ErrorCode>> + Send;
 }
 
-/// Lets leaders propose, and carries that to the controller, until the runtime ends.
+/// Drives the leaders' proposals and sends them to the controller, until the runtime shuts down.
 pub async fn run<C: ControllerChannel>(replicas: Arc<ReplicaManager>, controller: Arc<C>) {
     tokio::join!(carry(&replicas, &*controller), keep_time(&replicas));
 }
@@ -49,12 +49,12 @@ async fn carry<C: ControllerChannel>(replicas: &ReplicaManager, controller: &C) 
         for proposed in &proposals {
             tell(replicas, proposed, verdict(proposed, &answer));
         }
-        // Some of them may want to try again after a while.
+        // Some leaders may want to retry after a backoff.
         shared.retry();
     }
 }
 
-/// Lets leaders look at the clock: a follower that says nothing lags.
+/// Ticks the leaders, so that they notice followers that have stopped fetching.
 async fn keep_time(replicas: &ReplicaManager) {
     let shared = replicas.shared();
     loop {
@@ -94,7 +94,8 @@ fn change(proposed: &PartitionProposal) -> IsrChange {
     }
 }
 
-/// What the controller answers, by partition: a broker that comes back proposes for all at once.
+/// The controller's results, indexed by partition because a returning broker proposes for all
+/// partitions at once.
 type AlterPartitionResults = BTreeMap<(Uuid, PartitionIndex), Result<LeaderAndIsr, ErrorCode>>;
 
 fn answers(response: &AlterPartitionResponse) -> Result<AlterPartitionResults, ErrorCode> {
@@ -102,7 +103,7 @@ fn answers(response: &AlterPartitionResponse) -> Result<AlterPartitionResults, E
     Ok(altered(response)?.into_iter().map(by_partition).collect())
 }
 
-/// What became of one proposal.
+/// Returns the result of one proposal.
 fn verdict(
     proposed: &PartitionProposal,
     answer: &Result<AlterPartitionResults, ErrorCode>,
@@ -124,7 +125,7 @@ fn tell(
     proposed: &PartitionProposal,
     verdict: Result<CommittedIsr, ErrorCode>,
 ) {
-    // A partition that is gone needs no answer.
+    // A partition that is gone needs no result.
     let Ok(partition) = replicas.hosting(&proposed.topic_id, proposed.index) else { return };
     if let Err(code) = &verdict {
         tracing::debug!(%partition, %code, "the controller refuses a change of the ISR");

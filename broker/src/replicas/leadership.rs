@@ -1,4 +1,4 @@
-//! Who leads a partition, for readers without the partition's lock. Its holder alone changes it.
+//! A partition's leadership, readable without the partition lock. Only the lock holder changes it.
 
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, Ordering};
 
@@ -6,7 +6,7 @@ use milena_cluster::replica::follower::LeaderAndEpoch;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset};
 
-/// Who leads a partition, and since when it is this broker.
+/// A partition's leader, and since when it has been this broker.
 #[derive(Debug)]
 pub struct Leadership {
     leader: AtomicI32,
@@ -18,7 +18,7 @@ pub struct Leadership {
 }
 
 impl Default for Leadership {
-    /// There is no leader.
+    /// Starts without a leader.
     fn default() -> Self {
         Self {
             leader: AtomicI32::new(NodeId::NONE.0),
@@ -62,7 +62,7 @@ impl Leadership {
         Offset(self.epoch_start.load(Ordering::Acquire))
     }
 
-    /// Compares the leader epoch that a client knows with this one; −1 stands for any.
+    /// Compares a client's leader epoch with this one; −1 matches any.
     ///
     /// # Errors
     /// FENCED_LEADER_EPOCH for an older one, UNKNOWN_LEADER_EPOCH for a newer one (KIP-320).
@@ -77,12 +77,13 @@ impl Leadership {
         }
     }
 
-    /// Notes where this broker's next epoch as the leader begins. To be said before [`Self::set`].
+    /// Records the start offset of this broker's next leader epoch. Must be called before
+    /// [`Self::set`].
     pub(super) fn begin_epoch(&self, start: Offset) {
         self.epoch_start.store(start.0, Ordering::Release);
     }
 
-    /// Another leader, or the same one in another epoch. Answers whether this broker leads, or did.
+    /// Sets a new leader or a new epoch. Returns whether this broker is or was the leader.
     pub(super) fn set(&self, node: NodeId, leadership: LeaderAndEpoch) -> bool {
         let LeaderAndEpoch { leader, epoch } = leadership;
         let (was_own, is_own) = (self.is_own(), leader == node);
@@ -101,8 +102,7 @@ impl Leadership {
 mod tests {
     use super::*;
 
-    /// A producer would be told that its records are on all replicas, after another leader had put
-    /// others in their place.
+    /// Records must not be acknowledged if another leader may have replaced them in between.
     #[test]
     fn leading_again_is_not_leading_still() {
         let leadership = Leadership::default();

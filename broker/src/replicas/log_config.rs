@@ -16,7 +16,7 @@ use milena_storage::{
 
 use super::replication_quotas::ThrottledReplicaCache;
 
-/// A topic's configuration in force.
+/// A topic's effective configuration.
 #[derive(Clone, Debug)]
 pub struct TopicConfig {
     /// For the log.
@@ -38,7 +38,7 @@ pub struct TopicConfigs {
 }
 
 impl TopicConfigs {
-    /// The broker's own configuration is in `static_values`.
+    /// Creates a resolver; `static_values` holds the broker's own configuration.
     #[must_use]
     pub fn new(
         node: NodeId,
@@ -49,7 +49,7 @@ impl TopicConfigs {
         Self { node, static_values, record_validation, throttled_replicas }
     }
 
-    /// Configuration as of an image of the metadata.
+    /// Returns a resolver for a metadata image.
     #[must_use]
     pub fn resolver<'a>(&'a self, image: &'a MetadataImage) -> ConfigResolver<'a> {
         ConfigResolver { node: self.node, static_values: &self.static_values, image }

@@ -15,7 +15,7 @@ pub(super) type TopicIdPartition = (Uuid, PartitionIndex);
 #[derive(Debug, Default)]
 pub(super) struct OpeningQueue {
     unopened: Mutex<UnopenedLogs>,
-    /// Partitions in the queue that clients have asked for. They are next.
+    /// Queued partitions that clients have requested. They are opened next.
     wanted: Mutex<BTreeSet<TopicIdPartition>>,
     waiting_count: AtomicUsize,
     grew: Notify,
@@ -32,14 +32,14 @@ impl OpeningQueue {
         self.waiting_count.load(Ordering::Relaxed)
     }
 
-    /// Notes that a client has asked for a partition that is not open.
+    /// Records that a client has requested a partition that is not open.
     pub(super) fn want(&self, partition: TopicIdPartition) {
         if self.waiting_count() > 0 {
             self.wanted.lock().insert(partition);
         }
     }
 
-    /// Returns once logs were added that wait.
+    /// Waits until logs are added to the queue.
     pub(super) async fn grew(&self) {
         self.grew.notified().await;
     }
@@ -58,19 +58,19 @@ impl UnopenedLogs {
         self.waiting.extend(partitions);
     }
 
-    /// Adds logs for which there was no room.
+    /// Adds logs that could not be opened for lack of space or descriptors.
     pub(super) fn defer(&mut self, partitions: impl IntoIterator<Item = TopicIdPartition>) {
         self.without_room.extend(partitions);
     }
 
-    /// Lets the logs for which there was no room wait for another attempt.
+    /// Requeues the deferred logs for another attempt.
     pub(super) fn retry_deferred(&mut self) {
         self.waiting.append(&mut self.without_room);
     }
 
     /// Removes a log. Returns whether it was there.
     pub(super) fn remove(&mut self, partition: &TopicIdPartition) -> bool {
-        // Both: a log is in one of them only.
+        // Remove from both sets; a log is in at most one of them.
         self.waiting.remove(partition) | self.without_room.remove(partition)
     }
 
@@ -85,7 +85,7 @@ impl UnopenedLogs {
         found
     }
 
-    /// Takes the next logs that wait, the wanted ones first.
+    /// Takes the next queued logs, the requested ones first.
     fn take_next(
         &mut self,
         wanted: BTreeSet<TopicIdPartition>,
@@ -109,7 +109,8 @@ pub(super) struct UnopenedGuard<'a> {
 }
 
 impl UnopenedGuard<'_> {
-    /// Takes at least `count` logs if so many wait: those that clients have asked for first.
+    /// Takes at least `count` logs if that many are queued, starting with those that clients have
+    /// requested.
     pub(super) fn take_next(&mut self, count: usize) -> Vec<TopicIdPartition> {
         let wanted = std::mem::take(&mut *self.queue.wanted.lock());
         self.logs.take_next(wanted, count)
@@ -147,7 +148,7 @@ mod tests {
         (Uuid::from_u128(topic), PartitionIndex(index))
     }
 
-    /// A client would wait until thousands of other logs are open.
+    /// A client must not wait for thousands of other logs to be opened.
     #[test]
     fn what_clients_ask_for_is_opened_first() {
         let queue = OpeningQueue::default();
@@ -161,7 +162,7 @@ mod tests {
         assert_eq!(queue.waiting_count(), 8);
     }
 
-    /// A deleted topic would come back, or a log without room would never be tried again.
+    /// A deleted topic's logs are not opened, while other deferred logs are retried.
     #[test]
     fn a_log_leaves_the_queue_with_its_topic() {
         let queue = OpeningQueue::default();

@@ -1,19 +1,19 @@
 //! One partition on this broker: its log, the broker's role in it, and the requests that wait.
 //!
-//! One lock guards all that changes together, `ReplicaState`. It is held for checks and for the
-//! copy into the log, never across an await. Readers take no lock: the log, the leadership, the
+//! One lock guards all state that changes together, `ReplicaState`. It is held for checks and for
+//! the copy into the log, never across an await. Readers take no lock: the log, the leadership, the
 //! last stable offset and the throttle publish what they need.
 //!
-//! | file | what it does with a partition |
+//! | file | responsibility |
 //! |---|---|
-//! | `role_changes` | leads, follows, retires |
-//! | `append` | takes batches of clients and coordinators |
-//! | `acknowledge` | tells when an append counts |
+//! | `role_changes` | becomes leader or follower, or retires |
+//! | `append` | appends batches of clients and coordinators |
+//! | `acknowledge` | decides when an append is acknowledged |
 //! | `followers` | serves the replicas that follow this leader |
-//! | `follow` | asks the leader, and takes its answers |
+//! | `follow` | fetches from the leader and applies its responses |
 //! | `completeness` | tracks a log that may lack records |
 //! | `deletion` | deletes the oldest records |
-//! | `relocation` | takes its log from another directory |
+//! | `relocation` | switches to a log in another directory |
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -48,24 +48,22 @@ pub mod followers;
 mod relocation;
 mod role_changes;
 
-/// Which partition this is, and where its log lies at first.
+/// A partition's identity and initial directory.
 #[derive(Clone, Debug)]
 pub struct PartitionIdentity {
-    /// The topic's name.
     pub topic: Text,
-    /// The topic's id.
     pub topic_id: Uuid,
-    /// The partition's number.
     pub index: PartitionIndex,
     /// The directory that holds its log.
     pub directory_id: Uuid,
 }
 
-/// Where a partition's log lies.
+/// The location of a partition's log.
 #[derive(Clone, Copy, Debug)]
 struct LogPlace {
     directory: Uuid,
-    /// Where the controller is told that it lies: the new directory shortly before it is there.
+    /// The directory reported to the controller. Shortly before a move completes, this is the new
+    /// one.
     announced: Uuid,
 }
 
@@ -92,7 +90,7 @@ pub struct Partition {
 }
 
 impl Partition {
-    /// Takes a log into service. The partition has no leader until it is told of one.
+    /// Takes a log into service. The partition has no leader until one is set.
     #[must_use]
     pub fn host(identity: PartitionIdentity, log: Log, context: Arc<ReplicaContext>) -> Self {
         let (reader, commit) = (log.reader(), Arc::new(GroupCommit::new(&log)));
@@ -117,7 +115,7 @@ impl Partition {
         }
     }
 
-    /// A partition that has no other replica.
+    /// Creates a partition that has no other replica.
     #[cfg(test)]
     pub(crate) fn led_alone(directory_id: Uuid, log: Log) -> Self {
         use milena_cluster::replica::{LeaderSettings, PartitionEpochState};
@@ -146,24 +144,21 @@ impl Partition {
         hang();
     }
 
-    /// Tells operators what happened to the partition, in one line with others of the same event.
+    /// Logs a partition event, in one line with other partitions that have the same event.
     pub fn tell(&self, event: PartitionEvent) {
         self.context.digest().note(event, self);
     }
 
-    /// The topic's name.
     #[must_use]
     pub fn topic(&self) -> &Text {
         &self.identity.topic
     }
 
-    /// The topic's id.
     #[must_use]
     pub fn topic_id(&self) -> Uuid {
         self.identity.topic_id
     }
 
-    /// The partition's number.
     #[must_use]
     pub fn index(&self) -> PartitionIndex {
         self.identity.index
@@ -175,14 +170,14 @@ impl Partition {
         self.place.read().directory
     }
 
-    /// The directory that the controller is to know for it: during a move the new one, once it is
-    /// about to be there.
+    /// The directory to report to the controller. When a move is about to complete, this is the new
+    /// one.
     #[must_use]
     pub fn announced_directory(&self) -> Uuid {
         self.place.read().announced
     }
 
-    /// Lets the controller know another directory for it.
+    /// Sets the directory to report to the controller.
     pub fn announce_directory(&self, directory: Uuid) {
         self.place.write().announced = directory;
     }
@@ -205,7 +200,7 @@ impl Partition {
         self.leadership.epoch()
     }
 
-    /// Compares the leader epoch that a client knows with the partition's; −1 stands for any.
+    /// Compares a client's leader epoch with the partition's; −1 matches any.
     ///
     /// # Errors
     /// FENCED_LEADER_EPOCH for an older one, UNKNOWN_LEADER_EPOCH for a newer one (KIP-320).
@@ -258,7 +253,7 @@ impl Partition {
         self.undecided.last_stable_offset(self.reader.offsets().high_watermark)
     }
 
-    /// Whether every record has to be on stable storage before it counts.
+    /// Whether every record must be on stable storage before it is acknowledged.
     #[must_use]
     pub fn is_durable(&self) -> bool {
         self.commit.is_required()
@@ -316,7 +311,8 @@ mod tests {
         LogDirectory::open(root, options, Arc::new(RealDisk)).unwrap()
     }
 
-    /// After a kill a durable topic would acknowledge, and show, records that a power cut takes.
+    /// After a crash, a durable topic must not acknowledge or expose records that a power cut could
+    /// still lose.
     #[test]
     fn what_a_kill_left_unsynced_does_not_count_on_a_durable_topic() {
         let root = tempfile::tempdir().unwrap();
@@ -334,8 +330,8 @@ mod tests {
         }
     }
 
-    /// Each transaction waited for a sync of each of its partitions, whatever the topic asks for;
-    /// or one on a durable topic would be over before its marker is safe.
+    /// Markers are synced on durable topics only: elsewhere a sync would slow down every
+    /// transaction.
     #[tokio::test]
     async fn a_marker_is_synced_where_the_topic_asks_for_it() {
         let marker = TxnMarker {

@@ -1,7 +1,7 @@
-//! Whether a partition's replicas are throttled (KIP-73), and what that leaves them.
+//! The replication throttle of a partition (KIP-73).
 //!
-//! Replicas in sync are never held back, because records are acknowledged only once they have them;
-//! but their bytes count.
+//! In-sync replicas are never throttled, because acknowledgements wait for them, but their bytes
+//! count against the quota.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,9 +14,9 @@ use super::context::ReplicaContext;
 /// The roles in which a broker's replica of a partition is throttled.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ThrottledRoles {
-    /// Where this broker leads.
+    /// Whether it is throttled as the leader.
     pub as_leader: bool,
-    /// Where it follows.
+    /// Whether it is throttled as a follower.
     pub as_follower: bool,
 }
 
@@ -30,7 +30,7 @@ pub struct PartitionThrottle {
 }
 
 impl PartitionThrottle {
-    /// A partition that is not throttled.
+    /// Creates an unthrottled state.
     #[must_use]
     pub fn new(context: Arc<ReplicaContext>) -> Self {
         Self {
@@ -41,8 +41,7 @@ impl PartitionThrottle {
         }
     }
 
-    /// Throttles the partition in these roles from now on. Answers in which it was throttled
-    /// before.
+    /// Sets the roles in which the partition is throttled, and returns the previous ones.
     pub fn set_roles(&self, roles: ThrottledRoles) -> ThrottledRoles {
         ThrottledRoles {
             as_leader: self.as_leader.swap(roles.as_leader, Ordering::AcqRel),
@@ -50,33 +49,33 @@ impl PartitionThrottle {
         }
     }
 
-    /// Notes whether this broker, which follows, is in sync as the controller has it.
+    /// Records whether this follower is in the ISR according to the controller.
     pub fn set_in_sync(&self, is_in_sync: bool) {
         self.is_in_sync.store(is_in_sync, Ordering::Release);
     }
 
-    /// Whether followers that are not in sync get only what the leaders' quota leaves.
+    /// Whether out-of-sync followers are limited by the leader quota.
     #[must_use]
     pub fn is_leader_throttled(&self) -> bool {
         self.as_leader.load(Ordering::Acquire)
     }
 
-    /// Counts bytes that a follower was given.
+    /// Counts bytes sent to a follower.
     pub fn record_sent(&self, bytes: usize) {
         if bytes > 0 && self.is_leader_throttled() {
             self.context.throttles().leader.record(self.context.clock().now(), bytes);
         }
     }
 
-    /// Counts bytes that this broker, which follows, has taken.
+    /// Counts bytes that this follower has received.
     pub fn record_received(&self, bytes: usize) {
         if bytes > 0 && self.as_follower.load(Ordering::Acquire) {
             self.context.throttles().follower.record(self.context.clock().now(), bytes);
         }
     }
 
-    /// Until when this broker, which follows, asks for nothing. `lag` is how many acknowledged
-    /// offsets it lacks, where its leader has told.
+    /// Returns until when this follower must not fetch. `lag` is its lag behind the leader's
+    /// acknowledged offsets, if known.
     #[must_use]
     pub fn withheld_until(&self, now: MonotonicTime, lag: Option<i64>) -> Option<MonotonicTime> {
         if !self.as_follower.load(Ordering::Acquire)

@@ -1,7 +1,7 @@
-//! Waking requests that wait for progress of a partition.
+//! Wakes requests that wait for a partition's progress.
 //!
-//! A fetch that found too little waits on all its partitions with one [`Notify`]. Registering comes
-//! before the last look, so a wake-up between look and wait is not lost.
+//! A fetch that found too little waits on all its partitions with one [`Notify`]. It registers
+//! before its final check, so a wake-up between the check and the wait is not lost.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -37,14 +37,14 @@ impl PartitionWaiters {
         self.count.store(waiters.len(), Ordering::SeqCst);
     }
 
-    /// Wakes all of them. Each checks again, and waits on if it must.
+    /// Wakes all waiters. Each checks again, and keeps waiting if it must.
     pub fn wake(&self) {
         Self::wake_all([self]);
     }
 
-    /// Wakes all that wait for any of these.
+    /// Wakes the waiters of all these lists.
     pub fn wake_all<const N: usize>(lists: [&Self; N]) {
-        // Pairs with the store in join: either the waiter sees the new offsets in its last look,
+        // Pairs with the store in join: either the waiter sees the new offsets in its final check,
         // or we see the waiter here.
         std::sync::atomic::fence(Ordering::SeqCst);
         for list in lists {
@@ -63,7 +63,7 @@ pub struct WaiterRegistration<'a> {
 }
 
 impl<'a> WaiterRegistration<'a> {
-    /// Joins all of them.
+    /// Registers a waiter with all these partitions.
     #[must_use]
     pub fn on(progresses: impl Iterator<Item = &'a PartitionWaiters>) -> Self {
         let waiter = Arc::new(Notify::new());
@@ -72,7 +72,7 @@ impl<'a> WaiterRegistration<'a> {
         Self { waiter, joined }
     }
 
-    /// Waits until one of them moves on.
+    /// Waits until one of the partitions makes progress.
     pub async fn moved(&self) {
         self.waiter.notified().await;
     }
@@ -88,7 +88,7 @@ impl Drop for WaiterRegistration<'_> {
 mod tests {
     use super::*;
 
-    /// A consumer would sleep through an append that came between its look and its wait.
+    /// A consumer must not miss an append between its check and its wait.
     #[tokio::test]
     async fn a_wake_before_the_wait_counts() {
         let progress = PartitionWaiters::default();
@@ -97,7 +97,7 @@ mod tests {
         waiting.moved().await;
     }
 
-    /// Finished fetches would pile up in the list.
+    /// Finished fetches must not pile up in the list.
     #[test]
     fn dropping_leaves() {
         let progress = PartitionWaiters::default();

@@ -1,7 +1,7 @@
-//! When an append counts for acks=all, and the requests that wait for it.
+//! The acknowledgement condition for acks=all, and the requests that wait for it.
 //!
-//! The queue is guarded by the partition's lock, under which the high watermark moves and
-//! leadership ends. So no request is missed, and only those are woken whose records count by then.
+//! The queue is guarded by the partition lock, under which the high watermark advances and
+//! leadership ends. So no request is missed, and only those whose records are committed are woken.
 
 use std::collections::VecDeque;
 
@@ -12,15 +12,15 @@ use tokio::sync::oneshot;
 
 use super::group_commit::NotSynced;
 
-/// What has to happen before an append is acknowledged.
+/// The condition for acknowledging an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AckRequirement {
     /// The high watermark that has to be reached.
     pub end: Offset,
-    /// Whether the records must be on stable storage besides.
+    /// Whether the records must also be on stable storage.
     pub must_flush: bool,
-    /// Since when this broker led as it appended them. Once another broker has led, other records
-    /// may have their offsets.
+    /// The first epoch of this broker's leadership at the time of the append. Once another broker
+    /// has led, other records may have these offsets.
     pub(super) leading_since: LeaderEpoch,
 }
 
@@ -34,7 +34,7 @@ impl AckRequirement {
     }
 }
 
-/// Why an append does not count.
+/// Why an append is not acknowledged.
 #[derive(Debug, thiserror::Error)]
 pub enum NotAcknowledged {
     /// The disk failed.
@@ -49,16 +49,16 @@ impl From<NotSynced> for NotAcknowledged {
     fn from(error: NotSynced) -> Self {
         match error {
             NotSynced::Storage(error) => Self::Storage(error),
-            // Another leader has put other records in their place.
+            // Another leader has replaced the records.
             NotSynced::Cut { .. } => Self::Refused(ErrorCode::NOT_LEADER_OR_FOLLOWER),
         }
     }
 }
 
-/// The answer to a request that waits: its records count, or why they do not.
+/// The result for a waiting request: its records are committed, or an error.
 pub type AckResult = Result<(), ErrorCode>;
 
-/// From this length on, requests that were given up are removed before the queue grows.
+/// From this length on, cancelled requests are removed before the queue grows.
 const SWEEP_FROM: usize = 256;
 
 /// The requests that wait for their acknowledgement.
@@ -83,20 +83,20 @@ impl PendingAcks {
         verdict
     }
 
-    /// Answers the requests that wait for this high watermark or a lower one.
+    /// Completes the requests that wait for this high watermark or a lower one.
     pub(super) fn reached(&mut self, high_watermark: Offset) {
         while self.queue.front().is_some_and(|(end, _)| *end <= high_watermark) {
             if let Some((_, waiter)) = self.queue.pop_front() {
-                // The request may have been given up.
+                // The request may have been cancelled.
                 let _ = waiter.send(Ok(()));
             }
         }
     }
 
-    /// Answers all requests that their records do not count.
+    /// Fails all waiting requests.
     pub(super) fn refuse(&mut self, code: ErrorCode) {
         for (_, waiter) in std::mem::take(&mut self.queue) {
-            // The request may have been given up.
+            // The request may have been cancelled.
             let _ = waiter.send(Err(code));
         }
     }
@@ -106,7 +106,6 @@ impl PendingAcks {
 mod tests {
     use super::*;
 
-    /// An append would be acknowledged with one behind it, or never.
     #[test]
     fn each_is_told_when_its_own_end_is_reached() {
         let mut waits = PendingAcks::default();
@@ -118,7 +117,7 @@ mod tests {
         assert_eq!(late.try_recv(), Ok(Err(ErrorCode::NOT_LEADER_OR_FOLLOWER)));
     }
 
-    /// A retry would be acknowledged while the first attempt still waits for its sync.
+    /// A retry must not be acknowledged while the first attempt still waits for its sync.
     #[test]
     fn a_retry_counts_when_its_records_do() {
         let counts = |must_flush, high_watermark, flushed_offset| {
@@ -135,7 +134,7 @@ mod tests {
         assert!(counts(true, 5, 5) && !counts(true, 9, 4) && !counts(true, 4, 9));
     }
 
-    /// Clients that time out while nothing moves would fill the memory.
+    /// Clients that time out on a stalled partition must not exhaust memory.
     #[test]
     fn requests_that_were_given_up_are_removed() {
         let mut waits = PendingAcks::default();

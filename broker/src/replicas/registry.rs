@@ -13,8 +13,8 @@ type HostedPartitions = BTreeMap<PartitionIndex, Arc<Partition>>;
 
 /// The partitions that this broker hosts.
 ///
-/// Looked up on every produce and fetch without a lock; changed by one thread only, that which
-/// applies metadata.
+/// Every produce and fetch reads it without a lock. Only the thread that applies metadata changes
+/// it.
 #[derive(Debug, Default)]
 pub struct PartitionRegistry {
     topics: ArcSwap<BTreeMap<Uuid, Arc<HostedPartitions>>>,

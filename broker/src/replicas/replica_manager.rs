@@ -1,5 +1,5 @@
-//! All partitions of this broker. A change of the metadata reaches them here and nowhere else: logs
-//! are opened, led or followed, configured and deleted.
+//! All partitions of this broker. Metadata changes reach them only here: logs are opened, led or
+//! followed, configured and deleted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -33,13 +33,13 @@ mod incomplete;
 mod relocation;
 mod roles;
 
-/// The logs that are opened before a broker serves after its start. The others follow while it
-/// serves, those first that clients ask for.
+/// The number of logs opened before a broker starts serving. The others are opened while it serves,
+/// starting with those that clients request.
 const OPENED_AT_START: usize = 2_048;
-/// The logs that are opened together then. Changes of the metadata wait for them.
+/// The number of logs opened per batch after that. Metadata changes wait for a batch.
 const OPENED_TOGETHER: usize = 256;
 
-/// A follower that has lacked records for longer does not keep up.
+/// A follower that has lagged for longer than this counts as slow.
 const SLOW_AFTER: Duration = Duration::from_secs(5);
 
 /// All partitions of this broker, and the directories that hold their logs.
@@ -49,7 +49,7 @@ pub struct ReplicaManager {
     directories: DataDirectories,
     moves: ActiveMoves,
     wishes: DirectoryWishes,
-    /// The targets of the moves, for the next process.
+    /// The targets of the moves, persisted for the next start.
     move_targets: DirectoryWishes,
     registry: PartitionRegistry,
     shared: Arc<ReplicaContext>,
@@ -81,7 +81,7 @@ fn throttled_rates(resolver: &ConfigResolver<'_>) -> ThrottleRates {
 }
 
 impl ReplicaManager {
-    /// No partitions yet.
+    /// Creates a manager without partitions.
     #[must_use]
     pub fn new(
         node: NodeId,
@@ -120,12 +120,12 @@ impl ReplicaManager {
         self.directories.all()
     }
 
-    /// Lets all logs together keep so many files open.
+    /// Limits all logs together to `files` open files.
     pub fn share_descriptors(&self, files: usize) {
         self.directories.share_descriptors(files);
     }
 
-    /// Notes that a data directory has refused a client's records because its disk is full.
+    /// Records that a data directory rejected a client's records because its disk is full.
     pub fn note_full(&self, directory: Uuid) {
         self.directories.note_full(directory);
     }
@@ -172,7 +172,7 @@ impl ReplicaManager {
         }
     }
 
-    /// What all partitions have in common.
+    /// The state shared by all partitions.
     #[must_use]
     pub fn shared(&self) -> &Arc<ReplicaContext> {
         &self.shared
@@ -233,7 +233,7 @@ impl ReplicaManager {
         self.apply_image(image, changes, true);
     }
 
-    /// Makes the partitions follow a new image of the metadata.
+    /// Applies a new metadata image to the partitions.
     pub fn apply(&self, image: &Arc<MetadataImage>, changes: &MetadataChanges) {
         self.apply_image(image, changes, false);
     }
@@ -261,7 +261,7 @@ impl ReplicaManager {
         self.lanes.announce();
     }
 
-    /// Tells leaders and followers of brokers that came, went or registered anew.
+    /// Notifies leaders and followers of brokers that came, went or re-registered.
     fn update_brokers(&self, image: &MetadataImage, changes: &MetadataChanges) {
         if changes.brokers.is_empty() {
             return;
@@ -281,9 +281,9 @@ impl ReplicaManager {
         }
     }
 
-    /// Puts aside the logs of partitions that this broker does not keep, such as are left where the
-    /// process was killed while it deleted a topic. The image has to be of this start: partitions
-    /// that it does not know yet would be put aside too.
+    /// Quarantines the logs of partitions that this broker does not host, such as those left by a
+    /// crash during topic deletion. The image must be from this run, or partitions that it does not
+    /// know yet would be quarantined too.
     pub fn quarantine_stray_logs(&self, image: &MetadataImage) {
         self.directories.quarantine_stray_logs(|name, index| {
             let known = image.topic(name).and_then(|topic| topic.partition(index));
@@ -291,17 +291,17 @@ impl ReplicaManager {
         });
     }
 
-    /// Returns once there are new logs that wait.
+    /// Waits until new logs are queued for opening.
     pub async fn has_unopened(&self) {
         self.unopened.grew().await;
     }
 
-    /// Lets logs for which there was no room wait for another attempt.
+    /// Requeues the logs that could not be opened for lack of space or descriptors.
     pub fn retry_failed_logs(&self) {
         self.unopened.lock().retry_deferred();
     }
 
-    /// Opens the next logs that wait.
+    /// Opens the next queued logs.
     pub fn open_next(&self) {
         let mut unopened = self.unopened.lock();
         // Read under the lock: an older image may name leaders that have changed since.

@@ -1,6 +1,7 @@
-//! What a partition's one lock guards: its log, this broker's role, and what follows from both.
+//! The state guarded by a partition's lock: its log, this broker's role, and the state derived from
+//! both.
 //!
-//! Nothing here waits, wakes or locks: the holder of the lock does that once it has let go.
+//! Nothing here waits, wakes or locks: the lock holder does that after releasing the lock.
 
 use milena_cluster::replica::{
     LeaderInput, LeaderOutput, LeadershipStart, PartitionEpochState, PartitionLeader,
@@ -16,7 +17,7 @@ use super::stable_offset::StableOffsetTracker;
 use super::transaction_gate::TransactionGate;
 use crate::telemetry::names::PartitionName;
 
-/// A partition's log and role, with what has to change together with them.
+/// A partition's log and role, and the state that must change together with them.
 #[derive(Debug)]
 pub(super) struct ReplicaState {
     pub(super) log: Log,
@@ -27,7 +28,7 @@ pub(super) struct ReplicaState {
 }
 
 impl ReplicaState {
-    /// A log as it was found, in the role of a follower that has no leader.
+    /// Creates the state for a newly opened log, as a follower without a leader.
     pub(super) fn new(log: Log) -> Self {
         let mut stable = StableOffsetTracker::new(log.first_open_transaction_offset());
         stable.publish(log.high_watermark());
@@ -45,7 +46,7 @@ impl ReplicaState {
         &self.stable
     }
 
-    /// The leader's machine.
+    /// Returns the leader's state machine.
     ///
     /// # Errors
     /// NOT_LEADER_OR_FOLLOWER where this broker does not lead.
@@ -58,7 +59,7 @@ impl ReplicaState {
         }
     }
 
-    /// What this broker does as a follower; none where it is none.
+    /// Returns the follower state, if this broker is a follower.
     pub(super) fn following(&self) -> Option<&FollowerState> {
         match &self.role {
             ReplicaRole::Following(following) => Some(following),
@@ -66,7 +67,7 @@ impl ReplicaState {
         }
     }
 
-    /// As [`ReplicaState::following`], to change it.
+    /// As [`ReplicaState::following`], but mutable.
     pub(super) fn following_mut(&mut self) -> Option<&mut FollowerState> {
         match &mut self.role {
             ReplicaRole::Following(following) => Some(following),
@@ -74,7 +75,7 @@ impl ReplicaState {
         }
     }
 
-    /// Begins to lead with the log as it is.
+    /// Becomes the leader with the current log.
     pub(super) fn begin_to_lead(&mut self, context: &ReplicaContext, start: LeadershipStart) {
         let mut outputs = Vec::new();
         let machine = PartitionLeader::begin(start, context.clock().now(), &mut outputs);
@@ -84,15 +85,15 @@ impl ReplicaState {
         self.step(context, LeaderInput::LogStart(self.log.log_start_offset()));
     }
 
-    /// Stops to lead or to follow. Requests that wait are refused: a leader elsewhere may have
-    /// other records at their offsets.
+    /// Stops leading or following. Pending requests fail, because another leader may have different
+    /// records at their offsets.
     pub(super) fn step_down(&mut self, role: ReplicaRole) {
         self.role = role;
         self.acks.refuse(ErrorCode::NOT_LEADER_OR_FOLLOWER);
         self.transactions = TransactionGate::default();
     }
 
-    /// Lets the leader's machine take a step, if this broker leads, and does what it says. Answers
+    /// Steps the leader's state machine, if this broker leads, and executes its outputs. Returns
     /// whether the high watermark has moved.
     pub(super) fn step(&mut self, context: &ReplicaContext, input: LeaderInput) -> bool {
         let ReplicaRole::Leading(leading) = &mut self.role else { return false };
@@ -134,15 +135,15 @@ impl ReplicaState {
         has_moved
     }
 
-    /// Something was appended or cut off. To be called before more is acknowledged, so that no
-    /// consumer of committed records is shown what is not decided.
+    /// Updates the last stable offset after an append or truncation. Must be called before more is
+    /// acknowledged, so that `read_committed` consumers never see undecided records.
     pub(super) fn log_changed(&mut self) {
         let (log, stable) = (&self.log, &mut self.stable);
         stable.log_changed(log.first_open_transaction_offset(), log.log_end_offset());
         stable.publish(log.high_watermark());
     }
 
-    /// The log has another high watermark: consumers see more, and appends count.
+    /// Handles a new high watermark: exposes more records to consumers and acknowledges appends.
     pub(super) fn high_watermark_moved(&mut self) {
         let high_watermark = self.log.high_watermark();
         self.stable.publish(high_watermark);

@@ -1,5 +1,5 @@
-//! What this broker lets throttled replicas take (KIP-73): one quota for what followers fetch from
-//! it, one for what it fetches itself. Partitions that are not throttled never ask here.
+//! This broker's replication quotas (KIP-73): one for what followers fetch from it, one for what it
+//! fetches itself. Unthrottled partitions never use them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ impl ReplicationQuota {
         Self(Mutex::new(ReplicaQuota::new(windows)))
     }
 
-    /// What may be sent or asked for now.
+    /// Returns how much may be sent or requested now.
     #[must_use]
     pub fn allowance(&self, now: MonotonicTime) -> QuotaAllowance {
         self.0.lock().allowance(now)
@@ -30,7 +30,7 @@ impl ReplicationQuota {
         self.0.lock().record(now, u64::try_from(bytes).unwrap_or(u64::MAX));
     }
 
-    /// Bytes a second, over the latest windows.
+    /// Returns the rate over the latest windows, in bytes per second.
     #[must_use]
     pub fn rate(&self, now: MonotonicTime) -> f64 {
         self.0.lock().rate(now)
@@ -44,30 +44,30 @@ impl ReplicationQuota {
 /// Both quotas of a broker.
 #[derive(Debug)]
 pub struct ReplicationQuotas {
-    /// Of what followers fetch here.
+    /// The quota for followers' fetches from this broker.
     pub leader: ReplicationQuota,
-    /// Of what is fetched from leaders.
+    /// The quota for this broker's fetches from leaders.
     pub follower: ReplicationQuota,
 }
 
-/// `leader.replication.throttled.rate` and `follower.replication.throttled.rate`, in bytes a
-/// second; `i64::MAX` is without limit.
+/// `leader.replication.throttled.rate` and `follower.replication.throttled.rate`, in bytes per
+/// second; `i64::MAX` means unlimited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ThrottleRates {
-    /// Of what followers fetch here.
+    /// The rate for followers' fetches from this broker.
     pub leader: i64,
-    /// Of what is fetched from leaders.
+    /// The rate for this broker's fetches from leaders.
     pub follower: i64,
 }
 
 impl ReplicationQuotas {
-    /// Without limits.
+    /// Creates quotas without limits.
     #[must_use]
     pub fn new(windows: QuotaWindows) -> Self {
         Self { leader: ReplicationQuota::new(windows), follower: ReplicationQuota::new(windows) }
     }
 
-    /// Sets the limits. Answers whether the one for what this broker fetches has changed.
+    /// Sets the limits. Returns whether the follower limit has changed.
     pub fn set_limits(&self, rates: ThrottleRates) -> bool {
         self.leader.set_limit(rates.leader);
         self.follower.set_limit(rates.follower)
@@ -81,17 +81,17 @@ struct ThrottledReplicaList {
     meaning: Arc<replica::ThrottledPartitions>,
 }
 
-/// The partitions that topics' lists of throttled replicas name for this broker. A list that names
-/// every partition is as long as the topic is large, and is needed with every change of one of
-/// them, so each list is read once.
+/// A cache of the partitions that each topic's list of throttled replicas names for this broker. A
+/// list can be as long as the topic has partitions, and is needed whenever one of them changes, so
+/// each list is parsed only once.
 #[derive(Debug, Default)]
 pub struct ThrottledReplicaCache(
     Mutex<BTreeMap<String, BTreeMap<&'static str, ThrottledReplicaList>>>,
 );
 
 impl ThrottledReplicaCache {
-    /// The partitions that a topic's list under this key names for `node`, which is the same in
-    /// every call. The list reads `text` now.
+    /// Returns the partitions that a topic's list under this key names for `node`, which must be
+    /// the same in every call. `text` is the list's current value.
     #[must_use]
     pub fn read(
         &self,
@@ -100,7 +100,7 @@ impl ThrottledReplicaCache {
         text: String,
     ) -> Arc<replica::ThrottledPartitions> {
         if text.is_empty() {
-            // As with nearly all topics.
+            // The common case.
             self.forget(topic, key);
             return Arc::default();
         }
@@ -138,8 +138,7 @@ mod tests {
 
     use super::*;
 
-    /// Every change of a large topic would take as long as the topic is large, or an old list would
-    /// stay in force.
+    /// An unchanged list is not parsed again, and a changed one takes effect.
     #[test]
     fn a_list_is_read_anew_only_if_it_is_another() {
         let lists = ThrottledReplicaCache::default();

@@ -1,4 +1,4 @@
-//! The role of this broker in a partition, and what it keeps in that role.
+//! This broker's role in a partition, and the state of each role.
 
 use std::time::Duration;
 
@@ -22,35 +22,35 @@ pub(super) enum ReplicaRole {
     Retired,
 }
 
-/// A leader and what it keeps at hand.
+/// The state of a leader.
 #[derive(Debug)]
 pub(super) struct LeaderState {
     pub(super) machine: PartitionLeader,
-    /// Memory that is used again with every step.
+    /// A buffer that is reused for every step.
     pub(super) outputs: Vec<LeaderOutput>,
 }
 
-/// A follower and what it does next.
+/// The state of a follower.
 #[derive(Debug, Default)]
 pub(super) struct FollowerState {
     /// None while there is no leader.
     pub(super) machine: Option<PartitionFollower>,
-    /// What to ask the leader for.
+    /// The next fetch to send.
     pub(super) ask: Option<ReplicaFetch>,
-    /// The leader is not asked before this time.
+    /// No fetch is sent before this time.
     pub(super) paused_until: Option<MonotonicTime>,
-    /// How often in a row it could not be asked, or was refused.
+    /// The number of consecutive failed or rejected fetches.
     pub(super) troubles: u32,
-    /// It cannot go on in this leader epoch.
+    /// The error that stops it for this leader epoch, if any.
     pub(super) failed: Option<ErrorCode>,
-    /// What the leader has acknowledged, as far as it told.
+    /// The leader's high watermark, as last reported.
     pub(super) leader_high_watermark: Option<Offset>,
     pub(super) initial_copy: InitialCopyState,
     /// The leader's log start offset in the same response.
     pub(super) leader_log_start: Option<Offset>,
 }
 
-/// What a follower asks its leader for.
+/// A follower's fetch parameters for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReplicaFetch {
     /// The leader, and its epoch.
@@ -61,40 +61,40 @@ pub struct ReplicaFetch {
     pub last_epoch: LeaderEpoch,
     /// Where its own log starts.
     pub log_start_offset: Offset,
-    /// Everything below is acknowledged as far as it knows.
+    /// The high watermark that the follower knows.
     pub high_watermark: Offset,
 }
 
-/// When a follower asks next.
+/// When a follower fetches next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NextFetch {
     /// Now.
     Now(ReplicaFetch),
     /// After a while.
     Later {
-        /// Not before then.
+        /// The earliest time for the fetch.
         at: MonotonicTime,
-        /// Whether the fetch of other partitions is given up if it takes longer than that.
+        /// Whether an in-flight fetch of other partitions is cancelled at that time.
         is_urgent: bool,
     },
-    /// Not before the throttle allows it; the fetch of other partitions goes on.
+    /// Not before the throttle allows it; other partitions are still fetched.
     Withheld {
-        /// When it may, unless other partitions use up the quota.
+        /// When the throttle allows it, unless other partitions use up the quota.
         at: MonotonicTime,
     },
-    /// Once the controller says something new.
+    /// Not until the metadata changes.
     Never,
 }
 
-/// The first rest after trouble; each one after that is twice as long. A leader often hears of its
-/// election a moment after its followers.
+/// The initial backoff after an error; it doubles with each further one. A leader often learns of
+/// its election a moment after its followers.
 const FIRST_REST: Duration = Duration::from_millis(10);
 
-/// Rests that are short, for what is likely to be over soon.
+/// The number of short backoffs, for errors that are likely to clear soon.
 const URGENT_RESTS: u32 = 6;
 
 impl FollowerState {
-    /// Begins to follow with the log as it is; waits where there is no leader.
+    /// Starts following with the current log, or waits if there is no leader.
     pub(super) fn begin(log: &Log, leadership: LeaderAndEpoch) -> Self {
         let mut following = Self::default();
         if leadership.leader == NodeId::NONE {
@@ -108,7 +108,7 @@ impl FollowerState {
         following
     }
 
-    /// Notes what to ask the leader next, if the machine says so.
+    /// Records the next fetch, if the state machine's output is one.
     pub(super) fn note_ask(&mut self, output: &follower::FollowerOutput, log: &Log) {
         if let follower::FollowerOutput::Fetch { from, fetch_offset, last_epoch } = output {
             self.resume();
@@ -122,26 +122,26 @@ impl FollowerState {
         }
     }
 
-    /// Rests for a while, for so long at most.
+    /// Backs off for at most `longest`.
     pub(super) fn rest(&mut self, now: MonotonicTime, longest: Duration) {
         let rest = FIRST_REST.saturating_mul(2_u32.saturating_pow(self.troubles));
         self.troubles += 1;
         self.paused_until = Some(now.plus(rest.min(longest)));
     }
 
-    /// Something has changed: it is tried again at once.
+    /// Resets the backoff, so that the next fetch is immediate.
     pub(super) fn resume(&mut self) {
         self.paused_until = None;
         self.troubles = 0;
     }
 
-    /// How many acknowledged offsets of its leader a log lacks that ends here; nothing where it has
-    /// not heard of it yet.
+    /// Returns the lag of a log that ends at `end` behind the leader's high watermark, or `None` if
+    /// that is not known yet.
     pub(super) fn lag(&self, end: Offset) -> Option<i64> {
         Some(self.leader_high_watermark?.0.saturating_sub(end.0).max(0))
     }
 
-    /// What to do now.
+    /// Returns when to fetch next.
     pub(super) fn next(&self, now: MonotonicTime) -> NextFetch {
         match (self.failed, self.ask, self.paused_until) {
             (Some(_), ..) | (_, None, _) => NextFetch::Never,
@@ -153,11 +153,11 @@ impl FollowerState {
     }
 }
 
-/// Where a follower's log stands.
+/// Returns the position of a follower's log.
 pub(super) fn position(log: &Log) -> LogPosition {
     let (start_offset, end_offset) = (log.log_start_offset(), log.log_end_offset());
-    // Of a log whose records are all deleted the last epoch is still known, and by it the leader
-    // tells whether it has what came before.
+    // Even when all records are deleted the last epoch is known, and the leader uses it to detect
+    // divergence.
     let last_epoch = match end_offset > start_offset {
         true => log.reader().epoch_at(end_offset.plus(-1)),
         false => log.latest_epoch().unwrap_or(LeaderEpoch::NONE),

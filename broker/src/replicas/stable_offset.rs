@@ -13,7 +13,7 @@ use milena_protocol::ids::Offset;
 /// The bound where no transaction is open.
 const UNBOUNDED: Offset = Offset(i64::MAX);
 
-/// Where the first record lies that is not decided, for readers without the partition's lock.
+/// The offset of the first undecided record, readable without the partition lock.
 #[derive(Clone, Debug)]
 pub(super) struct UndecidedFrom(Arc<AtomicI64>);
 
@@ -24,7 +24,7 @@ impl UndecidedFrom {
     }
 }
 
-/// A last stable offset that stays although its transaction has its marker.
+/// A last stable offset that is held although its transaction has a marker.
 #[derive(Clone, Copy, Debug)]
 struct HeldOffset {
     last_stable_offset: Offset,
@@ -32,7 +32,7 @@ struct HeldOffset {
     released_at: Offset,
 }
 
-/// Follows a log's transactions, and publishes what is decided.
+/// Tracks a log's transactions and publishes the last stable offset.
 #[derive(Debug)]
 pub(super) struct StableOffsetTracker {
     /// Where the oldest open transaction begins.
@@ -43,22 +43,22 @@ pub(super) struct StableOffsetTracker {
 }
 
 impl StableOffsetTracker {
-    /// A log as it was found, whose oldest open transaction begins here.
+    /// Creates a tracker for a log whose oldest open transaction starts at `open_from`.
     pub(super) fn new(open_from: Option<Offset>) -> Self {
         let open_from = open_from.unwrap_or(UNBOUNDED);
         let published = UndecidedFrom(Arc::new(AtomicI64::new(open_from.0)));
         Self { open_from, held: VecDeque::new(), published }
     }
 
-    /// What readers look at.
+    /// Returns the handle for readers.
     pub(super) fn published(&self) -> UndecidedFrom {
         self.published.clone()
     }
 
-    /// The log ends at `end` now, and its oldest open transaction begins at `open_from`. To be said
-    /// before the high watermark moves.
+    /// Records that the log now ends at `end` and its oldest open transaction starts at
+    /// `open_from`. Must be called before the high watermark moves.
     pub(super) fn log_changed(&mut self, open_from: Option<Offset>, end: Offset) {
-        // Markers that were cut off decide nothing, and the high watermark may never get there.
+        // Truncated markers decide nothing, and the high watermark may never reach them.
         self.held.retain(|held| held.released_at <= end);
         let open_from = open_from.unwrap_or(UNBOUNDED);
         if self.open_from < open_from {
@@ -68,7 +68,7 @@ impl StableOffsetTracker {
         self.open_from = open_from;
     }
 
-    /// Publishes what is decided with this high watermark.
+    /// Publishes the last stable offset for this high watermark.
     pub(super) fn publish(&mut self, high_watermark: Offset) {
         while self.held.front().is_some_and(|held| held.released_at <= high_watermark) {
             self.held.pop_front();
@@ -88,7 +88,7 @@ mod tests {
         tracker.published().last_stable_offset(Offset(high_watermark))
     }
 
-    /// Consumers of committed records would be shown what another leader has yet to decide.
+    /// `read_committed` consumers must not see records that another leader has yet to decide.
     #[test]
     fn a_transaction_is_decided_once_its_marker_is_replicated() {
         let mut tracker = StableOffsetTracker::new(None);
@@ -104,7 +104,7 @@ mod tests {
         assert_eq!(stable_at(&mut tracker, 15), Offset(15));
     }
 
-    /// Consumers of committed records would see nothing more until the log is as long as before.
+    /// Otherwise `read_committed` consumers would stall until the log regains its old length.
     #[test]
     fn a_marker_that_was_cut_off_is_not_waited_for() {
         let mut tracker = StableOffsetTracker::new(None);

@@ -1,5 +1,5 @@
-//! Replication between brokers on real directories. Time is the runtime's, and stands still while
-//! any task has work.
+//! Replication between brokers on real directories. The runtime's clock is paused while any task
+//! has work.
 
 mod cluster;
 mod directories;
@@ -32,7 +32,6 @@ async fn is_copied(cluster: &ReplicationCluster, nodes: &[i32]) {
     assert!(nodes.iter().all(|node| cluster.bytes(*node) == bytes));
 }
 
-/// A record would be acknowledged that only its leader has.
 #[tokio::test(start_paused = true)]
 async fn what_is_acknowledged_is_on_every_replica_in_sync() {
     let cluster = ReplicationCluster::new(&[]);
@@ -46,7 +45,7 @@ async fn what_is_acknowledged_is_on_every_replica_in_sync() {
     is_copied(&cluster, &[1, 2, 3]).await;
 }
 
-/// A power cut of all nodes would take what a durable topic has acknowledged.
+/// Acknowledged records of a durable topic survive a power cut of all nodes.
 #[tokio::test(start_paused = true)]
 async fn what_is_acknowledged_on_a_durable_topic_is_synced_everywhere() {
     let cluster = ReplicationCluster::new(&[DURABLE]);
@@ -60,8 +59,6 @@ async fn what_is_acknowledged_on_a_durable_topic_is_synced_everywhere() {
     is_copied(&cluster, &[1, 2, 3]).await;
 }
 
-/// One thread that hangs with a partition's lock would stop the replication of all partitions that
-/// its broker leads.
 #[tokio::test(start_paused = true)]
 async fn a_stuck_lock_holds_up_only_its_partition() {
     let cluster = ReplicationCluster::new(&[]);
@@ -92,7 +89,7 @@ async fn a_stuck_lock_holds_up_only_its_partition() {
     acknowledged.await.expect("its followers count again").unwrap();
 }
 
-/// A deposed leader would keep records that no other replica has, and serve them.
+/// A deposed leader must not keep and serve records that no other replica has.
 #[tokio::test(start_paused = true)]
 async fn what_the_next_leader_does_not_have_is_cut_off() {
     let cluster = ReplicationCluster::new(&[]);
@@ -111,8 +108,8 @@ async fn what_the_next_leader_does_not_have_is_cut_off() {
     assert_eq!(epochs, [(0, 0), (1, 1)]);
 }
 
-/// A leader that wrote nothing in its epoch would refuse as a follower what the next one kept of
-/// an older epoch.
+/// A leader that wrote nothing in its epoch must, as a follower, accept the older records that the
+/// next leader kept.
 #[tokio::test(start_paused = true)]
 async fn an_epoch_in_which_nothing_was_written_does_no_harm() {
     let cluster = ReplicationCluster::new(&[]);
@@ -135,7 +132,7 @@ async fn an_epoch_in_which_nothing_was_written_does_no_harm() {
     assert_eq!(cluster.ends(2).0, Offset(2));
 }
 
-/// Producers would wait for a broker that does not lead any more, until they time out.
+/// Producers must not wait for a former leader until they time out.
 #[tokio::test(start_paused = true)]
 async fn requests_to_a_deposed_leader_are_refused() {
     let cluster = ReplicationCluster::new(&[]);
@@ -159,8 +156,8 @@ async fn requests_to_a_deposed_leader_are_refused() {
     assert!(matches!(appended, Err(ProduceError::Refused(it)) if it == code), "{appended:?}");
 }
 
-/// A record would be acknowledged that was cut off, because another leader's record has its offset.
-/// This happens if no request waited for it while the leadership changed, as with the second of two
+/// A truncated record must not be acknowledged because another leader's record has its offset. This
+/// can happen if no request waited for it during the leadership change, as with the second of two
 /// partitions.
 #[tokio::test(start_paused = true)]
 async fn what_was_cut_off_is_not_acknowledged_by_what_took_its_place() {
@@ -182,7 +179,6 @@ async fn what_was_cut_off_is_not_acknowledged_by_what_took_its_place() {
     assert!(matches!(refused, Err(NotAcknowledged::Refused(it)) if it == code), "{refused:?}");
 }
 
-/// One replica that is away would stop all writes for ever, or never come back.
 #[tokio::test(start_paused = true)]
 async fn a_replica_that_lags_leaves_and_comes_back() {
     let cluster = ReplicationCluster::new(&[MIN_TWO]);
@@ -202,7 +198,7 @@ async fn a_replica_that_lags_leaves_and_comes_back() {
     assert_eq!(counted.map(|it| it.load(std::sync::atomic::Ordering::Relaxed)), [1, 1]);
 }
 
-/// A write would be acknowledged that fewer replicas have than `min.insync.replicas`.
+/// No write is acknowledged with fewer replicas than `min.insync.replicas`.
 #[tokio::test(start_paused = true)]
 async fn too_few_in_sync_refuse_writes() {
     let cluster = ReplicationCluster::new(&[MIN_TWO]);
@@ -219,7 +215,7 @@ async fn too_few_in_sync_refuse_writes() {
     eventually("it is acknowledged after all", || cluster.ends(1).1 == Offset(2)).await;
 }
 
-/// A reassignment would leave logs on the disk that are not needed, or delete one that is.
+/// A reassignment deletes exactly the logs that are no longer needed.
 #[tokio::test(start_paused = true)]
 async fn who_is_no_replica_any_more_deletes_its_log() {
     let cluster = ReplicationCluster::new(&[]);
@@ -239,7 +235,6 @@ async fn who_is_no_replica_any_more_deletes_its_log() {
     assert!(!cluster.log_path(1).exists() && !cluster.log_path(2).exists());
 }
 
-/// A replica that joins late would be without what came before it.
 #[tokio::test(start_paused = true)]
 async fn who_becomes_a_replica_gets_everything() {
     let cluster = ReplicationCluster::new(&[]);
@@ -262,7 +257,7 @@ async fn who_becomes_a_replica_gets_everything() {
     is_copied(&cluster, &[1, 2, 3]).await;
 }
 
-/// A kill would take acknowledged records, or leave a replica behind.
+/// A crash loses no acknowledged records and leaves no replica behind.
 #[tokio::test(start_paused = true)]
 async fn nothing_is_lost_over_kills() {
     let mut cluster = ReplicationCluster::new(&[]);
@@ -282,8 +277,8 @@ async fn nothing_is_lost_over_kills() {
     assert_eq!(cluster.ends(1).0, Offset(3));
 }
 
-/// After a power cut everywhere a log in which a bit has flipped would lead, and the whole ones be
-/// cut to match it.
+/// After a cluster-wide power cut, a log with a flipped bit must not lead and truncate the intact
+/// ones.
 #[tokio::test(start_paused = true)]
 async fn a_damaged_log_leaves_the_lead_to_whole_ones() {
     let mut cluster = ReplicationCluster::new(&[]);
@@ -305,7 +300,7 @@ async fn a_damaged_log_leaves_the_lead_to_whole_ones() {
     assert!(cluster.partition(1).is_leading(), "it was copied anew");
 }
 
-/// A bit that flips on the way would stop a replica for ever, or be stored.
+/// A bit flipped in transit is neither stored nor stops the replica.
 #[tokio::test(start_paused = true)]
 async fn a_damaged_answer_is_asked_for_again() {
     let cluster = ReplicationCluster::new(&[]);
@@ -315,7 +310,7 @@ async fn a_damaged_answer_is_asked_for_again() {
     is_copied(&cluster, &[1, 2, 3]).await;
 }
 
-/// A replica that was away longer than records are kept would never come back.
+/// A replica that was down for longer than the retention can still rejoin.
 #[tokio::test(start_paused = true)]
 async fn who_was_away_too_long_begins_where_the_leader_does() {
     let cluster = ReplicationCluster::new(&[]);
@@ -350,7 +345,7 @@ fn consume(rack: &str, offset: i64) -> FetchRequest {
     }
 }
 
-/// KIP-392: consumers would read from afar, or be shown what is not acknowledged.
+/// KIP-392: consumers read from a nearby replica, and see only acknowledged records.
 #[tokio::test(start_paused = true)]
 async fn consumers_read_from_the_replica_in_their_rack() {
     let cluster = ReplicationCluster::new(&[]);
@@ -369,7 +364,7 @@ async fn consumers_read_from_the_replica_in_their_rack() {
     assert_eq!(&read.records.unwrap().0[..], cluster.bytes(1));
     assert_eq!(ask(3, "rack-3", 7).await.error_code, ErrorCode::OFFSET_NOT_AVAILABLE);
     assert_eq!(ask(1, "", 7).await.error_code, ErrorCode::OFFSET_OUT_OF_RANGE);
-    // Records that no other replica has are in the follower's log, and not shown to consumers.
+    // The follower's log has records that another replica lacks, and consumers do not see them.
     cluster.cut_off(2);
     cluster.append(1, "second", 1);
     eventually("3 has it", || cluster.ends(3).0 == Offset(2)).await;
@@ -377,7 +372,7 @@ async fn consumers_read_from_the_replica_in_their_rack() {
     assert!(read.records.is_none_or(|records| records.0.is_empty()));
 }
 
-/// KIP-951: clients would have to ask for metadata first.
+/// KIP-951: clients need no Metadata request to find the leader.
 #[tokio::test(start_paused = true)]
 async fn clients_of_the_wrong_broker_are_told_the_leader() {
     let cluster = ReplicationCluster::new(&[]);
@@ -392,7 +387,7 @@ async fn clients_of_the_wrong_broker_are_told_the_leader() {
     assert_eq!(named, [(NodeId(1), "host-1")]);
 }
 
-/// KIP-903: what a broker had before it was started again would count for what it has now.
+/// KIP-903: a follower's progress from before its restart does not count.
 #[tokio::test(start_paused = true)]
 async fn an_earlier_incarnation_of_a_follower_does_not_count() {
     let mut cluster = ReplicationCluster::new(&[]);
@@ -407,7 +402,7 @@ async fn an_earlier_incarnation_of_a_follower_does_not_count() {
     assert_eq!(code, ErrorCode::NOT_LEADER_OR_FOLLOWER);
 }
 
-/// What the machines agree on would not be what stands on the wire.
+/// The state machines also agree when their messages go over the wire.
 #[tokio::test]
 async fn followers_fetch_over_the_wire() {
     let cluster = ReplicationCluster::wired();
@@ -420,12 +415,13 @@ async fn followers_fetch_over_the_wire() {
     assert_eq!(cluster.partition(2).fetch_lag(), Some(0));
 }
 
-/// Waiting for a leader to hear of its own election, or to come back, would take a second.
+/// A follower does not wait a full backoff for a leader that has just returned or learned of its
+/// election.
 #[tokio::test(start_paused = true)]
 async fn a_leader_that_is_there_again_is_asked_at_once() {
     let cluster = ReplicationCluster::new(&[]);
     cluster.produce(1, "first").await;
-    // 2 hears of an election before the elected does.
+    // Broker 2 learns of the election before the new leader does.
     cluster.cut_off(3);
     cluster.elect(3, &[1, 2, 3]);
     let before = tokio::time::Instant::now();
@@ -434,7 +430,7 @@ async fn a_leader_that_is_there_again_is_asked_at_once() {
     assert!(before.elapsed() < Duration::from_millis(100), "{:?}", before.elapsed());
 }
 
-/// A coordinator that was read in another leader epoch would write what it takes for the truth.
+/// A coordinator that was loaded in an earlier leader epoch must not write from its stale state.
 #[tokio::test(start_paused = true)]
 async fn what_was_read_in_an_earlier_epoch_writes_nothing() {
     let cluster = ReplicationCluster::new(&[]);
@@ -449,7 +445,7 @@ async fn what_was_read_in_an_earlier_epoch_writes_nothing() {
     assert!(matches!(refused, Err(ProduceError::Refused(it)) if it == code), "{refused:?}");
 }
 
-/// Producers that go on would keep the space of everything that a client has deleted.
+/// Further appends must not keep the space of deleted records in use.
 #[tokio::test(start_paused = true)]
 async fn deleted_records_free_their_space_at_once() {
     let cluster = ReplicationCluster::new(&[]);
@@ -465,7 +461,7 @@ async fn deleted_records_free_their_space_at_once() {
     assert!(size_bytes < 500, "the leader keeps {size_bytes} bytes for one record");
 }
 
-/// Records that a client was told are deleted would be shown again by the next leader.
+/// Records whose deletion was confirmed must not reappear under the next leader.
 #[tokio::test(start_paused = true)]
 async fn records_are_deleted_everywhere_before_that_is_said() {
     let cluster = ReplicationCluster::new(&[]);

@@ -1,5 +1,5 @@
-//! Which batches of a transaction a partition takes (KIP-890): those of a transaction that is open
-//! here, and the first one if the transaction's coordinator has let it in.
+//! Decides which transactional batches a partition accepts (KIP-890): those of a transaction that
+//! is open here, and the first one if the transaction coordinator has verified it.
 
 use milena_cluster::coordinator::ProducerIdentity;
 use milena_cluster::transaction::verification::{
@@ -30,20 +30,20 @@ pub(super) struct TransactionalWrite {
     pub(super) producer: ProducerIdentity,
     /// The sequence of its first record.
     pub(super) base_sequence: Sequence,
-    /// How the producer begins where the partition does not know it.
+    /// The sequence with which the producer may start if the partition does not know it.
     pub(super) start: InitialSequence,
-    /// The guard of the question to the coordinator; none if the transaction was open then.
+    /// The verification guard; `None` if the transaction was already open.
     pub(super) guard: Option<VerificationGuard>,
 }
 
-/// A partition's pending questions to coordinators, by producer.
+/// A partition's pending verifications, by producer.
 #[derive(Debug, Default)]
 pub(super) struct TransactionGate {
     guards: VerificationGuards,
 }
 
 impl TransactionGate {
-    /// A guard for the question to the coordinator; none if the transaction is open here.
+    /// Returns a verification guard, or `None` if the transaction is open here.
     pub(super) fn begin(
         &mut self,
         log: &Log,
@@ -53,16 +53,16 @@ impl TransactionGate {
         (!is_open).then(|| self.guards.begin(producer))
     }
 
-    /// Whether the coordinator's answer to the question with this guard is still valid.
+    /// Whether the coordinator's verification under this guard is still valid.
     pub(super) fn holds(&self, producer: ProducerIdentity, guard: VerificationGuard) -> bool {
         self.guards.holds(producer, Some(guard))
     }
 
-    /// Whether a log may take a batch.
+    /// Checks that a log may accept a batch.
     ///
     /// # Errors
-    /// INVALID_TXN_STATE where the transaction ended after the coordinator was asked;
-    /// `OutOfOrderSequence` where an unknown producer has to begin at 0, and does not.
+    /// INVALID_TXN_STATE if the transaction ended after the verification; `OutOfOrderSequence` if
+    /// an unknown producer must start at 0 and does not.
     pub(super) fn check(&self, log: &Log, write: &TransactionalWrite) -> Result<(), ProduceError> {
         let TransactionalWrite { producer, base_sequence, start, guard } = *write;
         if log.has_open_transaction(producer.id, producer.epoch) {
@@ -84,12 +84,12 @@ impl TransactionGate {
         }))
     }
 
-    /// A batch of the producer's transaction is in the log, which has it open from there on.
+    /// Records that a batch has opened the producer's transaction in the log.
     pub(super) fn opened(&mut self, producer: ProducerIdentity) {
         self.guards.opened(producer);
     }
 
-    /// A marker that ended the producer's transaction is in the log.
+    /// Records that a marker has ended the producer's transaction in the log.
     pub(super) fn ended(&mut self, producer: ProducerIdentity, is_epoch_raised: bool) {
         self.guards.marked(producer, is_epoch_raised);
     }

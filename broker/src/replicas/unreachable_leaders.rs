@@ -1,11 +1,11 @@
-//! Leaders that do not answer, known here before the controller has decided anything.
+//! Leaders that this broker knows to be unresponsive before the controller has reacted.
 //!
-//! When a leader's process ends, its clients ask another broker at once who leads now, and that
-//! broker may know no better than they. Told the old leader again, librdkafka does not ask before
-//! its next look at all topics, up to a second later; told that the leader is not available, it
-//! asks again within `topic.metadata.refresh.fast.interval.ms`, and then less and less often. So a
-//! broker whose own connection to the leader has broken waits for the next one before it answers,
-//! and says that the leader is not available if that takes too long.
+//! When a leader's process exits, its clients immediately query another broker for the new leader,
+//! which may not know it yet. If librdkafka gets the old leader again, it does not retry until its
+//! next scan of all topics, up to a second later. If it learns that the leader is not available, it
+//! retries within `topic.metadata.refresh.fast.interval.ms`, then backs off. So a broker whose own
+//! connection to the leader has broken waits for the next leader before it responds, and reports
+//! the leader as not available if that takes too long.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,19 +15,19 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-/// A loss is news for so long. The controller notices the end of a process in a tenth of it.
+/// How long a loss counts as recent. The controller detects a process exit in a tenth of this time.
 const MOMENT: Duration = Duration::from_secs(2);
 
-/// Leaders that could not be asked.
+/// The leaders that this broker cannot reach.
 #[derive(Debug, Default)]
 pub struct UnreachableLeaders {
     lost: RwLock<BTreeMap<NodeId, LeaderOutage>>,
     found: Notify,
-    /// Leaders of whose loss the log has a line.
+    /// Leaders whose loss has been logged.
     told: Mutex<BTreeSet<NodeId>>,
 }
 
-/// When a leader could not be asked.
+/// When a leader was first and last unreachable.
 #[derive(Clone, Copy, Debug)]
 struct LeaderOutage {
     first_at: Instant,
@@ -35,25 +35,25 @@ struct LeaderOutage {
 }
 
 impl UnreachableLeaders {
-    /// The connection to a leader broke, or cannot be made.
+    /// Records that the connection to a leader broke or cannot be opened.
     pub fn mark_lost(&self, leader: NodeId) {
         let now = Instant::now();
         let mut lost = self.lost.write();
         lost.entry(leader).or_insert(LeaderOutage { first_at: now, last_at: now }).last_at = now;
     }
 
-    /// Whether the log has no line yet about the loss of a leader. Many lanes lose it together.
+    /// Whether a leader's loss has not been logged yet. Many lanes lose it at the same time.
     pub fn is_news(&self, leader: NodeId) -> bool {
         self.told.lock().insert(leader)
     }
 
-    /// A leader answers, or nothing is asked of it any more. Answers whether the log has a line
-    /// about its loss.
+    /// Records that a leader responds again or is no longer fetched from. Returns whether its loss
+    /// was logged.
     pub fn settle(&self, leader: NodeId) -> bool {
         self.told.lock().remove(&leader)
     }
 
-    /// A leader is there, or nothing is asked of it any more.
+    /// Records that a leader is reachable or is no longer fetched from.
     pub fn mark_found(&self, leader: NodeId) {
         // Almost always there is nothing to be removed.
         if self.lost.read().contains_key(&leader) {
@@ -62,13 +62,14 @@ impl UnreachableLeaders {
         }
     }
 
-    /// Waits until the next one is found. Counts from the call, not from the first poll.
+    /// Waits until the next leader becomes reachable. Counts from the call, not from the first
+    /// poll.
     pub fn next_found(&self) -> impl Future<Output = ()> {
         self.found.notified()
     }
 
-    /// Whether a leader is gone as far as is known here. After a while the controller knows better,
-    /// if there is one: a leader that other brokers reach must not be hidden by one that cannot.
+    /// Whether this broker considers a leader gone. After a while it defers to the controller, if
+    /// there is one: a broker that cannot reach a leader must not hide it while others can.
     #[must_use]
     pub fn contains(&self, leader: NodeId, has_controller: impl FnOnce() -> bool) -> bool {
         let loss = self.lost.read().get(&leader).copied();
@@ -92,8 +93,7 @@ fn is_fresh(at: Instant) -> bool {
 mod tests {
     use super::*;
 
-    /// A broker that cannot reach a leader would hide it for ever; or, where no controller can say
-    /// who leads, name one that is dead.
+    /// A lost leader is hidden only briefly, unless there is no controller to name a new one.
     #[tokio::test(start_paused = true)]
     async fn a_lost_leader_is_hidden_until_the_controller_has_to_know() {
         let absent = UnreachableLeaders::default();

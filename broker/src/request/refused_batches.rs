@@ -1,15 +1,14 @@
-//! The batches of idempotent producers that a connection has refused for now, and that their
-//! producers will send again.
+//! The batches of idempotent producers that a connection has temporarily rejected, and that their
+//! producers will retry.
 //!
-//! A producer has up to five batches of a partition under way. If one is refused and the cause ends
-//! before the next one arrives, the log sees a gap in the sequences. Apache Kafka answers
-//! OUT_OF_ORDER_SEQUENCE_NUMBER then. librdkafka reacts with a new epoch for all its partitions,
-//! and sends every unacknowledged batch again under that epoch: those that were written are then in
-//! their logs twice. So a batch that follows a refused one gets the same error as that one, and the
-//! producer sends both again as they are.
+//! A producer has up to five batches per partition in flight. If one is rejected and the cause
+//! clears before the next arrives, the log sees a sequence gap. Apache Kafka then returns
+//! OUT_OF_ORDER_SEQUENCE_NUMBER. librdkafka reacts by bumping the epoch for all its partitions and
+//! resending every unacknowledged batch under it, which duplicates those that were written. So a
+//! batch that follows a rejected one gets the same error, and the producer resends both unchanged.
 //!
-//! A refusal covers the following batch once. A producer that has given the refused batch up learns
-//! of the gap with its next attempt.
+//! A rejection covers the following batch only once. A producer that has abandoned the rejected
+//! batch learns of the gap on its next attempt.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -20,14 +19,16 @@ use milena_protocol::ids::{PartitionIndex, ProducerEpoch, ProducerId, Sequence, 
 use milena_protocol::record::Batch;
 use parking_lot::Mutex;
 
-/// The most refusals that a connection remembers. Beyond them a gap is answered as a gap.
+/// The maximum number of rejections that a connection remembers. Beyond that, a gap is reported as
+/// a gap.
 const MAX_REFUSALS: usize = 4096;
 
-/// The refusals of one connection. It has no memory of its own before the first one.
+/// The rejections of one connection. Allocates nothing until the first one.
 #[derive(Clone, Debug, Default)]
 pub struct RefusedBatches {
-    /// The errors, by a hash of the place at which the following batch begins. Clients choose the
-    /// names, so they are not kept; a collision costs a producer one more attempt.
+    /// The errors, by a hash of the partition and sequence at which the following batch starts.
+    /// Clients choose the names, so they are not stored; a collision costs a producer one more
+    /// attempt.
     errors: OnceLock<Arc<Mutex<BTreeMap<u64, ErrorCode>>>>,
 }
 
@@ -38,11 +39,10 @@ pub struct NamedPartition<'a> {
     pub topic: &'a str,
     /// The topic's id; zero if the request has its name.
     pub topic_id: Uuid,
-    /// The partition's number.
     pub index: PartitionIndex,
 }
 
-/// The sequences of an idempotent producer that one batch has.
+/// The sequence range of one batch of an idempotent producer.
 #[derive(Clone, Copy, Debug)]
 pub struct BatchSequences {
     producer: (ProducerId, ProducerEpoch),
@@ -68,9 +68,9 @@ impl BatchSequences {
 }
 
 impl RefusedBatches {
-    /// Notes the answer to a batch, if it tells the producer to send the batch again.
+    /// Records a batch's error, if it makes the producer retry the batch.
     pub fn note(&self, partition: NamedPartition<'_>, batch: BatchSequences, code: ErrorCode) {
-        // The protocol counts a bad checksum as retriable, but librdkafka gives such a batch up.
+        // The protocol counts a bad checksum as retriable, but librdkafka abandons such a batch.
         if !code.is_retriable() || code == ErrorCode::CORRUPT_MESSAGE {
             return;
         }
@@ -81,7 +81,7 @@ impl RefusedBatches {
         errors.insert(batch.place(partition, batch.end), code);
     }
 
-    /// The error with which the batch before this one was refused. It is returned only once.
+    /// Takes the error with which the previous batch was rejected. It is returned only once.
     #[must_use]
     pub fn take_error_before(
         &self,
@@ -104,8 +104,8 @@ mod tests {
         BatchSequences { producer, first: Sequence(first), end: Sequence(first).plus(10) }
     }
 
-    /// A producer that has given a batch up would never learn of the gap, or a batch that follows
-    /// no refused one would get its error.
+    /// Only the following batch gets the error, and only once, so that a producer eventually learns
+    /// of a real gap.
     #[test]
     fn a_refusal_covers_the_following_batch_once() {
         let (refused, code) = (RefusedBatches::default(), ErrorCode::NOT_ENOUGH_REPLICAS);
@@ -118,7 +118,7 @@ mod tests {
         assert_eq!(refused.take_error_before(PARTITION, batch(0, 10)), None);
     }
 
-    /// A good batch would be given up for the fault of the one before it.
+    /// A valid batch must not be abandoned for the fault of its predecessor.
     #[test]
     fn final_errors_are_not_passed_on() {
         let refused = RefusedBatches::default();
@@ -128,7 +128,7 @@ mod tests {
         }
     }
 
-    /// A client could fill the memory with batches for topics that do not exist.
+    /// A client must not be able to exhaust memory with batches for nonexistent topics.
     #[test]
     fn refusals_are_bounded() {
         let refused = RefusedBatches::default();

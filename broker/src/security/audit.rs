@@ -26,7 +26,7 @@ use crate::telemetry::metrics::Metrics;
 use event::{AuditedDeed, shortened};
 use limiter::{EventLimiter, EventSource, Summary, Verdict};
 
-/// The most events that wait for the topic. Further ones are only in the log.
+/// The maximum number of events queued for the topic. Further ones appear only in the log.
 const MAX_WAITING: usize = 10_000;
 /// The part of the queue that only changes may use, so that a flood of denials displaces none.
 const RESERVED_FOR_CHANGES: usize = 2_000;
@@ -73,7 +73,8 @@ impl AuditLog {
         Self(Arc::new(AuditJournal { queue, metrics: Some(metrics), ..Default::default() }))
     }
 
-    /// The events for the topic. None if there is no topic, or another caller has them.
+    /// Takes the receiver of the events for the topic. Returns `None` if there is no topic, or it
+    /// was already taken.
     #[must_use]
     pub fn take_events(&self) -> Option<mpsc::Receiver<AuditEvent>> {
         self.0.queue.as_ref()?.receiver.lock().take()

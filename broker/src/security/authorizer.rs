@@ -1,4 +1,4 @@
-//! Decides what requesters may do, by the access control lists of the metadata.
+//! Authorizes requests with the ACLs in the metadata.
 //!
 //! Without `authorizer.class.name` everything is allowed, as in Apache Kafka. Until the metadata is
 //! known, only `super.users` may do anything.
@@ -19,7 +19,7 @@ use super::origin::RequestOrigin;
 use super::principal::Requester;
 use crate::metadata::MetadataCache;
 
-/// Why there are no access control entries to be seen or changed.
+/// The error message for ACL requests when no authorizer is configured.
 pub const NO_AUTHORIZER: &str = "No Authorizer is configured on the broker: everyone may do \
     everything. Set authorizer.class.name and super.users on all nodes.";
 
@@ -54,7 +54,7 @@ impl<'a> AclResource<'a> {
         }
     }
 
-    /// The name in access control entries.
+    /// The resource's name in ACLs.
     #[must_use]
     pub fn name(&self) -> &'a str {
         match self {
@@ -68,7 +68,7 @@ impl<'a> AclResource<'a> {
     }
 }
 
-/// Decides what requesters may do.
+/// Authorizes the operations of requesters.
 #[derive(Debug, Default)]
 pub struct Authorizer {
     /// None if everything is allowed.
@@ -83,8 +83,8 @@ struct EnforcedRules {
 }
 
 impl Authorizer {
-    /// An authorizer that enforces these rules and the access control lists of the metadata, and
-    /// tells `audit` its decisions. Without rules everything is allowed.
+    /// Creates an authorizer that enforces these rules and the ACLs in the metadata, and reports
+    /// its decisions to `audit`. Without rules everything is allowed.
     #[must_use]
     pub fn new(
         rules: Option<StandardAuthorizer>,
@@ -96,18 +96,18 @@ impl Authorizer {
         Self { enforced: Some(EnforcedRules { rules, metadata, audit }) }
     }
 
-    /// Whether access control lists are in force.
+    /// Whether ACLs are enforced.
     #[must_use]
     pub fn is_enforced(&self) -> bool {
         self.enforced.is_some()
     }
 
-    /// Waits until the access control entries are known, but not beyond `deadline`. A node that has
-    /// just started would refuse clients that may do what they ask for. Super users need not wait.
+    /// Waits until the ACLs are loaded, but not beyond `deadline`. Otherwise a node that has just
+    /// started would deny authorized clients. Super users need not wait.
     pub async fn wait_for_acls(&self, requester: &Requester, deadline: Instant) {
         let Some(enforced) = &self.enforced else { return };
         if !enforced.rules.is_super_user(&requester.as_subject()) {
-            // After the deadline the requester is refused.
+            // After the deadline the requester is denied.
             let _ = timeout_at(deadline, enforced.metadata.until(is_known)).await;
         }
     }
@@ -129,8 +129,8 @@ impl Authorizer {
         is_allowed
     }
 
-    /// As [`Authorizer::allows`], for a list that leaves out what the requester may not see: this
-    /// is no attempt to do something forbidden, so the audit log does not have it.
+    /// As [`Authorizer::allows`], for filtering a list. Being filtered is not a forbidden attempt,
+    /// so it is not audited.
     #[must_use]
     pub fn sees(
         &self,
@@ -165,19 +165,21 @@ impl Authorizer {
         }
     }
 
-    /// What the requester may do to a topic, as the bits of `authorizedOperations` (KIP-430).
+    /// Returns the requester's operations on a topic, as the bits of `authorizedOperations`
+    /// (KIP-430).
     #[must_use]
     pub fn topic_operations(&self, requester: &Requester, topic: &str) -> i32 {
         self.operations(requester, AclResource::Topic(topic))
     }
 
-    /// What the requester may do to a group, as bits.
+    /// Returns the requester's operations on a group, as a bit field.
     #[must_use]
     pub fn group_operations(&self, requester: &Requester, group: &str) -> i32 {
         self.operations(requester, AclResource::Group(group))
     }
 
-    /// What the requester may do to the cluster, as bits; none if it may not describe the cluster.
+    /// Returns the requester's operations on the cluster, as a bit field; 0 if it may not describe
+    /// the cluster.
     #[must_use]
     pub fn cluster_operations(&self, requester: &Requester) -> i32 {
         let operations = self.operations(requester, AclResource::Cluster);
@@ -216,7 +218,7 @@ impl EnforcedRules {
         }
     }
 
-    /// Logs a decision with its reason. The entries may have changed since, so it decides anew.
+    /// Logs a decision with its reason. The ACLs may have changed since, so it is evaluated again.
     #[cold]
     fn log(&self, origin: RequestOrigin<'_>, request: &AclRequest<'_>) {
         let image = self.metadata.image();
@@ -224,7 +226,7 @@ impl EnforcedRules {
     }
 }
 
-/// Whether this is an image of the metadata log, not the one from before the first.
+/// Whether this image comes from the metadata log, rather than being the initial empty one.
 fn is_known(image: &MetadataImage) -> bool {
     image.offset() > Offset::NONE
 }
@@ -243,7 +245,7 @@ fn question<'a>(
 }
 
 impl Requester {
-    /// The requester as access control entries name it.
+    /// Returns the requester as an ACL subject.
     #[must_use]
     pub fn as_subject(&self) -> AclSubject<'_> {
         AclSubject { kind: &self.principal.kind, name: &self.principal.name, address: self.address }
@@ -267,8 +269,8 @@ mod tests {
         Requester { principal: Principal::user(name), address: Ipv4Addr::LOCALHOST.into() }
     }
 
-    /// A node that starts would let everyone in where `allow.everyone.if.no.acl.found` is set, or
-    /// refuse its own cluster, without which it never learns the entries.
+    /// A starting node must not admit everyone under `allow.everyone.if.no.acl.found`, nor deny its
+    /// own cluster, from which it loads the ACLs.
     #[test]
     fn only_super_users_are_served_before_the_entries_are_known() {
         let metadata = Arc::new(MetadataCache::new(Arc::new(MetadataImage::default())));

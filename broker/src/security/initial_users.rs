@@ -1,9 +1,9 @@
-//! The users of a new cluster (`initial.users.file`). Without any, no one could log in to add the
-//! first one.
+//! The users of a new cluster (`initial.users.file`). Without them, no one could authenticate to
+//! add the first user.
 //!
-//! A line of the file is `NAME:PASSWORD`. Empty lines and those that begin with `#` do not count.
-//! The cluster's first active controller writes the users; at every later start the file is not
-//! read, and may be gone.
+//! Each line of the file is `NAME:PASSWORD`. Empty lines and those that start with `#` are ignored.
+//! The cluster's first active controller writes the users; later starts do not read the file, so it
+//! can be removed.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -16,7 +16,7 @@ use milena_auth::sasl::{SaslError, nonce};
 use milena_cluster::configs::Secret;
 use milena_protocol::metadata_record::{MetadataRecord, UserScramCredentialRecord};
 
-/// The most users that a cluster begins with: they are in its first batch of records.
+/// The maximum number of initial users, who must fit into the cluster's first record batch.
 const MAX_USERS: usize = 1000;
 /// The permissions of the group and of others.
 const OF_OTHERS: u32 = 0o077;
@@ -24,16 +24,15 @@ const OF_OTHERS: u32 = 0o077;
 /// A user with a password.
 #[derive(Clone, Debug)]
 pub struct InitialUser {
-    /// The name.
     pub name: String,
-    /// The password.
     pub password: Secret<String>,
 }
 
 /// Reads the users in a file.
 ///
 /// # Errors
-/// A text for people, if the file cannot be read, others may read it, or a line is malformed.
+/// A human-readable message if the file cannot be read, is readable by others, or has a malformed
+/// line.
 pub fn read(path: &Path) -> Result<Vec<InitialUser>, String> {
     let named = |error: io::Error| {
         format!(
@@ -86,7 +85,7 @@ fn users(text: &str) -> Result<Vec<InitialUser>, String> {
 /// The records that add users, with a credential for each mechanism.
 ///
 /// # Errors
-/// When the system gives no random bytes.
+/// When the system's random number generator fails.
 pub fn records(users: &[InitialUser]) -> Result<Vec<MetadataRecord>, SaslError> {
     let mut records = Vec::new();
     for user in users {
@@ -113,7 +112,6 @@ pub fn records(users: &[InitialUser]) -> Result<Vec<MetadataRecord>, SaslError> 
 mod tests {
     use super::*;
 
-    /// A user would get another password, or none.
     #[test]
     fn users_are_read_by_line() {
         let read = users("# first users\n\nadmin:a:b#c \nbob:x\n").unwrap();
@@ -146,7 +144,6 @@ mod tests {
         }
     }
 
-    /// Passwords would lie open on the machine, and no one would notice.
     #[test]
     fn a_file_that_others_may_read_is_refused() {
         let file = tempfile::NamedTempFile::new().unwrap();

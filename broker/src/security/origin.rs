@@ -7,7 +7,7 @@ use milena_protocol::api::ApiKey;
 
 use super::principal::Requester;
 
-/// What a client asked for.
+/// The API that a client called.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RequestedApi {
     /// An API of Kafka's protocol, or a request over HTTP that does the same.
@@ -34,12 +34,11 @@ impl fmt::Display for RequestedApi {
     }
 }
 
-/// Who asks, and for what.
+/// The requester and the API of a request.
 #[derive(Clone, Copy, Debug)]
 pub struct RequestOrigin<'a> {
     /// The user and the address.
     pub requester: &'a Requester,
-    /// What was asked for.
     pub api: RequestedApi,
 }
 

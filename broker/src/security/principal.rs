@@ -24,8 +24,8 @@ pub struct Principal {
     pub kind: Arc<str>,
     /// `ANONYMOUS` on a listener without authentication.
     pub name: Arc<str>,
-    /// Whether the client logged in with a delegation token of this user. It is the same user
-    /// either way, and may do the same except with tokens.
+    /// Whether the client authenticated with one of this user's delegation tokens. It is the same
+    /// user either way, with the same permissions except for managing tokens.
     pub is_by_token: bool,
 }
 
@@ -38,7 +38,7 @@ impl PartialEq for Principal {
 impl Eq for Principal {}
 
 impl Principal {
-    /// A principal of any type.
+    /// Creates a principal of any type.
     #[must_use]
     pub fn new(kind: &str, name: &str) -> Self {
         Self { kind: kind.into(), name: name.into(), is_by_token: false }
@@ -62,28 +62,28 @@ impl Principal {
         text.split_once(':').map(|(kind, name)| Self::new(kind, name))
     }
 
-    /// This principal, logged in with a delegation token.
+    /// Marks this principal as authenticated with a delegation token.
     #[must_use]
     pub fn by_token(self) -> Self {
         Self { is_by_token: true, ..self }
     }
 
-    /// Whether it may ask for delegation tokens and change them. A client must have proven who it
-    /// is, and other than by a token: a stolen one could be prolonged for ever.
+    /// Whether it may request and change delegation tokens. The client must be authenticated, and
+    /// not by a token: a stolen one could be renewed for ever.
     #[must_use]
     pub fn may_use_tokens(&self) -> bool {
         !self.is_by_token && &*self.name != ANONYMOUS
     }
 
-    /// Whether it is the user of the nodes of a secure cluster, which has all rights. Only their
-    /// certificates may stand for it.
+    /// Whether it is the node principal of a secure cluster, which has all permissions. Only node
+    /// certificates may authenticate as it.
     #[must_use]
     pub fn is_of_nodes(&self) -> bool {
         NODE_PRINCIPAL.split_once(':') == Some((&*self.kind, &*self.name))
     }
 
-    /// The principal as nodes send it to each other: two bytes with a version, and the structure of
-    /// that version.
+    /// Encodes the principal as nodes exchange it: a two-byte version, then the structure of that
+    /// version.
     #[must_use]
     pub fn to_bytes(&self) -> Bytes {
         let data = DefaultPrincipalData {
@@ -99,7 +99,7 @@ impl Principal {
         bytes.freeze()
     }
 
-    /// The principal in such bytes; none if they are malformed.
+    /// Decodes a principal, or returns `None` if the bytes are malformed.
     #[must_use]
     pub fn from_bytes(bytes: &Bytes) -> Option<Self> {
         let mut bytes = bytes.clone();
@@ -116,7 +116,7 @@ impl Principal {
 }
 
 impl fmt::Display for Principal {
-    /// The principal as access control entries name it: `User:alice`.
+    /// Formats the principal as in ACLs: `User:alice`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:{}", self.kind, self.name)
     }
@@ -126,7 +126,6 @@ impl fmt::Display for Principal {
 /// the client that sent it first.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Requester {
-    /// The user.
     pub principal: Principal,
     /// The client's address.
     pub address: IpAddr,
@@ -144,7 +143,8 @@ impl Requester {
 mod tests {
     use super::*;
 
-    /// The active controller would let a client that logged in with a token ask for others.
+    /// Otherwise the active controller would let a client authenticated by token request more
+    /// tokens.
     #[test]
     fn a_log_in_by_token_is_told_to_the_controller() {
         let alice = Principal::user("alice");
@@ -156,7 +156,7 @@ mod tests {
         assert_eq!(alice.to_bytes()[..], b"\0\0\x05User\x06alice\0\0"[..], "as Kafka writes it");
     }
 
-    /// A client could log in as a node, or a user be taken for one.
+    /// The node principal is recognised exactly, so that no client can pass for a node.
     #[test]
     fn the_user_of_the_nodes_is_known() {
         assert!(Principal::parse(NODE_PRINCIPAL).unwrap().is_of_nodes());

@@ -1,5 +1,5 @@
-//! Who may log in on a listener, and the messages of a login. The wire requests that carry these
-//! messages are in `network::login`.
+//! A listener's SASL settings and message exchanges. The requests that carry these messages are in
+//! `network::login`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,14 +21,14 @@ use super::tokens::token_login;
 use super::{Credential, Principal};
 use crate::system::clock::WallClock;
 
-/// Who may log in on a listener, and how.
+/// The users and mechanisms with which clients may authenticate on a listener.
 #[derive(Clone, Debug, Default)]
 pub struct SaslSettings {
     /// The mechanisms that clients may use.
     pub mechanisms: Vec<ServedMechanism>,
     /// The users of PLAIN with their passwords.
     pub plain_users: BTreeMap<String, Secret<String>>,
-    /// The key for the secrets of delegation tokens; none if no client can log in with one.
+    /// The key for delegation token secrets; `None` if clients cannot authenticate with tokens.
     pub token_key: Option<TokenKey>,
     /// The rules for the tokens of OAUTHBEARER, if it is enabled.
     pub tokens: Option<Arc<TokenVerifier>>,
@@ -37,20 +37,17 @@ pub struct SaslSettings {
 /// A mechanism that clients may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ServedMechanism {
-    /// The mechanism.
     pub mechanism: SaslMechanism,
-    /// How long a login is valid, by `connections.max.reauth.ms`; `None` if it does not end.
+    /// The session lifetime from `connections.max.reauth.ms`; `None` if sessions do not expire.
     pub max_session: Option<Duration>,
 }
 
 /// A SASL mechanism.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SaslMechanism {
-    /// PLAIN.
     Plain,
     /// SCRAM-SHA-256 or SCRAM-SHA-512.
     Scram(ScramMechanism),
-    /// OAUTHBEARER.
     OAuthBearer,
 }
 
@@ -74,20 +71,19 @@ impl SaslMechanism {
     }
 }
 
-/// A user that has logged in.
+/// An authenticated user.
 #[derive(Clone, Debug)]
 pub struct AuthenticatedUser {
-    /// The user.
     pub principal: Principal,
-    /// How the user logged in.
+    /// The mechanism with which the user authenticated.
     pub mechanism: SaslMechanism,
-    /// How long the login is valid; `None` if it does not end.
+    /// The session lifetime; `None` if the session does not expire.
     pub lifetime: Option<Duration>,
     /// The credential whose revocation ends the session.
     pub credential: Option<Credential>,
 }
 
-/// The answer to a message of a client.
+/// The response to a client's SASL message.
 #[derive(Debug)]
 pub struct SaslReply {
     /// The server's message, which may be empty.
@@ -108,14 +104,14 @@ enum ExchangeStage {
     Begun,
     /// The client's proof comes next.
     Challenged(Box<ScramServer>, AuthenticatedUser),
-    /// The client has to acknowledge that its token is refused.
+    /// The client must acknowledge that its token was rejected.
     TokenRefused(TokenError),
     /// The exchange has ended.
     Over,
 }
 
 impl SaslExchange {
-    /// Begins an exchange in the mechanism of this name; `None` if it is not enabled.
+    /// Starts an exchange with the named mechanism; `None` if it is not enabled.
     #[must_use]
     pub fn begin(settings: &Arc<SaslSettings>, mechanism: &str) -> Option<Self> {
         let mut enabled = settings.mechanisms.iter();
@@ -123,7 +119,6 @@ impl SaslExchange {
         Some(Self { settings: settings.clone(), served, stage: ExchangeStage::Begun })
     }
 
-    /// The mechanism.
     #[must_use]
     pub fn mechanism(&self) -> SaslMechanism {
         self.served.mechanism
@@ -138,10 +133,10 @@ impl SaslExchange {
         }
     }
 
-    /// Answers a message of the client.
+    /// Responds to a client's message.
     ///
     /// # Errors
-    /// When the login fails, which ends the exchange.
+    /// When authentication fails, which ends the exchange.
     pub async fn reply(
         &mut self,
         image: &MetadataImage,
@@ -193,8 +188,8 @@ impl SaslExchange {
         }
     }
 
-    /// The user who wants to log in by SCRAM, and the credential that checks it; none for a user or
-    /// a delegation token that does not exist. A token logs in its owner, until it expires.
+    /// Looks up a SCRAM user and its credential; `None` for an unknown user or delegation token. A
+    /// token authenticates as its owner until it expires.
     fn scram_user(
         &self,
         image: &MetadataImage,
@@ -218,10 +213,10 @@ impl SaslExchange {
         (Some(token.credential), AuthenticatedUser { credential, ..user })
     }
 
-    /// Ends the login of a user when the token ends with which the user logs in.
+    /// Limits a session to the expiry of the token with which the user authenticated.
     fn until(&self, user: AuthenticatedUser, expires_at: Timestamp) -> AuthenticatedUser {
         let left = expires_at.0.saturating_sub(WallClock.now().0);
-        // Zero would mean that the login does not end.
+        // Zero would mean that the session does not expire.
         let left = Duration::from_millis(u64::try_from(left).unwrap_or_default().max(1));
         let lifetime = self.served.max_session.map_or(left, |limit| limit.min(left));
         AuthenticatedUser { lifetime: Some(lifetime), ..user }
@@ -233,7 +228,7 @@ impl SaslExchange {
     }
 }
 
-/// Ends an exchange. Nodes log in by their certificates alone.
+/// Completes an exchange. Nodes authenticate only by certificate.
 fn succeed(user: AuthenticatedUser, message: Vec<u8>) -> Result<SaslReply, SaslError> {
     if user.principal.is_of_nodes() {
         return Err(SaslError::InvalidCredentials);

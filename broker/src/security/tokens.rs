@@ -1,4 +1,4 @@
-//! Log-in by a delegation token (KIP-48).
+//! Authentication with a delegation token (KIP-48).
 
 use milena_auth::sasl::scram::{ScramCredential, ScramMechanism};
 use milena_auth::sasl::token::TokenKey;
@@ -16,7 +16,7 @@ pub fn token_key(setting: Option<Secret<String>>) -> Option<TokenKey> {
     Some(TokenKey::new(key.reveal()))
 }
 
-/// What a log-in needs of a token.
+/// The details of a token that authentication needs.
 #[derive(Debug)]
 pub struct TokenLogin {
     /// The credential that checks the token's secret.
@@ -27,8 +27,8 @@ pub struct TokenLogin {
     pub expires_at: Timestamp,
 }
 
-/// Finds the token that a client names in a SCRAM log-in with `tokenauth=true`. None if there is no
-/// such token or it has expired.
+/// Finds the token that a client names in a SCRAM exchange with `tokenauth=true`. Returns `None` if
+/// there is no such token or it has expired.
 #[must_use]
 pub fn token_login(
     image: &MetadataImage,

@@ -1,4 +1,4 @@
-//! What all share partitions of a broker have in common.
+//! State shared by all share partitions of a broker.
 
 use std::sync::Arc;
 
@@ -12,9 +12,8 @@ use super::persister::SharePersister;
 use crate::metadata::MetadataCache;
 use crate::system::clock::{SteadyClock, WallClock};
 
-/// What all share partitions of a broker have in common.
+/// State shared by all share partitions of a broker.
 pub struct ShareContext {
-    /// This broker.
     pub node: NodeId,
     /// The broker's configuration at start.
     pub static_values: StaticValues,
@@ -24,7 +23,7 @@ pub struct ShareContext {
     pub states: Arc<SharePersister>,
     /// Writes dead letters.
     pub letters: LetterWriter,
-    /// The clock of the machines.
+    /// The clock of the state machines.
     pub clock: SteadyClock,
     /// The clock of the log's timestamps.
     pub wall_clock: WallClock,

@@ -1,4 +1,4 @@
-//! Reads the records that get a dead letter.
+//! Reads the records to be dead-lettered.
 
 use std::ops::Range;
 
@@ -11,19 +11,19 @@ use milena_protocol::record::record::Records;
 /// The largest size of a batch's records after decompression.
 const MAX_PLAIN_BYTES: usize = 64 << 20;
 
-/// A record that nobody gets any more.
+/// A record that is no longer delivered.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct GivenUpRecord {
     pub(super) offset: Offset,
-    /// None also if letters have no copies.
+    /// Also `None` if dead-letter records do not copy the original.
     pub(super) key: Option<Bytes>,
-    /// As the key.
+    /// `None` in the same cases as the key.
     pub(super) value: Option<Bytes>,
 }
 
-/// The records of a range in a view of the log, and the offset after the last whole batch in the
-/// view. Compaction may have left holes. Of a batch that cannot be read, every offset counts:
-/// consumers have rejected it for that.
+/// Returns the records of a range in a view of the log, and the offset after the view's last whole
+/// batch. Compaction may have left gaps. For an unreadable batch every offset counts: that is why
+/// consumers rejected it.
 pub(super) fn given_up_records(
     view: &[u8],
     span: &Range<Offset>,

@@ -22,33 +22,33 @@ use crate::peers::BrokerConnector;
 use crate::system::entropy::new_uuid;
 use crate::telemetry::state::LetterCounts;
 
-/// How long the delivery of a letter is tried before the share partition begins anew.
+/// How long delivery of a dead-letter record is retried before the share partition starts over.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Groups whose letters are counted.
+/// The maximum number of groups with dead-letter counters.
 const MAX_COUNTED_GROUPS: usize = 1_000;
 
 /// Writes dead letters.
 pub struct LetterWriter {
     controller: Arc<ActiveController>,
     network: BrokerConnector,
-    /// None until the first letter, and after an error.
+    /// `None` until the first write, and after an error.
     producer: Mutex<Option<Arc<Producer>>>,
     counts: parking_lot::Mutex<BTreeMap<Text, LetterCounts>>,
 }
 
-/// Where letters come from and go to.
+/// The source and destination of dead-letter records.
 pub(super) struct LetterAddress<'a> {
     /// The share partition.
     pub(super) from: &'a SharePartitionKey,
     /// The name of its topic.
     pub(super) topic: &'a str,
-    /// The topic for the letters.
+    /// The dead-letter topic.
     pub(super) route: &'a LetterRoute,
 }
 
 impl LetterWriter {
-    /// A writer that connects for its first letter.
+    /// Creates a writer that connects on first use.
     #[must_use]
     pub fn new(controller: Arc<ActiveController>, network: BrokerConnector) -> Self {
         Self { controller, network, producer: Mutex::default(), counts: Default::default() }
@@ -72,10 +72,10 @@ impl LetterWriter {
         of_group.failed_requests += u64::from(has_failed);
     }
 
-    /// Creates the topic for the letters of a group.
+    /// Creates a group's dead-letter topic.
     ///
     /// # Errors
-    /// Why the controller refuses it.
+    /// Why the controller rejected it.
     pub(super) async fn create_topic(&self, route: &LetterRoute) -> Result<(), String> {
         let key = topic_keys::ERRORS_DEADLETTERQUEUE_GROUP_ENABLE.name();
         let kind = topic_keys::MESSAGE_TIMESTAMP_TYPE.name();
@@ -98,8 +98,8 @@ impl LetterWriter {
         }
     }
 
-    /// Writes a letter for each of these records, in their order. Returns how many are written, and
-    /// the error that has ended it.
+    /// Writes a dead-letter record for each of these records, in order. Returns how many were
+    /// written, and the error that stopped it.
     pub(super) async fn write(
         &self,
         address: &LetterAddress<'_>,
@@ -135,7 +135,7 @@ impl LetterWriter {
         let mut written = 0;
         for (delivery, record) in sent.into_iter().zip(records) {
             let delivered = match delivery.wait().await {
-                // The letter has headers that the record did not have.
+                // The dead-letter record has headers that the original did not have.
                 Err(error) if error.code() == Some(ErrorCode::MESSAGE_TOO_LARGE) => {
                     let short = producer.send(letter(address, letters, record, false)).await;
                     match short {
@@ -152,7 +152,7 @@ impl LetterWriter {
             written += 1;
         }
         if outcome.is_err() {
-            // The topic may have been deleted and created again, with fewer partitions.
+            // The topic may have been deleted and recreated with fewer partitions.
             self.producer.lock().await.take_if(|known| Arc::ptr_eq(known, &producer));
         }
         (written, outcome)

@@ -1,7 +1,7 @@
-//! Has the dead letters of a share partition written (KIP-1191).
+//! Writes a share partition's dead-letter records (KIP-1191).
 //!
-//! While the group's topic for them is not fit for that, its records are kept, and the node says
-//! so. Apache Kafka archives them, and their letters are lost.
+//! While the group's dead-letter topic is unusable, the records are kept and the node reports it.
+//! Apache Kafka archives them instead, and their dead letters are lost.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,20 +18,20 @@ use super::letter_writer::LetterAddress;
 use super::partition::LiveSharePartition;
 use crate::diagnosis::HeldLetters;
 
-/// How long letters wait for a better set-up. Then the share partition looks whether the group
-/// still exists, and begins anew.
+/// How long to wait for a usable dead-letter topic. The share partition then checks whether the
+/// group still exists, and starts over.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// The most bytes of the log that are read at a time.
+/// The maximum number of bytes per log read.
 const READ_BYTES: usize = 1 << 20;
 
 impl LiveSharePartition {
-    /// Writes letters, and reports how far that has succeeded.
+    /// Writes dead-letter records and reports the progress.
     pub(super) async fn write_letters(self: Arc<Self>, letters: Vec<DeadLetters>) {
         let mut end = Offset::ZERO;
         let result = match self.usable_route().await {
             Ok(Some(route)) => self.write_all(&route, &letters, &mut end).await,
             Ok(None) => {
-                // The group has no dead letters any more.
+                // The group no longer uses dead letters.
                 end = Offset(i64::MAX);
                 Ok(())
             }
@@ -41,7 +41,7 @@ impl LiveSharePartition {
         self.step(ShareInput::LettersWritten(end));
     }
 
-    /// The letters that cannot be written at the moment.
+    /// Returns the dead letters that cannot currently be written.
     pub(super) fn held_letters(&self) -> Option<HeldLetters> {
         let why = self.letters_held_by.lock().clone()?;
         let records = self.archiving_records();
@@ -60,8 +60,8 @@ impl LiveSharePartition {
         letter_route(&self.context().resolver(image), &self.key().group)
     }
 
-    /// Where the letters go; none if the group has no dead letters any more. Waits for a while if
-    /// the topic is not fit for them, and creates it if it may.
+    /// Returns the dead-letter route, or `None` if the group no longer uses dead letters. Waits for
+    /// a while if the topic is unusable, and creates it if allowed.
     async fn usable_route(&self) -> Result<Option<LetterRoute>, String> {
         let deadline = Instant::now() + PATIENCE;
         let metadata = &self.context().metadata;
@@ -74,7 +74,7 @@ impl LiveSharePartition {
                 Ok(route) => return Ok(route.clone()),
                 Err(fault) => self.note_letters(Some(fault.to_string())),
             }
-            // This broker may learn later than the controller that there is a topic.
+            // This broker may learn of the topic later than the controller.
             let is_other = |image: &MetadataImage| self.route(image) != found || !self.is_current();
             if timeout_at(deadline, metadata.until(is_other)).await.is_err() || !self.is_current() {
                 let missing = || "the topic for them is missing".to_owned();
@@ -83,7 +83,7 @@ impl LiveSharePartition {
         }
     }
 
-    /// Writes the letters in their order. `end` is the offset before which all are written.
+    /// Writes the dead-letter records in order. `end` is the offset below which all are written.
     async fn write_all(
         &self,
         route: &LetterRoute,

@@ -1,4 +1,4 @@
-//! Reads the state of a share partition, and decides where a new group begins.
+//! Loads the state of a share partition, and chooses a new group's start offset.
 
 use std::iter::once;
 use std::sync::Arc;
@@ -40,8 +40,8 @@ pub(super) async fn load(
     }))
 }
 
-/// Decides where a new group begins. That is stored at once, so that a later leader does not decide
-/// again and skip the records that have come since.
+/// Chooses a new group's start offset. It is stored immediately, so that a later leader does not
+/// choose again and skip the records that have arrived since.
 async fn begin_group(
     context: &ShareContext,
     key: &SharePartitionKey,
@@ -80,7 +80,7 @@ async fn first_offset(
     let reader = Arc::clone(partition.reader());
     let search = move || reader.offset_for_timestamp(oldest, latest);
     match blocking::spawn(search).await {
-        // Without such a record the group begins with the next one.
+        // Without such a record the group starts with the next one.
         Ok(Ok(found)) => Ok(found.map_or(latest, |found| found.offset)),
         Ok(Err(error)) => {
             tracing::error!(%partition, %error, "cannot search the log for a timestamp");

@@ -18,8 +18,7 @@ pub(super) struct LogBatches {
 }
 
 impl LogBatches {
-    /// The batches of a view that begin before `upper`. The last batch of a view may be cut, and
-    /// does not count then.
+    /// Parses the batches of a view that start before `upper`, ignoring a partial batch at the end.
     ///
     /// # Errors
     /// When the aborted transactions among them cannot be determined.
@@ -60,14 +59,13 @@ impl LogBatches {
         milena_storage::is_intact(&self.records)
     }
 
-    /// The mean size of what is at an offset.
+    /// The mean size per offset, in bytes.
     pub(super) fn record_bytes(&self) -> usize {
         let bytes: usize = self.batches.iter().map(|batch| batch.bytes).sum();
         let offsets = self.batches.iter().map(|batch| batch.end.0 - batch.first.0).sum::<i64>();
         bytes / usize::try_from(offsets).unwrap_or(1).max(1)
     }
 
-    /// The batches.
     pub(super) fn list(&self) -> &[LogBatch] {
         &self.batches
     }

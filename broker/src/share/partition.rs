@@ -1,5 +1,5 @@
-//! One share partition on the leader of its topic partition: runs its machine, reads the log for
-//! it, and stores its changes.
+//! One share partition on the leader of its topic partition: runs its state machine, reads the log
+//! for it, and stores its changes.
 
 use std::collections::BTreeMap;
 use std::iter::once;
@@ -44,14 +44,15 @@ pub struct LiveSharePartition {
     record_bytes: AtomicUsize,
     /// Why dead letters cannot be written, if they cannot.
     pub(super) letters_held_by: Mutex<Option<String>>,
-    /// The next timeout comes earlier than before, a fetch waits, or it is not needed any more.
+    /// Signals that the next timeout has moved earlier, a fetch is waiting, or the partition is no
+    /// longer needed.
     changed: Notify,
 }
 
 struct LiveState {
     machine: SharePartition,
     settings: ShareSettings,
-    /// The offset of the metadata from which the settings are.
+    /// The metadata offset at which the settings were read.
     settings_at: Offset,
     /// Requests that wait until their acknowledgements are stored.
     replies: BTreeMap<AcknowledgeId, oneshot::Sender<Result<(), ErrorCode>>>,
@@ -62,10 +63,10 @@ struct LiveState {
     is_wanted: bool,
 }
 
-/// In what form a member wants records.
+/// A member's limits for one fetch.
 #[derive(Clone, Copy, Debug)]
 pub struct ShareFetchLimits {
-    /// Bytes at most.
+    /// The maximum number of bytes.
     pub max_bytes: usize,
     /// Whether the first batch may exceed that.
     pub at_least_one_batch: bool,
@@ -85,7 +86,7 @@ pub struct AcquiredRecords {
 }
 
 impl LiveSharePartition {
-    /// Serves the machine, whose state was read in this leader epoch.
+    /// Wraps a state machine whose state was read in this leader epoch.
     pub(super) fn new(
         key: SharePartitionKey,
         (partition, epoch): (Arc<Partition>, LeaderEpoch),
@@ -115,7 +116,6 @@ impl LiveSharePartition {
         }
     }
 
-    /// Its name.
     #[must_use]
     pub fn key(&self) -> &SharePartitionKey {
         &self.key
@@ -141,7 +141,7 @@ impl LiveSharePartition {
         }
     }
 
-    /// Gives a member records that are available now; there may be none.
+    /// Acquires the currently available records for a member; there may be none.
     ///
     /// # Errors
     /// NOT_LEADER_OR_FOLLOWER, or why the log cannot be read.
@@ -196,7 +196,7 @@ impl LiveSharePartition {
         }
     }
 
-    /// Begins to apply what a member says about records. The result comes when it is stored.
+    /// Starts applying a member's acknowledgements. The result arrives once they are stored.
     #[must_use]
     pub fn acknowledge(
         self: &Arc<Self>,
@@ -220,7 +220,7 @@ impl LiveSharePartition {
         result
     }
 
-    /// Takes back the records of a member that has left.
+    /// Releases the records of a member that has left.
     pub(super) fn member_left(self: &Arc<Self>, member: &Text) {
         self.step(ShareInput::MemberLeft(member.clone()));
     }
@@ -238,12 +238,12 @@ impl LiveSharePartition {
         self.changed.notify_one();
     }
 
-    /// How many records wait for their dead letter.
+    /// The number of records waiting to be dead-lettered.
     pub(super) fn archiving_records(&self) -> i64 {
         self.state.lock().machine.archiving_records()
     }
 
-    /// Whether nobody needs it any more.
+    /// Whether it is no longer needed.
     pub(super) fn is_over(&self) -> bool {
         let is_current = self.is_current();
         let state = self.state.lock();
@@ -285,15 +285,16 @@ impl LiveSharePartition {
         self.state.lock().machine.next_offset(upper)
     }
 
-    /// Reads the batches of a range. If compaction has left none there, reads the next one, so that
-    /// the machine learns of the hole.
+    /// Reads the batches of a range. If compaction has left none, reads the next one, so that the
+    /// state machine learns of the gap.
     async fn read_range(
         &self,
         Range { start: from, end }: Range<Offset>,
         upper: Offset,
         limits: ShareFetchLimits,
     ) -> Result<ReadSlice, ReadError> {
-        // A read looks whether all that it may touch is in memory, so it should not ask for more.
+        // A read checks that everything it may touch is in memory, so it should not request more
+        // than it needs.
         let records = usize::try_from(end.0 - from.0).unwrap_or(usize::MAX);
         let expected = records.saturating_mul(2 * self.record_bytes.load(Ordering::Relaxed));
         let limit = ReadLimit {
@@ -322,11 +323,11 @@ impl LiveSharePartition {
         }
         let reader = Arc::clone(reader);
         let read = blocking::spawn(move || reader.read_blocking(from, limit)).await;
-        // The broker stops.
+        // The broker is shutting down.
         read.unwrap_or(Ok(ReadSlice { records: bytes::Bytes::new(), first_offset: from }))
     }
 
-    /// Steps the machine, and does what it wants. Returns the records that were acquired.
+    /// Steps the state machine and executes its outputs. Returns the acquired records.
     pub(super) fn step(self: &Arc<Self>, input: ShareInput) -> Vec<AcquiredRange> {
         let mut outputs = Vec::new();
         let mut replies = Vec::new();
@@ -375,7 +376,7 @@ impl LiveSharePartition {
         acquired
     }
 
-    /// Tells the machine what has changed around it.
+    /// Notifies the state machine of external changes.
     fn prepare(&self, state: &mut LiveState, outputs: &mut Vec<ShareOutput>) {
         let now = self.context.clock.now();
         let log_start = self.log_start();
@@ -398,27 +399,27 @@ impl LiveSharePartition {
         self.step(ShareInput::Written(result));
     }
 
-    /// Adds a fetch that waits for records. It has to look for them once more before it waits.
+    /// Adds a waiting fetch. It must check for records once more before it waits.
     pub(super) fn join(&self, waiter: &Arc<Notify>) {
         self.waiters.join(waiter);
         self.changed.notify_one();
     }
 
-    /// Removes a fetch that waits. What it leaves is for the next one.
+    /// Removes a waiting fetch, and wakes the next one for any remaining records.
     pub(super) fn leave(&self, waiter: &Arc<Notify>) {
         self.waiters.leave(waiter);
         self.pass_on();
     }
 
-    /// Lets the next fetch have what this one does not take.
+    /// Wakes the next fetch for the records that this one does not take.
     pub(super) fn pass_on(&self) {
         if self.has_records() {
             self.waiters.wake_next();
         }
     }
 
-    /// Ends locks in time, and wakes fetches when there are new records, until nobody needs the
-    /// share partition.
+    /// Expires locks and wakes fetches for new records, until the share partition is no longer
+    /// needed.
     pub(super) async fn run(self: &Arc<Self>) {
         // The last leader may have left dead letters.
         self.step(ShareInput::Tick);
@@ -437,7 +438,7 @@ impl LiveSharePartition {
             if self.is_over() || !self.is_current() {
                 break;
             }
-            // Records that came before this task began to wait for them.
+            // Records may have arrived before this task started waiting.
             if progress.is_some() && self.has_records() {
                 self.waiters.wake_for_news();
             }

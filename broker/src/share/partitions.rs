@@ -1,4 +1,4 @@
-//! The share partitions on this broker: read when a member first asks for them, and dropped when
+//! The share partitions on this broker: loaded when a member first requests them, and dropped when
 //! the group has no member here.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,7 +26,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 pub struct SharePartitions {
     context: Arc<ShareContext>,
     table: Mutex<ShareTable>,
-    /// A share partition was read, or could not be.
+    /// Signals that a share partition has loaded or failed to load.
     settled: Notify,
 }
 
@@ -56,20 +56,20 @@ impl ShareEntry {
 }
 
 impl SharePartitions {
-    /// No share partition yet.
+    /// Creates an empty set.
     #[must_use]
     pub fn new(context: ShareContext) -> Self {
         Self { context: Arc::new(context), table: Mutex::default(), settled: Notify::new() }
     }
 
-    /// What they have in common.
+    /// The state shared by the share partitions.
     #[must_use]
     pub fn context(&self) -> &ShareContext {
         &self.context
     }
 
-    /// Waits until a share partition that is being read is there, or has failed. Only what happens
-    /// after the call counts.
+    /// Waits until a loading share partition is ready or has failed. Only events after the call
+    /// count.
     pub fn settled(&self) -> tokio::sync::futures::Notified<'_> {
         self.settled.notified()
     }
@@ -107,7 +107,7 @@ impl SharePartitions {
         Ok(None)
     }
 
-    /// Reads a share partition, and serves it until nobody needs it.
+    /// Loads a share partition and serves it until it is no longer needed.
     async fn serve(self: Arc<Self>, key: SharePartitionKey, partition: Arc<Partition>) {
         let epoch = partition.leader_epoch();
         let loaded = load(&self.context, &key, &partition, epoch).await;
@@ -158,7 +158,7 @@ impl SharePartitions {
         }
     }
 
-    /// Takes back the records of a member that has left. `is_last` says that the group has no other
+    /// Releases the records of a member that has left. `is_last` means that the group has no other
     /// member here.
     pub(super) fn member_left(&self, group: &Text, member: &Text, is_last: bool) {
         for live in self.of_group(group) {

@@ -1,8 +1,8 @@
 //! Reads and writes the states of share partitions, which the share coordinators keep.
 //!
-//! A coordinator on this broker is called directly, one on another broker in requests that hold
-//! all that waits for that broker. While a coordinator moves or is loaded, the call waits, and asks
-//! again as soon as the metadata names the new one.
+//! A local coordinator is called directly, and a remote one through batched requests. While a
+//! coordinator moves or loads, the call waits, and retries as soon as the metadata names the new
+//! one.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,15 +22,15 @@ use crate::drivers::coordinator::CoordinatorShards;
 use crate::inter_broker::{BatchingClient, ShareStateBatch, ShareStateClients};
 use crate::metadata::MetadataCache;
 
-/// How long a call waits for a coordinator: longer than it takes to fence a broker that has
-/// stopped, and shorter than clients wait for their answer.
+/// How long a call waits for a coordinator: longer than it takes to fence a stopped broker, and
+/// shorter than clients' request timeout.
 const PATIENCE: Duration = Duration::from_secs(20);
-/// How soon a coordinator is asked again that is not ready yet, although the metadata names it.
+/// The initial backoff for a coordinator that the metadata names but that is not ready.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
-/// The longest such pause.
+/// The maximum backoff.
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 
-/// Asks the share coordinators, on this broker and on others.
+/// A client of the share coordinators, on this broker and on others.
 #[derive(Debug)]
 pub struct SharePersister {
     node: NodeId,
@@ -40,7 +40,7 @@ pub struct SharePersister {
 }
 
 impl SharePersister {
-    /// A persister on this node, for the coordinators that the metadata names.
+    /// Creates a persister for the coordinators that the metadata names.
     #[must_use]
     pub fn new(
         node: NodeId,
@@ -52,13 +52,13 @@ impl SharePersister {
         Self { node, metadata: Arc::clone(metadata), coordinators, clients }
     }
 
-    /// Reads the state of a share partition for its leader. Requests of older leaders are refused
+    /// Reads a share partition's state for its leader. Requests from older leaders are rejected
     /// from then on.
     ///
     /// # Errors
     /// INVALID_REQUEST if there is no state, FENCED_LEADER_EPOCH if a newer leader has read or
     /// written it, UNKNOWN_TOPIC_OR_PARTITION if the topic is deleted, COORDINATOR_NOT_AVAILABLE if
-    /// no coordinator answers within 20 seconds.
+    /// no coordinator responds within 20 seconds.
     pub async fn read(
         &self,
         key: &SharePartitionKey,
@@ -68,8 +68,8 @@ impl SharePersister {
         Ok(ShareState { leader_epoch, ..state })
     }
 
-    /// Writes what has changed in the state of a share partition. On return it is committed. After
-    /// an error it may have been written all the same; it can be written again.
+    /// Writes a change to a share partition's state, and returns once it is committed. After an
+    /// error it may still have been written; it is safe to retry.
     ///
     /// # Errors
     /// As [`SharePersister::read`], and FENCED_STATE_EPOCH if the state was reset since.
@@ -97,8 +97,8 @@ impl SharePersister {
         self.ask(&self.clients.initialize, key, start).await
     }
 
-    /// Reads what administrators ask for. `leader_epoch` is that of the partition in the metadata.
-    /// Without a state there is no `start`, and no error.
+    /// Reads a state summary for administrators. `leader_epoch` is the partition's epoch in the
+    /// metadata. A missing state has no `start` and is not an error.
     ///
     /// # Errors
     /// As [`SharePersister::read`].
@@ -113,7 +113,7 @@ impl SharePersister {
     /// Deletes the state of a share partition. It succeeds if there is none.
     ///
     /// # Errors
-    /// COORDINATOR_NOT_AVAILABLE if no coordinator answers within 20 seconds.
+    /// COORDINATOR_NOT_AVAILABLE if no coordinator responds within 20 seconds.
     pub async fn delete(&self, key: &SharePartitionKey) -> Result<(), ErrorCode> {
         self.ask(&self.clients.delete, key, ()).await
     }
@@ -175,7 +175,7 @@ impl SharePersister {
         self.metadata.until(|image| self.coordinators.leader_in(image, name) != leader).await;
     }
 
-    /// Creates the coordinators' topic. Returns the error for a caller that has to ask again.
+    /// Creates the coordinators' topic. Returns the error on which the caller retries.
     async fn create_topic(&self) -> ErrorCode {
         self.coordinators.ensure_topic().await.err().unwrap_or(ErrorCode::NOT_COORDINATOR)
     }
@@ -186,7 +186,7 @@ impl SharePersister {
             ErrorCode::NOT_COORDINATOR
             | ErrorCode::COORDINATOR_NOT_AVAILABLE
             | ErrorCode::COORDINATOR_LOAD_IN_PROGRESS => true,
-            // The coordinator's broker may read later than this one that the topic was created.
+            // The coordinator's broker may learn of the topic later than this one.
             ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {
                 self.metadata.image().partition(key.topic_id, key.partition).is_some()
             }

@@ -1,9 +1,9 @@
 //! Share sessions (KIP-932): the broker remembers which partitions a member of a share group
 //! reads. ShareFetch and ShareAcknowledge share the session's epoch.
 //!
-//! Epochs: 0 opens a session, and replaces an old one; n ≥ 1 is the n-th request after that,
-//! wrapping from 2³¹−1 to 1; −1 ends the session. It also ends with its connection. Then the
-//! records that the member holds are free at once.
+//! Epochs: 0 opens a session, replacing an old one; n ≥ 1 is the n-th request after that, wrapping
+//! from 2³¹−1 to 1; −1 ends the session. It also ends with its connection. The member's records are
+//! then released immediately.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,9 +28,7 @@ pub type TopicPartition = (Uuid, PartitionIndex);
 /// A member of a share group.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ShareMember {
-    /// The group.
     pub group: Text,
-    /// The member's id.
     pub id: Text,
 }
 
@@ -59,10 +57,10 @@ struct ShareSession {
     connection: u64,
 }
 
-/// What a request says about its session.
+/// The session fields of a request.
 #[derive(Debug)]
 pub struct ShareSessionRequest<'a> {
-    /// Who asks.
+    /// The requesting member.
     pub member: &'a ShareMember,
     /// The session epoch.
     pub epoch: i32,
@@ -84,7 +82,8 @@ pub struct SessionPartitions {
 }
 
 impl ShareSessions {
-    /// At most this many sessions, whose members hold records of these share partitions.
+    /// Creates a table for up to `slots` sessions, whose members hold records of these share
+    /// partitions.
     #[must_use]
     pub fn new(slots: usize, partitions: Arc<SharePartitions>) -> Self {
         Self { slots, partitions, table: Mutex::default() }
@@ -96,7 +95,7 @@ impl ShareSessions {
         self.table.lock().sessions.len()
     }
 
-    /// A number for a new connection.
+    /// Allocates an id for a new connection.
     #[must_use]
     pub fn connection(&self) -> u64 {
         let mut table = self.table.lock();
@@ -166,7 +165,7 @@ impl ShareSessions {
         }
     }
 
-    /// Ends a session. The member's records are free.
+    /// Ends a session and releases the member's records.
     pub fn close(&self, member: &ShareMember) {
         let mut table = self.table.lock();
         if table.remove(member) {
@@ -202,7 +201,7 @@ impl ShareSession {
         }
     }
 
-    /// Whether the partition was not in the session before.
+    /// Adds a partition and returns whether it is new to the session.
     fn add(&mut self, partition: TopicPartition) -> bool {
         if self.places.contains_key(&partition) {
             return false;
@@ -221,7 +220,7 @@ impl ShareSession {
 }
 
 impl SessionTable {
-    /// Whether there was such a session.
+    /// Removes a session and returns whether it existed.
     fn remove(&mut self, member: &ShareMember) -> bool {
         let removed = self.sessions.remove(member);
         self.partitions -= removed.as_ref().map_or(0, |session| session.places.len());

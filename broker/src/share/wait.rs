@@ -14,8 +14,8 @@ pub struct ShareWaiterRegistration {
 }
 
 impl ShareWaiterRegistration {
-    /// Joins these share partitions, and leaves others. Whether one of them was joined anew: then
-    /// the fetch has to look for records once more before it waits.
+    /// Joins these share partitions and leaves the others. Returns whether any was newly joined, in
+    /// which case the fetch must check for records once more before it waits.
     pub fn join(&mut self, wanted: &[Arc<LiveSharePartition>]) -> bool {
         let is_same = |(one, other): (&Arc<_>, &Arc<_>)| Arc::ptr_eq(one, other);
         if self.joined.len() == wanted.len() && self.joined.iter().zip(wanted).all(is_same) {
@@ -32,7 +32,7 @@ impl ShareWaiterRegistration {
         self.waiter.notified().await;
     }
 
-    /// Lets other fetches have what this one does not take yet.
+    /// Wakes other fetches for the records that this one does not take yet.
     pub fn pass_on(&self) {
         self.joined.iter().for_each(|live| live.pass_on());
     }

@@ -1,8 +1,8 @@
 //! The fetches that wait for records of one share partition.
 //!
-//! Each record goes to one member, so news wake one fetch. It wakes the next one when it leaves, if
-//! there are more records, or at once if it cannot use them. The fetches take turns, and each is
-//! woken once for the same news.
+//! Each record goes to one member, so a notification wakes one fetch. That fetch wakes the next
+//! when it leaves, if there are more records, or immediately if it cannot use them. The fetches
+//! take turns, and each is woken once per notification.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -17,20 +17,20 @@ pub(super) struct ShareWaiters(Mutex<ShareWaiterQueue>);
 #[derive(Debug, Default)]
 struct ShareWaiterQueue {
     waiters: VecDeque<ShareWaiter>,
-    /// The number of the last news.
+    /// The number of the latest notification.
     news: u64,
 }
 
 #[derive(Debug)]
 struct ShareWaiter {
     waiter: Arc<Notify>,
-    /// The last news that it was woken for.
+    /// The latest notification that it was woken for.
     told: u64,
 }
 
 impl ShareWaiters {
-    /// Adds a fetch; it stays until [`ShareWaiters::leave`]. It has to look for records once more
-    /// before it waits.
+    /// Adds a fetch until [`ShareWaiters::leave`]. It must check for records once more before it
+    /// waits.
     pub(super) fn join(&self, waiter: &Arc<Notify>) {
         let mut queue = self.0.lock();
         let told = queue.news;
@@ -48,13 +48,13 @@ impl ShareWaiters {
         self.0.lock().waiters.is_empty()
     }
 
-    /// There are new records, or old ones again: wakes the first fetch.
+    /// Wakes the first fetch, because records are new or available again.
     pub(super) fn wake_for_news(&self) {
         self.0.lock().news += 1;
         self.wake_next();
     }
 
-    /// Wakes the next fetch that has not been woken for the last news.
+    /// Wakes the next fetch that has not been woken for the latest notification.
     pub(super) fn wake_next(&self) {
         let mut queue = self.0.lock();
         let news = queue.news;
@@ -80,7 +80,7 @@ mod tests {
         waiter.notified().now_or_never().is_some()
     }
 
-    /// One record would wake every consumer of a group, or none.
+    /// One record wakes exactly one consumer of a group.
     #[test]
     fn news_wake_one_waiter_and_each_once() {
         let waiters = ShareWaiters::default();

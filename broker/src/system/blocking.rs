@@ -12,8 +12,8 @@ pub fn run_blocking_in_place<T>(run: impl FnOnce() -> T) -> T {
     }
 }
 
-/// Runs blocking work on a thread for such work. In a simulation, which has one thread and a disk
-/// that answers at once, it runs as a task.
+/// Runs work on the blocking thread pool. In a simulation, which has one thread and an instant
+/// disk, it runs as a task.
 pub fn spawn<T: Send + 'static>(run: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
     #[cfg(feature = "simulation")]
     if turmoil::in_simulation() {

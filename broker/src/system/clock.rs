@@ -10,7 +10,7 @@ use milena_protocol::ids::Timestamp;
 pub struct WallClock;
 
 impl WallClock {
-    /// Milliseconds since 1970.
+    /// Returns the milliseconds since the Unix epoch.
     #[must_use]
     pub fn now(self) -> Timestamp {
         #[cfg(feature = "simulation")]
@@ -22,7 +22,7 @@ impl WallClock {
     }
 }
 
-/// A monotonic clock, for the timeouts of the machines in `milena_cluster`.
+/// A monotonic clock, for the timeouts of the state machines in `milena_cluster`.
 #[derive(Clone, Copy, Debug)]
 pub struct SteadyClock {
     began: tokio::time::Instant,
@@ -35,13 +35,13 @@ impl Default for SteadyClock {
 }
 
 impl SteadyClock {
-    /// The current instant, as the machines count it.
+    /// Returns the current time for the state machines.
     #[must_use]
     pub fn now(self) -> MonotonicTime {
         MonotonicTime::default().plus(self.began.elapsed())
     }
 
-    /// A machine's instant as one for a timer.
+    /// Converts a state machine's time to an instant for a timer.
     #[must_use]
     pub fn at(self, instant: MonotonicTime) -> tokio::time::Instant {
         self.began + std::time::Duration::from_millis(instant.0)

@@ -14,9 +14,9 @@ const RESERVED_DESCRIPTORS: usize = 128;
 const ACTIVE_LOG_DESCRIPTORS: usize = 64;
 /// The largest number of HTTP connections.
 const MAX_HTTP: usize = 1024;
-/// The most that logs and connections get each, however high the limit of the system is.
+/// The maximum for logs and for connections each, however high the system's limit is.
 const MAX_DESCRIPTORS: usize = 1 << 19;
-/// The least that logs and each kind of connection get.
+/// The minimum for logs and for each kind of connection.
 const MIN_DESCRIPTORS: usize = 16;
 
 /// The descriptors for each use.
@@ -26,7 +26,7 @@ pub struct DescriptorAllocation {
     pub logs: usize,
     /// Connections of clients and other nodes that speak Kafka's protocol.
     pub connections: usize,
-    /// Connections of HTTP.
+    /// HTTP connections.
     pub http: usize,
 }
 
@@ -51,7 +51,7 @@ impl DescriptorAllocation {
 /// programs that use `select`.
 pub fn raise_limit() {
     let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
-    // If the system refuses, the old limit remains.
+    // If this fails, the old limit remains.
     let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
 }
 
@@ -70,7 +70,7 @@ fn limit() -> usize {
 mod tests {
     use super::*;
 
-    /// Many clients would keep logs from being opened and synced.
+    /// Clients must not be able to keep logs from being opened and synced.
     #[test]
     fn shares_fit_into_the_limit() {
         for limit in [128, 256, 1024, 1 << 20, usize::MAX] {
@@ -83,7 +83,6 @@ mod tests {
         }
     }
 
-    /// A broker with few partitions would refuse clients although half of its descriptors are free.
     #[test]
     fn connections_get_what_logs_do_not_need() {
         assert!(DescriptorAllocation::of(1024, 10).connections > 750);

@@ -1,5 +1,5 @@
-//! Random ids. The machines of `milena_cluster` have no entropy and get such ids with their
-//! requests.
+//! Random ids. The state machines of `milena_cluster` have no entropy and receive such ids with
+//! their requests.
 
 use std::fs::File;
 use std::io::Read;
@@ -7,7 +7,7 @@ use std::io::Read;
 use milena_protocol::ids::Uuid;
 use rustix::rand::{GetRandomFlags, getrandom};
 
-/// An id that depends on a text alone: its 128-bit FNV-1a hash as a UUID of version 8 (RFC 9562).
+/// Derives an id from a text: its 128-bit FNV-1a hash as a version 8 UUID (RFC 9562).
 #[must_use]
 pub fn uuid_of(text: &str) -> Uuid {
     const BASIS: u128 = 0x6c62_272e_07bb_0142_62b8_2175_6295_c58d;
@@ -17,7 +17,7 @@ pub fn uuid_of(text: &str) -> Uuid {
     Uuid::from_u128((hash & !version & !variant) | (8 << 76) | (0b10 << 62))
 }
 
-/// A new random id.
+/// Generates a random id.
 ///
 /// # Panics
 /// When the system has no entropy, which can only be before it has booted.

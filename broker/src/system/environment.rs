@@ -1,4 +1,4 @@
-//! What a node runs on: a disk, threads, and a way to end the process. Simulations replace it.
+//! A node's environment: a disk, threads, and a way to exit the process. Simulations replace it.
 
 use std::fmt;
 use std::sync::Arc;
@@ -17,14 +17,14 @@ pub enum ThreadingMode {
     None,
 }
 
-/// What a node runs on.
+/// The environment in which a node runs.
 #[derive(Clone)]
 pub struct NodeEnvironment {
     /// The disk that holds its directories.
     pub disk: Arc<dyn Disk>,
     /// Whether it starts threads.
     pub threads: ThreadingMode,
-    /// Ends the process when the disk no longer holds what the node believes.
+    /// Exits the process when the disk no longer matches the node's state.
     pub end: Arc<dyn Fn() + Send + Sync>,
 }
 
@@ -36,13 +36,13 @@ impl fmt::Debug for NodeEnvironment {
 }
 
 impl NodeEnvironment {
-    /// The operating system.
+    /// Returns the real operating system environment.
     #[must_use]
     pub fn real() -> Self {
         Self {
             disk: Arc::new(WatchedDisk(RealDisk)),
             threads: ThreadingMode::Own,
-            // A failed disk is no bug: no core dump.
+            // A failed disk is not a bug, so no core dump.
             end: Arc::new(|| std::process::exit(1)),
         }
     }

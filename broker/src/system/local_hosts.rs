@@ -2,7 +2,7 @@
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
-/// The host name and all addresses, without those that only a network card has (link-local).
+/// Returns the host name and all addresses except link-local ones.
 #[must_use]
 pub fn local_hosts() -> Vec<String> {
     let name = rustix::system::uname().nodename().to_string_lossy().into_owned();
@@ -41,7 +41,7 @@ fn v6_addresses(interfaces: &str) -> Vec<Ipv6Addr> {
 mod tests {
     use super::*;
 
-    /// Clients that connect to the second address of a machine would refuse its certificate.
+    /// Clients would reject the node's certificate at any address that is missed.
     #[test]
     fn all_addresses_are_found() {
         let routes = "Local:\n  +-- 10.0.0.0/24 2 0 2\n\

@@ -1,5 +1,5 @@
-//! What a node takes from the operating system: clocks, random ids, threads, file descriptors, the
-//! disk, signals, and the service manager that started it.
+//! Operating system services: clocks, random ids, threads, file descriptors, the disk, signals, and
+//! the service manager.
 
 pub mod blocking;
 pub mod clock;

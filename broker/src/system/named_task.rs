@@ -1,5 +1,5 @@
-//! The tasks of a node that run as long as it does, by name: which run now, on which thread, and
-//! how often they have run.
+//! A node's long-lived tasks, by name: which are running, on which thread, and how often each has
+//! run.
 
 use std::future::{Future, poll_fn};
 use std::pin::pin;
@@ -15,7 +15,7 @@ use super::thread_work::current_thread;
 #[derive(Debug, Default)]
 pub struct TaskBoard(Mutex<Vec<Arc<NamedTask>>>);
 
-/// A task.
+/// A named long-lived task.
 #[derive(Debug)]
 pub struct NamedTask {
     /// What it does.
@@ -26,7 +26,7 @@ pub struct NamedTask {
     has_ended: AtomicBool,
 }
 
-/// A task as it was at one moment. Two that are equal have not moved in between.
+/// A snapshot of a task. Two equal snapshots mean that it made no progress in between.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TaskState {
     /// What it does.
@@ -93,7 +93,7 @@ impl TaskBoard {
 mod tests {
     use super::*;
 
-    /// A task that ended or hangs would look like one that waits.
+    /// A task that has ended or hangs is distinguishable from one that waits.
     #[tokio::test]
     async fn it_is_known_whether_a_task_runs() {
         let board = Arc::new(TaskBoard::default());

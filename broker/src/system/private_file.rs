@@ -10,13 +10,13 @@ use milena_storage::disk::create_data_directory;
 /// Replaces a file, durably. A crash leaves the old or the new one.
 ///
 /// # Errors
-/// When the disk refuses; the old file then remains.
+/// When the write fails; the old file is then kept.
 pub fn replace(path: &Path, text: &str) -> io::Result<()> {
     let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
     let directory = directory.unwrap_or(Path::new("."));
     create_data_directory(directory)?;
     let temporary = path.with_extension("tmp");
-    // One that a crash left may have been made by another program, with other rights.
+    // A file left by a crash may have been created by another program, with other permissions.
     remove(&temporary)?;
     let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
     file.write_all(text.as_bytes())?;
@@ -37,7 +37,7 @@ pub fn is_open_to_all(directory: &Path) -> bool {
 /// Removes a file, if there is one.
 ///
 /// # Errors
-/// When the disk refuses.
+/// On a disk error.
 pub fn remove(path: &Path) -> io::Result<()> {
     match fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -49,8 +49,7 @@ pub fn remove(path: &Path) -> io::Result<()> {
 mod tests {
     use super::*;
 
-    /// The log would not warn that all users of the machine can read the hashes of passwords, or
-    /// it would warn although a closed directory above keeps them out.
+    /// The warning about readable password hashes takes the parent directories into account.
     #[test]
     fn a_directory_is_open_if_all_above_it_are() {
         let root = tempfile::tempdir().unwrap();

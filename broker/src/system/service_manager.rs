@@ -2,7 +2,7 @@
 //! and that it still does.
 //!
 //! The manager names a datagram socket in `NOTIFY_SOCKET` (sd_notify(3)). Without it nothing is
-//! sent. With `WatchdogSec=` it ends a process that it has not heard of for so long
+//! sent. With `WatchdogSec=` it kills a process that has sent no notification for that long
 //! (sd_watchdog_enabled(3)).
 
 use std::ffi::OsStr;
@@ -25,12 +25,11 @@ pub fn notify_alive() {
     notify(b"WATCHDOG=1");
 }
 
-/// The longest time after which the service manager wants to hear of this process; none if it does
-/// not watch it.
+/// Returns the service manager's watchdog timeout, or `None` if it does not watch this process.
 #[must_use]
 pub fn watchdog_interval() -> Option<Duration> {
     let number = |name: &str| std::env::var(name).ok()?.parse::<u64>().ok();
-    // A process that this one was started by may have been meant.
+    // The watchdog may be meant for a parent process.
     let is_meant = number("WATCHDOG_PID").is_none_or(|pid| pid == u64::from(std::process::id()));
     number("WATCHDOG_USEC").filter(|_| is_meant).map(Duration::from_micros)
 }

@@ -1,4 +1,4 @@
-//! The signals that end a process in an orderly way.
+//! The signals that request a graceful shutdown.
 
 use std::io;
 

@@ -1,8 +1,8 @@
-//! What each thread does at this moment that others may have to wait for: the partition's lock that
-//! it holds, and its call to the disk.
+//! Tracks each thread's current work that others may have to wait for: the partition lock that it
+//! holds, and its disk operation.
 //!
-//! A thread writes one word when it begins and one when it ends, without a clock and a lock. Who
-//! wants to know what stands still looks twice: a word that is the same has not changed since.
+//! A thread writes one word when it starts and one when it finishes, without a clock or a lock. To
+//! detect a stall, sample twice: an identical word means no progress in between.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -11,14 +11,14 @@ use parking_lot::Mutex;
 
 macro_rules! works {
     ($($(#[$doc:meta])* $name:ident $words:literal,)*) => {
-        /// What a thread does.
+        /// A thread's current activity.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Work { $($(#[$doc])* $name,)* }
 
         impl Work {
             const ALL: &[Self] = &[$(Self::$name),*];
 
-            /// In words, such as `append`.
+            /// Returns a description, such as `append`.
             #[must_use]
             pub fn words(self) -> &'static str {
                 match self { $(Self::$name => $words,)* }
@@ -34,44 +34,44 @@ works! {
     Append "append",
     /// Checks whether a producer may write in its transaction.
     CheckTransaction "check a transaction",
-    /// Finds out what counts, and tells who waits for it.
+    /// Determines what is committed, and notifies the waiting requests.
     Acknowledge "acknowledge",
-    /// Takes the position of a follower.
+    /// Records a follower's position.
     ServeFollower "serve a follower",
-    /// Takes records from the leader.
+    /// Appends records from the leader.
     Follow "follow its leader",
-    /// Begins or ends to lead or to follow.
+    /// Starts or stops leading or following.
     ChangeRole "change its role",
     /// Deletes records.
     Delete "delete records",
-    /// Takes the log from another directory.
+    /// Switches to the log in another directory.
     Move "move it to another directory",
-    /// Reads what the partition is like.
+    /// Reads the partition's state.
     Describe "describe it",
-    /// Opens or makes a file.
+    /// Opens or creates a file.
     Open "open",
     /// Writes to a file.
     Write "write to",
     /// Reserves space.
     Allocate "reserve space for",
-    /// Cuts or extends a file.
+    /// Truncates or extends a file.
     Resize "resize",
-    /// Waits until a file is on the medium.
+    /// Syncs a file to stable storage.
     Sync "sync",
     /// Changes, lists or measures a directory.
     ChangeDirectory "change the directory of",
 }
 
-/// The two things that a thread may do at once.
+/// The two kinds of work that a thread may do at the same time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum WorkKind {
     /// It holds the lock of a partition, or waits for it.
     Lock,
-    /// It calls the disk.
+    /// It performs a disk operation.
     Disk,
 }
 
-/// One thing that a thread does. Two that are equal are the same: nothing has changed in between.
+/// One piece of a thread's work. Two equal samples mean that nothing has changed in between.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ThreadWork {
     /// The thread's id.
@@ -82,11 +82,11 @@ pub struct ThreadWork {
     pub work: Work,
     /// The number of the lock, or the descriptor of the file.
     pub subject: u32,
-    /// How many such things the thread has begun, modulo 2²⁴.
+    /// How many such pieces of work the thread has started, modulo 2²⁴.
     count: u32,
 }
 
-/// The words of a thread: from the top, 24 bits count, 8 bits say what, 32 bits with what.
+/// A thread's status words. From the top: 24 bits count, 8 bits activity, 32 bits subject.
 #[derive(Debug)]
 struct ThreadWords {
     thread: u32,
@@ -120,7 +120,7 @@ fn read_thread_id() -> Option<u32> {
     std::fs::read_link("/proc/thread-self").ok()?.file_name()?.to_str()?.parse().ok()
 }
 
-/// The id of this thread, as the kernel counts them; 0 if it does not tell.
+/// Returns this thread's kernel id, or 0 if it is unavailable.
 #[must_use]
 pub fn current_thread() -> u32 {
     OWN.try_with(|own| own.thread).unwrap_or(0)
@@ -135,9 +135,9 @@ impl ThreadWords {
     }
 }
 
-/// Notes that this thread begins to do something.
+/// Records that this thread starts a piece of work.
 pub fn begin(kind: WorkKind, work: Work, subject: u32) {
-    // Only while a thread ends is there no word for it.
+    // The word is unavailable only while the thread exits.
     let _ = OWN.try_with(|own| {
         let word = own.word(kind);
         // No other thread writes it.
@@ -147,7 +147,7 @@ pub fn begin(kind: WorkKind, work: Work, subject: u32) {
     });
 }
 
-/// Notes that this thread has done it.
+/// Records that this thread has finished its work.
 pub fn end(kind: WorkKind) {
     let _ = OWN.try_with(|own| {
         let word = own.word(kind);
@@ -156,7 +156,7 @@ pub fn end(kind: WorkKind) {
     });
 }
 
-/// What all threads do at this moment.
+/// Samples the current work of all threads.
 #[must_use]
 pub fn now() -> Vec<ThreadWork> {
     let threads = THREADS.lock();
@@ -186,8 +186,7 @@ mod tests {
         now().into_iter().filter(|work| work.thread == current_thread()).collect()
     }
 
-    /// A lock that is taken and let go all the time would be reported as one that stands still, or
-    /// one that stands still not at all.
+    /// A busy lock is distinguishable from a stalled one.
     #[test]
     fn only_the_same_work_is_equal() {
         begin(WorkKind::Lock, Work::Append, 7);

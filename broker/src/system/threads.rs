@@ -1,25 +1,23 @@
-//! What the threads of a process do, as the kernel tells it in `/proc`. It works for processes that
-//! do not answer.
+//! Reads the thread states of a process from `/proc`. This also works for unresponsive processes.
 
 use std::fs;
 
 /// The state of a thread that waits for a disk or another device, and cannot be interrupted.
 pub const UNINTERRUPTIBLE: char = 'D';
 
-/// A thread.
+/// The state of a thread.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ThreadState {
-    /// Its number.
     pub id: u32,
-    /// Its name.
     pub name: String,
     /// `R` runs, `S` sleeps, `D` waits for a device, `T` is stopped; see proc(5).
     pub state: char,
-    /// How often it has given up the processor. If this stays the same, it stands still.
+    /// Its number of context switches. If this stays the same, the thread is stalled.
     pub switches: u64,
     /// The CPU time that it has used, in hundredths of a second.
     pub cpu_ticks: u64,
-    /// The function of the kernel in which it waits; empty if it runs or the kernel does not tell.
+    /// The kernel function in which it waits; empty if it is running or the kernel does not report
+    /// it.
     pub waits_in: String,
 }
 
@@ -78,7 +76,6 @@ fn ids(process: &str) -> impl Iterator<Item = u32> {
 mod tests {
     use super::*;
 
-    /// A report would lack the threads, or name others.
     #[test]
     fn a_thread_is_found_by_its_name() {
         let (ready, started) = std::sync::mpsc::channel();

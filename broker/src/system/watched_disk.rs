@@ -1,4 +1,4 @@
-//! A disk of which others can tell which thread waits for it, and for which file.
+//! A disk wrapper that exposes which thread is waiting on which file.
 
 use std::fs::File;
 use std::io;
@@ -12,7 +12,7 @@ use super::thread_work::{self, Work, WorkKind};
 /// Stands for no descriptor.
 const NO_FILE: u32 = u32::MAX;
 
-/// Another disk, with a word about each call for [`thread_work`].
+/// Wraps a disk and records each call in [`thread_work`].
 #[derive(Clone, Copy, Debug, Default)]
 pub struct WatchedDisk<D>(pub D);
 

@@ -1,4 +1,4 @@
-//! A lock of which others can tell who holds it, and for what.
+//! A lock that exposes which thread holds it, and for what.
 
 use std::ops::{Deref, DerefMut};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
@@ -9,11 +9,11 @@ use parking_lot::{Mutex, MutexGuard};
 use super::blocking::run_blocking_in_place;
 use super::thread_work::{self, Work, WorkKind};
 
-/// Others hold a lock for microseconds. Who waits for longer hands its other tasks to another
-/// thread.
+/// A lock is normally held for microseconds. A thread that waits longer than this hands its other
+/// tasks to another thread.
 const USUAL_WAIT: Duration = Duration::from_millis(20);
 
-/// A lock that is held for so long is stuck: work that serves many locks goes on without it.
+/// A lock that is held for this long is stuck: work that visits many locks skips it.
 const STUCK_AFTER: Duration = Duration::from_secs(1);
 
 /// The number of the next lock.
@@ -29,23 +29,24 @@ pub struct WatchedLock<T> {
     value: Mutex<T>,
 }
 
-/// The right to use what the lock guards.
+/// The guard of a held lock.
 pub struct WatchedGuard<'a, T>(MutexGuard<'a, T>);
 
 impl<T> WatchedLock<T> {
-    /// A lock that nobody holds.
+    /// Creates an unlocked mutex.
     pub fn new(value: T) -> Self {
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
         Self { number, is_stuck: AtomicBool::new(false), value: Mutex::new(value) }
     }
 
-    /// Its number; no other lock of this process has it.
+    /// The lock's number, unique within this process.
     #[must_use]
     pub fn number(&self) -> u32 {
         self.number
     }
 
-    /// Waits for the lock, to do this. However long that takes, other tasks of the runtime go on.
+    /// Acquires the lock for this work. However long that takes, other tasks of the runtime keep
+    /// running.
     pub fn lock(&self, work: Work) -> WatchedGuard<'_, T> {
         let guard = self.value.try_lock().unwrap_or_else(|| {
             thread_work::begin(WorkKind::Lock, Work::Wait, self.number);
@@ -55,8 +56,8 @@ impl<T> WatchedLock<T> {
         self.watched(guard, work)
     }
 
-    /// As [`Self::lock`], but gives up after a second. From then on it gives up at once, until the
-    /// holder lets go.
+    /// As [`Self::lock`], but gives up after a second. From then on it gives up immediately, until
+    /// the holder releases the lock.
     pub fn lock_unless_stuck(&self, work: Work) -> Option<WatchedGuard<'_, T>> {
         if let Some(guard) = self.try_lock(work) {
             return Some(guard);
@@ -112,7 +113,6 @@ mod tests {
 
     use super::*;
 
-    /// An operator would not learn which thread keeps all others waiting, or the wrong one.
     #[test]
     fn holder_and_waiting_threads_are_known() {
         let lock = WatchedLock::new(0);
@@ -136,8 +136,8 @@ mod tests {
         assert_eq!((value, seen()), (2, Vec::new()));
     }
 
-    /// One thread that keeps a partition's lock would stop the whole node, which then cannot tell
-    /// which thread it is.
+    /// A stuck partition lock must not stall the whole node, which could then not even report the
+    /// holder.
     #[test]
     fn who_waits_for_long_does_not_hold_up_other_tasks() {
         let runtime = tokio::runtime::Builder::new_multi_thread();

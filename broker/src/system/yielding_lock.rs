@@ -15,7 +15,7 @@ const SHORT_WAIT: Duration = Duration::from_millis(1);
 pub struct YieldingMutex<T>(Mutex<T>);
 
 impl<T> YieldingMutex<T> {
-    /// An unlocked mutex.
+    /// Creates an unlocked mutex.
     pub fn new(value: T) -> Self {
         Self(Mutex::new(value))
     }

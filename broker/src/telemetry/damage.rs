@@ -17,7 +17,7 @@ pub type LogKey = (Uuid, PartitionIndex);
 #[derive(Debug, Default)]
 pub struct DamageBoard {
     reports: Mutex<BTreeMap<LogKey, Vec<DamageReport>>>,
-    /// Offsets that an operator has given up, until the next repair attempt takes them.
+    /// Offsets that an operator has chosen to skip, until the next repair attempt takes them.
     skips: Mutex<BTreeMap<LogKey, Range<Offset>>>,
     /// Wakes the repair task.
     pub changed: Notify,
@@ -27,7 +27,7 @@ pub struct DamageBoard {
     pub scrub_passes: AtomicU64,
     /// Repairs that were swapped in.
     pub repairs: AtomicU64,
-    /// Offsets that an operator has given up.
+    /// The number of offsets that an operator has skipped.
     pub skipped_offsets: AtomicU64,
 }
 
@@ -59,7 +59,7 @@ impl DamageBoard {
         }
     }
 
-    /// Lets the next repair attempt give up these offsets, if it again finds no copy.
+    /// Allows the next repair attempt to skip these offsets, if it again finds no copy.
     pub fn request_skip(&self, log: LogKey, offsets: Range<Offset>) {
         self.skips.lock().insert(log, offsets);
         self.changed.notify_one();

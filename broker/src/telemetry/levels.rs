@@ -192,7 +192,7 @@ mod tests {
         levels.all().into_iter().find(|(name, _)| *name == logger).unwrap().1
     }
 
-    /// An operator would see other levels than those in force, or could not restore them.
+    /// The reported levels are those in force, and can be restored.
     #[test]
     fn a_logger_has_the_nearest_level() {
         let levels = LoggerLevels::new("warn,milena_broker::handlers=debug,[a{b=c}]=trace", drop);
@@ -211,7 +211,7 @@ mod tests {
         assert_eq!(all(&levels), ["WARN", "WARN", "DEBUG"]);
     }
 
-    /// The level of a module that logs could not be changed.
+    /// Otherwise a module's log level could not be changed.
     #[test]
     fn every_module_that_logs_has_a_logger() {
         let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");

@@ -19,14 +19,14 @@ use super::levels::LoggerLevels;
 /// The format of log lines.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum LogFormat {
-    /// For people.
+    /// Human-readable text.
     #[default]
     Text,
     /// One JSON object per line.
     Json,
 }
 
-/// Why logging cannot begin.
+/// Why logging could not be set up.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LoggingError {
     /// The filter is malformed.
@@ -54,7 +54,7 @@ pub fn problems_logged() -> u64 {
     PROBLEMS.load(Ordering::Relaxed)
 }
 
-/// Counts the lines that tell of problems.
+/// Counts the warning and error lines.
 struct ProblemCounter;
 
 impl<S: Subscriber> Layer<S> for ProblemCounter {
@@ -68,7 +68,8 @@ impl<S: Subscriber> Layer<S> for ProblemCounter {
 /// The levels of this process, once logging is set up.
 static LEVELS: OnceLock<LoggerLevels> = OnceLock::new();
 
-/// The levels of this process; none if [`init`] was not called, as in a program that embeds a node.
+/// Returns this process's levels, or `None` if [`init`] was not called, as in an application that
+/// embeds a node.
 #[must_use]
 pub fn levels() -> Option<&'static LoggerLevels> {
     LEVELS.get()
@@ -153,7 +154,6 @@ mod tests {
         }
     }
 
-    /// A changed level would be shown, and have no effect on the lines.
     #[test]
     fn a_changed_level_counts_at_once() {
         let lines = CapturedLog::default();
@@ -187,7 +187,7 @@ mod tests {
         String::from_utf8(bytes).unwrap()
     }
 
-    /// Log collectors would not find the event and its fields in a line.
+    /// Log collectors rely on finding the event and its fields in each line.
     #[test]
     fn a_line_is_an_event_and_fields() {
         let text = logged(LogFormat::Text, "info");
@@ -200,7 +200,7 @@ mod tests {
         assert_eq!(json["level"], "INFO");
     }
 
-    /// A misspelled level would silence a node without an error.
+    /// A misspelled level must not silence a node without an error.
     #[test]
     fn filters_are_checked() {
         assert_eq!(logged(LogFormat::Text, "debug").lines().count(), 2);

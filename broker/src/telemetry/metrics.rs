@@ -52,13 +52,13 @@ impl MonotonicCounter {
 pub struct ApiCounts {
     /// Requests.
     pub requests: MonotonicCounter,
-    /// Requests that failed as a whole: their answer had a top-level error, or there was none.
+    /// Requests that failed as a whole, with a top-level error or without a response.
     pub errors: MonotonicCounter,
     /// Bytes of the requests' frames.
     pub request_bytes: MonotonicCounter,
-    /// Bytes of the answers' frames.
+    /// Bytes of the responses' frames.
     pub response_bytes: MonotonicCounter,
-    /// The sum of their durations, from the complete frame to the complete answer, in microseconds.
+    /// The total duration from complete frame to complete response, in microseconds.
     pub duration_us: MonotonicCounter,
     /// Requests by duration. The last bucket has no upper bound.
     pub durations: [MonotonicCounter; DURATION_BOUNDS_US.len() + 1],
@@ -124,7 +124,7 @@ impl CompactionCounts {
 pub struct Metrics(Arc<NodeCounters>);
 
 impl Metrics {
-    /// Counters at zero.
+    /// Creates counters at zero.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
@@ -156,7 +156,6 @@ pub struct NodeCounters {
     all_topics: TopicCounts,
     topics: RwLock<HashMap<Box<str>, CountedTopic>>,
     other_topics: Arc<TopicCounts>,
-    /// Compaction.
     pub compaction: CompactionCounts,
     /// Authentication and the audit log.
     pub security: SecurityCounts,
@@ -166,7 +165,7 @@ pub struct NodeCounters {
     connections_displaced: MonotonicCounter,
     audit_events_lost: MonotonicCounter,
     idle: Mutex<IdleSample>,
-    /// What follows from the counters and the state of the node over some minutes.
+    /// Observations derived from the counters and the node's state over several minutes.
     pub observed: Observed,
     started_at_unix_seconds: f64,
 }
@@ -231,7 +230,7 @@ impl NodeCounters {
         self.compaction.dirtiest_percent.store(percent, Ordering::Relaxed);
     }
 
-    /// Counts a request. `response_bytes` is 0 if no answer was sent.
+    /// Counts a request. `response_bytes` is 0 if no response was sent.
     pub fn request(
         &self,
         key: ApiKey,
@@ -267,7 +266,7 @@ impl NodeCounters {
         });
     }
 
-    /// Counts a client's batch that was refused.
+    /// Counts a client's batch that was rejected.
     pub fn failed_produce(&self, topic: &str) {
         self.count(topic, |counts| {
             counts.produce_requests.add(1);
@@ -275,7 +274,7 @@ impl NodeCounters {
         });
     }
 
-    /// Counts a client's fetch of a partition, with the bytes in the answer.
+    /// Counts a client's fetch of a partition, with the bytes in the response.
     pub fn fetched(&self, topic: &str, bytes: usize) {
         self.count(topic, |counts| {
             counts.fetch_requests.add(1);
@@ -307,7 +306,7 @@ impl NodeCounters {
         self.connections.fetch_sub(1, Ordering::Relaxed);
     }
 
-    /// Counts a connection that was refused.
+    /// Counts a connection that was rejected.
     pub fn connection_refused(&self) {
         self.connections_refused.add(1);
     }
@@ -340,7 +339,7 @@ impl NodeCounters {
         self.connections_opened.now()
     }
 
-    /// Connections that were refused since the start.
+    /// The number of connections rejected since startup.
     #[must_use]
     pub fn connections_refused(&self) -> u64 {
         self.connections_refused.now()
@@ -376,7 +375,7 @@ impl NodeCounters {
         scraped
     }
 
-    /// What each topic that has counters has had since the start.
+    /// Returns the totals since startup of each topic that has counters.
     #[must_use]
     pub fn topic_totals(&self) -> Vec<(String, TopicTotals)> {
         let total = |topic: &CountedTopic| {
@@ -393,8 +392,8 @@ impl NodeCounters {
         self.started_at_unix_seconds
     }
 
-    /// The part of all processors' time that this process has not used since the last call, from 0
-    /// to 1.
+    /// Returns the fraction of all processors' time that this process has not used since the last
+    /// call, from 0 to 1.
     #[must_use]
     pub fn idle_ratio(&self) -> f64 {
         let now = IdleSample { at: Instant::now(), cpu: process::cpu_time() };
@@ -437,7 +436,6 @@ impl NodeCounters {
 mod tests {
     use super::*;
 
-    /// Dashboards would show other numbers than those of the clients' requests.
     #[test]
     fn produces_and_fetches_are_counted() {
         let metrics = Metrics::new();
@@ -457,7 +455,7 @@ mod tests {
         assert_eq!(metrics.topics().len(), 1);
     }
 
-    /// A client that creates topics without end would fill the memory with counters.
+    /// A client that keeps creating topics must not exhaust memory with counters.
     #[test]
     fn topics_are_capped() {
         let metrics = Metrics::new();
@@ -469,7 +467,6 @@ mod tests {
         assert_eq!(metrics.all_topics().messages_in.now(), MAX_COUNTED_TOPICS as u64 + 50);
     }
 
-    /// Slow requests would be counted as fast ones.
     #[test]
     fn durations_fall_into_their_buckets() {
         let metrics = Metrics::new();
@@ -483,7 +480,6 @@ mod tests {
         assert_eq!(api.response_bytes.now(), 120);
     }
 
-    /// Closed connections would count as open.
     #[test]
     fn connections_come_and_go() {
         let metrics = Metrics::new();
@@ -493,7 +489,6 @@ mod tests {
         assert_eq!((metrics.connections(), metrics.connections_opened()), (1, 2));
     }
 
-    /// A busy node would look idle.
     #[test]
     fn idle_is_a_ratio() {
         let metrics = Metrics::new();

@@ -50,7 +50,6 @@ impl<T: Clone + IntoIterator<Item: fmt::Display>> fmt::Display for TruncatedList
 mod tests {
     use super::*;
 
-    /// A line about all partitions of a broker would fill the screen, or name no partition.
     #[test]
     fn the_first_of_many_are_listed() {
         assert_eq!(TruncatedList([] as [i32; 0]).to_string(), "");

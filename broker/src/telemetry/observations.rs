@@ -1,6 +1,6 @@
-//! What a node has noticed about itself over the last minutes. Other nodes and the command line
-//! read it as a setting of the broker that is listed only if it is asked for by name, so that they
-//! name the same problems. Older versions and Apache Kafka do not have it.
+//! A node's observations about itself over the last few minutes. Other nodes and the command line
+//! read them as broker settings that are listed only when requested by name, so that all report the
+//! same problems. Older versions and Apache Kafka do not have them.
 
 use std::sync::Arc;
 
@@ -20,8 +20,8 @@ pub const TOPIC_RATES_KEY: &str = "milena.topic.rates";
 /// The setting with the last minutes of a topic, whose name follows.
 pub const TOPIC_HISTORY_KEY: &str = "milena.topic.history:";
 
-/// The setting with the clients that are connected, those that wait for longest first. The broker
-/// answers it, since it knows the connections.
+/// The setting with the connected clients, the longest waits first. The broker serves it, since it
+/// knows the connections.
 pub const CLIENTS_KEY: &str = "milena.clients";
 /// The setting with all metrics of a client, whose client id or instance id follows.
 pub const CLIENT_KEY: &str = "milena.client:";
@@ -33,12 +33,12 @@ pub fn is_observation(key: &str) -> bool {
         || [TOPIC_HISTORY_KEY, CLIENT_KEY].iter().any(|prefix| key.starts_with(prefix))
 }
 
-/// What was observed last.
+/// The latest observations.
 #[derive(Debug, Default)]
 pub struct Observed {
     /// The traffic of topics.
     pub rates: TopicRates,
-    /// What stands still.
+    /// The current and recent stalls.
     pub stalls: StallBoard,
     /// Damaged logs.
     pub damage: DamageBoard,
@@ -50,7 +50,7 @@ pub struct Observed {
 }
 
 impl Observed {
-    /// What the node has noticed.
+    /// Returns the node's observations.
     #[must_use]
     pub fn noticed(&self) -> Arc<NodeObservations> {
         let mut noticed = self.noticed.lock().clone();
@@ -74,7 +74,7 @@ impl Observed {
         std::mem::replace(&mut self.ca_warnings.lock(), warnings)
     }
 
-    /// Replaces what the node has noticed.
+    /// Replaces the node's observations.
     pub fn notice(&self, noticed: NodeObservations) {
         *self.noticed.lock() = Arc::new(noticed);
     }

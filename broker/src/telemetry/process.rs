@@ -86,7 +86,6 @@ pub fn unix_seconds() -> f64 {
 mod tests {
     use super::*;
 
-    /// Memory and descriptors of a node would be missing from every dashboard.
     #[test]
     #[cfg(target_os = "linux")]
     fn linux_has_all_figures() {

@@ -449,8 +449,8 @@ fn histogram(encoder: &mut MetricEncoder<'_>, counts: &ApiCounts) -> fmt::Result
         .chain([f64::INFINITY])
         .zip(counts.durations.iter().map(MonotonicCounter::now))
         .collect();
-    // Requests go on while the buckets are read, so only the sum of the buckets is a count that
-    // fits.
+    // Requests continue while the buckets are read, so only the sum of the buckets is a consistent
+    // count.
     let count = buckets.iter().map(|(_, count)| count).sum();
     let seconds = counts.duration_us.now() as f64 / 1e6;
     encoder.encode_histogram::<NoLabelSet>(seconds, count, &buckets, None)

@@ -1,5 +1,5 @@
-//! The stages of the request that the current task runs. What may take long notes its time here,
-//! for whatever request it runs. Where that has no span, this costs a look at the task's state.
+//! The stages of the current task's request. Potentially slow operations record their time here. If
+//! the request has no span, this costs one task-local lookup.
 
 use std::future::Future;
 use std::time::Instant;
@@ -20,7 +20,7 @@ pub fn begin(name: &'static str) -> StageTimer {
     StageTimer(SPAN.try_with(|span| (span.clone(), name, Instant::now())).ok())
 }
 
-/// Adds a stage that is over to the current request.
+/// Adds a completed stage to the current request.
 pub fn add(name: &'static str, began_at: Instant, ended_at: Instant) {
     let _ = SPAN.try_with(|span| span.add_stage(name, began_at, ended_at));
 }

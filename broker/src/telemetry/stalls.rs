@@ -1,4 +1,4 @@
-//! What stands still on a node: what is so now, and what was so lately.
+//! A node's current and recent stalls.
 
 use std::time::{Duration, Instant};
 
@@ -8,22 +8,22 @@ use crate::text::duration::shown_duration;
 
 /// Past stalls that are remembered.
 const MAX_PAST: usize = 30;
-/// The most that is told of the stalls of now.
+/// The maximum number of current stalls to report.
 const MAX_TOLD: usize = 20;
-/// How long the list may be locked for others.
+/// The timeout for acquiring the list's lock.
 const PATIENCE: Duration = Duration::from_millis(200);
 
-/// Something that stands still, or that happened a moment ago.
+/// An ongoing stall, or a recent one-off event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stall {
-    /// Tells it from other stalls, as long as it lasts.
+    /// Identifies the stall for as long as it lasts.
     pub key: String,
-    /// What stands still and why, as a sentence without its end. Names are marked as
-    /// [`Name`](crate::text::names::Name) marks them.
+    /// What has stalled and why, as a sentence that the duration is appended to. Names are marked
+    /// as [`Name`](crate::text::names::Name) marks them.
     pub what: String,
-    /// Since when.
+    /// When it started.
     pub since: Instant,
-    /// Whether it lasts. What happened once is only shown for a while.
+    /// Whether it is ongoing. A one-off event is reported only for a while.
     pub lasts: bool,
 }
 
@@ -46,21 +46,21 @@ pub struct StallBoard(Mutex<Stalls>);
 #[derive(Debug, Default)]
 struct Stalls {
     now: Vec<Stall>,
-    /// Those that are over, with how long they lasted and when they ended.
+    /// Past stalls, with their duration and end time.
     past: Vec<(Stall, Duration, Instant)>,
 }
 
-/// What has changed since the last look.
+/// The changes since the last check.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct StallChanges {
-    /// What stands still now and did not before.
+    /// The new stalls.
     pub begun: Vec<Stall>,
-    /// What moves again.
+    /// The stalls that have ended.
     pub ended: Vec<Stall>,
 }
 
 impl StallBoard {
-    /// Takes all that stands still now.
+    /// Replaces the current stalls and returns the changes.
     pub fn observe(&self, now: Vec<Stall>) -> StallChanges {
         let mut stalls = self.0.lock();
         let is_in = |list: &[Stall], stall: &Stall| list.iter().any(|it| it.key == stall.key);
@@ -75,7 +75,7 @@ impl StallBoard {
         StallChanges { begun, ended }
     }
 
-    /// What stands still now and for how long, in marked sentences.
+    /// Returns the current stalls and their durations, as marked sentences.
     #[must_use]
     pub fn now(&self) -> Vec<String> {
         let Some(stalls) = self.0.try_lock_for(PATIENCE) else { return Vec::new() };
@@ -83,7 +83,7 @@ impl StallBoard {
         now.map(|stall| stall.told(stall.since.elapsed())).collect()
     }
 
-    /// For how long the oldest of the stalls of now has lasted; zero if there is none.
+    /// Returns the duration of the oldest current stall, or zero if there is none.
     #[must_use]
     pub fn longest(&self) -> Duration {
         let Some(stalls) = self.0.try_lock_for(PATIENCE) else { return Duration::ZERO };
@@ -91,8 +91,8 @@ impl StallBoard {
         lasting.map(|stall| stall.since.elapsed()).max().unwrap_or_default()
     }
 
-    /// What stood still and moves again, the latest first: marked sentences, each with how long ago
-    /// it ended.
+    /// Returns the past stalls, the latest first, as marked sentences with the time since each
+    /// ended.
     #[must_use]
     pub fn past(&self) -> Vec<(String, Duration)> {
         let Some(stalls) = self.0.try_lock_for(PATIENCE) else { return Vec::new() };
@@ -105,7 +105,6 @@ impl StallBoard {
 mod tests {
     use super::*;
 
-    /// The log would have a line for each look at the same stall, or none for its end.
     #[test]
     fn a_stall_begins_once_and_ends_once() {
         let board = StallBoard::default();

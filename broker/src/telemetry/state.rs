@@ -12,20 +12,18 @@ use crate::diagnosis::{PartitionHealth, ReplicaLosses};
 /// How many dead letters of a group this broker has written.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LetterCounts {
-    /// The letters.
+    /// The number of dead-letter records written.
     pub records: u64,
-    /// The attempts to write some.
+    /// The number of write attempts.
     pub requests: u64,
-    /// The attempts that failed, at least for the last of their letters.
+    /// The attempts that failed, at least for their last record.
     pub failed_requests: u64,
 }
 
 /// The state of a node at one moment.
 #[derive(Clone, Debug, Default)]
 pub struct NodeState {
-    /// The node.
     pub node_id: NodeId,
-    /// The cluster.
     pub cluster_id: String,
     /// The advertised address, as `host:port`; empty if each client gets the address it connected
     /// to.
@@ -50,7 +48,7 @@ pub struct NodeState {
     pub log_directories: Vec<LogDirectoryState>,
     /// The replicas that move between them.
     pub directory_moves: DirectoryMovesState,
-    /// What its replicas have lost.
+    /// The records that its replicas have lost.
     pub replica_losses: ReplicaLosses,
     /// The certificates of this node.
     pub certificates: Vec<CertificateState>,
@@ -60,7 +58,7 @@ pub struct NodeState {
     pub isr_shrinks: u64,
     /// How often a replica joined such an ISR.
     pub isr_expands: u64,
-    /// How often the controller refused a change of an ISR, or did not answer.
+    /// How often the controller rejected an ISR change or did not respond.
     pub failed_isr_updates: u64,
     /// Bytes per second that followers fetch from throttled partitions here.
     pub leader_throttled_byte_rate: f64,
@@ -70,11 +68,11 @@ pub struct NodeState {
     pub groups: GroupsState,
     /// The dead letters of share groups that this node has written.
     pub dead_letters: Vec<(String, LetterCounts)>,
-    /// How often and how long clients had to wait because of quotas.
+    /// How often and for how long clients were throttled.
     pub throttle_totals: Vec<ThrottleTotals>,
-    /// The clients that had to wait in the last minute.
+    /// The clients that were throttled in the last minute.
     pub throttled_clients: Vec<ThrottledClient>,
-    /// The most series that clients may have on the page.
+    /// The maximum number of client series on the page.
     pub client_series: usize,
     /// Incremental fetch sessions.
     pub fetch_sessions: usize,
@@ -82,18 +80,17 @@ pub struct NodeState {
     pub request_bytes_held: usize,
 }
 
-/// The waits for one kind of quota since the start.
+/// The throttling totals for one kind of quota since startup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ThrottleTotals {
-    /// The kind.
     pub kind: QuotaKind,
-    /// Requests whose clients had to wait.
+    /// The number of throttled requests.
     pub requests: u64,
-    /// The sum of the waits.
+    /// The total throttle time.
     pub waited: Duration,
 }
 
-/// A client that had to wait a moment ago.
+/// A recently throttled client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ThrottledClient {
     /// The quota that it has exceeded.
@@ -102,7 +99,7 @@ pub struct ThrottledClient {
     pub user: String,
     /// The client id; empty if the quota does not depend on it.
     pub client_id: String,
-    /// Its last wait.
+    /// Its last throttle time.
     pub wait: Duration,
 }
 
@@ -155,18 +152,16 @@ pub struct LatencyStats {
 /// One replica of the metadata log.
 #[derive(Clone, Debug, Default)]
 pub struct QuorumReplicaState {
-    /// The node.
     pub node: NodeId,
     /// Whether it votes.
     pub is_voter: bool,
-    /// How many records it is behind; −1 if that is unknown.
+    /// Its lag in records; −1 if unknown.
     pub lag: i64,
 }
 
 /// One data directory.
 #[derive(Clone, Debug, Default)]
 pub struct LogDirectoryState {
-    /// The directory.
     pub path: PathBuf,
     /// Whether it has failed.
     pub is_offline: bool,
@@ -181,9 +176,9 @@ pub struct LogDirectoryState {
 /// Moves of replicas between the data directories.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct DirectoryMovesState {
-    /// Replicas that are on their way.
+    /// The number of moves in progress.
     pub active: usize,
-    /// The most records that one of them lacks in its new directory.
+    /// The largest lag of a copy in its new directory, in records.
     pub max_lag: i64,
     /// Bytes that are left to be copied.
     pub bytes_left: u64,
@@ -198,18 +193,15 @@ pub struct DirectoryMovesState {
 /// One certificate in a file.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CertificateState {
-    /// The file.
     pub path: PathBuf,
-    /// The last moment at which others accept it.
+    /// Its expiry time.
     pub valid_until: SystemTime,
 }
 
 /// One partition on this node.
 #[derive(Clone, Debug)]
 pub struct PartitionState {
-    /// The topic.
     pub topic: String,
-    /// The partition.
     pub partition: PartitionIndex,
     /// The leader; −1 if there is none.
     pub leader: NodeId,
@@ -229,11 +221,11 @@ pub struct PartitionState {
     pub high_watermark: Offset,
     /// The size on disk.
     pub log_bytes: u64,
-    /// How many records this node is behind the leader, if it follows one.
+    /// This node's lag behind the leader in records, if it is a follower.
     pub fetch_lag: Option<i64>,
     /// Whether this node has stopped following the leader after an error.
     pub has_failed: bool,
-    /// How many records each follower is behind, if this node leads.
+    /// Each follower's lag in records, if this node leads.
     pub replica_lags: Vec<(NodeId, i64)>,
 }
 
@@ -244,7 +236,7 @@ pub struct GroupsState {
     pub groups: Vec<GroupState>,
     /// Committed offsets, and groups without any, beyond the limit of the page.
     pub rows_left_out: usize,
-    /// Coordinators that are not loaded, or did not answer in time.
+    /// Coordinators that are not loaded or did not respond in time.
     pub coordinators_left_out: usize,
     /// Lags without seconds: there was no time to read the record, or it has no timestamp.
     pub ages_left_out: usize,
@@ -253,11 +245,10 @@ pub struct GroupsState {
 /// One group.
 #[derive(Clone, Debug, Default)]
 pub struct GroupState {
-    /// Its name.
     pub group: String,
     /// The number of members.
     pub members: usize,
-    /// How often its partitions have been shared out anew.
+    /// The group's generation, which counts its rebalances.
     pub generation: i32,
     /// The partitions with a committed offset that this node leads.
     pub partitions: Vec<GroupPartitionState>,
@@ -266,13 +257,11 @@ pub struct GroupState {
 /// The progress of a group in a partition.
 #[derive(Clone, Debug, Default)]
 pub struct GroupPartitionState {
-    /// The topic.
     pub topic: String,
-    /// The partition.
     pub partition: PartitionIndex,
     /// The offset of the next record that the group will read.
     pub current_offset: Offset,
-    /// The offsets from there to the high watermark.
+    /// The consumer lag: the offsets from there to the high watermark.
     pub lag: i64,
     /// The age of the oldest record that the group has not read, by its timestamp.
     pub lag_seconds: Option<f64>,

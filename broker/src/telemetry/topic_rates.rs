@@ -1,7 +1,7 @@
-//! How much is written to and read from each topic at this node, and its last minutes.
+//! Per-topic throughput on this node, with a history of the last few minutes.
 //!
-//! The rates come from the counters that each request adds to anyway. Every few seconds someone
-//! compares them with their last values, so a record costs nothing here.
+//! The rates come from the counters that each request updates anyway. They are sampled every few
+//! seconds, so they add no per-record cost.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -10,22 +10,23 @@ use serde::{Deserialize, Serialize};
 
 /// The samples of a topic that are kept.
 const SAMPLES: usize = 60;
-/// The most topics with a history. Others have a rate only.
+/// The maximum number of topics with a history. Others have only a rate.
 const MAX_HISTORIES: usize = 1_000;
-/// The most topics in the list for other nodes.
+/// The maximum number of topics in the list for other nodes.
 const MAX_LISTED: usize = 2_000;
 
-/// The traffic of a topic per second.
+/// A topic's throughput per second.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(from = "[f32; 4]", into = "[f32; 4]")]
 pub struct TopicRate {
-    /// Records that clients wrote.
+    /// Records produced per second.
     pub records_in: f32,
-    /// Bytes that clients wrote.
+    /// Bytes produced per second.
     pub bytes_in: f32,
-    /// Records that clients read: about as many as such bytes have in the log.
+    /// Records consumed per second, estimated from the bytes consumed and the record size in the
+    /// log.
     pub records_out: f32,
-    /// Bytes that clients read.
+    /// Bytes consumed per second.
     pub bytes_out: f32,
 }
 
@@ -44,7 +45,7 @@ impl From<TopicRate> for [f32; 4] {
 }
 
 impl TopicRate {
-    /// What is written and read together, in bytes.
+    /// The combined produce and consume throughput, in bytes per second.
     fn bytes(&self) -> f32 {
         self.bytes_in + self.bytes_out
     }
@@ -65,7 +66,7 @@ impl std::ops::AddAssign for TopicRate {
     }
 }
 
-/// What a topic has had since the start: records and bytes written, and bytes read.
+/// A topic's totals since startup: records written, bytes written and bytes read.
 pub type TopicTotals = [u64; 3];
 
 /// A topic that has had traffic.
@@ -75,7 +76,7 @@ struct TopicSeries {
     rate: TopicRate,
     /// The last samples, the oldest first; none if nothing happened in their time.
     samples: VecDeque<TopicRate>,
-    /// The look in which it was there last.
+    /// The last sampling round that included this topic.
     look: u64,
 }
 
@@ -106,8 +107,8 @@ struct RateTable {
 }
 
 impl TopicRates {
-    /// Looks at the counters of all topics, `seconds` after the last look, or after the start.
-    /// `record_bytes` is the usual size of a record of a topic in the log.
+    /// Samples the counters of all topics, `seconds` after the previous sample or startup.
+    /// `record_bytes` gives the typical size of a topic's records in the log.
     pub fn look(
         &self,
         topics: &[(String, TopicTotals)],
@@ -165,7 +166,6 @@ mod tests {
     use super::*;
     use crate::telemetry::metrics::Metrics;
 
-    /// Operators would look for a busy topic under the wrong name, or see the rates of yesterday.
     #[test]
     fn rates_follow_the_counters() {
         let (metrics, rates) = (Metrics::new(), TopicRates::default());
@@ -184,7 +184,7 @@ mod tests {
         assert_eq!(rates.history("orders"), [], "a quiet topic needs no memory");
     }
 
-    /// A cluster with many busy topics would fill the memory with their past.
+    /// Many busy topics must not exhaust memory with their histories.
     #[test]
     fn histories_are_capped() {
         let (metrics, rates) = (Metrics::new(), TopicRates::default());

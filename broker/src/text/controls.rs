@@ -1,8 +1,9 @@
-//! Control characters in text of others, which could steer a terminal or hide a part of a page.
+//! Escapes control characters in untrusted text, which could control a terminal or hide part of a
+//! page.
 
 use std::borrow::Cow;
 
-/// The text with control characters written out, as `\u{1b}`. Those in `kept` stay.
+/// Escapes control characters as `\u{1b}`, except those in `kept`.
 #[must_use]
 pub fn escape_controls<'a>(text: &'a str, kept: &str) -> Cow<'a, str> {
     let is_written_out = |letter: char| letter.is_control() && !kept.contains(letter);

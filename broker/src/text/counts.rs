@@ -1,6 +1,6 @@
-//! Numbers for people: with separated thousands, and with the right form of a noun.
+//! Formats numbers with thousands separators and correctly pluralised nouns.
 
-/// A whole number with commas between its thousands.
+/// Formats an integer with commas as thousands separators.
 #[must_use]
 pub fn shown_count(count: i64) -> String {
     let digits = count.unsigned_abs().to_string();
@@ -14,7 +14,7 @@ pub fn shown_count(count: i64) -> String {
     out
 }
 
-/// A count with its noun, such as `1 broker` or `2 brokers`. `noun` is the singular.
+/// Formats a count with its noun, such as `1 broker` or `2 brokers`. `noun` is the singular.
 #[must_use]
 pub fn counted(count: usize, noun: &str) -> String {
     let shown = shown_count(i64::try_from(count).unwrap_or(i64::MAX));
@@ -26,7 +26,6 @@ pub fn counted(count: usize, noun: &str) -> String {
 mod tests {
     use super::*;
 
-    /// Output would say "1 brokers", or large numbers would be hard to read.
     #[test]
     fn counts_are_for_people() {
         assert_eq!(counted(0, "broker"), "0 brokers");

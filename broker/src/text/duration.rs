@@ -1,8 +1,8 @@
-//! Spans of time for people.
+//! Human-readable durations.
 
 use std::time::Duration;
 
-/// A span in its largest unit, rounded down: `45 s`, `3 min`, `5 h` or `2 days`.
+/// Formats a duration in its largest unit, rounded down: `45 s`, `3 min`, `5 h` or `2 days`.
 #[must_use]
 pub fn shown_duration(span: Duration) -> String {
     match span.as_secs() {
@@ -17,7 +17,6 @@ pub fn shown_duration(span: Duration) -> String {
 mod tests {
     use super::*;
 
-    /// An operator would misread for how long a node is silent.
     #[test]
     fn spans_have_one_unit() {
         let cases = [(0, "0 s"), (59, "59 s"), (60, "1 min"), (7_199, "1 h"), (172_800, "2 days")];

@@ -1,4 +1,4 @@
-//! Values as people read and write them.
+//! Formats and parses human-readable values.
 
 pub mod controls;
 pub mod counts;

@@ -1,9 +1,8 @@
-//! Text in which names of users can be told from the words around them, so that a report for a
-//! stranger can replace them.
+//! Marks user-defined names in text, so that they can be redacted in a report for outsiders.
 
 use std::fmt;
 
-/// What a name is of.
+/// The kind of thing that a name refers to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum NameKind {
     /// A topic.
@@ -20,18 +19,18 @@ pub enum NameKind {
     Value,
 }
 
-/// Stands before a name; its kind and [`MIDDLE`] follow.
+/// Starts a name; its kind and [`MIDDLE`] follow.
 const START: char = '\u{2}';
-/// Stands between the kind and the name.
+/// Separates the kind from the name.
 const MIDDLE: char = '\u{1f}';
-/// Stands behind a name.
+/// Ends a name.
 const END: char = '\u{3}';
 
 impl NameKind {
     const ALL: [Self; 6] =
         [Self::Topic, Self::Group, Self::Client, Self::Host, Self::Path, Self::Value];
 
-    /// The word for it.
+    /// The word for this kind.
     #[must_use]
     pub fn word(self) -> &'static str {
         match self {
@@ -53,7 +52,7 @@ impl fmt::Display for Name<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self(kind, name) = self;
         write!(f, "{START}{}{MIDDLE}", kind.word())?;
-        // A name with marks in it could end before its time.
+        // Strip marks from the name, or it could end early.
         for part in name.split([START, MIDDLE, END]) {
             f.write_str(part)?;
         }
@@ -61,7 +60,7 @@ impl fmt::Display for Name<'_> {
     }
 }
 
-/// A text with something else in the place of each name.
+/// Replaces each marked name in a text.
 #[must_use]
 pub fn rewrite_names(text: &str, mut new_name: impl FnMut(NameKind, &str) -> String) -> String {
     let mut out = String::with_capacity(text.len());
@@ -78,7 +77,7 @@ pub fn rewrite_names(text: &str, mut new_name: impl FnMut(NameKind, &str) -> Str
     out
 }
 
-/// A text with its names, and without the marks.
+/// Removes the marks from a text, keeping the names.
 #[must_use]
 pub fn with_names(text: &str) -> String {
     rewrite_names(text, |_, name| name.to_owned())
@@ -88,8 +87,7 @@ pub fn with_names(text: &str) -> String {
 mod tests {
     use super::*;
 
-    /// A report for strangers would have names in it, or a client could name itself so that the
-    /// rest of its name is taken for a word of ours.
+    /// No name leaks into a redacted report, even if it contains the marks.
     #[test]
     fn every_name_can_be_replaced() {
         let client = Name(NameKind::Client, "app\u{3}secret\u{2}topic\u{1f}");

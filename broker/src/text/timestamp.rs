@@ -30,7 +30,6 @@ pub fn write(timestamp: Timestamp) -> Option<String> {
 mod tests {
     use super::*;
 
-    /// Records would get another timestamp than the one that was sent.
     #[test]
     fn timestamps_are_read_to_the_millisecond() {
         let cases = [
@@ -49,7 +48,7 @@ mod tests {
         }
     }
 
-    /// A timestamp that a client has read could not be sent back.
+    /// A client must be able to send back a timestamp that it has read.
     #[test]
     fn timestamps_are_written_as_they_are_read() {
         for milliseconds in [0, 1, 1_612_552_482_000, 1_709_251_199_999, 253_402_300_799_999] {

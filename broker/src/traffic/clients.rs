@@ -1,4 +1,4 @@
-//! The programs that are connected, with the library and version that they name (KIP-511).
+//! The connected client applications, with the library and version that they report (KIP-511).
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -10,10 +10,10 @@ use parking_lot::Mutex;
 use crate::request::{Mute, RequestContext};
 use crate::telemetry::client_metrics::{ClientSummary, merge_clients};
 
-/// Connections that are remembered. Clients beyond them are counted, and have no names.
+/// The maximum number of tracked connections. Further clients are counted but not named.
 const MAX_CONNECTIONS: usize = 20_000;
 
-/// A program, as its connections describe it.
+/// A client application, as its connections describe it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ClientProgram {
     /// Its client id.
@@ -35,7 +35,7 @@ pub struct ClientRegistry {
 }
 
 impl ClientRegistry {
-    /// Notes what a client says of itself when it connects.
+    /// Records a client's self-description when it connects.
     pub fn note(&self, context: &RequestContext, request: &ApiVersionsRequest) {
         let program = ClientProgram {
             client_id: context.client_id.to_string(),
@@ -67,7 +67,7 @@ impl ClientRegistry {
         merge_clients([measured, connected.collect()])
     }
 
-    /// The programs that are connected, and how many connections each has.
+    /// Returns the connected applications and the number of connections of each.
     #[must_use]
     pub fn connected(&self) -> BTreeMap<ClientProgram, usize> {
         let mut programs = BTreeMap::new();

@@ -1,4 +1,4 @@
-//! Who asks this node for what: the programs that are connected, and the spans of their requests.
+//! This node's client traffic: the connected applications and the spans of their requests.
 
 pub mod clients;
 pub mod recorder;

@@ -1,9 +1,10 @@
 //! The flight recorder: the last requests, those that failed or took long, and what each connection
 //! waits for now.
 //!
-//! A request costs some relaxed stores: no lock, no allocation, and no clock beside those that the
-//! counters read anyway. Threads write to rings of their own, as far as these suffice. If two write
-//! to one, or a line is overwritten while it is read, a line may be lost or mixed of two requests.
+//! Recording a request costs a few relaxed stores: no lock, no allocation, and no clock reads
+//! beyond those for the counters. Threads write to separate rings, as far as there are enough. If
+//! two share a ring, or an entry is overwritten while it is read, an entry may be lost or mix two
+//! requests.
 
 use std::future::{Future, poll_fn};
 use std::pin::Pin;
@@ -23,58 +24,57 @@ use crate::system::thread_work::current_thread;
 const RING_REQUESTS: usize = 64;
 /// The rings between which threads are divided.
 const RINGS: usize = 4;
-/// A request that took longer is kept beside those that failed.
+/// A request that takes longer than this is kept with the failed ones.
 const SLOW: Duration = Duration::from_secs(1);
 /// The words of a client id that are kept.
 const CLIENT_WORDS: usize = 4;
 /// The same in bytes.
 const CLIENT_BYTES: usize = CLIENT_WORDS * 8;
-/// How long the registry of connections may be locked for others.
+/// The timeout for acquiring the connection registry's lock.
 const PATIENCE: Duration = Duration::from_millis(200);
 
-/// A request that was answered.
+/// A completed request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordedRequest {
     /// Its API.
     pub api: ApiKey,
     /// The first 32 bytes of its client id.
     pub client: String,
-    /// From the complete frame to the complete answer.
+    /// The time from complete frame to complete response.
     pub took: Duration,
-    /// The first error in its answer.
+    /// The first error in its response.
     pub error: ErrorCode,
-    /// How long ago it was answered.
+    /// How long ago it completed.
     pub ago: Duration,
 }
 
-/// What a connection does.
+/// The stage of a connection's current request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Stage {
     /// Its handler runs on a thread, which it may block.
     Running,
     /// The handler waits, such as for replicas or for records.
     Waiting,
-    /// The client has to take the answer.
+    /// The response waits for the client to read it.
     Sending,
 }
 
-/// A request that is not answered yet.
+/// An in-flight request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OpenRequest {
     /// Its API.
     pub api: ApiKey,
     /// The client id of its connection.
     pub client: Text,
-    /// What it does.
     pub stage: Stage,
     /// How long ago its frame was complete.
     pub age: Duration,
-    /// The same at every look, as long as its stage is.
+    /// Stays the same across samples while the stage does.
     pub mark: RequestMark,
 }
 
-/// A request and its stage in one word: 8 bits stage, 8 bits API, 48 bits milliseconds at which it
-/// came. Zero is no request.
+/// A request and its stage in one word: 8 bits stage, 8 bits API, 48 bits arrival time in
+/// milliseconds. Zero means no request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RequestMark(u64);
 
@@ -90,7 +90,7 @@ impl RequestMark {
     }
 }
 
-/// What one connection does now.
+/// The current activity of one connection.
 #[derive(Debug, Default)]
 pub struct ConnectionActivity {
     request: AtomicU64,
@@ -121,13 +121,13 @@ impl ConnectionActivity {
     }
 }
 
-/// An answered request, in a cache line of its own.
+/// A completed request, in its own cache line.
 #[derive(Debug, Default)]
 #[repr(align(64))]
 struct Line {
     /// 16 bits API, 16 bits error, 32 bits duration in microseconds. Written last.
     what: AtomicU64,
-    /// Microseconds at which it was answered.
+    /// The completion time in microseconds.
     answered_at: AtomicU64,
     client: [AtomicU64; CLIENT_WORDS],
 }
@@ -192,7 +192,7 @@ impl FlightRecorder {
         mark
     }
 
-    /// Keeps an answered request.
+    /// Records a completed request.
     pub fn answered(&self, context: &RequestContext, took: Duration, error: ErrorCode) {
         let came_at = context.received_at.saturating_duration_since(self.began);
         let (came_at_us, took_us) = (micros(came_at), micros(took));
@@ -221,8 +221,8 @@ impl FlightRecorder {
         self.notable.read(self.began.elapsed())
     }
 
-    /// The requests that are not answered yet, the oldest first. Connections with several are
-    /// represented by the oldest that waits, or by the one that runs.
+    /// Returns the in-flight requests, the oldest first. A connection with several is represented
+    /// by the oldest waiting one, or by the running one.
     #[must_use]
     pub fn open(&self) -> Vec<OpenRequest> {
         let Some(connections) = self.connections.try_lock_for(PATIENCE) else { return Vec::new() };
@@ -253,7 +253,7 @@ impl FlightRecorder {
     }
 }
 
-/// Whole microseconds, without numbers of 128 bits.
+/// Converts to whole microseconds without 128-bit arithmetic.
 fn micros(span: Duration) -> u64 {
     span.as_secs() * 1_000_000 + u64::from(span.subsec_micros())
 }
@@ -324,8 +324,7 @@ mod tests {
         }
     }
 
-    /// Nobody could tell which requests came before a hang, or a busy client would push the one out
-    /// that failed.
+    /// The requests before a hang are visible, and a busy client does not push out a failed one.
     #[test]
     fn the_last_requests_and_the_failed_ones_are_kept() {
         let recorder = FlightRecorder::default();
@@ -343,7 +342,6 @@ mod tests {
         assert_eq!((&*one.client, one.took.as_millis()), ("a client whose name has forty-tw", 3));
     }
 
-    /// A request that hangs would be in no list, or one for ever that is long answered.
     #[test]
     fn open_requests_are_known_until_they_are_answered() {
         let recorder = FlightRecorder::default();

@@ -1,5 +1,4 @@
-//! Which requests get a span, and what it says about them. A request without a span costs one
-//! comparison.
+//! Samples requests for tracing and builds their spans. An unsampled request costs one comparison.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -27,7 +26,7 @@ const MAX_BATCH: usize = 500;
 /// How long spans are collected for a message.
 const COLLECT_FOR: Duration = Duration::from_secs(1);
 
-/// Records spans of a part of the requests.
+/// Records spans for a sample of the requests.
 #[derive(Debug)]
 pub struct Tracer {
     sampler: Sampler,
@@ -46,19 +45,19 @@ pub struct FetchTimes {
 }
 
 impl FetchTimes {
-    /// The times of a fetch whose partitions have just been found.
+    /// Starts the times of a fetch whose partitions have just been resolved.
     #[must_use]
     pub fn resolved() -> Self {
         let now = Instant::now();
         Self { resolved_at: now, first_read_at: None, resumed_at: now }
     }
 
-    /// All partitions have been read once, and the fetch waits for more.
+    /// Records that all partitions have been read once and the fetch waits for more.
     pub fn waits(&mut self) {
         self.first_read_at.get_or_insert_with(Instant::now);
     }
 
-    /// Reading begins anew.
+    /// Records that reading resumes.
     pub fn resumes(&mut self) {
         self.resumed_at = Instant::now();
     }
@@ -163,7 +162,7 @@ impl Tracer {
         span
     }
 
-    /// Sends spans to the collector until the runtime ends.
+    /// Sends spans to the collector until the runtime shuts down.
     pub async fn export(self: Arc<Self>, resource: Value) {
         let Some(mut finished) = self.finished.lock().take() else { return };
         let mut spans: Vec<Value> = Vec::new();

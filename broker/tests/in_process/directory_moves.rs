@@ -47,7 +47,7 @@ impl Fixture {
         Client::connect(ClientOptions::new(servers)).await.unwrap()
     }
 
-    /// What there is of a partition, by the names of its directories on the disk.
+    /// Lists a partition's log directories on disk.
     fn logs(&self, partition: &str) -> Vec<String> {
         let mut found = Vec::new();
         for directory in ["a", "b", "c"] {
@@ -62,7 +62,7 @@ impl Fixture {
     }
 }
 
-/// Has a replica moved to a directory. Answers the code.
+/// Requests a replica's move to a directory and returns the error code.
 async fn ask(admin: &Admin, topic: &str, path: &Path) -> ErrorCode {
     let path = path.display().to_string();
     let one = DirectoryMove { topic: topic.to_owned(), partition: PartitionIndex(0), path };
@@ -105,8 +105,7 @@ async fn create(admin: &Admin, topic: &str) {
     assert!(created.iter().all(|(_, result)| result.is_ok()), "{created:?}");
 }
 
-/// Producers and consumers would notice that a replica moves: an error, a record twice, or one that
-/// is missing.
+/// Producers and consumers see no errors, duplicates or missing records during a move.
 #[tokio::test(flavor = "multi_thread")]
 async fn clients_do_not_notice_a_move() {
     let mut fixture = Fixture::start(&[]);
@@ -148,7 +147,7 @@ async fn clients_do_not_notice_a_move() {
     assert_eq!(place(&admin, "t").await, (last, None));
 }
 
-/// An operator could not take a move back, or would be told the wrong reason for a refusal.
+/// A move can be cancelled or redirected, and a rejection gives the correct reason.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_move_can_be_taken_back_and_redirected() {
     let slow = "replica.alter.log.dirs.io.max.bytes.per.second=1";
@@ -173,7 +172,7 @@ async fn a_move_can_be_taken_back_and_redirected() {
     assert_eq!(ask(&admin, "t", &first).await, ErrorCode::NONE);
     assert_eq!(place(&admin, "t").await, (first.clone(), None));
     assert_eq!(fixture.logs("t-0").len(), 1);
-    // A restart goes on where the move was.
+    // After a restart the move resumes where it was.
     assert_eq!(ask(&admin, "t", &second).await, ErrorCode::NONE);
     while fixture.logs("t-0").len() < 2 {
         tokio::task::yield_now().await;
@@ -184,8 +183,7 @@ async fn a_move_can_be_taken_back_and_redirected() {
     assert_eq!(fixture.logs("t-0").len(), 1);
 }
 
-/// A restart would forget the moves that wait for their turn, and the space of the old logs would
-/// stay taken for a minute.
+/// Queued moves survive a restart, and the space of the old logs is freed promptly.
 #[tokio::test(flavor = "multi_thread")]
 async fn moves_that_wait_for_their_turn_survive_a_restart() {
     let slow = "replica.alter.log.dirs.io.max.bytes.per.second=1";
@@ -220,7 +218,6 @@ async fn moves_that_wait_for_their_turn_survive_a_restart() {
     }
 }
 
-/// All partitions would be on the first disk, which is full while the others are empty.
 #[tokio::test(flavor = "multi_thread")]
 async fn new_partitions_are_spread_over_the_directories() {
     let fixture = Fixture::start(&[]);

@@ -1,4 +1,4 @@
-//! A node inside another program.
+//! A node embedded in another application.
 
 #![expect(clippy::disallowed_methods, reason = "a client of the node, not one of its own")]
 
@@ -79,7 +79,7 @@ async fn sessions_end_with_their_own_password_only() {
     alter(remove(ScramMechanism::Sha512)).await;
     alice.ask(&request).await.unwrap();
     alter(remove(ScramMechanism::Sha256)).await;
-    // The old session must not be that of a new user with the same name.
+    // The old session must not carry over to a new user with the same name.
     alter(UserChange::set_password("alice", ScramMechanism::Sha256, "other")).await;
     alice.ask(&request).await.unwrap_err();
     client("alice", "other").await.any().await.unwrap().ask(&request).await.unwrap();

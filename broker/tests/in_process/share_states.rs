@@ -24,10 +24,10 @@ const NODES: usize = 3;
 /// Share partitions, which are spread over all coordinators.
 const PARTITIONS: i32 = 12;
 const STATE_EPOCH: i32 = 1;
-/// How long a test waits for something that has to happen.
+/// The timeout for an expected event.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// How a node is told to end.
+/// How a node is stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum NodeEnd {
     None,
@@ -51,7 +51,7 @@ impl RunningNode {
     }
 }
 
-/// Returns once the node is told to end in this way.
+/// Waits until the node is signalled to stop in this way.
 async fn ends(mut end: watch::Receiver<NodeEnd>, how: NodeEnd) {
     // The test holds the sender while the node runs.
     let _ = end.wait_for(|end| *end == how).await;
@@ -112,7 +112,7 @@ fn key(topic_id: Uuid, partition: i32) -> SharePartitionKey {
     SharePartitionKey { group: "queue".into(), topic_id, partition: PartitionIndex(partition) }
 }
 
-/// One record is accepted.
+/// Builds a change that accepts one record.
 fn accepted(offset: i64) -> ShareStateChange {
     let (first, last) = (Offset(offset), Offset(offset));
     let batch = StateBatch { first, last, state: DeliveryState::Acknowledged, delivery_count: 1 };
@@ -125,7 +125,7 @@ fn accepted(offset: i64) -> ShareStateChange {
     }
 }
 
-/// Accepts every second record of a partition until told to stop. Returns how many.
+/// Accepts every second record of a partition until signalled to stop, and returns the count.
 async fn accept_records(
     broker: Arc<Broker>,
     key: SharePartitionKey,
@@ -143,13 +143,13 @@ async fn accept_records(
     count
 }
 
-/// Accepted records would be delivered again, or consumers see errors, whenever a broker stops.
+/// A broker's shutdown causes neither redelivery of accepted records nor consumer errors.
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_go_on_while_a_broker_hands_over() {
     write_while_a_broker_ends(NodeEnd::Stop).await;
 }
 
-/// The same whenever a broker dies.
+/// A broker's crash causes neither redelivery of accepted records nor consumer errors.
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_go_on_when_a_broker_dies() {
     write_while_a_broker_ends(NodeEnd::Death).await;
@@ -177,7 +177,7 @@ async fn write_while_a_broker_ends(how: NodeEnd) {
         configs: Vec::new(),
     };
     brokers[0].active_controller.create_topic(topic).await.unwrap();
-    // The coordinators may know the topic later than the broker that asks them.
+    // The coordinators may learn of the topic later than the broker that calls them.
     until(&brokers[1], "the topic", |image| image.topic("t").is_some()).await;
     let topic_id = brokers[1].metadata.image().topic("t").unwrap().id();
     let key = |partition| key(topic_id, partition);

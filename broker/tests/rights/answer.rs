@@ -1,11 +1,11 @@
-//! The error codes of an answer with their places, whatever API it belongs to.
+//! Extracts the error codes and their field paths from a response of any API.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 
 use milena_protocol::error_code::ErrorCode;
 
-/// The places of all errors in an answer, as `topics.partitions.error_code TOPIC_…`.
+/// Returns all errors in a response with their paths, as `topics.partitions.error_code TOPIC_…`.
 pub fn errors(answer: &str) -> BTreeSet<String> {
     let mut errors = BTreeSet::new();
     let mut fields: Vec<&str> = Vec::new();
@@ -55,22 +55,22 @@ fn is_error(word: &str) -> bool {
     word.contains('_') && word.chars().all(is_name)
 }
 
-/// Whether the answer says that a right is missing.
+/// Whether an error is an authorization failure.
 pub fn is_denial(error: &str) -> bool {
     error.ends_with("_AUTHORIZATION_FAILED")
 }
 
-/// The entry of [`errors`] for a code at a place.
+/// Builds the entry of [`errors`] for a code at a path.
 pub fn error(place: &str, code: ErrorCode) -> String {
     format!("{place} {code:?}")
 }
 
-/// The answer as text.
+/// Formats a response as text.
 pub fn text(answer: &impl Debug) -> String {
     format!("{answer:?}")
 }
 
-/// All denials would look like successes.
+/// If this parser missed errors, all denials would look like successes.
 #[test]
 fn errors_are_found_with_their_places() {
     use milena_protocol::api::offset_fetch::{

@@ -1,4 +1,4 @@
-//! `docs/rights.md`, which says what the tests here have seen.
+//! Generates `docs/rights.md` from the cases tested here.
 
 use milena_broker::handlers::api_table;
 
@@ -19,14 +19,14 @@ none.
 | --- | --- | --- | --- | --- |
 ";
 
-/// The document.
+/// Renders the document.
 pub fn page() -> String {
     let mut page = HEAD.to_owned();
     for api in api_table::served() {
         let mut rows: Vec<String> = Vec::new();
         for case in cases(api.key) {
             let new = case.needs.iter().map(|need| row(&case, need));
-            // Several versions of a request mostly need the same.
+            // Several versions of a request mostly require the same permissions.
             let new: Vec<String> = new.filter(|row| !rows.contains(row)).collect();
             rows.extend(new);
         }
@@ -49,7 +49,6 @@ fn row(case: &Case, need: &Need) -> String {
     format!("{} | {} | {refusal}", case.when, rights.collect::<Vec<_>>().join(", "))
 }
 
-/// The documented rights would be others than those in force.
 #[test]
 fn the_documented_rights_are_those_in_force() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/rights.md");

@@ -1,5 +1,5 @@
-//! What clients get that lack a right, on a running node: each API of the table, with no right and
-//! with each right alone.
+//! Tests authorization on a running node: each API of the table, with no permission and with each
+//! permission alone.
 
 mod answer;
 mod cases;
@@ -39,7 +39,7 @@ const READERS: &str = "readers";
 /// A share group with a member.
 const SHARERS: &str = "sharers";
 
-/// The rights that an access control entry can give.
+/// The permissions that an ACL can grant.
 const RIGHTS: [(AclResourceType, &[AclOperation]); 6] = {
     use AclOperation::{
         Alter, AlterConfigs, ClusterAction, Create, CreateTokens, Delete, Describe,
@@ -76,12 +76,12 @@ fn all_rights() -> impl Iterator<Item = Right> {
     })
 }
 
-/// The user with this right alone.
+/// Returns the name of the user that has only this permission.
 fn user_with((operation, resource): Right) -> String {
     format!("{operation:?}-{resource:?}")
 }
 
-/// Whether a right gives another one.
+/// Whether one permission implies another.
 fn includes(given: Right, needed: Right) -> bool {
     use AclOperation::{Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write};
     let implied = match given.0 {
@@ -92,7 +92,7 @@ fn includes(given: Right, needed: Right) -> bool {
     given.1 == needed.1 && (given.0 == needed.0 || implied == Some(needed.0))
 }
 
-/// What the names in the requests stand for.
+/// Creates the resources that the requests name.
 fn prepare(node: &RunningNode) -> Names {
     node.begin_coordinators();
     let admin = node.admin();
@@ -233,15 +233,15 @@ impl Fixture {
     }
 }
 
-/// The answer without the names, so that answers about different names can be compared.
+/// Removes the names from a response, so that responses about different names can be compared.
 fn nameless(answer: &str, names: &Names) -> String {
     let answer = answer.replace(names.name.as_str(), "NAME");
     let answer = answer.replace(names.readers.as_str(), "READERS");
     answer.replace(names.sharers.as_str(), "SHARERS")
 }
 
-/// What is wrong with the answers to a user whose rights are `rights`, about names that exist and
-/// about others.
+/// Returns the faults in the responses to a user with the permissions `rights`, for both existing
+/// and missing names.
 fn faults(
     node: &RunningNode,
     case: &Case,
@@ -309,8 +309,8 @@ fn faults(
     faults
 }
 
-/// Clients would learn or change what access control lists keep from them, or be refused although
-/// they have the right that the documentation names.
+/// Clients can neither see nor change what ACLs deny, and the documented permission is always
+/// sufficient.
 #[test]
 fn each_api_needs_the_documented_rights_and_no_others() {
     let node = RunningNode::start();

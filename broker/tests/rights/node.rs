@@ -25,7 +25,7 @@ use milena_protocol::message::Message;
 use milena_protocol::metadata_record::AccessControlEntryRecord;
 use tokio::runtime::{Builder, Runtime};
 
-/// A right on all resources of a type.
+/// A permission on all resources of a type.
 pub type Right = (AclOperation, AclResourceType);
 
 const SETTINGS: [&str; 8] = [
@@ -39,7 +39,7 @@ const SETTINGS: [&str; 8] = [
     "transaction.state.log.num.partitions=1",
 ];
 
-/// A running node, whose only user with rights is `admin`.
+/// A running node on which only `admin` has permissions.
 pub struct RunningNode {
     pub broker: Arc<Broker>,
     runtime: Arc<Runtime>,
@@ -68,7 +68,7 @@ impl RunningNode {
         Self { broker, runtime, _directory: directory }
     }
 
-    /// A user.
+    /// Returns a client for a user.
     pub fn user(&self, name: &str) -> Client<'_> {
         let address: SocketAddr = "127.0.0.1:9".parse().unwrap();
         let listener = "PLAINTEXT".into();
@@ -92,7 +92,7 @@ impl RunningNode {
         }
     }
 
-    /// Gives a user rights, and waits until they are in force.
+    /// Grants a user permissions, and waits until they are in force.
     pub fn allow(&self, user: &str, rights: &[Right]) {
         let name = |resource_type| match resource_type {
             AclResourceType::Cluster => "kafka-cluster",
@@ -102,7 +102,7 @@ impl RunningNode {
         self.create(rights.iter().map(entry).collect());
     }
 
-    /// Gives a user a right to one topic.
+    /// Grants a user a permission on one topic.
     pub fn allow_on(&self, user: &str, operation: AclOperation, topic: &str) {
         self.create(vec![entry(user, (operation, AclResourceType::Topic), topic)]);
     }
@@ -114,7 +114,7 @@ impl RunningNode {
     }
 }
 
-/// An access control entry that allows something.
+/// Builds an ACL that allows an operation.
 fn entry(user: &str, (operation, resource_type): Right, name: &str) -> AccessControlEntryRecord {
     AccessControlEntryRecord {
         id: new_uuid(),
@@ -135,13 +135,13 @@ pub struct Client<'a> {
 }
 
 impl Client<'_> {
-    /// The answer to a request, which takes the same way as one from a socket.
+    /// Sends a request along the same path as one from a socket, and returns the response.
     pub fn ask<R: Request>(&self, version: i16, request: &R) -> R::Response {
         let answer = self.try_ask(version, request);
         answer.unwrap_or_else(|| panic!("{:?} closes the connection", R::KEY))
     }
 
-    /// As [`Client::ask`]; none if the connection closes or there is no answer.
+    /// As [`Client::ask`]; `None` if the connection closes or there is no response.
     pub fn try_ask<R: Request>(&self, version: i16, request: &R) -> Option<R::Response> {
         let answer = self.send(frame(version, request))?;
         let mut reader = Reader::new(answer);
@@ -149,7 +149,8 @@ impl Client<'_> {
         Some(R::Response::read(&mut reader, version).unwrap())
     }
 
-    /// The answer to a frame, without its length; none if the connection closes.
+    /// Sends a frame and returns the response without its length prefix; `None` if the connection
+    /// closes.
     pub fn send(&self, frame: Bytes) -> Option<Bytes> {
         let request = dispatch::read_header(&self.peer, frame).unwrap();
         let answer = self.node.runtime.block_on(async {
@@ -166,7 +167,7 @@ impl Client<'_> {
     }
 }
 
-/// A request with its header, without the length.
+/// Encodes a request with its header, without the length prefix.
 pub fn frame<R: Request>(version: i16, request: &R) -> Bytes {
     let mut writer = Writer::new();
     let header = RequestHeader {

@@ -1,4 +1,4 @@
-//! Requests that were accepted elsewhere, in Apache Kafka, Redpanda or other servers.
+//! Unauthorized requests that Apache Kafka, Redpanda or other servers once accepted.
 
 use std::collections::BTreeSet;
 use std::net::TcpListener;
@@ -55,7 +55,7 @@ fn create(node: &RunningNode, names: &[&str]) -> Vec<Names> {
         .collect()
 }
 
-/// A client could depose the active controller with one request.
+/// A client must not be able to depose the active controller.
 #[test]
 fn a_forged_vote_changes_no_epoch() {
     let node = RunningNode::start();
@@ -82,12 +82,12 @@ fn a_forged_vote_changes_no_epoch() {
     assert_eq!(answer.error_code, ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
     let after = node.broker.controller.quorum();
     assert_eq!((after.epoch, after.leader), (before.epoch, before.leader));
-    // The request itself is well formed: a node's moves the epoch.
+    // The request itself is well formed: from a node it advances the epoch.
     let answer = node.admin().ask(2, &request);
     assert!(answer.error_code.is_none(), "{answer:?}");
 }
 
-/// A consumer could read records that are not acknowledged, as in CVE-2018-1288.
+/// A consumer must not read unacknowledged records, as in CVE-2018-1288.
 #[test]
 fn a_consumer_that_says_it_is_a_follower_gets_nothing() {
     let node = RunningNode::start();
@@ -141,8 +141,8 @@ fn register_follower(node: &RunningNode, id: NodeId) -> TcpListener {
     port
 }
 
-/// A consumer could acknowledge records in the name of a follower, which would then be lost with
-/// the leader.
+/// A consumer must not acknowledge records on behalf of a follower; they would be lost with the
+/// leader.
 #[test]
 fn a_consumer_moves_no_high_watermark() {
     let node = RunningNode::start();
@@ -183,8 +183,8 @@ fn a_consumer_moves_no_high_watermark() {
     assert_eq!(high_watermark(), Offset(1));
 }
 
-/// A producer could write in transactions of others by leaving out the transactional id, or by
-/// hiding the batch behind another one, as in CVE-2018-17196.
+/// A producer must not write into others' transactions by omitting the transactional id, or by
+/// hiding the batch behind another, as in CVE-2018-17196.
 #[test]
 fn each_batch_says_whether_it_is_transactional() {
     let node = RunningNode::start();
@@ -207,8 +207,8 @@ fn each_batch_says_whether_it_is_transactional() {
     }
 }
 
-/// A client without rights could read files and variables of the node through the answer to a
-/// change of its configuration, as in CVE-2026-112375.
+/// An unauthorized client must not read the node's files and variables through the response to a
+/// config change, as in CVE-2026-112375.
 #[test]
 fn a_refused_change_of_configurations_says_nothing_else() {
     let node = RunningNode::start();
@@ -233,7 +233,8 @@ fn a_refused_change_of_configurations_says_nothing_else() {
     assert_eq!(refused.error_message.as_deref(), ErrorCode::CLUSTER_AUTHORIZATION_FAILED.text());
 }
 
-/// A client could learn which name an id has, or delete a topic by its id without the right.
+/// Without permission, a client can neither resolve a topic id to its name nor delete the topic by
+/// id.
 #[test]
 fn a_topic_without_the_right_stays_and_keeps_its_name() {
     let node = RunningNode::start();
@@ -254,7 +255,6 @@ fn a_topic_without_the_right_stays_and_keeps_its_name() {
     assert!(node.broker.metadata.image().topic(&topic.name).is_some());
 }
 
-/// A member's regular expression would tell it the names of topics that it may not see.
 #[test]
 fn regular_expressions_match_no_hidden_topics() {
     let node = RunningNode::start();
@@ -276,8 +276,8 @@ fn regular_expressions_match_no_hidden_topics() {
     assert_eq!(assigned, BTreeSet::from([topics[1].topic_id]), "{answer:?}");
 }
 
-/// A client could speak for others through the controller, or would be refused for the rights of
-/// the broker that forwards its request.
+/// A forwarded request is authorized for its client, not the forwarding broker, and clients cannot
+/// impersonate others.
 #[test]
 fn forwarded_requests_are_decided_for_their_clients() {
     let node = RunningNode::start();

@@ -12,7 +12,7 @@ use crate::output::{CliError, next_step_of, print_failure, print_stderr};
 /// The arguments of `milena acl add`.
 #[derive(Args, Clone, Debug)]
 pub struct Add {
-    /// The user, as `alice` or `User:alice`; `*` for everyone.
+    /// The user, as `alice` or `User:alice`; `*` for all users.
     #[arg(value_name = "USER", value_parser = principal)]
     principal: String,
     #[command(flatten)]
@@ -35,7 +35,7 @@ pub fn run(arguments: &Add, out: &mut impl Write) -> Result<(), CliError> {
     for (acl, result) in acls.iter().zip(results) {
         match result {
             Ok(()) => writeln!(out, "{acl}")?,
-            // One reason for all entries is printed once.
+            // Print an error only once if several ACLs fail for the same reason.
             Err(refused) if refusals.contains(&refused) => {}
             Err(refused) => {
                 print_failure(format_args!("{acl}: {refused}"));

@@ -1,5 +1,4 @@
-//! Arguments that several commands about access control entries have, and the form in which they
-//! print entries.
+//! Arguments and output formats shared by the ACL commands.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -14,31 +13,31 @@ use serde_json::{Value, json};
 use crate::output::{CliError, write_json};
 use crate::table::Table;
 
-/// The resources that entries are about.
+/// The resources that the ACLs apply to.
 #[derive(Args, Clone, Debug, Default)]
 pub struct Resources {
-    /// A topic; `*` for all.
+    /// A topic name; `*` for all topics.
     #[arg(long, value_name = "NAME")]
     topic: Vec<String>,
-    /// A group; `*` for all.
+    /// A group id; `*` for all groups.
     #[arg(long, value_name = "NAME")]
     group: Vec<String>,
-    /// A transactional id; `*` for all.
+    /// A transactional id; `*` for all transactional ids.
     #[arg(long, value_name = "ID")]
     txn: Vec<String>,
-    /// The cluster.
+    /// The cluster resource.
     #[arg(long)]
     cluster: bool,
-    /// A user whose delegation tokens are meant.
+    /// A user resource, which controls access to that user's delegation tokens.
     #[arg(long, value_name = "USER", value_parser = principal)]
     user: Vec<String>,
-    /// A delegation token, by its id.
+    /// A delegation token id.
     #[arg(long, value_name = "ID")]
     token: Vec<String>,
 }
 
 impl Resources {
-    /// The type and the name of each.
+    /// Returns the type and name of each resource.
     pub fn named(&self) -> Vec<(AclResourceType, &str)> {
         let cluster = self.cluster.then(|| CLUSTER_NAME.to_owned());
         let kinds = [
@@ -55,28 +54,28 @@ impl Resources {
     }
 }
 
-/// What an entry says, apart from its principal.
+/// The fields of an ACL other than its principal.
 #[derive(Args, Clone, Debug)]
 pub struct Rights {
-    /// Operations, such as `read`; `all` for all.
+    /// Operations, such as `read`; `all` for every operation.
     #[arg(value_name = "OPERATION", value_parser = operation)]
     pub operations: Vec<AclOperation>,
-    /// What a producer needs: WRITE, DESCRIBE and CREATE of the topics, WRITE and DESCRIBE of the
-    /// transactional ids.
+    /// The permissions a producer needs: WRITE, DESCRIBE and CREATE on the topics, WRITE and
+    /// DESCRIBE on the transactional ids.
     #[arg(long)]
     pub producer: bool,
-    /// What a consumer needs: READ and DESCRIBE of the topics, READ of the groups.
+    /// The permissions a consumer needs: READ and DESCRIBE on the topics, READ on the groups.
     #[arg(long)]
     pub consumer: bool,
     #[command(flatten)]
     pub resources: Resources,
-    /// The names are beginnings of names.
+    /// Treats the resource names as prefixes.
     #[arg(long)]
     pub prefixed: bool,
-    /// The entries deny. A denial counts more than what others allow.
+    /// Uses DENY instead of ALLOW. A DENY ACL takes precedence over ALLOW ACLs.
     #[arg(long, conflicts_with_all = ["producer", "consumer"])]
     pub deny: bool,
-    /// The address of the client. By default entries are for all addresses.
+    /// The client's IP address. By default ACLs apply to all addresses.
     #[arg(long, value_name = "ADDRESS", value_parser = host)]
     pub host: Option<String>,
 }
@@ -90,10 +89,10 @@ impl Rights {
         if self.deny { AclPermission::Deny } else { AclPermission::Allow }
     }
 
-    /// The entries that say this about a principal.
+    /// Builds the ACLs that these arguments describe for `principal`.
     ///
     /// # Errors
-    /// When a resource is missing, or has no such operation.
+    /// When a resource is missing or does not support an operation.
     pub fn entries(&self, principal: &str) -> Result<Vec<Acl>, CliError> {
         use AclOperation::{Create, Describe, Read, Write};
         let resources = self.resources.named();
@@ -147,13 +146,13 @@ fn usage(message: impl Into<String>) -> CliError {
     CliError::Usage(message.into())
 }
 
-/// The operations that a type of resource has.
+/// Returns the operations that a resource type supports.
 pub fn operations_of(resource_type: AclResourceType) -> impl Iterator<Item = AclOperation> {
     let bits = StandardAuthorizer::all_operations(resource_type);
     AclOperation::ALL.iter().copied().filter(move |operation| bits & 1 << operation.code() != 0)
 }
 
-/// Refuses operations that a resource of this type does not have: an entry for one would have no
+/// Rejects operations that this resource type does not support, since such an ACL would have no
 /// effect.
 pub fn check_operations(
     resource_type: AclResourceType,
@@ -170,7 +169,7 @@ pub fn check_operations(
     )))
 }
 
-/// Reads a user: `alice` means `User:alice`.
+/// Parses a principal: `alice` means `User:alice`.
 pub fn principal(text: &str) -> Result<String, String> {
     match text.split_once(':') {
         _ if text.is_empty() => Err("a user has a name".to_owned()),
@@ -180,7 +179,7 @@ pub fn principal(text: &str) -> Result<String, String> {
     }
 }
 
-/// Reads the name of an operation.
+/// Parses an operation name.
 pub fn operation(text: &str) -> Result<AclOperation, String> {
     AclOperation::from_name(text).ok_or_else(|| {
         let names: Vec<&str> = AclOperation::ALL.iter().map(|it| it.name()).collect();
@@ -197,7 +196,7 @@ fn host(text: &str) -> Result<String, String> {
         .to_owned())
 }
 
-/// Prints entries, those that differ only in the operation in one row.
+/// Prints ACLs as a table. ACLs that differ only in their operation share a row.
 pub fn write_table(acls: &[Acl], out: &mut impl Write) -> Result<(), CliError> {
     let mut rows: BTreeMap<_, Vec<&str>> = BTreeMap::new();
     for acl in acls {
@@ -208,7 +207,7 @@ pub fn write_table(acls: &[Acl], out: &mut impl Write) -> Result<(), CliError> {
     let mut table =
         Table::new(&["RESOURCE", "NAME", "PRINCIPAL", "PERMISSION", "OPERATIONS", "HOST"]);
     for ((resource_type, name, pattern, principal, permission, host), operations) in rows {
-        // A prefix `*` stands for names that begin with a star.
+        // As a prefix, `*` is no wildcard: it matches names that start with an asterisk.
         let is_prefixed = *pattern == AclPatternType::Prefixed;
         table.row([
             resource_type.to_string(),
@@ -222,7 +221,7 @@ pub fn write_table(acls: &[Acl], out: &mut impl Write) -> Result<(), CliError> {
     Ok(table.write("", out)?)
 }
 
-/// Prints entries as JSON, with the fields that they have over HTTP.
+/// Prints ACLs as JSON, with the same fields as the REST API.
 pub fn write_acls_json(acls: &[Acl], out: &mut impl Write) -> Result<(), CliError> {
     let entry = |acl: &Acl| -> Value {
         json!({
@@ -257,7 +256,7 @@ mod tests {
         Ok(entries.iter().map(ToString::to_string).collect())
     }
 
-    /// A producer or a consumer would lack a right that `kafka-acls` gives it, or get more.
+    /// `--producer` and `--consumer` grant exactly the permissions that `kafka-acls` grants.
     #[test]
     fn shortcuts_give_what_kafka_gives() {
         assert_eq!(
@@ -280,7 +279,7 @@ mod tests {
         );
     }
 
-    /// An entry would be stored that has no effect, and its author believe in it.
+    /// An ACL without effect is rejected, so that nobody relies on it.
     #[test]
     fn senseless_entries_are_refused_with_the_next_step() {
         for (line, expected) in [

@@ -1,4 +1,4 @@
-//! `milena acl check`: decides as the brokers do, from their entries and settings.
+//! `milena acl check`: evaluates the brokers' ACLs and settings the same way the brokers do.
 
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -20,21 +20,21 @@ use crate::connect::{Connect, block_on};
 use crate::output::{CliError, print_stderr, write_json};
 use crate::table::Table;
 
-/// An address that no client has, so that only entries for all addresses apply to it.
+/// An address that no client has, so that it matches only ACLs for all addresses.
 const NO_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
 
 /// The arguments of `milena acl check`.
 #[derive(Args, Clone, Debug)]
 pub struct Check {
-    /// The user. By default all that an entry names.
+    /// The user to check. By default, every user named in an ACL.
     #[arg(value_name = "USER", value_parser = principal)]
     principal: Option<String>,
-    /// The operations. By default all that the resource has.
+    /// The operations to check. By default, all that the resource supports.
     #[arg(value_name = "OPERATION", value_parser = operation)]
     operations: Vec<AclOperation>,
     #[command(flatten)]
     resources: Resources,
-    /// The address of the client. By default entries for single addresses are left out.
+    /// The client's IP address. By default, ACLs for specific addresses are ignored.
     #[arg(long, value_name = "ADDRESS")]
     host: Option<IpAddr>,
     /// Prints JSON.
@@ -44,7 +44,7 @@ pub struct Check {
     connect: Connect,
 }
 
-/// A decision about one operation.
+/// The authorization decision for one operation.
 struct CheckedRight<'a> {
     principal: &'a str,
     operation: AclOperation,
@@ -53,7 +53,7 @@ struct CheckedRight<'a> {
     rule: String,
 }
 
-/// Reads `super.users` and `allow.everyone.if.no.acl.found` of a broker.
+/// Reads `super.users` and `allow.everyone.if.no.acl.found` from a broker.
 async fn rules(admin: &Admin) -> Result<(StandardAuthorizer, String), CliError> {
     let node = admin.client().metadata().brokers.keys().next().copied();
     let settings = match node {
@@ -135,7 +135,7 @@ impl Check {
             let (resource_type, resource_name) = resource;
             let request = AclRequest { subject, operation, resource_type, resource_name };
             let decision = rules.decide(acls, &request);
-            // In a list of all users, those whom no entry concerns would only take room.
+            // When listing all users, omit those that no ACL applies to, to keep the list short.
             let is_told =
                 self.principal.is_some() || decision.reason != AuthorizationReason::DefaultDeny;
             is_told.then(|| CheckedRight {

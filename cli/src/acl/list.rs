@@ -12,7 +12,7 @@ use crate::output::CliError;
 /// The arguments of `milena acl list`.
 #[derive(Args, Clone, Debug)]
 pub struct List {
-    /// Only entries that name this user.
+    /// Lists only the ACLs that name this user.
     #[arg(value_name = "USER", value_parser = principal)]
     principal: Option<String>,
     #[command(flatten)]

@@ -1,4 +1,4 @@
-//! Access control entries: who may do what.
+//! `milena acl`: manages access control lists (ACLs).
 
 mod add;
 mod arguments;
@@ -12,17 +12,17 @@ use clap::Subcommand;
 
 use super::output::CliError;
 
-/// The subcommands for access control entries.
+/// The ACL subcommands.
 #[derive(Clone, Debug, Subcommand)]
 pub enum AclCommand {
-    /// List the entries, or those that apply to a user or a resource.
+    /// List all ACLs, or those that apply to a user or a resource.
     #[command(after_help = "\
 Examples:
   milena acl list
   milena acl list alice
   milena acl list --topic orders")]
     List(list::List),
-    /// Allow or deny a user operations on resources.
+    /// Add ACLs that allow or deny a user operations on resources.
     #[command(after_help = "\
 Examples:
   milena acl add alice --producer --topic orders
@@ -30,14 +30,14 @@ Examples:
   milena acl add alice read describe --topic pay- --prefixed
   milena acl add '*' delete --topic '*' --deny")]
     Add(add::Add),
-    /// Remove entries.
+    /// Remove ACLs.
     #[command(after_help = "\
 Examples:
   milena acl remove alice --consumer --topic orders --group billing
   milena acl remove alice --topic orders
   milena acl remove alice")]
     Remove(remove::Remove),
-    /// Show who may do what to a resource, and which entry decides it.
+    /// Show who has which permissions on a resource, and the ACL behind each decision.
     #[command(after_help = "\
 Examples:
   milena acl check --topic orders
@@ -46,10 +46,10 @@ Examples:
     Check(check::Check),
 }
 
-/// Runs a command about access control entries.
+/// Runs an ACL command.
 ///
 /// # Errors
-/// When no broker answers, or one refuses.
+/// When no broker responds, or a broker rejects the request.
 pub fn run(command: AclCommand, out: &mut impl Write) -> Result<(), CliError> {
     match command {
         AclCommand::List(arguments) => list::run(&arguments, out),

@@ -12,8 +12,8 @@ use crate::output::CliError;
 /// The arguments of `milena acl remove`.
 #[derive(Args, Clone, Debug)]
 pub struct Remove {
-    /// The user whose entries are removed. Without operations and resources, all that allow it
-    /// something are removed, or with --deny all that deny.
+    /// The user whose ACLs to remove. Without operations and resources, removes all of the user's
+    /// ALLOW ACLs, or with --deny all DENY ACLs.
     #[arg(value_name = "USER", value_parser = principal)]
     principal: String,
     #[command(flatten)]

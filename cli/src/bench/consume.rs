@@ -20,17 +20,18 @@ use crate::output::CliError;
 pub struct Consume {
     #[command(flatten)]
     target: Target,
-    /// The number of consumers, each with connections of its own. They share the partitions.
+    /// The number of consumers, each with its own connections. The partitions are divided among
+    /// them.
     #[arg(long, default_value_t = 1, value_parser = count::<1, 1000>)]
     consumers: usize,
-    /// The most bytes of one partition in an answer.
+    /// The maximum bytes per partition in a fetch response.
     #[arg(long, default_value_t = 1 << 20,
         value_parser = clap::value_parser!(i32).range(1..))]
     partition_bytes: i32,
-    /// Skips the verification of checksums.
+    /// Skips checksum verification.
     #[arg(long)]
     unverified: bool,
-    /// Ends at the end of the log instead of starting again.
+    /// Stops at the end of the log instead of starting over.
     #[arg(long)]
     once: bool,
 }

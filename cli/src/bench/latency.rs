@@ -1,4 +1,5 @@
-//! `milena bench latency`: the time from when a record is due until a consumer has it.
+//! `milena bench latency`: measures end-to-end latency, from a record's scheduled send time until a
+//! consumer receives it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +20,7 @@ use crate::output::CliError;
 
 /// How long to wait for the last records.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
-/// The smallest value of a record, in bytes: the time when it was due.
+/// The minimum size of a record's value, in bytes. It holds the scheduled send time.
 const STAMP_BYTES: usize = 8;
 
 /// The arguments of `milena bench latency`.
@@ -82,7 +83,7 @@ pub async fn run(arguments: &Latency) -> Result<(BenchReport, bool), CliError> {
     Ok((BenchReport::new(titles, &meter, began.elapsed(), (before, after)), target.json))
 }
 
-/// Sends each record when it is due. If the rate is too high, sends as many as possible.
+/// Sends each record at its scheduled time. If the rate is too high, sends as many as possible.
 async fn send(
     producer: Producer,
     topic: Arc<str>,

@@ -1,4 +1,4 @@
-//! Counters of a running measurement, and the progress line that shows them.
+//! The counters of a running benchmark, and the progress line that displays them.
 
 use std::io::{IsTerminal, Write};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,7 +10,7 @@ use tokio::task::AbortHandle;
 
 use crate::output::{shown_bytes, shown_count};
 
-/// The longest recorded latency, in microseconds. Longer ones count as this long.
+/// The highest recorded latency, in microseconds. Higher values are clamped to it.
 const MAX_LATENCY_US: u64 = 120_000_000;
 /// The precision of recorded latencies, in significant digits.
 const SIGNIFICANT_DIGITS: u8 = 3;
@@ -65,22 +65,22 @@ impl BenchMeter {
         self.failed.fetch_add(count, Ordering::Relaxed);
     }
 
-    /// The number of operations so far.
+    /// Returns the number of operations so far.
     pub fn count(&self) -> u64 {
         self.count.load(Ordering::Relaxed)
     }
 
-    /// The number of bytes so far.
+    /// Returns the number of bytes so far.
     pub fn bytes(&self) -> u64 {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    /// The number of failures so far.
+    /// Returns the number of failures so far.
     pub fn failures(&self) -> u64 {
         self.failed.load(Ordering::Relaxed)
     }
 
-    /// All latencies so far.
+    /// Returns a histogram of all latencies so far.
     pub fn waits(&self) -> Histogram<u64> {
         self.waits.lock().unwrap_or_else(PoisonError::into_inner).all.clone()
     }
@@ -93,8 +93,8 @@ impl BenchMeter {
     }
 }
 
-/// Waits until an instant, to within tens of microseconds. Timers of the runtime are a hundred
-/// times coarser. Blocks the thread, so only for tasks that have a thread of their own.
+/// Sleeps until `due`, with a precision of tens of microseconds; the runtime's timers are a hundred
+/// times coarser. Blocks the thread, so call it only from tasks that have their own thread.
 pub fn wait_until(due: tokio::time::Instant) {
     let left = due.saturating_duration_since(tokio::time::Instant::now());
     if !left.is_zero() {
@@ -111,11 +111,11 @@ pub async fn on_own_thread<T: Send + 'static>(
     ended.map_err(std::io::Error::other)
 }
 
-/// Prints progress every second, if standard error is a terminal. Ends when dropped.
+/// Prints progress every second if standard error is a terminal. Stops when dropped.
 pub struct ProgressLine(Option<AbortHandle>);
 
 impl ProgressLine {
-    /// Starts to print the progress of a meter.
+    /// Starts printing a meter's progress.
     pub fn show(meter: &Arc<BenchMeter>, quiet: bool) -> Self {
         if quiet || !std::io::stderr().is_terminal() {
             return Self(None);
@@ -131,7 +131,7 @@ impl ProgressLine {
                 let (now, now_bytes) = (meter.count(), meter.bytes());
                 let line = line(began, now - count, now_bytes - bytes, &meter);
                 (count, bytes) = (now, now_bytes);
-                // The measurement continues if progress cannot be printed.
+                // The benchmark continues even if progress cannot be printed.
                 let _ = write!(std::io::stderr(), "\r\x1b[K{line}");
             }
         });

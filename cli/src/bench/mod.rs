@@ -1,6 +1,7 @@
-//! `milena bench …`: measures the speed of any broker that speaks Kafka's protocol.
+//! `milena bench …`: measures the throughput and latency of any broker that speaks the Kafka
+//! protocol.
 //!
-//! Records are sent when they are due, not when the broker is ready for them (open loop). A stall
+//! Records are sent on schedule, not when the broker is ready for them (open loop). A stall
 //! therefore shows in the latency of every record that it delayed. With `--pid`, the broker's CPU
 //! time and memory are measured too; on a shared machine they are more meaningful than elapsed
 //! time.
@@ -20,27 +21,27 @@ use clap::Subcommand;
 
 use super::output::CliError;
 
-/// What to measure.
+/// The benchmark subcommands.
 #[derive(Clone, Debug, Subcommand)]
 pub enum BenchCommand {
-    /// Write records and measure how long their acknowledgements take.
+    /// Produce records and measure throughput and produce latency.
     #[command(after_help = "Example:\n  milena bench produce --rate 10000 --seconds 30")]
     Produce(produce::Produce),
-    /// Read a topic from its beginning as fast as possible.
+    /// Consume a topic from the beginning as fast as possible and measure throughput.
     #[command(after_help = "Example:\n  milena bench consume --once")]
     Consume(consume::Consume),
-    /// Measure the time from producer to consumer.
+    /// Measure end-to-end latency from producer to consumer.
     #[command(after_help = "Example:\n  milena bench latency --rate 1000")]
     Latency(latency::Latency),
-    /// Run the same loads on several brokers in turns, and compare them.
+    /// Run the same workloads against several brokers in turn and compare the results.
     #[command(after_help = "Example:\n  milena bench compare localhost:9092 localhost:19092")]
     Compare(compare::Compare),
 }
 
-/// Runs a measurement.
+/// Runs a benchmark.
 ///
 /// # Errors
-/// When the broker cannot be reached, or refuses.
+/// When the broker is unreachable or rejects a request.
 pub fn run(command: BenchCommand, out: &mut impl Write) -> Result<(), CliError> {
     // Several threads, so that the load generator is not the bottleneck.
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;

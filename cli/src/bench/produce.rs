@@ -22,7 +22,7 @@ use super::target::{Target, codec, count, rate};
 use super::usage::ProcessUsage;
 use crate::output::CliError;
 
-/// The most unacknowledged records.
+/// The maximum number of unacknowledged records.
 const MAX_PENDING: usize = 100_000;
 /// The largest record, batch or request that the options allow, in bytes.
 pub const MAX_BYTES: usize = 100 << 20;
@@ -32,30 +32,30 @@ pub const MAX_BYTES: usize = 100 << 20;
 pub struct Produce {
     #[command(flatten)]
     target: Target,
-    /// The number of records per second of all producers together. By default as many as possible.
+    /// The total number of records per second across all producers. Unlimited by default.
     #[arg(short, long, value_parser = rate, allow_hyphen_values = true)]
     rate: Option<f64>,
     /// The size of a record's value, in bytes.
     #[arg(long, default_value_t = 100, value_parser = count::<0, MAX_BYTES>)]
     size: usize,
-    /// The number of producers, each with connections of its own.
+    /// The number of producers, each with its own connections.
     #[arg(long, default_value_t = 1, value_parser = count::<1, 1000>)]
     producers: usize,
     /// How long a batch waits for more records, in milliseconds.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(..=60_000))]
     linger: u64,
-    /// The size at which a batch is full, in bytes.
+    /// The maximum batch size, in bytes.
     #[arg(long, default_value_t = 64 * 1024, value_parser = count::<1, MAX_BYTES>)]
     batch_bytes: usize,
-    /// The compression of batches: none, gzip, snappy, lz4 or zstd.
+    /// The compression codec: none, gzip, snappy, lz4 or zstd.
     #[arg(short = 'z', long, default_value = "none", value_parser = codec)]
     compression: Compression,
-    /// The acknowledgements to wait for: 0 none, 1 the leader, -1 every in-sync replica.
+    /// The acknowledgements to wait for: 0 for none, 1 for the leader, -1 for all in-sync replicas.
     #[arg(short, long, default_value_t = -1, allow_hyphen_values = true,
         value_parser = clap::value_parser!(i16).range(-1..=1))]
     acks: i16,
-    /// Sends prepared batches of this many records, one at a time on each producer's connection,
-    /// which measures the broker alone. Counts requests instead of records.
+    /// Sends prebuilt batches of this many records, one at a time on each producer's connection, to
+    /// measure the broker alone. Counts requests instead of records.
     #[arg(long, value_name = "RECORDS", conflicts_with_all = ["rate", "linger", "batch_bytes"],
         value_parser = count::<1, 1_000_000>)]
     prepared: Option<usize>,
@@ -150,8 +150,7 @@ async fn produce(
     collector.await.map_err(std::io::Error::other)?.map_err(CliError::from)
 }
 
-/// Waits for the acknowledgements in the order of the records. Returns the first failure after all
-/// have been counted.
+/// Waits for acknowledgements in record order. Counts all of them, then returns the first failure.
 async fn collect(
     mut deliveries: mpsc::Receiver<(Instant, Delivery)>,
     meter: Arc<BenchMeter>,
@@ -181,7 +180,7 @@ fn acks(number: i16) -> Acks {
     }
 }
 
-/// Sends prepared requests, one at a time.
+/// Sends prebuilt requests, one at a time.
 async fn prepared(
     arguments: &Produce,
     client: &Client,
@@ -229,7 +228,7 @@ async fn prepared(
 
 fn batch(arguments: &Produce, records: usize) -> Result<Bytes, CliError> {
     let value = vec![b'x'; arguments.size];
-    // With the current time, since retention would delete older records during the measurement.
+    // Use the current time, or retention would delete the records during the benchmark.
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
     let now = Timestamp(now.map_or(0, |since| since.as_millis() as i64));
     let options = BatchOptions { compression: arguments.compression, ..Default::default() };

@@ -1,4 +1,4 @@
-//! The report of a measurement.
+//! The report of a benchmark.
 
 use std::io::Write;
 use std::time::Duration;
@@ -15,12 +15,12 @@ use crate::table::Table;
 const QUANTILES: [(&str, f64); 5] =
     [("p50", 0.5), ("p90", 0.9), ("p99", 0.99), ("p99.9", 0.999), ("p99.99", 0.9999)];
 
-/// The results of a measurement.
+/// The results of a benchmark.
 #[derive(Debug)]
 pub struct BenchReport {
-    /// What was counted: records or requests.
+    /// The counted unit: records or requests.
     what: &'static str,
-    /// What the latencies measure.
+    /// A label that says which latency was measured.
     wait: &'static str,
     count: u64,
     bytes: u64,
@@ -38,7 +38,7 @@ struct BrokerUsage {
 }
 
 impl BenchReport {
-    /// Creates a report from a meter and the usage of the broker's process before and after.
+    /// Creates a report from a meter and the broker's resource usage before and after the run.
     pub fn new(
         (what, wait): (&'static str, &'static str),
         meter: &BenchMeter,
@@ -73,7 +73,7 @@ impl BenchReport {
         broker.cpu_seconds * f64::from(1 << 30) / self.bytes.max(1) as f64
     }
 
-    /// Prints it as text.
+    /// Prints the report as text.
     pub fn write(&self, out: &mut impl Write) -> Result<(), CliError> {
         let rate = shown_count(self.per_second(self.count) as i64);
         let bytes = shown_bytes(self.per_second(self.bytes) as i64);
@@ -112,7 +112,7 @@ impl BenchReport {
         Ok(())
     }
 
-    /// Prints it as JSON.
+    /// Prints the report as JSON.
     pub fn write_json(&self, out: &mut impl Write) -> Result<(), CliError> {
         let mut told = json!({
             "counted": self.what,

@@ -1,4 +1,4 @@
-//! The broker and the topic to measure.
+//! The broker and the topic to benchmark.
 
 use std::time::Duration;
 
@@ -13,17 +13,17 @@ use crate::outage::await_controller;
 use crate::output::CliError;
 use crate::setting::setting;
 
-/// What to measure, and for how long.
+/// The target and the duration of a benchmark.
 #[derive(Args, Clone, Debug)]
 pub struct Target {
-    /// The topic. It is created if it is missing.
+    /// The topic. It is created if it does not exist.
     #[arg(short, long, default_value = "milena-bench")]
     pub topic: String,
-    /// The number of partitions of a new topic.
+    /// The number of partitions, if the topic is created.
     #[arg(short, long, default_value_t = 1,
         value_parser = clap::value_parser!(i32).range(1..=100_000))]
     pub partitions: i32,
-    /// A setting of a new topic, such as flush.messages=1.
+    /// A setting to apply if the topic is created, such as flush.messages=1.
     #[arg(short = 'c', long = "config", value_name = "KEY=VALUE", value_parser = setting)]
     pub configs: Vec<(String, String)>,
     /// The duration in seconds.
@@ -32,7 +32,7 @@ pub struct Target {
     /// The process id of the broker, to measure its CPU time and memory.
     #[arg(long)]
     pub pid: Option<u32>,
-    /// Prints JSON, and no progress.
+    /// Prints JSON, without progress output.
     #[arg(long)]
     pub json: bool,
     #[command(flatten)]
@@ -49,7 +49,7 @@ pub fn rate(text: &str) -> Result<f64, String> {
     within(text, 0.001, 1_000_000_000.0)
 }
 
-/// Parses a whole number within limits.
+/// Parses an integer from `LEAST` to `MOST`.
 pub fn count<const LEAST: usize, const MOST: usize>(text: &str) -> Result<usize, String> {
     let number = text.parse::<usize>().ok().filter(|number| (LEAST..=MOST).contains(number));
     number.ok_or_else(|| format!("write a whole number from {LEAST} to {MOST}"))
@@ -70,7 +70,7 @@ impl Target {
         Duration::from_secs_f64(self.seconds)
     }
 
-    /// Connects, and creates the topic if it is missing.
+    /// Connects, and creates the topic if it does not exist.
     pub async fn prepare(&self) -> Result<Client, CliError> {
         let client = self.connect.client().await?;
         let topic = NewTopic {
@@ -96,7 +96,7 @@ impl Target {
 mod tests {
     use super::*;
 
-    /// A number out of range would cause a panic or an endless measurement.
+    /// Out-of-range numbers are rejected, since they would cause a panic or an endless benchmark.
     #[test]
     fn numbers_have_their_bounds() {
         for bad in ["0", "-5", "1e-300", "inf", "-inf", "nan", "1e10", "", "fast"] {

@@ -9,12 +9,13 @@ pub struct ProcessUsage {
     pub rss_bytes: u64,
 }
 
-/// The unit of times in `/proc/PID/stat`, per second: 100 on every common Linux.
+/// Clock ticks per second, the unit of times in `/proc/PID/stat`. It is 100 on all common Linux
+/// systems.
 const TICKS: f64 = 100.0;
 const PAGE_BYTES: u64 = 4096;
 
 impl ProcessUsage {
-    /// Reads the usage of a process; `None` if it has ended.
+    /// Reads the resource usage of a process; `None` if it has exited.
     pub fn read(pid: u32) -> Option<Self> {
         let text = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
         // The name in parentheses may contain spaces.

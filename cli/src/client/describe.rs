@@ -15,7 +15,7 @@ use crate::table::{Table, printable};
 /// The arguments of `milena client describe`.
 #[derive(Args, Clone, Debug)]
 pub struct Describe {
-    /// A client id, or the id of one instance.
+    /// A client id or a client instance id.
     client: String,
     /// Prints JSON.
     #[arg(long)]
@@ -74,7 +74,7 @@ fn write(client: &ClientDetails, out: &mut impl Write) -> Result<(), CliError> {
     Ok(table.write("", out)?)
 }
 
-/// A value without digits that say nothing.
+/// Formats a value with three decimals, or with none if it is an integer.
 fn shown_value(value: f64) -> String {
     if value.fract() == 0.0 { format!("{value:.0}") } else { format!("{value:.3}") }
 }

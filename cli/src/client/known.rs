@@ -1,4 +1,4 @@
-//! What the brokers know of their clients.
+//! Queries the brokers for information about their clients.
 
 use std::time::Duration;
 
@@ -10,7 +10,8 @@ use crate::all_brokers::{BrokerResponses, ask_all};
 use crate::output::CliError;
 use crate::time::shown;
 
-/// What each broker knows of its clients. One without that setting is older, or no Milena.
+/// Queries each broker for its client information under `key`. A broker without that setting is an
+/// older version or is not Milena.
 pub async fn ask<T: DeserializeOwned + Default>(
     admin: &Admin,
     key: &str,
@@ -24,7 +25,7 @@ pub async fn ask<T: DeserializeOwned + Default>(
     .await
 }
 
-/// How old metrics are.
+/// Formats the age of metrics.
 pub fn shown_age(age_ms: u64) -> String {
     match age_ms / 1000 {
         0 => "now".to_owned(),

@@ -15,7 +15,7 @@ use crate::table::Table;
 /// The arguments of `milena client list`.
 #[derive(Args, Clone, Debug)]
 pub struct List {
-    /// Prints JSON, with all figures.
+    /// Prints JSON, including all measurements.
     #[arg(long)]
     json: bool,
     #[command(flatten)]

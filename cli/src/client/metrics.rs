@@ -1,4 +1,4 @@
-//! `milena client metrics …`: subscriptions, which say what clients are to send.
+//! `milena client metrics …`: manages the subscriptions that determine which metrics clients send.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -13,13 +13,13 @@ use crate::output::{CliError, counted, write_json};
 use crate::setting::setting;
 use crate::table::Table;
 
-/// The subcommands for subscriptions.
+/// The subcommands for client metrics subscriptions.
 #[derive(Clone, Debug, Subcommand)]
 pub enum MetricsCommand {
     /// List the subscriptions.
     #[command(after_help = "Example:\n  milena client metrics list")]
     List(Shared),
-    /// Make or change a subscription.
+    /// Create or update a subscription.
     #[command(after_help = "\
 Settings:
   metrics      how the names of the metrics begin, separated by commas; * for all
@@ -41,7 +41,7 @@ Example:
 pub struct Set {
     /// The name of the subscription.
     name: String,
-    /// The settings.
+    /// The subscription settings to apply.
     #[arg(value_name = "KEY=VALUE", value_parser = setting, required = true)]
     settings: Vec<(String, String)>,
     #[command(flatten)]
@@ -113,7 +113,7 @@ async fn list(shared: &Shared, out: &mut impl Write) -> Result<(), CliError> {
     Ok(table.write("", out)?)
 }
 
-/// The settings of a subscription, with defaults.
+/// Returns the settings of a subscription, including defaults.
 async fn settings(admin: &Admin, name: &str) -> Result<BTreeMap<String, String>, CliError> {
     let entries = admin.describe_metrics_subscription(name).await?.into_iter();
     Ok(entries.map(|entry| (entry.name, entry.value.unwrap_or_default())).collect())

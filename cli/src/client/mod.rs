@@ -14,21 +14,21 @@ use super::output::CliError;
 /// The subcommands for clients.
 #[derive(Clone, Debug, Subcommand)]
 pub enum ClientCommand {
-    /// List the clients that are connected, those that wait for longest first; 2,000 at most.
+    /// List up to 2,000 connected clients, those with the longest waits first.
     #[command(after_help = "Example:\n  milena client list")]
     List(list::List),
     /// Show all metrics that clients have sent.
     #[command(after_help = "Example:\n  milena client describe orders-service")]
     Describe(describe::Describe),
-    /// Which metrics clients are to send, and how often: list, set, remove.
+    /// Manage which metrics clients send, and how often: list, set, remove.
     #[command(subcommand)]
     Metrics(metrics::MetricsCommand),
 }
 
-/// Runs a command about clients.
+/// Runs a `milena client` command.
 ///
 /// # Errors
-/// When no broker answers, or one refuses.
+/// When no broker responds, or a broker rejects the request.
 pub fn run(command: ClientCommand, out: &mut impl Write) -> Result<(), CliError> {
     match command {
         ClientCommand::List(arguments) => list::run(&arguments, out),

@@ -1,4 +1,4 @@
-//! Arguments that the commands about the cluster share.
+//! Arguments shared by the cluster commands.
 
 use clap::Args;
 use milena_client::ClientError;
@@ -10,7 +10,7 @@ use crate::connect::Connect;
 use crate::output::CliError;
 use milena_broker::text::node_ids::join_ids;
 
-/// Which broker to ask, and how to print the answer. A subcommand takes both too.
+/// Connection and output options, which subcommands also accept.
 #[derive(Args, Clone, Debug)]
 pub struct ClusterArguments {
     #[command(flatten)]
@@ -21,30 +21,30 @@ pub struct ClusterArguments {
 }
 
 impl ClusterArguments {
-    /// A connected client for administration.
+    /// Connects and returns an admin client.
     pub async fn admin(&self) -> Result<Admin, CliError> {
         Ok(Admin::new(self.connect.client().await?))
     }
 }
 
-/// The brokers that a command is about.
+/// The brokers that a command applies to.
 #[derive(Args, Clone, Debug)]
 pub struct SelectedBrokers {
-    /// One broker; without it, all of them.
+    /// Applies to this broker only. By default, all brokers.
     #[arg(long = "broker", value_name = "ID", global = true)]
     id: Option<i32>,
 }
 
 impl SelectedBrokers {
-    /// The one that is named; none where all are meant.
+    /// Returns the selected broker, or `None` if all are selected.
     pub fn one(&self) -> Option<NodeId> {
         self.id.map(NodeId)
     }
 
-    /// Asks each of them.
+    /// Sends a request to each selected broker.
     ///
     /// # Errors
-    /// When there is no such broker, what a broker refuses, and when no broker answers.
+    /// When the broker does not exist, a broker rejects the request, or no broker responds.
     pub async fn ask<T>(
         &self,
         admin: &Admin,
@@ -60,7 +60,8 @@ impl SelectedBrokers {
     }
 }
 
-/// Whether the cluster has this broker. Settings of an unknown one would be stored all the same.
+/// Checks that the cluster has this broker. Otherwise settings for an unknown broker would be
+/// stored without an error.
 pub async fn check_known(admin: &Admin, node_id: NodeId) -> Result<(), CliError> {
     let brokers = admin.describe_cluster().await?.brokers;
     if brokers.iter().any(|broker| broker.node_id == node_id) {

@@ -31,7 +31,8 @@ pub struct Configs {
 
 #[derive(Clone, Debug, Subcommand)]
 enum Command {
-    /// List settings that are set: at run time, or in a broker's file, environment or command line.
+    /// List the settings that were set dynamically or in a broker's file, environment or command
+    /// line.
     #[command(after_help = "Example:\n  milena cluster config list --broker 1")]
     List {
         /// Includes settings that have their default value.
@@ -41,28 +42,29 @@ enum Command {
     /// Show the value of a setting on each broker.
     #[command(after_help = "Example:\n  milena cluster config get log.retention.hours")]
     Get {
-        /// The setting.
+        /// The name of the setting.
         key: String,
     },
-    /// Set settings at run time. They survive restarts and override a broker's configuration file.
+    /// Change settings dynamically. They survive restarts and override a broker's configuration
+    /// file.
     #[command(after_help = "\
 Examples:
   milena cluster config set log.cleaner.threads=2
   milena cluster config set 'cordoned.log.dirs=*' --broker 2")]
     Set {
-        /// The settings.
+        /// The settings to apply.
         #[arg(value_name = "KEY=VALUE", value_parser = setting, required = true)]
         settings: Vec<(String, String)>,
-        /// Only checks whether they can be set.
+        /// Validates the settings without applying them.
         #[arg(long)]
         dry_run: bool,
     },
-    /// Remove settings that were set at run time.
+    /// Remove settings that were set dynamically.
     #[command(after_help = "\
 Example:
   milena cluster config unset leader.replication.throttled.rate --broker 1")]
     Unset {
-        /// The settings.
+        /// The names of the settings to remove.
         #[arg(value_name = "KEY", required = true)]
         keys: Vec<String>,
     },
@@ -106,7 +108,7 @@ pub fn run(arguments: &Configs, out: &mut impl Write) -> Result<(), CliError> {
 type SettingRow = (String, String, &'static str);
 
 impl Configs {
-    /// The settings of all brokers, or of the selected one.
+    /// Fetches the settings of all brokers, or of the selected one.
     async fn ask(&self, admin: &Admin) -> Result<BrokerResponses<Vec<ConfigEntry>>, CliError> {
         let entries =
             async |node_id| admin.describe_configs(&Resource::Broker(node_id), false).await;
@@ -190,7 +192,7 @@ impl Configs {
         Ok(())
     }
 
-    /// Names the brokers that have a value of their own, which overrides the value for all brokers.
+    /// Lists the brokers whose own value overrides the cluster-wide value.
     async fn write_exceptions(
         &self,
         admin: &Admin,
@@ -214,7 +216,7 @@ impl Configs {
     }
 }
 
-/// Adds the command that explains the legal values to a refusal.
+/// Extends a rejection with the command that explains the valid values.
 fn explained(error: CliError, keys: &[&str]) -> CliError {
     let is_of_value = match &error {
         CliError::Client(error) => error.code() == Some(ErrorCode::INVALID_REQUEST),

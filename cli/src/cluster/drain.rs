@@ -1,4 +1,5 @@
-//! `milena cluster drain NODE`: moves every replica off a broker, and with them its leaderships.
+//! `milena cluster drain NODE`: reassigns all replicas of a broker, and with them its leaderships,
+//! to other brokers.
 
 use std::io::Write;
 use std::time::{Duration, Instant};
@@ -23,13 +24,14 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 pub struct Leaving {
     /// The node id.
     pub node: i32,
-    /// Lets partitions have fewer replicas if no other live broker can take one. If the node itself
-    /// is fenced, these partitions also lose their replicas on other fenced brokers.
+    /// Reduces a partition's replication factor if no other live broker can take the replica. If
+    /// the node itself is fenced, these partitions also lose their replicas on other fenced
+    /// brokers.
     #[arg(long)]
     pub fewer_replicas: bool,
-    /// Limits the bytes per second that each broker sends and receives for these moves. The
-    /// previous limits return when all replicas have moved, or when the command fails without
-    /// having started a move.
+    /// Limits the bytes per second that each broker sends and receives for these reassignments. The
+    /// previous limits are restored when all replicas have moved, or when the command fails before
+    /// starting a reassignment.
     #[arg(long, value_name = "BYTES_PER_SECOND")]
     #[arg(value_parser = clap::value_parser!(i64).range(1..))]
     pub throttle: Option<i64>,
@@ -54,7 +56,7 @@ pub fn run(arguments: &Leaving, out: &mut impl Write) -> Result<(), CliError> {
     Ok(writeln!(out, "broker {node} has no replicas left; {moved} moved")?)
 }
 
-/// Moves every replica off a broker and waits for the end. Returns how many partitions it was.
+/// Reassigns all replicas of a broker and waits for completion. Returns the number of partitions.
 pub async fn drain(
     admin: &Admin,
     leaving: &Leaving,
@@ -77,7 +79,7 @@ pub async fn drain(
     Ok(migration.run(admin, throttle, progress).await?)
 }
 
-/// Reports progress to people; JSON output has only the result.
+/// Reports progress in text mode. JSON output contains only the result.
 pub struct ProgressReporter<'a> {
     out: Option<&'a mut dyn Write>,
     /// When the bytes left to copy were last reported.
@@ -99,7 +101,7 @@ impl MigrationObserver for ProgressReporter<'_> {
         }
     }
 
-    /// With JSON output on standard error.
+    /// Prints a warning, to standard error if the output is JSON.
     fn warn(&mut self, line: &str) {
         if self.out.is_some() {
             self.tell(line);

@@ -14,7 +14,8 @@ use crate::output::{CliError, counted, print_failure, write_json};
 /// A topic and its selected partitions.
 pub type SelectedTopic = (Arc<Topic>, Vec<Partition>);
 
-/// The number of partitions with the names of the first ones. `None` if there are none.
+/// Formats the number of partitions and the names of the first few. Returns `None` if there are
+/// none.
 pub fn summarize_partitions(places: &[TopicPartition]) -> Option<String> {
     const NAMED: usize = 5;
     let names = places.iter().take(NAMED).map(|(topic, index)| format!("{topic}-{index}"));
@@ -23,7 +24,7 @@ pub fn summarize_partitions(places: &[TopicPartition]) -> Option<String> {
     (!places.is_empty()).then(|| format!("{}, {names}{more}", counted(places.len(), "partition")))
 }
 
-/// A partition as JSON.
+/// Converts a partition to JSON.
 pub fn place_json((topic, partition): &TopicPartition) -> Value {
     json!({ "topic": topic, "partition": partition.0 })
 }

@@ -29,14 +29,14 @@ pub struct Features {
 
 #[derive(Clone, Debug, Subcommand)]
 enum Change {
-    /// Raise levels, once every node runs the new version.
+    /// Raise feature levels, once every node runs the new version.
     #[command(after_help = "\
 Examples:
   milena cluster features upgrade --all --dry-run
   milena cluster features upgrade milena.version=1
   milena cluster features upgrade kraft.version=1")]
     Upgrade(Upgrade),
-    /// Lower levels, before nodes go back to an older version.
+    /// Lower feature levels, before rolling nodes back to an older version.
     #[command(after_help = "\
 Example:
   milena cluster features downgrade transaction.version=1 --dry-run")]
@@ -50,11 +50,11 @@ struct Upgrade {
     /// The new levels.
     #[arg(value_name = "FEATURE=LEVEL", value_parser = level, group = "which")]
     levels: Vec<(String, i16)>,
-    /// Every feature except kraft.version, to the highest level that all live brokers support.
-    /// metadata.version and milena.version cannot be lowered again.
+    /// Upgrades every feature except kraft.version to the highest level that all live brokers
+    /// support. metadata.version and milena.version cannot be downgraded afterwards.
     #[arg(long, group = "which")]
     all: bool,
-    /// Only checks whether the change is possible.
+    /// Validates the change without applying it.
     #[arg(long)]
     dry_run: bool,
 }
@@ -62,10 +62,10 @@ struct Upgrade {
 /// The arguments of `milena cluster features downgrade`.
 #[derive(Args, Clone, Debug)]
 struct Downgrade {
-    /// The new levels; 0 turns a feature off.
+    /// The new levels; 0 disables a feature.
     #[arg(value_name = "FEATURE=LEVEL", value_parser = level, required = true)]
     levels: Vec<(String, i16)>,
-    /// Only checks whether the change is possible.
+    /// Validates the change without applying it.
     #[arg(long)]
     dry_run: bool,
 }
@@ -105,8 +105,8 @@ pub fn run(arguments: &Features, out: &mut impl Write) -> Result<(), CliError> {
     })
 }
 
-/// The features with the levels that every live broker supports. The returned result fails if a
-/// broker does not answer; the controller then checks its levels.
+/// Returns the features with the levels that every live broker supports. The inner result is an
+/// error if a broker does not respond; the controller then checks that broker's levels.
 async fn supported_features(
     admin: &Admin,
 ) -> Result<(Vec<Feature>, Result<(), CliError>), CliError> {
@@ -127,8 +127,8 @@ async fn supported_features(
     Ok((features, parts.ensure_complete("what it supports is not considered")))
 }
 
-/// Every feature that can be raised, with its highest level. Excludes `kraft.version`, which
-/// changes how the voters are configured.
+/// Returns every feature that can be upgraded, with its highest level. Excludes `kraft.version`,
+/// which changes how the voters are configured.
 fn highest_levels(features: &[Feature]) -> Vec<(String, i16)> {
     let is_lower = |one: &&Feature| {
         one.finalized.unwrap_or(0) < one.supported.max && one.name != KRAFT_VERSION
@@ -181,7 +181,7 @@ pub fn write(features: &[Feature], out: &mut impl Write) -> Result<(), CliError>
     Ok(table.write("", out)?)
 }
 
-/// Features as JSON.
+/// Converts features to JSON.
 pub fn features_json(features: &[Feature]) -> Vec<Value> {
     let feature = |feature: &Feature| {
         json!({
@@ -197,7 +197,7 @@ pub fn features_json(features: &[Feature]) -> Vec<Value> {
 mod tests {
     use super::*;
 
-    /// A mistyped level would change another feature, or set another level.
+    /// A mistyped argument must not change another feature or set another level.
     #[test]
     fn levels_are_read() {
         assert_eq!(level("metadata.version=30"), Ok(("metadata.version".to_owned(), 30)));

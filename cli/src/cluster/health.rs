@@ -29,13 +29,13 @@ use milena_broker::diagnosis::{
 use milena_broker::peers::takes_connections;
 use milena_cluster::transaction::TransactionState;
 
-/// The most topics in one request for settings.
+/// The maximum number of topics in one request for settings.
 const TOPICS_AT_ONCE: usize = 500;
-/// The most places that a finding lists.
+/// The maximum number of affected items listed for a finding.
 const MAX_NAMED_PLACES: usize = 5;
 /// The setting for how many in-sync replicas a write needs.
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
-/// How long a broker, or the leader of the metadata quorum, may take to answer.
+/// The timeout for a response from a broker or from the leader of the metadata quorum.
 const BROKER_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a process may take to accept a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
@@ -45,11 +45,11 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 pub struct Health {
     #[command(flatten)]
     connect: Connect,
-    /// Fails while fewer brokers are active, so that a script can wait until the cluster is
+    /// Fails if fewer than N brokers are active, so that a script can wait until the cluster is
     /// complete.
     #[arg(long, value_name = "N")]
     brokers: Option<usize>,
-    /// Fails while fewer voters of the metadata quorum are active.
+    /// Fails if fewer than N voters of the metadata quorum are active.
     #[arg(long, value_name = "N")]
     voters: Option<usize>,
     /// Prints JSON.
@@ -84,7 +84,7 @@ struct HealthReport<'a> {
     diagnosis: &'a Diagnosis,
 }
 
-/// The state of the cluster to judge.
+/// The cluster state to diagnose.
 struct HealthSnapshot {
     cluster: ClusterDescription,
     quorum: Option<QuorumStatus>,
@@ -94,15 +94,15 @@ struct HealthSnapshot {
     min_insync: BTreeMap<String, usize>,
     /// Partitions that are being reassigned, with their new replicas.
     adding: BTreeMap<(String, PartitionIndex), Vec<NodeId>>,
-    /// The log directories of the brokers that answer.
+    /// The log directories of the brokers that respond.
     directories: Vec<(NodeId, LogDirStatus)>,
-    /// What the brokers have noticed about themselves.
+    /// The observations that each broker reports about itself.
     observations: Vec<(NodeId, NodeObservations)>,
-    /// Brokers that are not fenced and do not answer.
+    /// Unfenced brokers that do not respond.
     silent: Vec<NodeId>,
-    /// Fenced brokers whose process takes connections.
+    /// Fenced brokers whose process accepts connections.
     running: Vec<NodeId>,
-    /// The ids of transactions that have been open for long.
+    /// The ids of long-running open transactions.
     open_transactions: Vec<String>,
 }
 
@@ -118,8 +118,8 @@ impl HealthSnapshot {
             min_insync.extend(values.into_iter().filter_map(read));
         }
         let cluster = admin.describe_cluster().await?;
-        // Over connections of their own, because a request that the broker holds back blocks every
-        // later one on its connection.
+        // Use separate connections, because a request that the broker delays blocks all later ones
+        // on its connection.
         let apart = Admin::new(admin.client().apart());
         let noticed =
             async { (open_transactions(&apart).await, observations(&apart, &cluster).await) };
@@ -215,7 +215,7 @@ impl HealthSnapshot {
         examination.diagnose(&missed, self.quorum.as_ref())
     }
 
-    /// The numbers of brokers and voters that the arguments ask for.
+    /// Returns the numbers of brokers and voters that the arguments require.
     fn expected(&self, arguments: &Health) -> [ExpectedCount; 2] {
         let active = self.cluster.brokers.iter().filter(|broker| !broker.is_fenced);
         [
@@ -245,7 +245,7 @@ impl HealthSnapshot {
     }
 }
 
-/// The fenced brokers whose process takes connections.
+/// Returns the fenced brokers whose process accepts connections.
 async fn running(cluster: &ClusterDescription) -> Vec<NodeId> {
     let fenced = cluster.brokers.iter().filter(|broker| broker.is_fenced);
     let asked = fenced.map(async |broker: &DescribedBroker| {
@@ -254,10 +254,12 @@ async fn running(cluster: &ClusterDescription) -> Vec<NodeId> {
     join_all(asked).await.into_iter().flatten().collect()
 }
 
-/// State that only the leader of the metadata quorum has: the quorum and the reassignments.
+/// Fetches the state that only the leader of the metadata quorum has: the quorum status and the
+/// reassignments.
 ///
 /// # Errors
-/// If the user may not see the cluster. Its health would look worse than it is.
+/// If the user is not authorized to describe the cluster, which would otherwise look less healthy
+/// than it is.
 async fn of_the_leader(
     admin: &Admin,
 ) -> Result<(Option<QuorumStatus>, Vec<Reassignment>), CliError> {
@@ -278,16 +280,16 @@ async fn of_the_leader(
     Ok((Some(quorum), moves.ok().and_then(Result::ok).unwrap_or_default()))
 }
 
-/// The number of voters as one broker knows it, which needs no leader of the quorum. 0 if the
-/// broker does not report them.
+/// Returns the number of voters known to one broker, or 0 if it does not report them. Works without
+/// a quorum leader.
 async fn count_known_voters(admin: &Admin) -> usize {
-    // The broker may still hold back a request on the connection of `admin`.
+    // The broker may still be delaying a request on the connection of `admin`.
     let apart = Admin::new(admin.client().apart());
     let known = timeout(BROKER_TIMEOUT, apart.known_voters()).await;
     known.ok().and_then(Result::ok).map_or(0, |known| known.voters.len())
 }
 
-/// The log directories of all brokers that answer, and the brokers that do not.
+/// Returns the log directories of the brokers that respond, and the ids of those that do not.
 async fn directories(
     admin: &Admin,
     cluster: &ClusterDescription,
@@ -300,7 +302,7 @@ async fn directories(
     for (node_id, answer) in join_all(asked).await {
         match answer {
             Ok(Ok(own)) => directories.extend(own.into_iter().map(|one| (node_id, one))),
-            // The broker responds that the caller lacks the permission, so it is alive.
+            // The broker denied the request, so it is alive.
             Ok(Err(ClientError::Refused { .. })) => {}
             Ok(Err(_)) | Err(_) => silent.push(node_id),
         }
@@ -308,7 +310,7 @@ async fn directories(
     (directories, silent)
 }
 
-/// The free space of a directory's volume, if the broker reports it.
+/// Returns the free space of a directory's volume, if the broker reports it.
 fn space(directory: &LogDirStatus) -> Option<DiskSpace> {
     Some(DiskSpace {
         total_bytes: u64::try_from(directory.total_bytes).ok()?,
@@ -348,8 +350,8 @@ impl HealthReport<'_> {
     }
 }
 
-/// The ids of transactions that have been open for long. None where a broker does not answer, or
-/// is older than the filter by time.
+/// Returns the ids of long-running open transactions. Finds none where a broker does not respond or
+/// is too old to filter by duration.
 async fn open_transactions(admin: &Admin) -> Vec<String> {
     let filter = TransactionFilter {
         states: TransactionState::OPEN.map(|state| state.name().to_owned()).to_vec(),
@@ -361,7 +363,8 @@ async fn open_transactions(admin: &Admin) -> Vec<String> {
     listed.into_iter().map(|one| one.transactional_id).collect()
 }
 
-/// What so few voters mean. Not a finding, since small clusters have them on purpose.
+/// Describes the risk of having this few voters. It is not a finding, since small clusters do this
+/// on purpose.
 fn few_voters(count: usize) -> &'static str {
     if count == 1 {
         "one voter: if it fails, nothing can be changed; add two with `milena serve --join`"
@@ -370,7 +373,7 @@ fn few_voters(count: usize) -> &'static str {
     }
 }
 
-/// The first places of a finding, to print after its kind.
+/// Formats the first few items affected by a finding, to print after its kind.
 fn shown(finding: &Finding) -> String {
     let mut shown: Vec<&str> =
         finding.which.iter().take(MAX_NAMED_PLACES).map(String::as_str).collect();

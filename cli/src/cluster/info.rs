@@ -31,12 +31,12 @@ pub fn run(info: &Info, out: &mut impl Write) -> Result<(), CliError> {
     if info.json { Ok(write_json(&report.json(), out)?) } else { report.write(out) }
 }
 
-/// The partitions and the size of one broker.
+/// The partition counts and data size of one broker.
 #[derive(Default)]
 struct BrokerUsageSummary {
     leaders: usize,
     replicas: usize,
-    /// `None` if the broker does not answer.
+    /// `None` if the broker does not respond.
     bytes: Option<i64>,
 }
 
@@ -51,7 +51,7 @@ struct ClusterReport {
     /// The number of partitions being reassigned; `None` if the broker does not report it.
     moving: Option<usize>,
     loads: BTreeMap<NodeId, BrokerUsageSummary>,
-    /// Brokers that are not fenced and do not answer.
+    /// Unfenced brokers that do not respond.
     silent: Vec<NodeId>,
 }
 
@@ -60,8 +60,8 @@ impl ClusterReport {
         let admin = Admin::new(connect.client().await?);
         let cluster = admin.describe_cluster().await?;
         let topics = admin.list_topics().await?;
-        // Over connections of their own, because a request that the broker holds back blocks every
-        // later one on its connection.
+        // Use separate connections, because a request that the broker delays blocks all later ones
+        // on its connection.
         let apart = Admin::new(admin.client().apart());
         let (sizes, (quorum, moving)) =
             tokio::join!(sizes(&apart, &cluster), of_the_leader(&admin));
@@ -99,8 +99,8 @@ impl ClusterReport {
         self.quorum.as_ref().ok()?.as_ref()
     }
 
-    /// The active controller. Kafka's metadata names any broker as controller, so the quorum's
-    /// leader is used.
+    /// Returns the active controller. Kafka's metadata names an arbitrary broker as controller, so
+    /// the quorum leader is used instead.
     fn controller(&self) -> Option<NodeId> {
         self.quorum().map(|quorum| quorum.leader_id)
     }
@@ -185,7 +185,7 @@ impl ClusterReport {
     }
 }
 
-/// The size of each broker's replicas in bytes, and the brokers that do not answer.
+/// Returns the size of each broker's replicas in bytes, and the brokers that do not respond.
 async fn sizes(
     admin: &Admin,
     cluster: &ClusterDescription,
@@ -196,8 +196,7 @@ async fn sizes(
             let replicas = directories.iter().flat_map(|one| &one.replicas);
             Ok(Some(replicas.map(|replica| replica.bytes).sum()))
         }
-        // The broker answers that a disk has failed or that the caller lacks the right, so it is
-        // alive.
+        // The broker reported a failed disk or denied the request, so it is alive.
         Err(ClientError::Refused { .. }) => Ok(None),
         Err(error) => Err(error),
     };
@@ -206,8 +205,8 @@ async fn sizes(
     Ok((told.collect(), parts.failures.into_iter().map(|(node_id, _)| node_id).collect()))
 }
 
-/// State that only the leader of the metadata quorum has: the quorum and the number of
-/// reassignments.
+/// Fetches the state that only the leader of the metadata quorum has: the quorum status and the
+/// number of reassignments.
 async fn of_the_leader(
     admin: &Admin,
 ) -> (Result<Option<QuorumStatus>, ControllerOutage>, Option<usize>) {

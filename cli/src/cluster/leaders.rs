@@ -48,7 +48,7 @@ Examples:
 struct Elect {
     /// The topics; all topics by default.
     topics: Vec<String>,
-    /// Only these partitions of the topic.
+    /// Elects leaders only for these partitions of the topic.
     #[arg(short, long, requires = "topics")]
     partition: Vec<i32>,
     #[command(flatten)]
@@ -58,9 +58,9 @@ struct Elect {
 /// The arguments of `milena cluster leaders move`.
 #[derive(Args, Clone, Debug)]
 struct MoveLeaders {
-    /// The topic.
+    /// The topic whose leadership to move.
     topic: String,
-    /// Only these partitions.
+    /// Moves only these partitions.
     #[arg(short, long)]
     partition: Vec<i32>,
     /// The new leader. It must already have a replica of each partition.
@@ -136,7 +136,7 @@ impl PartitionSelection<'_> {
     }
 }
 
-/// The selected partitions, by topic and number.
+/// Returns the selected partitions as pairs of topic and index.
 pub fn places(selected: &[SelectedTopic]) -> Vec<TopicPartition> {
     let of_topic = |(topic, partitions): &SelectedTopic| {
         let name = topic.name.to_string();
@@ -205,7 +205,7 @@ async fn show(admin: &Admin, json: bool, out: &mut impl Write) -> Result<(), Cli
     Ok(())
 }
 
-/// Makes a broker the first replica of partitions, and has it elected.
+/// Makes a broker the first replica of the partitions and elects it as leader.
 async fn move_to(
     admin: &Admin,
     wanted: &MoveLeaders,

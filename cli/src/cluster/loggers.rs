@@ -1,4 +1,4 @@
-//! `milena cluster loggers`: how much each part of a broker logs, and changes of that.
+//! `milena cluster loggers`: shows and changes the log levels of a broker's components.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -28,28 +28,28 @@ pub struct Loggers {
 
 #[derive(Clone, Debug, Subcommand)]
 enum Change {
-    /// Set levels: error, warn, info, debug or trace. They hold until the broker restarts.
+    /// Set log levels: error, warn, info, debug or trace. They last until the broker restarts.
     #[command(after_help = "\
 Examples:
   milena cluster loggers set milena_broker::replicas=debug --broker 2
   milena cluster loggers set root=warn")]
     Set {
-        /// The loggers with their new levels; root is everything without a level of its own.
+        /// The loggers and their new levels; root covers every logger without a level of its own.
         #[arg(value_name = "LOGGER=LEVEL", value_parser = logger_level, required = true)]
         levels: Vec<(String, String)>,
     },
-    /// Go back to the levels that the broker was started with.
+    /// Restore the log levels that the broker was started with.
     #[command(after_help = "\
 Example:
   milena cluster loggers unset milena_broker::replicas --broker 2")]
     Unset {
-        /// The loggers.
+        /// The loggers to reset.
         #[arg(value_name = "LOGGER", required = true)]
         loggers: Vec<String>,
     },
 }
 
-/// A logger and its level, which the protocol writes in capitals.
+/// Parses `LOGGER=LEVEL` and converts the level to upper case, as the protocol requires.
 fn logger_level(text: &str) -> Result<(String, String), String> {
     match text.rsplit_once('=') {
         Some((logger, level)) if !logger.is_empty() && !level.is_empty() => {
@@ -103,7 +103,7 @@ pub fn run(arguments: &Loggers, out: &mut impl Write) -> Result<(), CliError> {
     whole
 }
 
-/// Writes loggers, those together that have the same level on several brokers.
+/// Prints loggers, with one row for brokers that have the same level.
 fn write<'a>(
     loggers: impl Iterator<Item = (NodeId, &'a Logger)>,
     json: bool,
@@ -126,7 +126,7 @@ fn write<'a>(
     Ok(table.write("", out)?)
 }
 
-/// A refusal of a logger or a level, with the command that lists what there is.
+/// Extends the rejection of a logger or level with the command that lists the loggers.
 fn explained(error: CliError) -> CliError {
     match &error {
         CliError::Client(refusal) if refusal.code() == Some(ErrorCode::INVALID_CONFIG) => {
@@ -141,7 +141,7 @@ fn explained(error: CliError) -> CliError {
 mod tests {
     use super::*;
 
-    /// A level would be refused for its small letters, or a logger be cut at its colons.
+    /// Levels may be lower case, and logger names may contain colons.
     #[test]
     fn levels_are_read() {
         let replicas = "milena_broker::replicas".to_owned();

@@ -24,7 +24,7 @@ use clap::Subcommand;
 
 use super::output::CliError;
 
-/// The cluster.
+/// The cluster subcommands.
 #[derive(Clone, Debug, Subcommand)]
 pub enum ClusterCommand {
     /// Show the brokers, the metadata quorum and the features.
@@ -39,7 +39,7 @@ Examples:
     /// Show how many partitions each broker leads; elect leaders or move leadership.
     #[command(after_help = "Example:\n  milena cluster leaders")]
     Leaders(leaders::Leaders),
-    /// Show the disks of the brokers; move replicas between those of one broker.
+    /// Show the brokers' disks; move replicas between the disks of one broker.
     #[command(after_help = "\
 Examples:
   milena cluster disks
@@ -47,19 +47,19 @@ Examples:
     Disks(disks::Disks),
     /// Show and change settings of running brokers.
     Config(configs::Configs),
-    /// Show how much each part of a broker logs, or change it without a restart.
+    /// Show a broker's log levels, or change them without a restart.
     #[command(after_help = "Example:\n  milena cluster loggers --broker 2")]
     Loggers(loggers::Loggers),
-    /// Show or change the levels of features.
+    /// Show or change feature levels.
     #[command(after_help = "Example:\n  milena cluster features")]
     Features(features::Features),
-    /// Move every replica off a broker.
+    /// Reassign all replicas of a broker to other brokers.
     #[command(after_help = "Example:\n  milena cluster drain 3 --throttle 50000000")]
     Drain(drain::Leaving),
-    /// Remove a node for good: drain it, take its vote and its registration.
+    /// Decommission a node: drain it, remove it from the quorum and unregister it.
     #[command(after_help = "Example:\n  milena cluster remove 3")]
     Remove(drain::Leaving),
-    /// Print a token with which another machine joins a cluster that runs with --secure.
+    /// Print a token that lets another machine join a cluster that runs with --secure.
     #[command(after_help = "\
 Examples:
   milena cluster token
@@ -76,10 +76,10 @@ Examples:
     Voters(voters::Voters),
 }
 
-/// Runs a command about the cluster.
+/// Runs a cluster command.
 ///
 /// # Errors
-/// When no broker answers, the command fails, or `health` finds problems.
+/// When no broker responds, the command fails, or `health` finds problems.
 pub fn run(command: ClusterCommand, out: &mut impl Write) -> Result<(), CliError> {
     match command {
         ClusterCommand::Info(arguments) => info::run(&arguments, out),

@@ -38,7 +38,7 @@ pub fn write(quorum: &QuorumStatus, out: &mut impl Write) -> Result<(), CliError
     Ok(table.write("", out)?)
 }
 
-/// The state of the quorum as JSON.
+/// Converts the quorum status to JSON.
 pub fn json(quorum: &QuorumStatus) -> Value {
     let replicas = |all: &[QuorumReplica]| {
         all.iter().map(|replica| replica_json(quorum, replica)).collect::<Vec<_>>()

@@ -1,5 +1,6 @@
-//! `milena cluster remove NODE`: removes a node for good. Moves its replicas, removes its vote,
-//! then its registration. Each step can be repeated, so an interrupted command can be run again.
+//! `milena cluster remove NODE`: decommissions a node. Reassigns its replicas, removes it from the
+//! voters, then unregisters it. Each step is idempotent, so an interrupted command can be run
+//! again.
 
 use std::io::Write;
 
@@ -76,7 +77,7 @@ async fn remove(
         )));
     }
     if vote.is_some() {
-        // Checked before the replicas move, which would otherwise be in vain.
+        // Check first, so that replicas are not reassigned in vain.
         check_changeable(&cluster, &quorum)?;
         check_remaining_voters(&quorum, node)?;
     }

@@ -1,4 +1,4 @@
-//! `milena cluster token`: invites another machine into a cluster that makes its own certificates.
+//! `milena cluster token`: issues a join token for a cluster that issues its own certificates.
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -26,8 +26,8 @@ pub struct InviteNode {
     /// How long the token is valid; at most 7 days.
     #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = span)]
     valid_for: Duration,
-    /// Where the other machine reaches this node's listener NODES, if not at the address that the
-    /// node advertises.
+    /// The address at which the other machine reaches this node's NODES listener, if it differs
+    /// from the advertised address.
     #[arg(long, value_name = "HOST:PORT", value_parser = address)]
     address: Option<HostPort>,
     /// The data directory of the node on this machine, if it is not the default one.
@@ -39,7 +39,7 @@ fn address(text: &str) -> Result<HostPort, String> {
     with_port(text)?.parse()
 }
 
-/// Prints a token for one other node.
+/// Prints a join token for one new node.
 ///
 /// # Errors
 /// When no secure node has run on this machine, its files cannot be read, or the cluster does

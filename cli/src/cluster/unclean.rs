@@ -18,18 +18,19 @@ use crate::output::{CliError, counted};
 use crate::table::Table;
 use milena_broker::migration::ClusterSnapshot;
 
-/// The argument that replaces the phrase.
+/// The flag that replaces the confirmation phrase.
 const CONFIRMATION_ARGUMENT: &str = "--i-accept-that-records-may-be-lost";
 
 /// Options for unclean elections.
 #[derive(Args, Clone, Debug)]
 pub struct Unclean {
-    /// For partitions without a leader: elects any live replica. Acknowledged records that it lacks
-    /// are lost for good. If no live broker has a replica, the partition moves to live brokers and
-    /// starts empty. First shows what will be lost and asks for confirmation.
+    /// Elects any live replica for partitions without a leader. Acknowledged records that the
+    /// replica lacks are lost permanently. If no live broker has a replica, the partition is
+    /// reassigned to live brokers and starts empty. First shows what will be lost and asks for
+    /// confirmation.
     #[arg(long)]
     unclean: bool,
-    /// Confirms --unclean without a question.
+    /// Confirms --unclean without prompting.
     #[arg(long, requires = "unclean")]
     i_accept_that_records_may_be_lost: bool,
     /// With --unclean: only shows what would be lost.
@@ -102,8 +103,8 @@ pub async fn elect(
     report_elections(&await_controller(admin, elected).await?, "a leader", json, out)
 }
 
-/// The phrase that an operator types before records are given up. It names the profile, so that
-/// the operator notices a wrong cluster.
+/// Returns the phrase that the operator must type to accept data loss. It includes the profile
+/// name, so that the operator notices if it is the wrong cluster.
 fn confirmation_phrase(profile: Option<&ProfileName>) -> String {
     match profile {
         Some(profile) => format!("lose records of {profile}"),
@@ -111,7 +112,7 @@ fn confirmation_phrase(profile: Option<&ProfileName>) -> String {
     }
 }
 
-/// Those of the selected partitions that have no leader.
+/// Returns the selected partitions that have no leader.
 fn lost(
     selected: &[SelectedTopic],
     seen: &ClusterSnapshot,
@@ -167,7 +168,7 @@ fn show(lost: &[LeaderlessPartition], out: &mut impl Write) -> Result<(), CliErr
 mod tests {
     use super::*;
 
-    /// Who works with several clusters would give up the records of the wrong one.
+    /// This keeps an operator of several clusters from discarding records in the wrong one.
     #[test]
     fn the_confirmation_names_the_profile() {
         let prod = "prod".parse().unwrap();

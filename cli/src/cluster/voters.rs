@@ -15,7 +15,7 @@ use crate::outage::{self, await_controller};
 use crate::output::{CliError, write_json};
 use milena_broker::config::HostPort;
 
-/// The feature for the protocol of the metadata quorum.
+/// The feature that versions the protocol of the metadata quorum.
 pub const KRAFT_VERSION: &str = "kraft.version";
 
 /// The arguments of `milena cluster voters`.
@@ -29,17 +29,17 @@ pub struct Voters {
 
 #[derive(Clone, Debug, Subcommand)]
 enum Change {
-    /// Make an observer of the metadata quorum a voter.
+    /// Promote an observer of the metadata quorum to voter.
     #[command(after_help = "Example:\n  milena cluster voters add 4")]
     Add {
         /// The node id.
         node: i32,
-        /// The address where other voters reach the node. Needed if controllers have a listener of
-        /// their own; by default the node's broker address.
+        /// The address at which other voters reach the node. Required if controllers have their own
+        /// listener; defaults to the node's broker address.
         #[arg(long, value_name = "HOST:PORT")]
         address: Option<HostPort>,
     },
-    /// Make a voter an observer.
+    /// Demote a voter to observer.
     #[command(after_help = "Example:\n  milena cluster voters remove 3")]
     Remove {
         /// The node id.
@@ -93,7 +93,8 @@ pub fn run(arguments: &Voters, out: &mut impl Write) -> Result<(), CliError> {
 }
 
 impl Change {
-    /// What to print if the quorum already is as requested, which makes the command repeatable.
+    /// Returns the message to print if the quorum is already in the requested state, which makes
+    /// the command idempotent.
     fn already_applied(&self, quorum: &QuorumStatus) -> Result<Option<String>, CliError> {
         let (Self::Add { node, .. } | Self::Remove { node }) = self;
         let is_it = |replica: &QuorumReplica| replica.node_id.0 == *node;
@@ -121,8 +122,8 @@ impl Change {
     }
 }
 
-/// Checks that the voters can be changed. Configured voters are fixed until the level of the
-/// quorum's protocol is raised. A node that formed its own quorum has raised it already.
+/// Checks that the voters can be changed. Statically configured voters are fixed until
+/// `kraft.version` is upgraded. A node that formed its own quorum has already upgraded it.
 pub fn check_changeable(
     cluster: &ClusterDescription,
     quorum: &QuorumStatus,

@@ -26,7 +26,7 @@ fn said(config: &Config, key: Option<&str>, json: bool) -> String {
     String::from_utf8(out).unwrap()
 }
 
-/// A user could not find out where a value comes from.
+/// The explanation shows where a value comes from.
 #[test]
 fn one_key_is_explained() {
     let config = config(&["num.partitions=3"]);
@@ -49,7 +49,6 @@ fn one_key_is_explained() {
     assert_eq!(json["acts"], true);
 }
 
-/// Topic settings would not be explained.
 #[test]
 fn what_topics_inherit_is_explained() {
     let text = said(&config(&["log.retention.hours=2"]), Some("retention.ms"), false);
@@ -61,14 +60,12 @@ fn what_topics_inherit_is_explained() {
     assert!(both.contains("\ntopic min.insync.replicas = 1\n"), "{both}");
 }
 
-/// Users would rely on a key that has no effect.
 #[test]
 fn keys_without_effect_say_so() {
     let text = said(&config(&[]), Some("num.io.threads"), false);
     assert!(text.contains("  effect    none: "), "{text}");
 }
 
-/// A typing error would go unnoticed.
 #[test]
 fn unknown_keys_are_refused_with_the_nearest() {
     let error = explain(&config(&[]), Some("num.partition"), false, &mut io::sink());
@@ -78,7 +75,7 @@ fn unknown_keys_are_refused_with_the_nearest() {
     );
 }
 
-/// Tools that read the list would miss keys.
+/// Tools that read the list depend on it containing every key.
 #[test]
 fn the_list_is_whole() {
     let config = config(&["listener.name.plaintext.ssl.key.password=x"]);
@@ -96,7 +93,7 @@ fn the_list_is_whole() {
 
 const CANARY: &str = "canary-4f1e";
 
-/// A password would appear in a log, an explanation or an error.
+/// Passwords never appear in a log, an explanation or an error.
 #[test]
 fn secrets_stay_secret() {
     let secrets: Vec<_> = all().iter().filter(|declared| declared.is_sensitive()).collect();

@@ -1,4 +1,4 @@
-//! Gathers what can be known about a process.
+//! Collects diagnostic data about a process.
 
 use std::time::{Duration, Instant};
 
@@ -9,25 +9,25 @@ use super::findings::is_stopped;
 use super::process::ProcessReport;
 use super::stacks::{CommonStack, NoStacks, stacks_of};
 
-/// The time between two looks at the threads.
+/// The interval between the two samples of the threads.
 const SAMPLE: Duration = Duration::from_secs(1);
 
-/// What is known about a process.
+/// The diagnostic data collected about a process.
 pub struct Evidence {
-    /// What the kernel tells.
+    /// The process state reported by the kernel.
     pub process: ProcessReport,
-    /// Its threads at the first look.
+    /// The threads in the first sample.
     pub before: Vec<ThreadState>,
-    /// Its threads at the second look.
+    /// The threads in the second sample.
     pub after: Vec<ThreadState>,
-    /// Where its threads are.
+    /// The stack traces of the threads.
     pub stacks: Result<Vec<CommonStack>, NoStacks>,
-    /// What it tells of itself, or why it tells nothing.
+    /// The node's own report, or the reason why it is unavailable.
     pub node: Result<NodeReport, String>,
 }
 
 impl Evidence {
-    /// Looks at a process for a second or more; none if there is none.
+    /// Samples a process for at least a second. Returns `None` if it does not exist.
     pub fn gather(pid: u32) -> Option<Self> {
         let (before, began_at) = (threads(pid), Instant::now());
         let process = ProcessReport::read(pid)?;
@@ -40,7 +40,8 @@ impl Evidence {
     }
 }
 
-/// The threads of a process. The first has the name of the program, which its users may change.
+/// Returns the threads of a process. The first is renamed to `main`, because it carries the
+/// binary's name, which users may change.
 fn threads(pid: u32) -> Vec<ThreadState> {
     let mut threads = threads_of(Some(pid));
     if let Some(first) = threads.iter_mut().find(|thread| thread.id == pid) {
@@ -49,7 +50,7 @@ fn threads(pid: u32) -> Vec<ThreadState> {
     threads
 }
 
-/// Asks a process over the socket in one of its directories.
+/// Queries a process over the socket in one of its data directories.
 fn ask(process: &ProcessReport) -> Result<NodeReport, String> {
     let mut why = "it has no data directory that is open to you".to_owned();
     for directory in &process.directories {

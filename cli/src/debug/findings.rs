@@ -1,24 +1,24 @@
-//! What is wrong with a process, in sentences.
+//! Diagnoses a process and describes its problems in sentences.
 
 use milena_broker::system::threads::{ThreadState, UNINTERRUPTIBLE};
 use milena_broker::text::names::{Name, NameKind};
 
 use super::process::ProcessReport;
 
-/// A process with less free space than this is about to refuse records.
+/// Below this fraction of free disk space, a broker is about to reject records.
 const FULL_SHARE: f64 = 0.05;
-/// With a larger share of its files open, a process soon refuses connections.
+/// Above this fraction of its open file limit, a process will soon reject connections.
 const FILES_SHARE: f64 = 0.9;
-/// The kernel's function in which writers wait for a frozen file system: `sb_start_write` of Linux.
+/// The kernel function in which writers block on a frozen file system: Linux's `sb_start_write`.
 const FROZEN: &str = "percpu_rwsem_wait";
 
-/// Whether a process is stopped as a whole, so that it answers nothing.
+/// Returns whether all threads are stopped, so that the process cannot respond.
 pub fn is_stopped(threads: &[ThreadState]) -> bool {
-    // `t`: a debugger holds it.
+    // `t` means stopped by a debugger.
     !threads.is_empty() && threads.iter().all(|thread| matches!(thread.state, 'T' | 't'))
 }
 
-/// Finds what is wrong, the worst first. Names are marked as [`Name`] marks them.
+/// Returns the problems found, most severe first. Names are marked with [`Name`].
 pub fn findings(
     report: &ProcessReport,
     before: &[ThreadState],
@@ -93,7 +93,7 @@ mod tests {
         }
     }
 
-    /// An operator would read a table of threads at night instead of the cause.
+    /// The report states the cause, so that an operator need not work it out from a thread table.
     #[test]
     fn causes_are_named() {
         let directory = |free| DataDirectory {

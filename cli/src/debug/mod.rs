@@ -1,5 +1,5 @@
-//! `milena debug`: what a broker on this machine does, from what the kernel and the stacks of its
-//! threads tell, and from what the broker tells of itself if it can. It changes nothing.
+//! `milena debug`: shows what a local broker is doing, based on kernel data, the stacks of its
+//! threads and, if available, the broker's own report. It changes nothing.
 
 mod evidence;
 mod findings;
@@ -21,17 +21,17 @@ use self::report::ReportStyle;
 use crate::output::CliError;
 use crate::table::Table;
 
-/// The most rows of a table on the screen.
+/// The maximum number of table rows printed to the screen.
 const ROWS_ON_SCREEN: usize = 12;
 
-/// Describes a broker on this machine.
+/// Diagnoses a broker on this machine.
 #[derive(Args, Debug)]
 pub struct Debug {
-    /// The process id. By default that of the only broker on this machine.
+    /// The process id. Defaults to the only broker on this machine.
     #[arg(long)]
     pid: Option<u32>,
-    /// Writes the whole report to a new file. It has no secrets and no records, and pseudonyms for
-    /// topics, groups, clients, hosts and paths, so strangers may see it.
+    /// Writes the full report to a new file. It contains no secrets or records, and uses pseudonyms
+    /// for topics, groups, clients, hosts and paths, so it is safe to share.
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
 }
@@ -63,7 +63,7 @@ pub fn run(debug: &Debug, out: &mut impl Write) -> Result<(), CliError> {
         let style = ReportStyle { names: NameStyle::Plain, most_rows: ROWS_ON_SCREEN };
         return Ok(style.write(&gather()?, out)?);
     };
-    // Before the broker is looked at: that need not be done twice.
+    // Create the file first, so that a bad path does not waste an inspection of the broker.
     let file = OpenOptions::new().write(true).create_new(true).open(path);
     let mut file = file
         .map_err(|error| CliError::Usage(format!("cannot create {}: {error}", path.display())))?;
@@ -75,7 +75,8 @@ pub fn run(debug: &Debug, out: &mut impl Write) -> Result<(), CliError> {
     Ok(writeln!(out, "written to {}; names in it are replaced", path.display())?)
 }
 
-/// The brokers with these process ids, as people know them: by node, port and data directory.
+/// Formats a table of the brokers with these process ids, identified by node, port and data
+/// directory.
 fn list_of(brokers: &[u32]) -> Result<String, CliError> {
     let mut table = Table::new(&[">PID", ">NODE", "PORTS", "DATA"]);
     for process in brokers.iter().filter_map(|pid| ProcessReport::read(*pid)) {

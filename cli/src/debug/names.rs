@@ -1,5 +1,5 @@
-//! How the names of users appear in a report: as they are for the operator, as pseudonyms for
-//! others.
+//! How user-defined names appear in a report: unchanged for the operator, as pseudonyms for anyone
+//! else.
 
 use std::fmt::Write as _;
 
@@ -9,29 +9,30 @@ use ring::rand::{SecureRandom as _, SystemRandom};
 
 use crate::table::printable;
 
-/// Bytes of a pseudonym's number.
+/// The length of a pseudonym's number, in bytes.
 const NUMBER_BYTES: usize = 4;
 /// Topics that every cluster may have.
 const INTERNAL_TOPICS: [&str; 4] =
     ["__consumer_offsets", "__transaction_state", "__share_group_state", "__cluster_metadata"];
 
-/// How names appear.
+/// How names appear in a report.
 pub enum NameStyle {
-    /// As they are.
+    /// Unchanged.
     Plain,
-    /// As pseudonyms, the same for the same name everywhere in the cluster.
+    /// As pseudonyms. A name has the same pseudonym throughout the cluster.
     Pseudonyms(hmac::Key),
 }
 
 impl NameStyle {
-    /// Pseudonyms that only who knows the cluster's id can compare with names. Without the id they
-    /// are different in every report.
+    /// Creates pseudonyms that can be matched to names only with the cluster id. If `cluster_id` is
+    /// `None`, they differ in every report.
     pub fn pseudonyms(cluster_id: Option<&str>) -> Self {
         let mut random = [0; 32];
         let key = match cluster_id {
             Some(id) => id.as_bytes(),
             None => {
-                // Without random numbers all keys are the same, which is still not the name.
+                // If this fails, the key is the same in every report, but names are still not
+                // printed.
                 let _ = SystemRandom::new().fill(&mut random);
                 &random
             }
@@ -39,7 +40,7 @@ impl NameStyle {
         Self::Pseudonyms(hmac::Key::new(hmac::HMAC_SHA256, key))
     }
 
-    /// Writes a text with marked names. Control characters are shown.
+    /// Renders a text with marked names, and makes control characters visible.
     pub fn write(&self, text: &str) -> String {
         let written = rewrite_names(text, |kind, name| match self {
             Self::Plain => name.to_owned(),
@@ -66,7 +67,8 @@ mod tests {
 
     use super::*;
 
-    /// Two reports of one cluster could not be compared, or names be guessed from another's.
+    /// Reports from one cluster can be compared, but do not help to guess the names in another
+    /// cluster.
     #[test]
     fn pseudonyms_are_stable_within_a_cluster() {
         let text = format!("{}-0 of __consumer_offsets", Name(NameKind::Topic, "orders"));

@@ -11,92 +11,93 @@ use milena_storage::disk::{Disk, RealDisk};
 
 /// The state of a listening socket in `/proc/net/tcp`.
 const LISTENING: &str = "0A";
-/// The state of an open connection there.
+/// The state of an established connection in `/proc/net/tcp`.
 const ESTABLISHED: &str = "01";
 /// Words in the names of settings whose values are secret.
 const SECRET_WORDS: [&str; 5] = ["password", "secret", "jaas", "token", "key"];
 
-/// What the kernel tells of a broker's process. Names in its texts are marked as [`Name`] marks
-/// them.
+/// The state of a broker's process, as reported by the kernel. Names in its strings are marked with
+/// [`Name`].
 #[derive(Debug, Default)]
 pub struct ProcessReport {
-    /// Its id.
+    /// The process id.
     pub pid: u32,
-    /// Its command line, without secrets.
+    /// The command line, without secrets.
     pub command: String,
-    /// The version of this program.
+    /// The version of this `milena` binary.
     pub version: &'static str,
     /// The version of the kernel.
     pub kernel: String,
-    /// Kinds of memory, in bytes.
+    /// Memory usage by kind, in bytes.
     pub memory: Vec<(&'static str, i64)>,
-    /// Open files, and how many may be open.
+    /// The number of open files, and the limit.
     pub files: (usize, usize),
-    /// The data directories that it has locked.
+    /// The data directories that the process has locked.
     pub directories: Vec<DataDirectory>,
-    /// Its listening sockets.
+    /// The sockets on which the process listens.
     pub listening: Vec<ListeningSocket>,
-    /// Its open connections.
+    /// The established connections of the process.
     pub connections: Vec<Connection>,
-    /// How long programs on this machine had to wait, by resource.
+    /// Pressure stall information: how long processes on this machine had to wait, by resource.
     pub pressure: Vec<(&'static str, String)>,
 }
 
-/// A data directory.
+/// A data directory that a broker has locked.
 #[derive(Debug)]
 pub struct DataDirectory {
     /// Its path, as the process sees it.
     pub path: PathBuf,
-    /// Its path for this program, also if the process is in a container.
+    /// Its path as seen from this process, which also works if the broker is in a container.
     pub reachable: PathBuf,
     /// Free and total bytes of its volume.
     pub space: (i64, i64),
-    /// The requests that its disk works on now; none where the system does not tell.
+    /// The number of in-flight I/O requests on its disk; `None` if the system does not report it.
     pub under_way: Option<u64>,
 }
 
 /// A socket that accepts connections.
 #[derive(Debug)]
 pub struct ListeningSocket {
-    /// Its port.
+    /// The local port.
     pub port: u16,
-    /// Connections that the process has not accepted yet.
+    /// The number of connections that the process has not accepted yet.
     pub waiting: u64,
 }
 
-/// An open connection.
+/// An established TCP connection.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Connection {
-    /// The port of this machine.
+    /// The local port.
     pub port: u16,
-    /// The address of the other side.
+    /// The peer's address.
     pub remote: IpAddr,
-    /// Bytes that the other side has not confirmed.
+    /// Bytes that the peer has not acknowledged.
     pub unsent: u64,
     /// Bytes that the process has not read.
     pub unread: u64,
 }
 
-/// The ids of all processes that have locked a data directory.
+/// Returns the ids of all processes that have locked a data directory.
 pub fn find_brokers() -> Vec<u32> {
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
     let ids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
     ids.filter(|id| !locked_directories(*id, &open_files(*id)).is_empty()).collect()
 }
 
-/// What the descriptors of a process refer to.
+/// Returns the targets of a process's file descriptors.
 fn open_files(pid: u32) -> Vec<PathBuf> {
     let entries = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
     entries.filter_map(|entry| fs::read_link(entry.path()).ok()).collect()
 }
 
-/// The path under which a file of a process can be reached.
+/// Translates a path as process `pid` sees it into one that this process can open.
 fn reachable(pid: u32, path: &Path) -> PathBuf {
     let root = PathBuf::from(format!("/proc/{pid}/root"));
     root.join(path.strip_prefix("/").unwrap_or(path))
 }
 
-/// The directories that hold a locked `.lock` and a `meta.properties`, as those of brokers do.
+/// Returns the directories that contain a locked `.lock` and a `meta.properties`, as brokers' data
+/// directories do.
 fn locked_directories(pid: u32, files: &[PathBuf]) -> BTreeSet<PathBuf> {
     let locks = files.iter().filter(|file| file.file_name().is_some_and(|name| name == ".lock"));
     let directories = locks.filter_map(|lock| lock.parent().map(Path::to_owned));
@@ -105,7 +106,7 @@ fn locked_directories(pid: u32, files: &[PathBuf]) -> BTreeSet<PathBuf> {
 }
 
 impl ProcessReport {
-    /// Reads the state of a process; none if there is no such process.
+    /// Reads the state of a process; `None` if it does not exist.
     pub fn read(pid: u32) -> Option<Self> {
         let file = |name: &str| fs::read_to_string(format!("/proc/{pid}/{name}"));
         let status = file("status").ok()?;
@@ -143,7 +144,7 @@ impl ProcessReport {
         })
     }
 
-    /// A property of the node, from a data directory: `cluster.id` or `node.id`.
+    /// Reads a node property, `cluster.id` or `node.id`, from a data directory.
     pub fn property(&self, name: &str) -> Option<String> {
         self.directories.iter().find_map(|directory| {
             let text = fs::read_to_string(directory.reachable.join("meta.properties")).ok()?;
@@ -165,7 +166,8 @@ impl DataDirectory {
     }
 }
 
-/// The requests that the disk of a directory works on: see Documentation/block/stat.rst of Linux.
+/// Returns the number of in-flight I/O requests on a directory's disk. See
+/// Documentation/block/stat.rst in Linux.
 fn requests_under_way(directory: &Path) -> Option<u64> {
     let device = rustix::fs::stat(directory).ok()?.st_dev;
     let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));
@@ -173,7 +175,7 @@ fn requests_under_way(directory: &Path) -> Option<u64> {
     text.split_whitespace().nth(8)?.parse().ok()
 }
 
-/// The listening sockets of a process, and its connections.
+/// Returns the listening sockets and the connections of a process.
 fn sockets(pid: u32, files: &[PathBuf]) -> (Vec<ListeningSocket>, Vec<Connection>) {
     let own: BTreeSet<&str> = files
         .iter()
@@ -210,7 +212,7 @@ fn sockets(pid: u32, files: &[PathBuf]) -> (Vec<ListeningSocket>, Vec<Connection
     (listening, connections)
 }
 
-/// An address in `/proc/net`: words of four bytes, each in the order of this machine.
+/// Parses an address from `/proc/net`: four-byte words, each in native byte order.
 fn ip(digits: &str) -> Option<IpAddr> {
     if !digits.len().is_multiple_of(8) {
         return None;
@@ -225,8 +227,8 @@ fn ip(digits: &str) -> Option<IpAddr> {
     Some(Ipv6Addr::from(<[u8; 16]>::try_from(&*bytes).ok()?).to_canonical())
 }
 
-/// A command line whose arguments end with zeros, without the values of secret settings. What may
-/// have a name in it is marked.
+/// Formats a NUL-separated command line without the values of secret settings. Anything that may
+/// contain a name is marked.
 fn marked_command(command: &str) -> String {
     let mut is_secret = false;
     let arguments = command.split_terminator('\0').enumerate().map(|(at, argument)| {
@@ -253,7 +255,7 @@ fn marked_setting(name: &str, value: &str) -> String {
     format!("{}={value}", marked_key(name))
 }
 
-/// The name of an option or a setting, marked unless Milena knows it.
+/// Formats the name of an option or setting, marked unless Milena knows it.
 fn marked_key(key: &str) -> String {
     let is_known = key.starts_with("--") || configs::broker(key).is_some_and(|it| it.name == key);
     if is_known { key.to_owned() } else { Name(NameKind::Value, key).to_string() }
@@ -278,7 +280,7 @@ mod tests {
 
     use super::*;
 
-    /// A report that is sent to others would have passwords in it, or the names of hosts.
+    /// A shared report must not contain passwords or host names.
     #[test]
     fn secrets_of_the_command_line_are_hidden() {
         let command = [
@@ -315,7 +317,6 @@ mod tests {
         assert!(!with_names(&marked).contains("canary"), "{marked}");
     }
 
-    /// An operator would look for a client at a wrong address.
     #[test]
     fn addresses_are_read() {
         if cfg!(target_endian = "little") {

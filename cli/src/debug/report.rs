@@ -1,4 +1,4 @@
-//! Writes what is known about a process.
+//! Formats the diagnostic report of a process.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -15,22 +15,22 @@ use super::stacks::CommonStack;
 use crate::output::shown_bytes;
 use crate::table::Table;
 
-/// Connections with unsent or unread bytes that are shown.
+/// The maximum number of connections with unsent or unread bytes to list.
 const MAX_CONNECTIONS: usize = 50;
 
-/// Functions of a stack that are shown on the screen.
+/// The maximum number of functions per stack printed to the screen.
 const MAX_FUNCTIONS: usize = 9;
 
-/// How a report looks.
+/// Formatting options for a report.
 pub struct ReportStyle {
     /// How names appear.
     pub names: NameStyle,
-    /// The most rows of a table.
+    /// The maximum number of rows per table.
     pub most_rows: usize,
 }
 
 impl ReportStyle {
-    /// Writes all that is known, the findings first.
+    /// Writes the report, starting with the findings.
     pub fn write(&self, evidence: &Evidence, out: &mut impl Write) -> io::Result<()> {
         let Evidence { process, before, after, stacks, node } = evidence;
         if matches!(self.names, NameStyle::Pseudonyms(_)) {
@@ -178,13 +178,13 @@ impl ReportStyle {
         Ok(())
     }
 
-    /// Whether everything is written, as into a file.
+    /// Returns whether the report is written in full, as it is to a file.
     fn is_whole(&self) -> bool {
         self.most_rows == usize::MAX
     }
 }
 
-/// The functions of a stack that say what Milena does there, behind the innermost of all.
+/// Selects the innermost function of a stack, followed by those that show what Milena is doing.
 fn telling(functions: &[String]) -> Vec<&String> {
     let is_own = |name: &&String| {
         name.contains("milena_") && !name.contains("{{closure}}") && !name.contains("watched")

@@ -1,8 +1,8 @@
-//! Ages as text.
+//! Formatting of ages.
 
 use std::time::Duration;
 
-/// An age in its two largest units: `3 h 12 min`.
+/// Formats an age in its two largest units: `3 h 12 min`.
 pub fn shown_age(age: Duration) -> String {
     let seconds = age.as_secs();
     let (minutes, hours, days) = (seconds / 60, seconds / 3600, seconds / 86_400);
@@ -19,7 +19,6 @@ pub fn shown_age(age: Duration) -> String {
 mod tests {
     use super::*;
 
-    /// A lag of days would look like one of seconds.
     #[test]
     fn ages_are_in_units_of_their_size() {
         for (milliseconds, shown) in [

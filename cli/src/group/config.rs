@@ -12,18 +12,18 @@ use crate::output::{CliError, counted, write_json};
 use crate::setting::{setting, shown_value};
 use crate::table::Table;
 
-/// The source of a setting that is set for its group, by Kafka's number.
+/// Kafka's code for the source of a dynamic group setting.
 const OF_GROUP: ConfigSource = ConfigSource::Other(8);
 
 /// The arguments of `milena group config`.
 #[derive(Args, Clone, Debug)]
 pub struct Config {
-    /// The group.
+    /// The group id.
     group: String,
-    /// Sets a setting.
+    /// Overrides a setting for this group.
     #[arg(short, long, value_name = "KEY=VALUE", value_parser = setting)]
     set: Vec<(String, String)>,
-    /// Removes a setting, so that the default applies.
+    /// Removes an override, so that the default applies.
     #[arg(short, long, value_name = "KEY")]
     unset: Vec<String>,
     /// Prints JSON.

@@ -11,7 +11,7 @@ use crate::output::{CliError, print_failure};
 /// The arguments of `milena group delete`.
 #[derive(Args, Clone, Debug)]
 pub struct Delete {
-    /// The groups. They must have no members.
+    /// The groups to delete. They must have no members.
     #[arg(required = true)]
     groups: Vec<String>,
     #[command(flatten)]

@@ -1,4 +1,5 @@
-//! `milena group describe`: the members, offsets and lag of a group, in records and in time.
+//! `milena group describe`: shows a group's members, offsets and consumer lag, in records and in
+//! time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
@@ -20,18 +21,18 @@ use crate::table::Table;
 use milena_broker::diagnosis::HeldLetters;
 use milena_broker::system::clock::WallClock;
 
-/// The most parallel requests for the oldest unread records.
+/// The maximum number of concurrent fetches for the oldest unread records.
 const FETCHES_AT_ONCE: usize = 16;
 
-/// The kind of share groups.
+/// The group type of share groups.
 pub const SHARE: &str = "share";
-/// The kind of streams groups.
+/// The group type of streams groups.
 const STREAMS: &str = "streams";
 
 /// The arguments of `milena group describe`.
 #[derive(Args, Clone, Debug)]
 pub struct Describe {
-    /// The group.
+    /// The group id.
     group: String,
     /// Prints JSON.
     #[arg(long)]
@@ -48,20 +49,20 @@ struct PartitionProgress {
     member: Option<String>,
     /// The age of the oldest unread record, if known.
     behind: Option<Duration>,
-    /// The number of records that a share group has yet to do, if the broker knows it. Records
-    /// after the next one may be done already.
+    /// The number of records that a share group has yet to process, if the broker knows it. Records
+    /// after the next one may already be processed.
     open: Option<i64>,
 }
 
 impl PartitionProgress {
-    /// The next offset that the group will read: its committed offset, or the start of the log if
-    /// that record is deleted. `None` without a committed offset, because the consumer decides
-    /// then.
+    /// Returns the next offset that the group will read: its committed offset, or the log start
+    /// offset if that record was deleted. `None` without a committed offset, because the consumer
+    /// then decides.
     fn next(&self) -> Option<Offset> {
         Some(self.committed?.max(self.ends?.first))
     }
 
-    /// The number of unread offsets.
+    /// Returns the number of unread offsets.
     fn lag(&self) -> Option<i64> {
         self.open.or_else(|| Some((self.ends?.end.0 - self.next()?.0).max(0)))
     }
@@ -78,7 +79,7 @@ impl PartitionProgress {
             return self;
         }
         let (topic, partition) = &self.place;
-        // The caller may describe the group, but lack the right to read the topic.
+        // The caller may be allowed to describe the group but not to read the topic.
         let Ok(found) = admin.first_record(topic, *partition, next).await else { return self };
         self.behind = match found {
             None => Some(Duration::ZERO),
@@ -162,7 +163,7 @@ pub fn run(arguments: &Describe, out: &mut impl Write) -> Result<(), CliError> {
     Ok(())
 }
 
-/// The dead letters of a share group that brokers cannot write.
+/// Returns a share group's dead-letter records that the brokers cannot write.
 async fn held_letters(admin: &Admin, group: &DescribedGroup) -> Result<Vec<HeldLetters>, CliError> {
     if group.kind != SHARE {
         return Ok(Vec::new());
@@ -174,7 +175,8 @@ async fn held_letters(admin: &Admin, group: &DescribedGroup) -> Result<Vec<HeldL
     Ok(held.collect())
 }
 
-/// The next offset in each partition, and for a share group the number of records to do.
+/// Returns the next offset in each partition and, for a share group, the number of unprocessed
+/// records.
 async fn offsets(
     admin: &Admin,
     group: &DescribedGroup,
@@ -218,7 +220,7 @@ async fn progress(
             known.extend(ends.ok().map(|ends| ((name.to_owned(), index), ends)));
         }
     }
-    // A task may stand for partitions that only some of its topics have.
+    // A task may refer to a partition number that only some of its topics have.
     let exists = |(topic, partition): &TopicPartition| {
         let size = sizes.get(topic).copied().unwrap_or(usize::MAX);
         usize::try_from(partition.0).is_ok_and(|index| index < size)

@@ -21,30 +21,30 @@ pub enum GroupCommand {
     /// List groups.
     #[command(after_help = "Example:\n  milena group list")]
     List(list::List),
-    /// Show the members, the offsets and the lag of a group.
+    /// Show a group's members, offsets and consumer lag.
     #[command(after_help = "Example:\n  milena group describe readers")]
     Describe(describe::Describe),
-    /// Set the offsets of a group without members.
+    /// Reset the offsets of a group that has no members.
     #[command(after_help = "\
 Examples:
   milena group seek readers --topic orders --to beginning --dry-run
   milena group seek readers --topic orders --ago 2h")]
     Seek(seek::Seek),
-    /// Show or change the settings of a group, also before it exists.
+    /// Show or change the settings of a group, even before it exists.
     #[command(after_help = "\
 Examples:
   milena group config workers
   milena group config workers --set share.auto.offset.reset=earliest")]
     Config(config::Config),
-    /// Delete groups without members and their offsets.
+    /// Delete empty groups and their offsets.
     #[command(after_help = "Example:\n  milena group delete readers")]
     Delete(delete::Delete),
 }
 
-/// Runs a command about groups.
+/// Runs a group command.
 ///
 /// # Errors
-/// When no broker answers, or one refuses.
+/// When no broker responds, or a broker rejects the request.
 pub fn run(command: GroupCommand, out: &mut impl Write) -> Result<(), CliError> {
     match command {
         GroupCommand::List(arguments) => list::run(&arguments, out),

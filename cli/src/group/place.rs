@@ -1,4 +1,4 @@
-//! The position to which a group's offsets are set.
+//! The target position of an offset reset.
 
 use std::time::Duration;
 
@@ -10,15 +10,15 @@ use milena_broker::text::timestamp;
 
 use crate::time::span;
 
-/// The position to which a group's offsets are set.
+/// The position to which a group's offsets are reset.
 #[derive(Args, Clone, Debug)]
 #[group(required = true, multiple = false)]
 pub struct Place {
-    /// The new position: beginning, end, an offset, or @ with a time, in milliseconds or as
+    /// The new position: beginning, end, an offset, or @ followed by a time, in milliseconds or as
     /// 2021-02-05T19:14:42Z.
     #[arg(long, value_name = "PLACE", value_parser = target)]
     to: Option<SeekTarget>,
-    /// The first record of the last 90s, 15m, 2h or 7d.
+    /// Seeks to the first record within this long before now, such as 90s, 15m, 2h or 7d.
     #[arg(long, value_name = "SPAN", value_parser = span)]
     ago: Option<Duration>,
     /// The number of offsets to move forward; negative to move back.
@@ -43,12 +43,12 @@ pub struct KnownOffsets {
     pub latest: Offset,
     /// The committed offset of the group.
     pub committed: Option<Offset>,
-    /// The offset found by time; −1 if there is no such record.
+    /// The offset found by timestamp; −1 if there is no such record.
     pub since: Offset,
 }
 
 impl Place {
-    /// Resolves the arguments at the given time.
+    /// Resolves the arguments relative to `now`.
     pub fn target(&self, now: Timestamp) -> SeekTarget {
         match (self.to, self.ago, self.by) {
             (Some(target), ..) => target,
@@ -62,7 +62,7 @@ impl Place {
 }
 
 impl SeekTarget {
-    /// The offset to look up in addition to the start and the end of the log.
+    /// Returns the offset to look up in addition to the start and end of the log.
     pub fn spec(self) -> OffsetSpec {
         match self {
             Self::Since(instant) => OffsetSpec::Time(instant),
@@ -70,7 +70,7 @@ impl SeekTarget {
         }
     }
 
-    /// The new offset in a partition, limited to its log. `None` if a relative move has no
+    /// Returns the new offset in a partition, clamped to its log. `None` if a relative move has no
     /// committed offset to start from.
     pub fn offset(self, known: KnownOffsets) -> Option<Offset> {
         let offset = match self {
@@ -123,8 +123,7 @@ mod tests {
         }
     }
 
-    /// A group's offset would be outside of the log, and its consumers would apply their reset
-    /// policy.
+    /// An offset outside the log would make consumers apply their reset policy.
     #[test]
     fn no_place_is_outside_of_its_partition() {
         let known = KnownOffsets {

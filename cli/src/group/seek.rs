@@ -20,26 +20,26 @@ use crate::output::{CliError, next_step_of, print_failure, print_stderr, write_j
 use crate::table::Table;
 use milena_broker::system::clock::WallClock;
 
-/// The delay before a coordinator that is not ready is asked again.
+/// The delay before retrying a coordinator that is not ready.
 const BACKOFF: Duration = Duration::from_millis(200);
 
 /// The arguments of `milena group seek`.
 #[derive(Args, Clone, Debug)]
 pub struct Seek {
-    /// The group. It must have no members.
+    /// The group id. The group must have no members.
     group: String,
-    /// The topic.
+    /// The topic whose offsets to reset.
     #[arg(long)]
     topic: String,
-    /// Only these partitions.
+    /// Resets only this partition.
     #[arg(short, long)]
     partition: Option<i32>,
     #[command(flatten)]
     place: Place,
-    /// Makes a group that does not exist a share group, not a consumer group.
+    /// If the group does not exist, creates it as a share group instead of a consumer group.
     #[arg(long)]
     share: bool,
-    /// Only shows the new offsets.
+    /// Shows the new offsets without committing them.
     #[arg(long)]
     dry_run: bool,
     /// Prints JSON.
@@ -102,8 +102,8 @@ pub fn run(arguments: &Seek, out: &mut impl Write) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Commits the offsets, with retries while the coordinator is not ready: in a new cluster, its
-/// internal topic has just been created.
+/// Commits the offsets, retrying while the coordinator is not ready. In a new cluster, its internal
+/// topic has only just been created.
 async fn commit(
     admin: &Admin,
     arguments: &Seek,
@@ -114,7 +114,7 @@ async fn commit(
     loop {
         let asked_at = Instant::now();
         let each = match set(admin, &arguments.group, kind, wanted).await {
-            // The coordinator is gone; another broker takes over in a moment.
+            // The coordinator is down; another broker will take over shortly.
             Err(ClientError::Unreachable { .. }) if Instant::now() < deadline => {
                 tokio::time::sleep(BACKOFF).await;
                 continue;
@@ -124,8 +124,7 @@ async fn commit(
         let passes = |result: &Result<(), Refused>| {
             result.as_ref().is_err_and(|refused| refused.code.is_retriable())
         };
-        // Stops when the next answer, if it takes as long as this one, would come after the
-        // deadline.
+        // Give up if another attempt as slow as this one would miss the deadline.
         let is_late = Instant::now() + asked_at.elapsed() >= deadline;
         if is_late || !each.iter().any(|(_, result)| passes(result)) {
             return Ok(each);

@@ -1,5 +1,5 @@
-//! What `milena group describe` adds for an application of Kafka Streams: the parts of its
-//! topology, and the tasks of each member.
+//! The extra output of `milena group describe` for a Kafka Streams application: its subtopologies
+//! and each member's tasks.
 
 use std::collections::BTreeSet;
 use std::io::{self, Write};
@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 
 use crate::table::Table;
 
-/// Writes the tables.
+/// Prints the member and subtopology tables.
 pub fn write(application: &StreamsGroup, out: &mut impl Write) -> io::Result<()> {
     if !application.members.is_empty() {
         writeln!(out)?;
@@ -55,13 +55,13 @@ pub fn write(application: &StreamsGroup, out: &mut impl Write) -> io::Result<()>
     Ok(())
 }
 
-/// The tasks of a subtopology that a member runs.
+/// Returns the tasks of a subtopology that are active on some member.
 fn running<'a>(application: &'a StreamsGroup, part: &Subtopology) -> BTreeSet<&'a StreamsTask> {
     let active = application.members.iter().flat_map(|member| &member.active);
     active.filter(|task| task.subtopology == part.id).collect()
 }
 
-/// The same as fields of the group.
+/// Returns the same information as JSON fields of the group.
 pub fn to_json(application: &StreamsGroup) -> Map<String, Value> {
     let tasks = |tasks: &BTreeSet<StreamsTask>| -> Vec<Value> {
         let task = |task: &StreamsTask| json!([task.subtopology, task.partition.0]);

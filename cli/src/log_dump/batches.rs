@@ -26,20 +26,20 @@ use crate::output::CliError;
 
 /// The log directory of the cluster metadata.
 const METADATA_DIRECTORY: &str = "__cluster_metadata-0";
-/// The largest decompressed size of a batch, in bytes.
+/// The maximum decompressed size of a batch, in bytes.
 const BATCH_BYTES: usize = 1 << 30;
 
 /// Why there are no more batches.
 enum BatchEnd {
     /// The file ends after the last batch.
     Clean,
-    /// Zeros follow: space that was allocated and not written yet.
+    /// Only zeros follow: preallocated space that has not been written yet.
     Zeros,
     /// The file ends within a batch, or the next bytes are not a batch.
     Damaged(String),
 }
 
-/// Prints the batches of a file. Returns whether it is undamaged.
+/// Prints the batches of a file. Returns whether the file is intact.
 pub fn dump(arguments: &LogDump, path: &Path, out: &mut impl Write) -> Result<bool, CliError> {
     let named =
         |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", path.display()));
@@ -86,7 +86,7 @@ pub fn dump(arguments: &LogDump, path: &Path, out: &mut impl Write) -> Result<bo
     Ok(whole && is_clean)
 }
 
-/// Reads a file batch by batch, so that a segment is never in memory as a whole.
+/// A reader that yields one batch at a time, so that a whole segment is never in memory.
 struct BatchFile {
     file: BufReader<File>,
     position: u64,
@@ -113,7 +113,7 @@ impl BatchFile {
             let why = format!("a batch of {length} bytes, but only {left} are left");
             return Ok(Err(BatchEnd::Damaged(why)));
         };
-        // Reads no more than the file really has.
+        // Read no more than the file actually contains.
         (&mut self.file).take(total - bytes.len() as u64).read_to_end(&mut bytes)?;
         self.position += total;
         Ok(Ok(bytes))
@@ -149,7 +149,7 @@ fn describe(batch: &Batch<'_>, position: u64) -> Value {
     Value::Object(told)
 }
 
-/// Prints the records of a batch. Returns whether they are undamaged.
+/// Prints the records of a batch. Returns whether they are intact.
 fn write_records(
     arguments: &LogDump,
     batch: &Batch<'_>,
@@ -205,8 +205,8 @@ fn describe_record(batch: &Batch<'_>, record: &Record<'_>, is_metadata: bool) ->
     told
 }
 
-/// A record of the metadata as it may be shown: settings of brokers that are or may be passwords
-/// are masked. The keys of users are masked by their type.
+/// Makes a metadata record safe to display by masking broker settings that may be passwords. User
+/// keys are masked by their type.
 fn without_secrets(record: MetadataRecord) -> MetadataRecord {
     match record {
         MetadataRecord::Config(mut record) if record.resource_type == ConfigResource::BROKER => {
@@ -219,7 +219,7 @@ fn without_secrets(record: MetadataRecord) -> MetadataRecord {
     }
 }
 
-/// Text as it is, other bytes as `\xHH`.
+/// Formats bytes as text, with invalid UTF-8 as `\xHH`.
 fn text(bytes: &[u8]) -> String {
     let mut out = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
@@ -264,7 +264,7 @@ mod tests {
 
     use super::*;
 
-    /// A dump would show passwords that were set at run time.
+    /// A dump must not reveal passwords that were set dynamically.
     #[test]
     fn settings_that_may_be_passwords_are_masked() {
         let shown = |resource_type, name: &str| {

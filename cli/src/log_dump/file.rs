@@ -1,4 +1,4 @@
-//! The files to show, and their types by name.
+//! The files to dump, and detection of their types by name.
 
 use std::path::{Path, PathBuf};
 
@@ -16,7 +16,7 @@ pub struct LogDump {
     /// Prints every record, not only the batches.
     #[arg(short, long)]
     pub records: bool,
-    /// Decodes records as cluster metadata. Automatic for __cluster_metadata-0.
+    /// Decodes records as cluster metadata. Implied for __cluster_metadata-0.
     #[arg(long, requires = "records")]
     pub metadata: bool,
     /// Skips batches that end before this offset.
@@ -39,10 +39,10 @@ pub enum LogFileKind {
     Text,
 }
 
-/// The type of a file.
+/// Determines the type of a file from its name.
 pub fn kind_of(path: &Path) -> Result<LogFileKind, CliError> {
     let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-    // Files to be deleted have an additional ending.
+    // Files that are scheduled for deletion have an extra suffix.
     let name = name.trim_end_matches(".deleted");
     Ok(match name.rsplit_once('.').map_or(name, |(_, ending)| ending) {
         "log" | "checkpoint" => LogFileKind::Batches,
@@ -63,7 +63,7 @@ pub fn kind_of(path: &Path) -> Result<LogFileKind, CliError> {
     })
 }
 
-/// The base offset in a segment's name.
+/// Parses the base offset from a segment's file name.
 pub fn base_offset(path: &Path) -> Option<i64> {
     let name = path.file_name()?.to_str()?;
     name.split_once('.')?.0.split('-').next()?.parse().ok()

@@ -1,7 +1,7 @@
-//! `milena log dump FILE…`: shows the contents of files in a log directory, of Kafka or of Milena.
+//! `milena log dump FILE…`: shows the contents of files in a Kafka or Milena log directory.
 //!
-//! Only reads files, without a broker. This also works for files of a running broker: an active
-//! segment then ends with zeros, which are allocated in advance.
+//! It only reads files and needs no broker. It also works on the files of a running broker, where
+//! an active segment ends with preallocated zeros.
 
 mod batches;
 mod file;
@@ -23,7 +23,7 @@ pub enum LogCommand {
 Example:
   milena log dump --records data/orders-0/00000000000000000000.log")]
     Dump(LogDump),
-    /// Check every batch in the data directories of a stopped node. Fails if one is damaged.
+    /// Verify every batch in the data directories of a stopped node. Fails if any is corrupt.
     #[command(after_help = "\
 Examples:
   milena log verify /var/lib/milena
@@ -31,7 +31,7 @@ Examples:
     Verify(verify::LogVerify),
 }
 
-/// Runs a command about log files.
+/// Runs a `milena log` command.
 ///
 /// # Errors
 /// When a file cannot be read, or is damaged.

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::file::{LogDump, LogFileKind, base_offset};
 use crate::output::CliError;
 
-/// Prints a file. Returns whether it is undamaged.
+/// Prints a file. Returns whether it is intact.
 pub fn dump(
     arguments: &LogDump,
     path: &Path,
@@ -77,7 +77,7 @@ pub fn dump(
     Ok(true)
 }
 
-/// Prints one line: as JSON, or as fields with names.
+/// Prints one entry on a line, as JSON or as named fields.
 pub fn write_entry(entry: &Value, as_json: bool, out: &mut impl Write) -> Result<(), CliError> {
     if as_json {
         writeln!(out, "{entry}")?;

@@ -18,7 +18,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 /// The arguments of `milena log verify`.
 #[derive(Args, Clone, Debug)]
 pub struct LogVerify {
-    /// Data directories, or directories of single partitions. Nothing in them is changed.
+    /// Data directories, or directories of individual partitions. They are not modified.
     #[arg(required = true, value_name = "DIRECTORY")]
     directories: Vec<PathBuf>,
     /// Prints JSON.
@@ -34,7 +34,7 @@ struct LogPath {
 }
 
 impl LogPath {
-    /// The log in a directory, if that has the name of one.
+    /// Returns the log at `path`, if that is a directory named like a partition.
     fn of(path: &Path) -> Option<Self> {
         let (topic, partition) = path.file_name()?.to_str()?.rsplit_once('-')?;
         let partition = PartitionIndex(partition.parse().ok()?);
@@ -68,7 +68,7 @@ fn with_path(path: &Path, error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("{}: {error}", path.display()))
 }
 
-/// The data directory that `directory` is or belongs to, and the logs to check.
+/// Returns the data directory that `directory` is or belongs to, and the logs to check.
 fn find_logs(directory: &Path) -> Result<(PathBuf, Vec<LogPath>), CliError> {
     let list = || -> io::Result<Vec<PathBuf>> {
         std::fs::read_dir(std::path::absolute(directory)?)?.map(|it| Ok(it?.path())).collect()
@@ -102,7 +102,7 @@ fn verify(
     Ok(result)
 }
 
-/// The first and the last offset of a range, if they are known.
+/// Returns the first and last offset of a range, if they are known.
 fn offsets(range: &DamagedRange) -> Option<(i64, i64)> {
     (!range.offsets.is_empty()).then(|| (range.offsets.start.0, range.offsets.end.0 - 1))
 }
@@ -157,7 +157,7 @@ fn show(verified: &[(VerifiedLog, LogPath)], out: &mut impl Write) -> io::Result
     writeln!(out, "A running node repairs them from other replicas; see `milena cluster health`.")
 }
 
-/// A line on standard error, if that is a terminal.
+/// A progress line on standard error, shown only if that is a terminal.
 struct Progress {
     bytes: u64,
     shown_at: Option<Instant>,

@@ -17,25 +17,25 @@ use milena_broker::migration::{PlacementGoal, ReplicaMigration};
 #[derive(Args, Clone, Debug)]
 #[command(group(clap::ArgGroup::new("change").required(true).multiple(true)))]
 pub struct Alter {
-    /// The topics.
+    /// The topics to change.
     #[arg(required = true)]
     names: Vec<String>,
-    /// Sets a setting.
+    /// Overrides a setting for the topics.
     #[arg(short, long, value_name = "KEY=VALUE", value_parser = setting, group = "change")]
     set: Vec<(String, String)>,
-    /// Removes a setting, so that the default applies.
+    /// Removes an override, so that the default applies.
     #[arg(short, long, value_name = "KEY", group = "change")]
     unset: Vec<String>,
-    /// Adds values to a list.
+    /// Adds values to a list setting.
     #[arg(long, value_name = "KEY=VALUE", value_parser = setting, group = "change")]
     append: Vec<(String, String)>,
-    /// Removes values from a list.
+    /// Removes values from a list setting.
     #[arg(long, value_name = "KEY=VALUE", value_parser = setting, group = "change")]
     subtract: Vec<(String, String)>,
     /// The new number of partitions. It cannot be reduced.
     #[arg(short, long, group = "change")]
     partitions: Option<i32>,
-    /// The new number of replicas of each partition. Waits until they are in sync.
+    /// The new replication factor. Waits until the replicas are in sync.
     #[arg(short, long, group = "change", value_parser = clap::value_parser!(u16).range(1..))]
     replicas: Option<u16>,
     /// Prints JSON, one object for each topic.
@@ -53,7 +53,7 @@ pub fn run(arguments: &Alter, out: &mut impl Write) -> Result<(), CliError> {
         for name in &arguments.names {
             match arguments.alter(&admin, name, &changes, out).await {
                 Ok(()) => arguments.report(name, changes.len(), out)?,
-                // A refusal is about this topic, so the next ones may still be changed.
+                // A rejection concerns only this topic, so continue with the others.
                 Err(CliError::Client(error)) if error.code().is_some() => {
                     failed = true;
                     print_failure(CliError::Client(error));
@@ -88,8 +88,8 @@ impl Alter {
             let topic = Resource::Topic(name.to_owned());
             await_controller(admin, admin.alter_configs(&topic, changes, false)).await?;
         }
-        // Before the number of partitions, because new partitions get as many replicas as the first
-        // one has.
+        // Do this before adding partitions, because new partitions get the replication factor of
+        // the first one.
         if let Some(count) = self.replicas {
             admin.describe_topic(name).await?;
             let goal = PlacementGoal::ReplicationFactor(name.to_owned(), usize::from(count));

@@ -24,13 +24,13 @@ const POLL: Duration = Duration::from_millis(500);
 /// The arguments of `milena topic consume`.
 #[derive(Args, Clone, Debug)]
 pub struct Consume {
-    /// The topics.
+    /// The topics to consume.
     #[arg(required = true)]
     names: Vec<String>,
-    /// Only these partitions.
+    /// Consumes only these partitions.
     #[arg(short, long)]
     partition: Vec<i32>,
-    /// Where to start: beginning, end, OFFSET, -COUNT before the end, s@TIMESTAMP. Where to end:
+    /// Where to start: beginning, end, OFFSET, -COUNT before the end, s@TIMESTAMP. Where to stop:
     /// e@TIMESTAMP.
     #[arg(
         short,
@@ -40,23 +40,23 @@ pub struct Consume {
         allow_hyphen_values = true
     )]
     offset: Vec<ConsumePosition>,
-    /// Reads as a member of this group: shares the partitions with other members, starts at the
-    /// committed offsets and commits the records written. --offset beginning or end applies to
-    /// partitions without a committed offset.
+    /// Consumes as a member of this consumer group: shares the partitions with other members,
+    /// starts at the committed offsets and commits the records that were printed. --offset
+    /// beginning or end applies to partitions without a committed offset.
     #[arg(short, long, conflicts_with = "partition")]
     group: Option<String>,
-    /// Takes records from this share group, where each record goes to one member, and accepts each
-    /// after it is written out. The group's settings say where it starts.
+    /// Consumes from this share group, which delivers each record to one member, and accepts each
+    /// record after printing it. The group's settings determine where it starts.
     #[arg(
         long,
         value_name = "GROUP",
         conflicts_with_all = ["partition", "group", "offset", "committed"]
     )]
     share: Option<String>,
-    /// Ends at the end of the log instead of waiting for more records.
+    /// Exits at the end of the log instead of waiting for more records.
     #[arg(short, long)]
     exit: bool,
-    /// Ends after this many records.
+    /// Exits after this many records.
     #[arg(short, long)]
     count: Option<u64>,
     /// The output format of a record: %s value, %k key, %t topic, %p partition, %o offset, %T
@@ -66,14 +66,14 @@ pub struct Consume {
     /// Prints NULL for keys and values that are null.
     #[arg(short = 'Z', long)]
     null: bool,
-    /// Skips records of open and aborted transactions.
+    /// Skips records of open and aborted transactions (read_committed).
     #[arg(long)]
     committed: bool,
     /// Prints one line of JSON for each record.
     #[arg(long)]
     json: bool,
-    /// Prints keys and values that name an Avro or Protobuf schema as JSON. The schemas are read
-    /// from the topic _schemas, where registries keep them.
+    /// Decodes keys and values that reference an Avro or Protobuf schema and prints them as JSON.
+    /// Schemas are read from the topic _schemas, where schema registries store them.
     #[arg(long)]
     decode: bool,
     #[command(flatten)]
@@ -146,7 +146,7 @@ async fn consume(arguments: &Consume, out: &mut impl Write) -> Result<(), CliErr
     let mut left = arguments.count.unwrap_or(u64::MAX);
     while left > 0 {
         let records = match consumer.poll(POLL).await {
-            // The other partitions continue, and this one does when it has a leader again.
+            // The other partitions continue, and this one resumes when it has a leader again.
             Err(error @ ClientError::GaveUp { .. }) if !ends => {
                 print_failure(format_args!("{error}; still waiting"));
                 continue;
@@ -179,7 +179,7 @@ async fn consume(arguments: &Consume, out: &mut impl Write) -> Result<(), CliErr
     Ok(())
 }
 
-/// The start and the end time from the `-o` arguments.
+/// Returns the start position and the end time from the `-o` arguments.
 fn positions(given: &[ConsumePosition]) -> (Start, Option<Timestamp>) {
     let from = given.iter().rev().find_map(|position| match position {
         ConsumePosition::From(start) => Some(*start),
@@ -192,7 +192,7 @@ fn positions(given: &[ConsumePosition]) -> (Start, Option<Timestamp>) {
     (from.unwrap_or(Start::Beginning), until)
 }
 
-/// The reset policy of a group member, for partitions without a committed offset.
+/// Returns a group member's reset policy for partitions without a committed offset.
 fn reset(start: Start, until: Option<Timestamp>) -> Result<Reset, CliError> {
     match (start, until) {
         (Start::Beginning, None) => Ok(Reset::Beginning),

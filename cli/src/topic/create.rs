@@ -16,23 +16,23 @@ use crate::setting::setting;
 /// The arguments of `milena topic create`.
 #[derive(Args, Clone, Debug)]
 pub struct Create {
-    /// The topics.
+    /// The topics to create.
     #[arg(required = true)]
     names: Vec<String>,
     /// The number of partitions; the broker's default if not set.
     #[arg(short, long, value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Option<i32>,
-    /// The number of replicas of each partition; the broker's default if not set.
+    /// The replication factor; the broker's default if not set.
     #[arg(short, long, visible_alias = "replicas",
         value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
-    /// A setting, such as retention.ms=60000.
+    /// A topic setting, such as retention.ms=60000.
     #[arg(short = 'c', long = "config", value_name = "KEY=VALUE", value_parser = setting)]
     configs: Vec<(String, String)>,
-    /// Accepts topics that already exist.
+    /// Does not fail if a topic already exists.
     #[arg(long)]
     if_not_exists: bool,
-    /// Only checks whether they can be created.
+    /// Validates the request without creating the topics.
     #[arg(long)]
     dry_run: bool,
     /// Prints JSON.

@@ -12,21 +12,21 @@ use crate::connect::{Connect, block_on};
 use crate::output::{CliError, counted, write_json};
 use crate::table::Table;
 
-/// The most characters of a cell.
+/// The maximum number of characters in a table cell.
 const CELL_CHARACTERS: usize = 40;
 
 /// The arguments of `milena topic dead-letters`.
 #[derive(Args, Clone, Debug)]
 pub struct DeadLetters {
-    /// The topic where programs put records aside.
+    /// The dead-letter topic.
     name: String,
-    /// Only records that came from this topic.
+    /// Selects only records that came from this topic.
     #[arg(long, value_name = "TOPIC")]
     origin: Option<String>,
-    /// Only records with this text in the key, the value or the reason.
+    /// Selects only records whose key, value or failure reason contains this text.
     #[arg(long, value_name = "TEXT", default_value = "")]
     search: String,
-    /// The most records to show.
+    /// The maximum number of records to show.
     #[arg(
         short = 'n',
         long,
@@ -35,8 +35,8 @@ pub struct DeadLetters {
         conflicts_with = "send_back"
     )]
     count: usize,
-    /// Sends them back to the topics that they came from. Each is sent once, however often you run
-    /// this.
+    /// Sends the records back to their original topics. Each is sent only once, even if you repeat
+    /// the command.
     #[arg(long)]
     send_back: bool,
     /// Prints JSON.

@@ -15,10 +15,10 @@ use crate::output::{CliError, write_json};
 /// The arguments of `milena topic delete`.
 #[derive(Args, Clone, Debug)]
 pub struct Delete {
-    /// The topics.
+    /// The topics to delete.
     #[arg(required = true)]
     names: Vec<String>,
-    /// Accepts topics that do not exist.
+    /// Does not fail if a topic does not exist.
     #[arg(long)]
     if_exists: bool,
     /// Prints JSON.

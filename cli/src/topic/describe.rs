@@ -20,7 +20,7 @@ use crate::table::Table;
 /// The arguments of `milena topic describe`.
 #[derive(Args, Clone, Debug)]
 pub struct Describe {
-    /// The topics.
+    /// The topics to describe.
     #[arg(required = true)]
     names: Vec<String>,
     /// Includes settings that have their default value.
@@ -58,7 +58,7 @@ pub fn run(arguments: &Describe, out: &mut impl Write) -> Result<(), CliError> {
 struct TopicDescription {
     topic: Arc<Topic>,
     configs: Vec<ConfigEntry>,
-    /// The first and the end offset of each partition, if its leader answers.
+    /// The first and end offset of each partition, if its leader responds.
     ends: PartitionEnds,
     /// The size of each partition on its leader's disk, in bytes.
     sizes: BTreeMap<PartitionIndex, i64>,
@@ -189,8 +189,8 @@ fn nodes(nodes: &[NodeId]) -> String {
     nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }
 
-/// The size of each partition on its leader's disk. Partitions whose broker does not report it are
-/// left out.
+/// Returns the size of each partition on its leader's disk, omitting partitions whose broker does
+/// not report it.
 async fn sizes(admin: &Admin, topic: &Topic) -> Result<BTreeMap<PartitionIndex, i64>, CliError> {
     let leaders: BTreeSet<NodeId> =
         topic.partitions.iter().filter_map(|partition| partition.leader).collect();

@@ -1,4 +1,4 @@
-//! Reports failures of single topics.
+//! Reports failures of individual topics.
 
 use milena_client::Refused;
 

@@ -180,7 +180,7 @@ mod tests {
         out
     }
 
-    /// A script written for kcat would get other output.
+    /// Scripts written for kcat get the same output.
     #[test]
     fn tokens_are_those_of_kcat() {
         assert_eq!(shown("%t [%p] at %o: %k=%s%%\\n"), b"orders [3] at 42: k=NULL%\n");

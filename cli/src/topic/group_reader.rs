@@ -16,24 +16,24 @@ use milena_broker::system::stop_signal::stop_signal;
 
 /// How long one poll waits for records.
 const POLL: Duration = Duration::from_millis(500);
-/// The interval of commits.
+/// The interval between commits.
 const COMMIT: Duration = Duration::from_secs(1);
 
-/// What to read, and when to end.
+/// What to consume, and when to stop.
 #[derive(Clone, Debug)]
 pub struct GroupReadOptions {
     pub group: String,
     pub topics: Vec<String>,
     pub isolation: Isolation,
     pub reset: Reset,
-    /// Whether to end at the end of the assigned partitions.
+    /// Whether to stop at the end of the assigned partitions.
     pub exits: bool,
-    /// The number of records after which to end.
+    /// The number of records after which to stop.
     pub count: u64,
 }
 
-/// Reads and prints records, and commits the offsets of exactly those that were printed. At SIGINT
-/// and SIGTERM it leaves the group, so that other members need not wait for its session to expire.
+/// Consumes and prints records, and commits the offsets of exactly those that were printed. Leaves
+/// the group on SIGINT and SIGTERM, so that other members need not wait for its session to expire.
 pub async fn read(
     client: &Client,
     membership: GroupReadOptions,
@@ -41,7 +41,7 @@ pub async fn read(
     out: &mut impl Write,
 ) -> Result<(), CliError> {
     for topic in &membership.topics {
-        // A misspelled topic would otherwise be waited for without an error.
+        // Fail on a misspelled topic instead of waiting for it silently.
         client.topic(topic, false).await?;
     }
     let options = GroupOptions { auto_commit: None, ..GroupOptions::new(&membership.group) };
@@ -54,7 +54,7 @@ pub async fn read(
     let topics = Subscription::topics(membership.topics.iter().map(String::as_str));
     let mut consumer = GroupConsumer::join(client, topics, options, reading);
     let ended = read_on(&mut consumer, &membership, manner, out).await;
-    // Also after an error, because the other members would wait for this one.
+    // Leave even after an error, or the other members would wait for this one.
     let left = consumer.close().await;
     ended?;
     Ok(left?)

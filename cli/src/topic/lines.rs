@@ -1,7 +1,7 @@
 //! Reads records from standard input, separated by a delimiter.
 //!
-//! The input read in advance is bounded: at most [`CHUNKS`] + 2 chunks of [`CHUNK_BYTES`]. A record
-//! that is longer than any request is not kept.
+//! Read-ahead is bounded to [`CHUNKS`] + 2 chunks of [`CHUNK_BYTES`]. A record that is too long for
+//! any request is discarded.
 
 use std::io::{self, BufRead, BufReader, Read};
 use std::thread::JoinHandle;
@@ -11,9 +11,9 @@ use tokio::sync::mpsc;
 
 /// Available records are passed on together, up to this many bytes.
 const CHUNK_BYTES: usize = 1 << 20;
-/// The size that each record counts at least, so that many empty records fill a chunk too.
+/// The minimum size that a record counts as, so that many empty records also fill a chunk.
 const LINE_BYTES: usize = 64;
-/// The most chunks in the queue.
+/// The maximum number of queued chunks.
 const CHUNKS: usize = 4;
 
 /// The input before a delimiter.
@@ -28,7 +28,7 @@ pub enum InputLine {
     },
 }
 
-/// Reads standard input in a thread of its own, until it ends or the receiver is dropped.
+/// Reads standard input on a dedicated thread, until the input ends or the receiver is dropped.
 pub fn read(
     delimiter: &[u8],
     max_bytes: usize,
@@ -58,7 +58,7 @@ impl<'a, R: Read> LineReader<'a, R> {
         Self { input: BufReader::with_capacity(64 * 1024, input), delimiter, max_bytes }
     }
 
-    /// The next available records, without waiting for more than one. `None` at the end.
+    /// Returns the available records, waiting only for the first. `None` at the end of the input.
     fn chunk(&mut self) -> io::Result<Option<Vec<InputLine>>> {
         let mut chunk = Vec::new();
         let mut bytes = 0;
@@ -75,7 +75,8 @@ impl<'a, R: Read> LineReader<'a, R> {
         Ok((!chunk.is_empty()).then_some(chunk))
     }
 
-    /// The next record. `None` at the end; a final delimiter does not start another record.
+    /// Returns the next record, or `None` at the end of the input. A trailing delimiter does not
+    /// start another record.
     fn line(&mut self) -> io::Result<Option<InputLine>> {
         let Some(last) = self.delimiter.last().copied() else { return Ok(None) };
         let mut line = Vec::new();
@@ -125,7 +126,7 @@ mod tests {
         InputLine::Whole(Bytes::from_static(text.as_bytes()))
     }
 
-    /// Records would be cut at the wrong place, or empty ones would be lost.
+    /// Records are split at the delimiter, and empty records are kept.
     #[test]
     fn records_end_where_the_delimiter_is() {
         assert_eq!(all(b"a\n\nb", b"\n", 9), [whole("a"), whole(""), whole("b")]);
@@ -133,8 +134,8 @@ mod tests {
         assert_eq!(all(b"", b"\n", 9), []);
     }
 
-    /// A file without a delimiter would be read into memory as a whole, or the rest of a record
-    /// that is too long would count as a record.
+    /// Input without a delimiter is not buffered in full, and the tail of an oversized record does
+    /// not become a record.
     #[test]
     fn a_line_that_is_too_long_is_not_kept() {
         let long = [b"x".repeat(500_000), b";;".to_vec(), b"b".to_vec()].concat();

@@ -40,13 +40,13 @@ Example:
     /// Show topics with their partitions and configuration.
     #[command(after_help = "Example:\n  milena topic describe orders --all")]
     Describe(describe::Describe),
-    /// Change settings of topics, or their number of partitions or replicas.
+    /// Change the settings, partition count or replication factor of topics.
     #[command(after_help = "\
 Examples:
   milena topic alter orders --set retention.ms=3600000
   milena topic alter orders payments --replicas 3")]
     Alter(alter::Alter),
-    /// Move replicas to other brokers.
+    /// Reassign a topic's replicas to other brokers.
     #[command(after_help = "\
 Examples:
   milena topic move orders --to 2,3,4
@@ -55,19 +55,19 @@ Examples:
     /// Delete topics with all their records.
     #[command(after_help = "Example:\n  milena topic delete orders --if-exists")]
     Delete(delete::Delete),
-    /// Write records, one per line of standard input.
+    /// Produce records, one per line of standard input.
     #[command(after_help = "\
 Example:
   echo 'ann:tea' | milena topic produce orders --key-delimiter :")]
     Produce(produce::Produce),
-    /// Read records.
+    /// Consume records and print them.
     #[command(after_help = "\
 Examples:
   milena topic consume orders --exit
   milena topic consume orders --offset -10 --format '%p@%o %k: %s\\n'
   milena topic consume orders --decode --json")]
     Consume(consume::Consume),
-    /// Show records that programs put aside, and send them back.
+    /// Show dead-letter records, or send them back to their original topics.
     #[command(after_help = "\
 Examples:
   milena topic dead-letters orders-dlq --search timeout
@@ -78,17 +78,17 @@ Examples:
 Example:
   milena topic trim orders --before-time 1700000000000")]
     Trim(trim::Trim),
-    /// Give up damaged records of which no replica has a copy.
+    /// Skip damaged records that no replica has intact. They are lost.
     #[command(after_help = "\
 Example:
   milena topic skip-damaged orders --partition 0 --dry-run")]
     SkipDamaged(skip_damaged::SkipDamaged),
 }
 
-/// Runs a command about topics.
+/// Runs a topic command.
 ///
 /// # Errors
-/// When no broker answers, or one refuses.
+/// When no broker responds, or a broker rejects the request.
 pub fn run(command: TopicCommand, out: &mut impl Write) -> Result<(), CliError> {
     match command {
         TopicCommand::Create(arguments) => create::run(&arguments, out),

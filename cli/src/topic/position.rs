@@ -1,4 +1,4 @@
-//! Where to start and end reading, in the form of kcat's `-o`.
+//! Where to start and stop consuming, in the syntax of kcat's `-o`.
 
 use std::str::FromStr;
 
@@ -10,7 +10,7 @@ use milena_protocol::ids::{Offset, Timestamp};
 pub enum ConsumePosition {
     /// Where to start.
     From(Start),
-    /// Where to end: at the first record with this timestamp or a later one.
+    /// Where to stop: at the first record with this timestamp or a later one.
     Until(Timestamp),
 }
 
@@ -45,7 +45,7 @@ impl FromStr for ConsumePosition {
 mod tests {
     use super::*;
 
-    /// A script written for kcat would start reading elsewhere.
+    /// Scripts written for kcat start at the same position.
     #[test]
     fn positions_are_those_of_kcat() {
         let from = |text: &str| match text.parse() {

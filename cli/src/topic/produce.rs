@@ -1,6 +1,6 @@
 //! `milena topic produce`.
 //!
-//! A refused record does not stop the following ones: failures are printed and counted, and the
+//! A rejected record does not stop the following ones: failures are printed and counted, and the
 //! command fails at the end. If no broker can be reached, it stops reading.
 
 use std::io::{self, Write};
@@ -22,17 +22,17 @@ use crate::output::{CliError, counted, print_failure, print_stderr};
 use crate::setting::setting;
 use crate::wait_notice::await_replicas;
 
-/// The most unacknowledged records; enough to keep the producer busy.
+/// The maximum number of unacknowledged records; enough to keep the producer busy.
 const MAX_PENDING: usize = 10_000;
-/// The most failures that are printed; further ones are only counted.
+/// The maximum number of failures printed; further ones are only counted.
 const MAX_REPORTED_FAILURES: usize = 10;
 
 /// The arguments of `milena topic produce`.
 #[derive(Args, Clone, Debug)]
 pub struct Produce {
-    /// The topic.
+    /// The topic to produce to.
     name: String,
-    /// The partition. By default, the hash of the key decides.
+    /// The partition to produce to. By default it is chosen by the hash of the key.
     #[arg(short, long)]
     partition: Option<i32>,
     /// The key of every record.
@@ -45,10 +45,10 @@ pub struct Produce {
     #[arg(short = 'D', long, value_name = "TEXT", default_value = "\\n",
         value_parser = one_separator)]
     delimiter: RecordSeparator,
-    /// A header of every record.
+    /// A header to add to every record.
     #[arg(short = 'H', long = "header", value_name = "NAME=VALUE", value_parser = setting)]
     headers: Vec<(String, String)>,
-    /// The compression of batches: none, gzip, snappy, lz4 or zstd.
+    /// The compression codec: none, gzip, snappy, lz4 or zstd.
     #[arg(short = 'z', long, value_name = "CODEC", default_value = "none", value_parser = codec)]
     compression: Compression,
     /// Which replicas must have a record before it counts as written.
@@ -78,7 +78,7 @@ fn one_separator(text: &str) -> Result<RecordSeparator, String> {
 /// Which replicas must have a record.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub enum AcksArgument {
-    /// None; losses go unnoticed.
+    /// No acknowledgement; losses go unnoticed.
     #[value(alias("0"))]
     None,
     /// The leader.
@@ -117,7 +117,7 @@ pub fn run(arguments: &Produce, out: &mut impl Write) -> Result<(), CliError> {
     Ok(())
 }
 
-/// The numbers of written and refused records.
+/// The numbers of written and rejected records.
 #[derive(Clone, Copy, Debug, Default)]
 struct ProduceCounts {
     written: usize,
@@ -151,7 +151,7 @@ async fn produce(arguments: &Produce, out: &mut impl Write) -> Result<ProduceCou
         delivery_timeout: arguments.connect.answer_timeout(),
         ..Default::default()
     };
-    // Input is read in a thread of its own, so that the sender continues while the user types.
+    // Read input on a separate thread, so that sending continues while the user types.
     let (mut queue, reader) = lines::read(&arguments.delimiter.0, options.max_request_bytes);
     let mut writer = RecordWriter {
         arguments,
@@ -176,7 +176,7 @@ async fn produce(arguments: &Produce, out: &mut impl Write) -> Result<ProduceCou
     let settled = writer.settle().await;
     let RecordWriter { producer, counts, .. } = writer;
     if let Err(error) = sent.and(settled) {
-        // The reading thread is not joined: it may wait for input in a terminal for ever.
+        // Do not join the reader thread: it may wait forever for terminal input.
         if !error.is_closed_pipe() {
             counts.print_unfinished();
         }
@@ -236,7 +236,7 @@ impl<W: Write> RecordWriter<'_, W> {
     /// Waits for records in flight and reports their results.
     ///
     /// # Errors
-    /// The first error that the following records would have too.
+    /// The first error that would also affect the following records.
     async fn settle(&mut self) -> Result<(), CliError> {
         let mut ended = Ok(());
         let mut deliveries = std::mem::take(&mut self.deliveries).into_iter();

@@ -52,8 +52,8 @@ impl RecordStyle {
     }
 }
 
-/// A record in the form of kcat's JSON. Bytes that are not text become `{"base64": …}`, and what
-/// was decoded is JSON itself.
+/// Converts a record to kcat's JSON format. Bytes that are not text become `{"base64": …}`, and
+/// decoded keys and values are embedded as JSON.
 fn json(record: &ConsumedRecord, decoded: &DecodedRecord) -> Value {
     let part = |decoded: &Option<String>, bytes: Option<&Bytes>| {
         let document = decoded.as_ref().and_then(|json| serde_json::from_str(json).ok());

@@ -1,4 +1,4 @@
-//! `milena topic move`: moves the replicas of a topic to named brokers.
+//! `milena topic move`: reassigns the replicas of a topic to the given brokers.
 
 use std::io::Write;
 
@@ -16,17 +16,17 @@ use milena_broker::migration::{ClusterSnapshot, ReplicaMigration, ReplicationThr
 /// The arguments of `milena topic move`.
 #[derive(Args, Clone, Debug)]
 pub struct Relocate {
-    /// The topic.
+    /// The topic to reassign.
     name: String,
-    /// Only this partition. With as many brokers as it has replicas, the first one becomes its
-    /// preferred leader.
+    /// Reassigns only this partition. If --to lists as many brokers as it has replicas, the first
+    /// becomes its preferred leader.
     #[arg(short, long)]
     partition: Option<i32>,
-    /// The brokers that may have replicas, such as 1,2,3.
+    /// The brokers that may host the replicas, such as 1,2,3.
     #[arg(long, value_name = "BROKERS", required = true, value_delimiter = ',')]
     to: Vec<i32>,
-    /// Limits the bytes per second that each broker sends and receives for these moves. The
-    /// previous limits return when all replicas have moved.
+    /// Limits the bytes per second that each broker sends and receives for these reassignments. The
+    /// previous limits are restored when all replicas have moved.
     #[arg(long, value_name = "BYTES_PER_SECOND")]
     #[arg(value_parser = clap::value_parser!(i64).range(1..))]
     throttle: Option<i64>,

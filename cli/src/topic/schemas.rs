@@ -1,4 +1,4 @@
-//! Keys and values that name a schema, as JSON, for `milena topic consume --decode`.
+//! Decodes keys and values that reference a schema into JSON, for `milena topic consume --decode`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,11 +12,11 @@ use milena_schemas::registry::{self, Decoded, Encoded, LogPart, SchemaLog, Schem
 
 use crate::output::{CliError, print_stderr};
 
-/// The most bytes of JSON for a key or a value.
+/// The maximum size of the JSON for a key or value, in bytes.
 const MAX_JSON_BYTES: usize = 16 << 20;
 /// How long one poll of `_schemas` waits.
 const POLL: Duration = Duration::from_millis(500);
-/// The most records that are named because they could not be decoded.
+/// The maximum number of decode errors reported.
 const NOTICES: u32 = 10;
 const PARTITION: PartitionIndex = PartitionIndex(0);
 
@@ -64,14 +64,14 @@ pub struct RecordDecoder {
     client: Client,
     schemas: SchemaRegistry,
     topic: SchemaTopic,
-    /// Schemas that were looked for and do not exist.
+    /// Schemas that were looked up and do not exist.
     unknown: BTreeSet<SchemaId>,
     is_open: bool,
     notices: u32,
 }
 
 impl RecordDecoder {
-    /// Creates a decoder, which reads nothing before the first record that names a schema.
+    /// Creates a decoder. It reads no schemas until a record references one.
     pub fn new(client: &Client) -> Self {
         let options =
             ConsumerOptions { reset: Reset::Beginning, max_wait: POLL, ..Default::default() };
@@ -85,8 +85,8 @@ impl RecordDecoder {
         }
     }
 
-    /// Decodes key and value. What names no schema, or does not fit it, is left out; the latter is
-    /// told on standard error.
+    /// Decodes the key and the value. A part that references no schema or does not match its schema
+    /// is omitted; a mismatch is reported on standard error.
     ///
     /// # Errors
     /// If the topic `_schemas` does not exist or cannot be read.

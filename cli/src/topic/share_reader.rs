@@ -1,4 +1,4 @@
-//! Takes records from a share group, for `milena topic consume --share`.
+//! Consumes from a share group, for `milena topic consume --share`.
 
 use std::io::Write;
 use std::time::Duration;
@@ -14,19 +14,19 @@ use milena_broker::system::stop_signal::stop_signal;
 /// How long one poll waits for records.
 const POLL: Duration = Duration::from_millis(500);
 
-/// What to read, and when to end.
+/// What to consume, and when to stop.
 #[derive(Clone, Debug)]
 pub struct ShareReadOptions {
     pub group: String,
     pub topics: Vec<String>,
-    /// Whether to end when there is nothing left to deliver.
+    /// Whether to stop when there is nothing left to deliver.
     pub exits: bool,
-    /// The number of records after which to end.
+    /// The number of records after which to stop.
     pub count: u64,
 }
 
-/// Takes records and prints them, and accepts each after it is written out. Records that were taken
-/// and not printed are released for other members.
+/// Acquires and prints records, accepting each after it is printed. Records that were acquired but
+/// not printed are released to other members.
 pub async fn read(
     client: &Client,
     reading: ShareReadOptions,
@@ -34,7 +34,7 @@ pub async fn read(
     out: &mut impl Write,
 ) -> Result<(), CliError> {
     for topic in &reading.topics {
-        // A misspelled topic would otherwise be waited for without an error.
+        // Fail on a misspelled topic instead of waiting for it silently.
         client.topic(topic, false).await?;
     }
     let all = ShareOptions::new(&reading.group);
@@ -43,7 +43,7 @@ pub async fn read(
     let topics = reading.topics.iter().map(String::as_str);
     let mut consumer = ShareConsumer::join(client, topics, options);
     let ended = read_on(&mut consumer, &reading, manner, out).await;
-    // Also after an error, because other members shall get the records that are left.
+    // Close even after an error, so that other members get the remaining records.
     let left = consumer.close().await;
     ended?;
     Ok(left?)

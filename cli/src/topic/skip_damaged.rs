@@ -1,5 +1,5 @@
-//! `milena topic skip-damaged`: gives up damaged records of which no replica has a copy, so that
-//! consumers and followers can go on.
+//! `milena topic skip-damaged`: skips damaged records that no replica has intact, so that consumers
+//! and followers can continue.
 
 use std::io::Write;
 use std::ops::Range;
@@ -24,21 +24,21 @@ use crate::observations::observations;
 use crate::output::{CliError, write_json};
 use crate::table::Table;
 
-/// The argument that replaces the confirmation.
+/// The flag that replaces the confirmation prompt.
 const CONFIRMATION_ARGUMENT: &str = "--i-accept-that-records-are-lost";
-/// How long the brokers may take for one range: each copies a segment.
+/// The timeout for skipping one range, for which each broker copies a segment.
 const SKIP_TIMEOUT: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The arguments of `milena topic skip-damaged`.
 #[derive(Args, Clone, Debug)]
 pub struct SkipDamaged {
-    /// The topic.
+    /// The topic with the damaged records.
     name: String,
-    /// The partition.
+    /// The partition with the damaged records.
     #[arg(short, long)]
     partition: i32,
-    /// Confirms without a question.
+    /// Confirms without prompting.
     #[arg(long)]
     i_accept_that_records_are_lost: bool,
     /// Only shows what would be lost.
@@ -130,8 +130,8 @@ fn overlaps(report: &DamageReport, offsets: &Range<i64>) -> bool {
     report.start_offset < offsets.end && offsets.start < report.end_offset
 }
 
-/// The offsets to give up, in order. Of overlapping ranges only the smallest is lost: the replica
-/// that reports it has the rest of the others.
+/// Returns the offset ranges to skip, in order. Of overlapping ranges only the smallest is lost,
+/// since the replica that reports it has the remainder of the others.
 fn lost_ranges(reports: &Reports) -> Vec<Range<i64>> {
     let mut candidates: Vec<&DamageReport> =
         reports.iter().map(|(_, report)| report).filter(|report| report.has_no_copy).collect();
@@ -159,7 +159,7 @@ fn show(lost: &[Range<i64>], unavailable: &[i32], out: &mut impl Write) -> Resul
     Ok(())
 }
 
-/// Has every replica that lacks the offsets give them up, and waits until all have done so.
+/// Makes every replica that lacks the offsets skip them, and waits until all have done so.
 async fn skip(admin: &Admin, arguments: &SkipDamaged, lost: &Range<i64>) -> Result<(), CliError> {
     let deadline = Instant::now() + SKIP_TIMEOUT;
     let mut asked = Vec::new();

@@ -19,9 +19,9 @@ use crate::wait_notice::await_replicas;
 #[derive(Args, Clone, Debug)]
 #[command(group(clap::ArgGroup::new("what").required(true)))]
 pub struct Trim {
-    /// The topic.
+    /// The topic to delete records from.
     name: String,
-    /// Only these partitions.
+    /// Trims only this partition.
     #[arg(short, long)]
     partition: Option<i32>,
     /// Deletes the records before this offset.
@@ -42,7 +42,7 @@ pub struct Trim {
     connect: Connect,
 }
 
-/// A partition and its new first offset.
+/// A partition and its new log start offset.
 type TrimmedPartition = (PartitionIndex, Offset);
 
 pub fn run(arguments: &Trim, out: &mut impl Write) -> Result<(), CliError> {
@@ -125,8 +125,9 @@ async fn trim(arguments: &Trim) -> Result<(Vec<TrimmedPartition>, Result<(), Cli
 }
 
 impl Trim {
-    /// The offset before which a partition is trimmed; `None` for all of its records. `ends` has
-    /// the end offsets, `found` the first records that are young enough.
+    /// Returns the offset before which to trim a partition, or `None` for all its records. `ends`
+    /// holds the end offsets, and `found` the offsets of the first records that are recent enough
+    /// to keep.
     fn before_in(
         &self,
         ends: &mut PartitionOffsets,
@@ -145,8 +146,8 @@ impl Trim {
     }
 }
 
-/// The offset after all records older than a time: that of the first younger record, or the end
-/// offset that was looked up before.
+/// Returns the offset that follows all records older than a time: that of the first newer record,
+/// or else the end offset looked up earlier.
 fn offset_behind_older(found: Offset, end: Offset) -> Offset {
     if found == Offset::NONE { end } else { found }
 }
@@ -155,7 +156,7 @@ fn offset_behind_older(found: Offset, end: Offset) -> Offset {
 mod tests {
     use super::*;
 
-    /// If all records are old, one that is written during the command would be deleted too.
+    /// Even if all records are old, one that is written during the command must survive.
     #[test]
     fn nothing_is_removed_that_was_not_looked_at() {
         assert_eq!(offset_behind_older(Offset(3), Offset(9)), Offset(3));

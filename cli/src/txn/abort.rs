@@ -16,7 +16,7 @@ pub struct Abort {
     /// The transactional id. Its open transaction is aborted and its producer is fenced.
     #[arg(required_unless_present = "topic", conflicts_with = "topic")]
     id: Option<String>,
-    /// The topic of a hanging transaction, as `milena txn list --hanging` shows it.
+    /// The topic of a hanging transaction, as shown by `milena txn list --hanging`.
     #[arg(long, requires = "partition", requires = "start_offset")]
     topic: Option<String>,
     /// The partition of the hanging transaction.
@@ -47,7 +47,7 @@ pub fn run(arguments: &Abort, out: &mut impl Write) -> Result<(), CliError> {
 }
 
 async fn abort_of_id(admin: &Admin, id: &str) -> Result<String, CliError> {
-    // Fencing would create an id that does not exist.
+    // Describe it first, because fencing would create the id if it does not exist.
     let before = admin.describe_transaction(id).await?;
     let (_, epoch) = admin.fence_producer(id).await?;
     let was_open = before.began_at.0 >= 0 && before.state == "Ongoing";

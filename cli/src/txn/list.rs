@@ -21,12 +21,12 @@ use crate::time::{now, shown_age};
 /// The arguments of `milena txn list`.
 #[derive(Args, Clone, Debug)]
 pub struct List {
-    /// Only transactions in this state, such as Ongoing.
+    /// Lists only transactions in this state, such as Ongoing.
     #[arg(long, conflicts_with = "hanging")]
     state: Vec<String>,
-    /// Only transactions open for more than this many seconds. With --hanging, only those whose
-    /// producer has not written for that long; 900 by default, the longest transaction that brokers
-    /// allow by default.
+    /// Lists only transactions that have been open for more than this many seconds. With --hanging,
+    /// only those whose producer has not written for that long; the default is then 900, the
+    /// brokers' default maximum transaction timeout.
     #[arg(long, value_name = "SECONDS")]
     open_for: Option<u64>,
     /// Lists hanging transactions: open in a partition, but unknown to any coordinator that could
@@ -43,7 +43,7 @@ pub struct List {
     connect: Connect,
 }
 
-/// The default time limit of brokers for a transaction, in seconds.
+/// The brokers' default maximum transaction timeout, in seconds.
 const LONGEST: u64 = 900;
 
 pub fn run(arguments: &List, out: &mut impl Write) -> Result<(), CliError> {

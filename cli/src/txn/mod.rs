@@ -27,10 +27,10 @@ Examples:
     Abort(abort::Abort),
 }
 
-/// Runs a command about transactions.
+/// Runs a transaction command.
 ///
 /// # Errors
-/// When no broker answers, or one refuses.
+/// When no broker responds, or a broker rejects the request.
 pub fn run(command: TxnCommand, out: &mut impl Write) -> Result<(), CliError> {
     match command {
         TxnCommand::List(arguments) => list::run(&arguments, out),

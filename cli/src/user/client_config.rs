@@ -16,21 +16,19 @@ use tokio::time::{sleep, timeout};
 use crate::connect::{Connect, THIS_MACHINE};
 use crate::output::CliError;
 
-/// The most brokers that a file names. One that answers is enough for a client.
+/// The maximum number of brokers listed in a file. A client needs only one that responds.
 const MAX_BROKERS: usize = 5;
-/// How long to try to log in as the user, whom other brokers than the controller learn of a moment
-/// later.
+/// How long to retry authenticating as the user. Brokers learn of a new user shortly after the
+/// controller does.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(4);
 /// The delay between attempts.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The login for which a file is written.
+/// The credentials for which a file is written.
 pub struct NewLogin<'a> {
-    /// The user.
     pub user: &'a str,
-    /// The password.
     pub password: &'a str,
-    /// A mechanism with which the user can log in.
+    /// A SASL mechanism with which the user can authenticate.
     pub mechanism: &'a str,
 }
 
@@ -42,15 +40,15 @@ pub struct ClientFiles {
     pub librdkafka: Option<PathBuf>,
 }
 
-/// The file that is meant: without a name it is that of the user.
+/// Returns the path of the file: `file`, or `USER.properties` if that is empty.
 fn path(file: &str, user: &str) -> PathBuf {
     if file.is_empty() { format!("{user}.properties").into() } else { file.into() }
 }
 
-/// Refuses to replace a file that has something else than a login of this user.
+/// Checks that the file is missing, empty, or already holds this user's credentials.
 ///
 /// # Errors
-/// When there is such a file.
+/// When the file has other content.
 pub fn check_replaceable(file: &str, user: &str) -> Result<(), CliError> {
     let path = path(file, user);
     match text::read_bytes(&path) {
@@ -64,8 +62,8 @@ pub fn check_replaceable(file: &str, user: &str) -> Result<(), CliError> {
     }
 }
 
-/// Writes the file, which only this user of the machine may read. It has several brokers of the
-/// cluster, and the trusted authorities with which this command has reached it.
+/// Writes the file, readable only by the current OS user. It lists several of the cluster's
+/// brokers, and the CA certificates that this command used to connect.
 ///
 /// # Errors
 /// When the file cannot be written.
@@ -88,11 +86,11 @@ pub async fn write(
         authorities,
         is_encrypted: protocol.to_ascii_uppercase().ends_with("SSL"),
     };
-    // The password is set already. If the cluster does not name its brokers, the file gets the
-    // addresses that this command knows.
+    // The password is already set, so do not fail: if the cluster does not list its brokers, use
+    // the addresses that this command knows.
     let named = match value("clients.bootstrap.servers") {
-        // This command has come by the listener of the nodes. Only who comes by that of the
-        // clients is told the addresses there.
+        // This command connected through the nodes' listener. The addresses of the client listener
+        // are advertised only to connections on that listener.
         Some(clients) => {
             properties.bootstrap.clone_from(clients);
             timeout(LOGIN_TIMEOUT, brokers_seen_by(&properties)).await.ok().flatten()
@@ -150,7 +148,8 @@ fn trusted_cas(settings: &ClientSettings) -> Option<String> {
     Some(truststore_pem(&truststore))
 }
 
-/// The addresses of several brokers, as this client is told them; none if it is told of none.
+/// Returns the addresses of several brokers as advertised to this client, or `None` if there are
+/// none.
 async fn brokers(client: &Client) -> Option<String> {
     let metadata = client.refresh(Topics::None, false).await.ok()?;
     let addresses = metadata.brokers.values().take(MAX_BROKERS);
@@ -158,7 +157,8 @@ async fn brokers(client: &Client) -> Option<String> {
     (!addresses.is_empty()).then(|| addresses.join(","))
 }
 
-/// The addresses that a client with these properties is told. Tries until it can log in.
+/// Returns the addresses advertised to a client with these properties. Retries until it can
+/// authenticate.
 async fn brokers_seen_by(properties: &ClientProperties) -> Option<String> {
     let entries = properties::parse(properties.to_string().as_bytes()).ok()?;
     let entries = entries.into_iter().map(|entry| (entry.key, entry.value)).collect();

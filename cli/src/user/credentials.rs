@@ -14,7 +14,7 @@ pub(super) fn mechanism(text: &str) -> Result<ScramMechanism, String> {
     })
 }
 
-/// The credentials of a user; none if there is no such user.
+/// Returns the credentials of a user; empty if the user does not exist.
 pub(super) async fn credentials(
     admin: &Admin,
     user: &str,
@@ -27,7 +27,7 @@ pub(super) async fn credentials(
     }
 }
 
-/// The refusal of a command about a user that does not exist.
+/// Returns the error for a user that does not exist.
 pub(super) fn unknown(user: &str) -> CliError {
     CliError::Cannot(format!(
         "there is no user {user} with a password; `milena user list` shows the users, \
@@ -39,7 +39,6 @@ pub(super) fn unknown(user: &str) -> CliError {
 mod tests {
     use super::*;
 
-    /// A user would get a credential that its clients do not use.
     #[test]
     fn mechanisms_are_read() {
         for text in ["SCRAM-SHA-512", "scram-sha-512", "sha-512"] {

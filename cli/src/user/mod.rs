@@ -1,4 +1,4 @@
-//! `milena user …`: users that log in with a password, by SCRAM.
+//! `milena user …`: users that authenticate with a password, using SCRAM.
 
 mod client_config;
 mod credentials;
@@ -16,7 +16,7 @@ use super::output::CliError;
 /// The subcommands for users.
 #[derive(Clone, Debug, Subcommand)]
 pub enum UserCommand {
-    /// Add a user with a password, which a prompt asks for.
+    /// Add a user, and prompt for the password.
     #[command(after_help = "\
 Examples:
   milena user add alice
@@ -38,10 +38,10 @@ Examples:
     Password(password::Change),
 }
 
-/// Runs a command about users.
+/// Runs a user command.
 ///
 /// # Errors
-/// When no broker answers, or one refuses.
+/// When no broker responds, or a broker rejects the request.
 pub fn run(command: UserCommand, out: &mut impl Write) -> Result<(), CliError> {
     match command {
         UserCommand::Add(arguments) => password::add(&arguments, out),

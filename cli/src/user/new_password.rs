@@ -15,7 +15,7 @@ use crate::output::CliError;
 /// The longest password that is read, in bytes.
 const MAX_BYTES: usize = 4096;
 
-/// Where a new password comes from. By default, a prompt asks for it.
+/// The source of a new password. By default the command prompts for it.
 #[derive(Args, Clone, Debug)]
 #[group(multiple = false)]
 pub struct PasswordSource {
@@ -29,9 +29,9 @@ pub struct PasswordSource {
 
 /// A new password.
 pub struct NewPassword {
-    /// The password.
+    /// The password in plain text.
     pub password: String,
-    /// Whether the user has not seen it yet.
+    /// Whether it was generated, so that the user has not seen it yet.
     pub is_generated: bool,
 }
 
@@ -39,7 +39,8 @@ impl PasswordSource {
     /// Reads or generates the password. With `may_generate` it is generated if no source is given.
     ///
     /// # Errors
-    /// When there is none, the two that were typed differ, or no terminal can ask for it.
+    /// When the password is empty, the two typed entries differ, or there is no terminal to prompt
+    /// on.
     pub fn read(&self, user: &str, may_generate: bool) -> Result<NewPassword, CliError> {
         if self.generate || may_generate && self.password_file.is_none() {
             return Ok(NewPassword { password: generated_password()?, is_generated: true });
@@ -95,7 +96,7 @@ fn typed_twice(user: &str) -> Result<String, CliError> {
     Ok(password)
 }
 
-/// Asks for a line that the terminal does not show.
+/// Prompts for a line without echoing it.
 fn typed(question: &str) -> Result<String, CliError> {
     let mut terminal = io::stderr();
     write!(terminal, "{question}")?;
@@ -107,7 +108,7 @@ fn typed(question: &str) -> Result<String, CliError> {
     Ok(line?)
 }
 
-/// A terminal that does not show what is typed, until this is dropped.
+/// A guard that disables terminal echo until it is dropped.
 struct SilentTerminal(Termios);
 
 impl SilentTerminal {
@@ -131,7 +132,7 @@ impl Drop for SilentTerminal {
 mod tests {
     use super::*;
 
-    /// A user could not log in, because the end of the line would belong to the password.
+    /// The line ending must not become part of the password.
     #[test]
     fn a_password_is_one_line() {
         for file in ["a b", "a b\n", "a b\r\n", "a b\nmore\n", "\u{feff}a b\rmore"] {

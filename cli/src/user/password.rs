@@ -16,9 +16,9 @@ use crate::output::{CliError, write_json};
 /// The arguments of `milena user add`.
 #[derive(Args, Clone, Debug)]
 pub struct Add {
-    /// The user.
+    /// The user whose password to change.
     name: String,
-    /// The only mechanism with which the user can log in. By default both SCRAM-SHA-256 and
+    /// The only mechanism with which the user can authenticate. By default both SCRAM-SHA-256 and
     /// SCRAM-SHA-512.
     #[arg(long, value_name = "MECHANISM", value_parser = mechanism)]
     mechanism: Option<ScramMechanism>,
@@ -29,19 +29,19 @@ pub struct Add {
 /// The arguments of `milena user password`.
 #[derive(Args, Clone, Debug)]
 pub struct Change {
-    /// The user.
+    /// The user whose password to change.
     name: String,
     #[command(flatten)]
     setting: PasswordSetting,
 }
 
-/// What both commands need.
+/// Options shared by both commands.
 #[derive(Args, Clone, Debug)]
 struct PasswordSetting {
     #[command(flatten)]
     source: PasswordSource,
-    /// How often the password is hashed. More protect it better, and make each log-in slower.
-    /// By default 4096, or as often as before.
+    /// The number of hash iterations. More iterations protect the password better but slow down
+    /// authentication. Defaults to 4096, or to the previous count.
     #[arg(long, value_name = "COUNT",
         value_parser = clap::value_parser!(u32).range(4096..=16384))]
     iterations: Option<u32>,
@@ -94,8 +94,8 @@ pub fn change(arguments: &Change, out: &mut impl Write) -> Result<(), CliError> 
 }
 
 impl PasswordSetting {
-    /// Reads the password, sets it for each mechanism with its iterations, and says what was
-    /// `done`.
+    /// Reads the password, sets it for each mechanism with that mechanism's iteration count, and
+    /// prints a message with `done`.
     async fn apply(
         &self,
         admin: &Admin,
@@ -110,7 +110,7 @@ impl PasswordSetting {
         let NewPassword { password, is_generated } =
             self.source.read(user, self.client_config.is_some())?;
         let mut set: Vec<&str> = Vec::new();
-        // Brokers accept one change of a user in a request.
+        // Brokers accept only one change per user in a request.
         for (mechanism, iterations) in mechanisms {
             let change = UserChange::SetPassword {
                 user: user.to_owned(),

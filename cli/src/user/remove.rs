@@ -14,7 +14,7 @@ use crate::output::{CliError, print_failure, write_json};
 /// The arguments of `milena user remove`.
 #[derive(Args, Clone, Debug)]
 pub struct Remove {
-    /// The users.
+    /// The users to remove.
     #[arg(required = true)]
     names: Vec<String>,
     /// Removes only the password for this mechanism.

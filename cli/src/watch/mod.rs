@@ -1,5 +1,5 @@
-//! `milena watch -- COMMAND`: runs a broker in another process, asks it what a client would ask,
-//! and starts it again when it has ended or does not answer any more.
+//! `milena watch -- COMMAND`: runs a broker in a child process, probes it like a client, and
+//! restarts it when it exits or stops responding.
 
 mod policy;
 mod probe;
@@ -18,24 +18,24 @@ use self::policy::{RestartAdvice, RestartPolicy};
 use crate::connect::{Connect, block_on};
 use crate::output::{CliError, print_stderr};
 
-/// The pause between two questions.
+/// The interval between probes.
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
-/// A start that takes longer may be a wrong address.
+/// A startup that takes longer than this suggests a wrong address.
 const UNUSUAL_START: Duration = Duration::from_secs(30);
 /// How long a process may take to stop before it is killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Runs a broker, and starts it again when it fails.
+/// Runs a broker, and restarts it when it fails.
 #[derive(Args, Debug)]
 pub struct Watch {
     #[command(flatten)]
     connect: Connect,
-    /// How long the broker may not answer before it is killed and started again, in seconds. It
-    /// counts from its first answer on: recovery may take long.
+    /// How long the broker may be unresponsive before it is killed and restarted, in seconds.
+    /// Applies only after its first response, since recovery can take a long time.
     #[arg(long, value_name = "SECONDS", default_value_t = 30,
         value_parser = clap::value_parser!(u64).range(1..=86_400))]
     patience: u64,
-    /// The command to run, behind `--`.
+    /// The command to run, after `--`.
     #[arg(last = true, required = true, value_name = "COMMAND")]
     command: Vec<OsString>,
 }
@@ -44,24 +44,24 @@ pub struct Watch {
 #[derive(Debug)]
 struct ProcessRun {
     end: RunEnd,
-    /// How long it had answered.
+    /// How long the broker was responding.
     served: Duration,
 }
 
 #[derive(Debug)]
 enum RunEnd {
-    /// The watchdog was asked to stop, and has stopped it.
+    /// The watchdog was asked to stop, and stopped the process.
     Stopped,
-    /// It has ended by itself.
+    /// The process exited by itself.
     Exited(ExitStatus),
-    /// It did not answer any more, and was killed.
+    /// The process stopped responding and was killed.
     Silent,
 }
 
-/// Watches the command until it ends in order, or the watchdog is stopped.
+/// Supervises the command until it exits cleanly or the watchdog is stopped.
 ///
 /// # Errors
-/// If the command cannot be run, or another broker would answer in its place.
+/// If the command cannot be run, or another broker would respond to the probes.
 pub fn run(watch: &Watch) -> Result<(), CliError> {
     block_on(watch.supervise())
 }
@@ -105,7 +105,7 @@ impl Watch {
         }
     }
 
-    /// Runs the command until it ends or has to be ended.
+    /// Runs the command until it exits or must be terminated.
     async fn run_once(&self, is_restart: bool) -> Result<ProcessRun, CliError> {
         let (program, arguments) = self.command.split_first().expect("clap requires a command");
         let mut child = Command::new(program)
@@ -163,11 +163,11 @@ impl Watch {
     }
 }
 
-/// Stops a process in order, or kills it if that takes too long.
+/// Stops a process gracefully, or kills it if that takes too long.
 async fn stop(child: &mut Child) -> Result<(), CliError> {
     let pid = child.id().and_then(|id| Pid::from_raw(id.cast_signed()));
     if let Some(pid) = pid {
-        // It may have ended in the meantime.
+        // It may have exited in the meantime.
         let _ = kill_process(pid, Signal::TERM);
     }
     if timeout(STOP_TIMEOUT, child.wait()).await.is_err() {

@@ -1,12 +1,12 @@
-//! When a process that has failed is started again.
+//! Decides when to restart a failed process.
 
 use std::time::Duration;
 
-/// A process that has answered for so long has started well.
+/// A process that has responded for this long counts as having started successfully.
 const STEADY: Duration = Duration::from_secs(60);
-/// The pause before the first restart. It doubles with each failure in a row.
+/// The delay before the first restart. It doubles with each consecutive failure.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
-/// So many failures in a row are a crash loop.
+/// The number of consecutive failures that counts as a crash loop.
 const LOOP_FAILURES: u32 = 5;
 /// The pause between attempts in a crash loop.
 const LOOP_PAUSE: Duration = Duration::from_secs(300);
@@ -14,11 +14,11 @@ const LOOP_PAUSE: Duration = Duration::from_secs(300);
 /// What to do after a failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RestartAdvice {
-    /// Start it again after a pause.
+    /// Restart after this delay.
     Again(Duration),
     /// Restarts do not help; more of them would only add load and fill the logs.
     CrashLoop {
-        /// Failures in a row.
+        /// The number of consecutive failures.
         failures: u32,
         /// The pause before the next attempt.
         pause: Duration,
@@ -26,7 +26,7 @@ pub enum RestartAdvice {
 }
 
 impl RestartAdvice {
-    /// The pause before the next start.
+    /// Returns the delay before the next start.
     pub fn pause(self) -> Duration {
         match self {
             Self::Again(pause) | Self::CrashLoop { pause, .. } => pause,
@@ -34,19 +34,19 @@ impl RestartAdvice {
     }
 }
 
-/// Counts failures in a row.
+/// A restart policy based on the number of consecutive failures.
 #[derive(Debug, Default)]
 pub struct RestartPolicy {
     failures: u32,
 }
 
 impl RestartPolicy {
-    /// Whether the process has failed before.
+    /// Returns whether the process has failed before.
     pub fn is_restart(&self) -> bool {
         self.failures > 0
     }
 
-    /// Notes a failure of a process that had answered for a time.
+    /// Records the failure of a process that had been responding for `served`.
     pub fn failed(&mut self, served: Duration) -> RestartAdvice {
         if served >= STEADY {
             self.failures = 0;
@@ -63,8 +63,8 @@ impl RestartPolicy {
 mod tests {
     use super::*;
 
-    /// A broker that ends at once would be started a thousand times an hour, or one that fails once
-    /// a day would one day stay down.
+    /// A broker that exits immediately must not restart a thousand times an hour, and one that
+    /// fails once a day must not count as a crash loop.
     #[test]
     fn failures_in_a_row_make_a_crash_loop() {
         let mut policy = RestartPolicy::default();

@@ -1,4 +1,4 @@
-//! Asks a broker what every client asks first: its metadata.
+//! Probes a broker with a metadata request, as every client does first.
 
 use std::time::Duration;
 
@@ -11,15 +11,15 @@ use crate::address::bootstrap;
 use crate::connect::{Connect, THIS_MACHINE};
 use crate::output::CliError;
 
-/// How long another broker may take to answer at the address of the one that is not started yet.
+/// How long to wait for another broker to respond at the address of the one that is about to start.
 const OTHER_BROKER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Checks, before the broker is started, that no other one would answer in its place.
+/// Checks, before the broker is started, that no other broker would respond to its probes.
 ///
 /// # Errors
-/// What to do if one would.
+/// If one would. The message says what to do.
 pub async fn check_address(connect: &Connect) -> Result<(), CliError> {
-    // The files of a secure node are made by its first start.
+    // A secure node's files do not exist until its first start.
     let Ok(servers) = servers(connect) else { return Ok(()) };
     let advice = "name the address of the broker to be watched, and only that, with --bootstrap";
     if servers.contains(',') {
@@ -38,10 +38,10 @@ fn servers(connect: &Connect) -> Result<String, String> {
     bootstrap(settings.bootstrap().unwrap_or(THIS_MACHINE))
 }
 
-/// Connects as a client does, with the log-in that is configured for clients.
+/// Connects like a client, with the credentials configured for clients.
 ///
 /// # Errors
-/// Why the broker does not answer within the time.
+/// If the broker does not respond within `limit`. The message gives the reason.
 pub async fn ask(connect: &Connect, limit: Duration) -> Result<(), String> {
     let settings = connect.settings().map_err(|error| error.to_string())?;
     let security = settings.security().map_err(|error| error.to_string())?;

@@ -24,7 +24,7 @@ impl Fixture {
         Self { _root: root, broker, paths }
     }
 
-    /// Runs a command; both outputs.
+    /// Runs a command, and returns whether it succeeded and its stdout and stderr.
     fn run(&self, line: &str) -> (bool, String) {
         let mut command = Command::new(milena());
         let command = command.args(line.split(' ')).args(["--bootstrap", &self.broker.address]);
@@ -39,7 +39,7 @@ impl Fixture {
         serde_json::from_str(&told).unwrap()
     }
 
-    /// How many replicas a directory has.
+    /// Returns the number of replicas in a directory.
     fn replicas(&self, path: &Path) -> u64 {
         let told = self.json("cluster disks");
         let directories = told["brokers"][0]["directories"].as_array().unwrap();
@@ -50,7 +50,7 @@ impl Fixture {
     }
 }
 
-/// An operator could not empty a disk, or would not be told why a move is refused.
+/// An operator can empty a disk, and learns why a move is rejected.
 #[test]
 fn replicas_move_to_the_disk_that_is_named() {
     let fixture = Fixture::start();
@@ -67,7 +67,7 @@ fn replicas_move_to_the_disk_that_is_named() {
         (fixture.replicas(first), fixture.replicas(second)) == (0, 3)
     });
     assert_eq!(fixture.json("cluster disks")["moves"], serde_json::json!([]));
-    // Both are on one file system, which is as full here as there.
+    // Both directories are on one file system, so they are equally full.
     let planned = fixture.json("cluster disks balance --dry-run");
     assert_eq!(planned, serde_json::json!({ "begun": false, "moves": [] }));
     for (line, expected) in [

@@ -1,5 +1,5 @@
-//! Operations on a cluster: moving replicas with and without a limit, also when a node or the
-//! command dies; moving leadership; and useful errors when nodes are down.
+//! Cluster operations: partition reassignment with and without a throttle, including when a node or
+//! the command dies; moving leadership; and useful errors when nodes are down.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
@@ -29,7 +29,7 @@ fn ask<T>(address: &str, ask: impl AsyncFnOnce(Admin) -> T) -> T {
     })
 }
 
-/// The throttle settings of a resource.
+/// Returns the throttle settings of a resource.
 fn limits(address: &str, resource: &Resource) -> BTreeMap<String, String> {
     let entries = ask(address, async |admin| admin.describe_configs(resource, false).await);
     let is_set = |entry: &ConfigEntry| {
@@ -59,7 +59,7 @@ fn on_broker(id: i32) -> Resource {
     Resource::Broker(NodeId(id))
 }
 
-/// Three nodes, and a topic with several batches in each partition and two replicas of each.
+/// Starts three nodes with a topic that has two replicas and several batches per partition.
 fn filled() -> Cluster {
     let mut cluster = Cluster::alone(&[]);
     cluster.grow(1, &[]);
@@ -81,7 +81,7 @@ fn filled() -> Cluster {
     cluster
 }
 
-/// The replicas of each partition of a topic, according to the first running node.
+/// Returns the replicas of each partition of a topic, according to the first running node.
 fn replicas(cluster: &Cluster, name: &str) -> Vec<Vec<i32>> {
     let ids = |nodes: &Vec<NodeId>| {
         let mut ids: Vec<i32> = nodes.iter().map(|id| id.0).collect();
@@ -92,7 +92,7 @@ fn replicas(cluster: &Cluster, name: &str) -> Vec<Vec<i32>> {
     partitions.iter().map(|partition| ids(&partition.replica_nodes)).collect()
 }
 
-/// The command `milena` with these arguments, connected to this address.
+/// Builds a `milena` command with these arguments, connected to this address.
 fn run_milena(line: &str, address: &str) -> Command {
     let mut command = Command::new(milena());
     command.args(line.split_whitespace()).args(["-b", address]);
@@ -100,21 +100,21 @@ fn run_milena(line: &str, address: &str) -> Command {
     command
 }
 
-/// Starts to drain node 3 so slowly that it does not end. Returns once the move has started.
+/// Starts draining node 3 too slowly to finish. Returns once the reassignment has started.
 fn begin(address: &str) -> Child {
     let child = run_milena("cluster drain 3 --throttle 1", address).spawn().expect("it runs");
     until("something moves", || is_moving(address));
     child
 }
 
-/// Kills the command. The moves that it started continue.
+/// Kills the command. The reassignments that it started continue.
 fn cut_short(mut child: Child, address: &str) {
     child.kill().expect("the process is ours");
     child.wait().expect("it ends");
     assert!(is_moving(address), "one byte per second cannot complete the move");
 }
 
-/// Runs a command to its end.
+/// Runs a command to completion.
 fn run(line: &str, address: &str) -> (bool, String) {
     end(run_milena(line, address).spawn().expect("it runs"))
 }
@@ -125,8 +125,7 @@ fn end(child: Child) -> (bool, String) {
     (output.status.success(), String::from_utf8_lossy(&said).into_owned())
 }
 
-/// Moves would use the whole network in spite of the limit, or an operator's own limits would be
-/// lost afterwards.
+/// The throttle applies during the drain, and the operator's own throttles are restored afterwards.
 #[test]
 fn a_limit_holds_during_a_drain_and_gives_way_to_those_of_before() {
     let mut cluster = filled();
@@ -148,7 +147,7 @@ fn a_limit_holds_during_a_drain_and_gives_way_to_those_of_before() {
     assert_eq!(lists.len(), 2, "{lists:?}");
     assert!(is_moving(&address), "one byte per second cannot complete the move");
 
-    // The operator may raise the limit during the command.
+    // The operator may raise the throttle while the command runs.
     for id in 1..=3 {
         set(&address, &on_broker(id), &[(LEADER_RATE, "100000000"), (FOLLOWER_RATE, "100000000")]);
     }
@@ -158,7 +157,7 @@ fn a_limit_holds_during_a_drain_and_gives_way_to_those_of_before() {
     assert_eq!(resources().map(|resource| limits(&address, &resource)), before);
 }
 
-/// A failing command would remove the limit of moves that continue.
+/// A failing command must not remove the throttle of reassignments that continue.
 #[test]
 fn a_drain_that_fails_leaves_its_limit_and_says_so() {
     let mut cluster = filled();
@@ -174,22 +173,21 @@ fn a_drain_that_fails_leaves_its_limit_and_says_so() {
     }
     assert!(is_moving(&address), "one byte per second cannot complete the move");
 
-    // A command that starts no move sets no limit.
+    // A command that starts no reassignment sets no throttle.
     let before = limits(&address, &on_broker(1));
     let (done, said) = run("cluster drain 3 --throttle 7", &address);
     assert!(!done && !said.contains("the limit of 7"), "{said}");
     assert_eq!(limits(&address, &on_broker(1)), before);
 }
 
-/// An interrupted command could not be repeated: the moves that it started would block it or copy
-/// everything twice.
+/// The reassignments of an interrupted command must not block a second run or be copied twice.
 #[test]
 fn a_drain_that_was_cut_short_is_run_again() {
     let mut cluster = filled();
     let address = cluster.node(1).address();
     let held = replicas(&cluster, TOPIC).iter().filter(|ids| ids.contains(&3)).count();
     cut_short(begin(&address), &address);
-    // It would take minutes if the new limit did not apply to moves in progress.
+    // This would take minutes if the new throttle did not apply to reassignments in progress.
     let (done, said) = run("cluster drain 3 --throttle 100000000", &address);
     assert!(
         done && said.contains(&format!("broker 3 has no replicas left; {held} partition")),
@@ -198,7 +196,7 @@ fn a_drain_that_was_cut_short_is_run_again() {
     assert_eq!(replicas(&cluster, TOPIC), vec![vec![1, 2]; PARTITIONS as usize]);
 }
 
-/// A drain would wait for ever for a dead broker without naming it, and so would the next one.
+/// A drain must not wait silently and for ever for a dead broker, and neither must the next one.
 #[test]
 fn a_drain_names_the_broker_that_it_waits_for_and_finds_another_one() {
     let mut cluster = filled();
@@ -219,8 +217,7 @@ fn a_drain_names_the_broker_that_it_waits_for_and_finds_another_one() {
     assert_eq!(replicas(&cluster, TOPIC), vec![vec![1, 2]; PARTITIONS as usize]);
 }
 
-/// One dead broker would keep others from being drained, or would lose its replicas although it is
-/// only restarting.
+/// A dead broker must not block the drain, nor lose its replicas when it may only be restarting.
 #[test]
 fn a_broker_is_drained_while_another_one_is_dead() {
     let mut cluster = filled();
@@ -249,8 +246,8 @@ fn a_broker_is_drained_while_another_one_is_dead() {
     assert_eq!(replicas(&cluster, TOPIC), expected);
 }
 
-/// A topic created on a single node would have one replica and one leader for ever, and so would
-/// new topics.
+/// Topics created on a single node, and new topics, can get more replicas and leaders once the
+/// cluster grows.
 #[test]
 fn a_topic_gets_as_many_replicas_as_it_is_told() {
     // Set on all nodes, because any of them may be the controller later.
@@ -288,8 +285,8 @@ fn a_topic_gets_as_many_replicas_as_it_is_told() {
     assert!(!done && said.contains("milena topic list"), "{said}");
 }
 
-/// A restarted node would lead nothing until the next automatic check, even if an operator asks for
-/// it.
+/// An operator can restore a restarted node's leaderships without waiting for the next automatic
+/// check.
 #[test]
 fn leaders_go_back_when_an_operator_asks() {
     let settings =
@@ -318,7 +315,7 @@ fn leaders_go_back_when_an_operator_asks() {
     until("each leads one again", || leaders(&cluster) == [1, 2]);
 }
 
-/// All replicas would be copied before the command finds out that the node cannot be removed.
+/// The command must find out that the node cannot be removed before it copies any replica.
 #[test]
 fn a_voter_that_cannot_go_is_not_drained() {
     let cluster = Cluster::start(3, &[]);
@@ -332,7 +329,7 @@ fn a_voter_that_cannot_go_is_not_drained() {
     assert_eq!(replicas(&cluster, TOPIC), before);
 }
 
-/// A repeated script would fail although there is nothing left to do.
+/// Scripts must be able to repeat the command.
 #[test]
 fn a_change_of_the_voters_that_is_made_already_is_no_error() {
     let mut cluster = Cluster::alone(&[]);
@@ -346,8 +343,8 @@ fn a_change_of_the_voters_that_is_made_already_is_no_error() {
     assert!(!done && said.contains("is not an observer"), "{said}");
 }
 
-/// Moving leadership would need Apache Kafka's tools, and after a restart leaders would stay where
-/// they are until the next automatic check.
+/// Leadership can be moved without Apache Kafka's tools, and restored after a restart without
+/// waiting for the next automatic check.
 #[test]
 fn leaders_are_moved_and_given_back() {
     let mut cluster = filled();
@@ -382,8 +379,8 @@ fn leaders_are_moved_and_given_back() {
     until("it leads again", || first(&cluster).leader_id.0 == after);
 }
 
-/// An operator would wait a minute for each command, and then read that no broker can be reached
-/// although one answers.
+/// Commands must not wait a minute and then report that no broker is reachable although one
+/// responds.
 #[test]
 fn without_a_majority_each_command_says_so_within_seconds() {
     const NO_CONTROLLER: &str = "no controller is active";
@@ -436,13 +433,13 @@ fn without_a_majority_each_command_says_so_within_seconds() {
         took < std::time::Duration::from_secs(25),
         "a question is held back for 30 s: {took:?}"
     );
-    // By itself, because the reader above needs the records.
+    // Run this separately, because the reader above needs the records.
     let (done, said) = run("topic trim two --all", &address);
     assert!(!done && said.contains(NO_CONTROLLER), "{said}");
 }
 
-/// After a power cut an operator would wait half a minute for each command, and then learn only
-/// that a node does not answer.
+/// After a power cut, commands must not wait half a minute and then report only that a node does
+/// not respond.
 #[test]
 fn a_node_that_restarts_without_a_majority_says_so_within_seconds() {
     let mut cluster = filled();

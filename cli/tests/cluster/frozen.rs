@@ -16,7 +16,7 @@ use milena_protocol::error_code::ErrorCode;
 const TOPIC: &str = "orders";
 const MIN_ISR: &str = "min.insync.replicas=2";
 
-/// Three nodes and a topic with one partition led by each.
+/// Starts three nodes and a topic with one partition led by each.
 fn start(settings: &[&str]) -> Cluster {
     let cluster = Cluster::start(3, settings);
     cluster.until_live(&[1, 2, 3]);
@@ -164,7 +164,7 @@ fn a_pause_of_all_nodes_causes_no_failover() {
     }
 }
 
-/// The brokers in a Metadata response for a client with this library.
+/// Returns the brokers in a Metadata response for a client with this library.
 fn brokers_listed_for(cluster: &Cluster, library: &str) -> Vec<i32> {
     let mut connection = cluster.connect();
     let hello = ApiVersionsRequest {

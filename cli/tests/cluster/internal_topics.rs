@@ -13,7 +13,7 @@ use milena_protocol::ids::PartitionIndex;
 const GROUP: &str = "group";
 const TOPIC: &str = "read";
 
-/// The committed offset of the group, according to a node that coordinates it.
+/// Returns the group's committed offset, according to a node that coordinates it.
 fn committed(node: &Node) -> Option<i64> {
     let asked = OffsetFetchRequestTopics {
         name: TOPIC.into(),
@@ -31,8 +31,6 @@ fn committed(node: &Node) -> Option<i64> {
     found.partitions.first().map(|partition| partition.committed_offset.0)
 }
 
-/// Every group of a cluster would be lost with its first node, however many nodes have joined
-/// since.
 #[test]
 fn groups_outlive_the_first_node() {
     let settings = ["offsets.topic.num.partitions=5", "transaction.state.log.num.partitions=5"];

@@ -18,7 +18,7 @@ use milena_protocol::api::unregister_broker::UnregisterBrokerRequest;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, Uuid};
 
-/// The log directory id of a voter or an observer of the metadata quorum.
+/// Returns the log directory id of a voter or an observer of the metadata quorum.
 fn directory_of(connection: &mut Connection, node: i32) -> Uuid {
     let described = quorum(connection);
     let mut replicas = described.current_voters.iter().chain(&described.observers);
@@ -67,8 +67,7 @@ fn in_sync(cluster: &Cluster, name: &str) -> usize {
     topic(&mut cluster.connect(), name).partitions[0].isr_nodes.len()
 }
 
-/// Adding a second and a third machine would need a configuration, or the first one would stay
-/// indispensable.
+/// Adding a second and a third machine needs no configuration, and makes the first one dispensable.
 #[test]
 fn nodes_that_join_vote_and_go_on_without_the_first() {
     let mut cluster = Cluster::alone(&[]);
@@ -101,8 +100,8 @@ fn nodes_that_join_vote_and_go_on_without_the_first() {
     });
 }
 
-/// Nodes that start at the same time would take each other's id, or all become voters, which needs
-/// a larger majority. Or a node that gave up its vote could not get it back later.
+/// Nodes that start at the same time get distinct ids and do not all become voters, which would
+/// need a larger majority. A node that gave up its vote can get it back later.
 #[test]
 fn nodes_that_join_at_once_are_different_nodes_and_three_vote() {
     let mut cluster = Cluster::alone(&[]);
@@ -120,7 +119,7 @@ fn nodes_that_join_at_once_are_different_nodes_and_three_vote() {
     assert!(then.len() == 3 && !then.contains(&first[1]), "{first:?}, then {then:?}");
 }
 
-/// More than three voters would need a manual step for each (KIP-1186).
+/// No manual step is needed for each additional voter (KIP-1186).
 #[test]
 fn auto_join_adds_more_than_three_voters() {
     let mut cluster = Cluster::alone(&[]);
@@ -130,7 +129,6 @@ fn auto_join_adds_more_than_three_voters() {
     cluster.until_voters(&[1, 2, 3, 4]);
 }
 
-/// A removed voter would come back by itself, or could not be added again.
 #[test]
 fn a_removed_voter_stays_out_until_it_is_added() {
     let mut cluster = Cluster::alone(&[]);
@@ -160,8 +158,8 @@ fn add_by(address: &str) -> std::process::Output {
     std::process::Command::new(milena()).args(arguments).output().expect("it runs")
 }
 
-/// If the command runs on the voter's own machine, the voter would be listed with an address that
-/// others cannot reach.
+/// Even if the command runs on the voter's own machine, the listed address must be reachable by
+/// others.
 #[test]
 fn a_voter_is_listed_where_others_reach_it() {
     let mut cluster = Cluster::alone(&[]);
@@ -174,7 +172,7 @@ fn a_voter_is_listed_where_others_reach_it() {
     assert_eq!(quorum["voters"][1]["addresses"], serde_json::json!([format!("127.0.0.1:{port}")]));
 }
 
-/// A voter that does not answer vote requests would cost the quorum its majority.
+/// A voter that does not respond to vote requests could cost the quorum its majority.
 #[test]
 fn a_node_that_does_not_answer_vote_requests_is_not_added() {
     let mut cluster = Cluster::alone(&[]);
@@ -190,7 +188,7 @@ fn a_node_that_does_not_answer_vote_requests_is_not_added() {
     cluster.until_voters(&[1]);
 }
 
-/// Tools that connect to a controller could not describe the cluster (KIP-919).
+/// Tools that connect to a controller can describe the cluster (KIP-919).
 #[test]
 fn controllers_are_described_and_their_level_told() {
     let mut cluster = Cluster::alone(&[]);
@@ -217,7 +215,7 @@ fn controllers_are_described_and_their_level_told() {
     assert_eq!(described.cluster_id, describe(&mut connection).cluster_id);
 }
 
-/// A directory of one cluster would be filled with the data of another.
+/// One cluster's directory must not be filled with another cluster's data.
 #[test]
 fn a_directory_of_another_cluster_is_refused() {
     let (first, other) = (Cluster::alone(&[]), Cluster::alone(&[]));
@@ -235,7 +233,7 @@ fn a_directory_of_another_cluster_is_refused() {
     assert!(said.contains("belongs to cluster") && said.contains("empty directory"), "{said}");
 }
 
-/// A node would wait for ever without saying for what.
+/// A node must report what it is waiting for.
 #[test]
 fn a_server_that_does_not_answer_is_named() {
     let directory = tempfile::tempdir().unwrap();
@@ -252,8 +250,8 @@ fn a_server_that_does_not_answer_is_named() {
     assert!(std::fs::read_dir(directory.path()).unwrap().next().is_none(), "no file was created");
 }
 
-/// A removed broker would be back as soon as its supervisor restarts it, or one removed by mistake
-/// could never come back.
+/// A removed broker must not come back when its supervisor restarts it, but one removed by mistake
+/// can be readmitted.
 #[test]
 fn a_removed_broker_stays_out_until_it_is_let_in() {
     let cluster = Cluster::alone(&["broker.session.timeout.ms=1000"]);
@@ -313,7 +311,7 @@ fn a_removed_broker_stays_out_until_it_is_let_in() {
     cluster.until_live(&[1, 2]);
 }
 
-/// A quorum could lose its majority because a broker was unregistered.
+/// Unregistering a broker must not cost the quorum its majority.
 #[test]
 fn a_voter_that_was_unregistered_as_a_broker_comes_back() {
     let cluster = Cluster::alone(&[]);
@@ -334,8 +332,8 @@ fn a_voter_that_was_unregistered_as_a_broker_comes_back() {
     cluster.until_live(&[1, 2]);
 }
 
-/// Two nodes with the same id would take each other's vote in turn, or the second one would take
-/// that of the first while it is running.
+/// A second node with the same id must not take the vote of a running voter, and the two must not
+/// take turns.
 #[test]
 fn a_voter_that_lives_is_not_replaced_by_its_namesake() {
     let mut cluster = Cluster::alone(&[]);
@@ -354,8 +352,7 @@ fn a_voter_that_lives_is_not_replaced_by_its_namesake() {
     assert_eq!(directory_of(&mut cluster.connect(), 2), directory_id);
 }
 
-/// A voter that lost its disk could never vote again, because its old directory id is still
-/// registered.
+/// The old directory id, which is still registered, must not keep it from voting.
 #[test]
 fn a_voter_that_lost_its_disk_votes_with_another() {
     let mut cluster = Cluster::alone(&[]);
@@ -378,8 +375,7 @@ fn a_voter_that_lost_its_disk_votes_with_another() {
     cluster.until_voters(&[1, 2, 3]);
 }
 
-/// A broker that lost its disk would never be in sync again, because the metadata places its
-/// replicas in a directory that no longer exists.
+/// The metadata still assigns its replicas to a directory that no longer exists.
 #[test]
 fn a_broker_that_lost_its_disk_is_in_sync_again() {
     let mut cluster = Cluster::alone(&[]);
@@ -400,7 +396,7 @@ fn a_broker_that_lost_its_disk_is_in_sync_again() {
     });
 }
 
-/// If all nodes get the same address to join, the first one would wait for itself.
+/// If all nodes get the same address to join, the first one must not wait for itself.
 #[test]
 fn a_node_that_is_told_to_join_itself_is_the_first() {
     let mut cluster = Cluster::alone(&[]);
@@ -414,7 +410,7 @@ fn a_node_that_is_told_to_join_itself_is_the_first() {
     assert_eq!(voters(&mut process.connect()), [1]);
 }
 
-/// The cluster id of each running node.
+/// Returns the cluster id of each running node.
 fn cluster_ids(cluster: &Cluster) -> Vec<String> {
     let id = |node: &process::cluster::Node| describe(&mut node.connect()).cluster_id.to_string();
     let mut ids: Vec<String> = cluster.up().map(id).collect();
@@ -423,8 +419,8 @@ fn cluster_ids(cluster: &Cluster) -> Vec<String> {
     ids
 }
 
-/// The default configuration file of Kafka 4 names the node itself as bootstrap server: it would
-/// wait for ever.
+/// Kafka 4's default configuration file names the node itself as the bootstrap server, so the node
+/// must not wait for another.
 #[test]
 fn a_node_that_is_told_of_itself_is_a_cluster() {
     let mut cluster = Cluster::listed(1, &[]);
@@ -441,7 +437,6 @@ fn a_node_that_is_told_of_itself_is_a_cluster() {
     );
 }
 
-/// New nodes configured with each other's addresses would wait for ever, or form several clusters.
 #[test]
 fn nodes_that_are_told_of_each_other_form_one_cluster() {
     let mut cluster = Cluster::listed(3, &[]);
@@ -463,8 +458,8 @@ fn nodes_that_are_told_of_each_other_form_one_cluster() {
     assert_eq!(cluster_ids(&cluster), first);
 }
 
-/// New nodes that log in to each other would wait for ever, or a request that one of them forwards
-/// would be decided by the rights of the node instead of those of its client.
+/// Covers nodes that authenticate to each other. A forwarded request is authorized with the
+/// client's permissions, not the node's.
 #[test]
 fn new_nodes_that_log_in_form_a_cluster() {
     let mut cluster = Cluster::listed(
@@ -494,11 +489,9 @@ fn new_nodes_that_log_in_form_a_cluster() {
     }
 }
 
-/// A node that is killed while the cluster forms would leave the others without a cluster, or with
-/// two.
 #[test]
 fn a_kill_while_a_cluster_forms_leaves_one_cluster() {
-    // From nodes that still look for each other to nodes that begin to vote.
+    // The delays range from peer discovery to the start of voting.
     for scale in [1, 2, 4, 7, 11, 16] {
         let mut cluster = Cluster::listed(3, &[]);
         let moments = [7, 19, 31].map(|step| Duration::from_millis(step * scale));
@@ -509,8 +502,7 @@ fn a_kill_while_a_cluster_forms_leaves_one_cluster() {
     }
 }
 
-/// A node that was killed after it found its cluster and before it marked its directory would never
-/// vote.
+/// Covers a node that is killed after it found its cluster and before it marked its directory.
 #[test]
 fn a_kill_before_the_first_start_ends_keeps_the_vote() {
     let mut cluster = Cluster::listed(3, &[]);
@@ -522,7 +514,7 @@ fn a_kill_before_the_first_start_ends_keeps_the_vote() {
     cluster.until_voters(&[1, 2, 3]);
 }
 
-/// Nodes with the same id, as in copies of one configuration file, would replace each other.
+/// Nodes with the same id, as in copies of one configuration file, must not replace each other.
 #[test]
 fn new_nodes_that_share_an_id_are_told_so() {
     let cluster = Cluster::listed(2, &["node.id=1"]);
@@ -544,7 +536,7 @@ fn run_milena(arguments: &[&str]) -> (bool, String) {
     (output.status.success(), String::from_utf8_lossy(&said).into_owned())
 }
 
-/// A cluster would be lost with the majority of its voters although one copy of everything is left.
+/// A cluster that lost most of its voters can be recovered from one complete node.
 #[test]
 fn a_survivor_recovers_without_a_majority() {
     let mut cluster = Cluster::alone(&[]);
@@ -598,7 +590,7 @@ fn a_survivor_recovers_without_a_majority() {
     assert!(done && said.contains("healthy"), "{said}");
 }
 
-/// A broker could not be removed without losing its records, or its removal would not be visible.
+/// No records are lost, and the removal is visible.
 #[test]
 fn a_broker_is_drained_and_removed() {
     let mut cluster = Cluster::alone(&[]);

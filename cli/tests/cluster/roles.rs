@@ -60,15 +60,15 @@ fn records(cluster: &Cluster, name: &str) -> usize {
     bytes
 }
 
-/// The output of `milena cluster info`.
+/// Returns the output of `milena cluster info`.
 fn info(node: &Node) -> String {
     let arguments = ["cluster", "info", "-b", &node.process().address];
     let output = std::process::Command::new(milena()).args(arguments).output().expect("it runs");
     String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
 }
 
-/// Separate controllers, the usual setup of large clusters, would not form one, or it would end
-/// with one of them.
+/// Checks that separate controllers, the usual setup of large clusters, form a cluster that
+/// survives the loss of one of them.
 fn controllers_apart(key: FindBy) {
     let mut cluster = Cluster::split(3, 2, key, &[HTTP]);
     cluster.until_live(&[4, 5]);
@@ -106,19 +106,17 @@ fn controllers_apart(key: FindBy) {
     assert_eq!(acknowledged(&cluster, "kept"), 3);
 }
 
-/// Brokers configured with the voters would not find the controllers.
 #[test]
 fn controllers_apart_serve_brokers_that_know_the_voters() {
     controllers_apart(FindBy::Voters);
 }
 
-/// Brokers configured with bootstrap servers would not find the controllers.
 #[test]
 fn controllers_apart_serve_brokers_that_know_where_to_ask() {
     controllers_apart(FindBy::BootstrapServers);
 }
 
-/// A health check would take a controller out of service, because it serves no clients.
+/// A health check must not take a controller out of service because it serves no clients.
 #[test]
 fn a_controller_alone_is_ready_and_tells_of_the_cluster() {
     let cluster = Cluster::split(1, 1, FindBy::Voters, &[HTTP]);
@@ -139,7 +137,6 @@ fn a_controller_alone_is_ready_and_tells_of_the_cluster() {
     }
 }
 
-/// A node that joins as a broker only would want to vote, or would not be admitted.
 #[test]
 fn a_broker_joins_and_never_votes() {
     let mut cluster = Cluster::alone(&[]);
@@ -174,7 +171,6 @@ fn cordon(connection: &mut Connection, broker: i32, directories: &str) {
     assert!(connection.ask(&request, 1).responses[0].error_code.is_none());
 }
 
-/// A broker that is to be emptied would keep getting partitions.
 #[test]
 fn a_cordoned_broker_gets_nothing_new() {
     let mut cluster = Cluster::alone(&[]);
@@ -204,8 +200,7 @@ fn a_cordoned_broker_gets_nothing_new() {
     assert_eq!(topic(&mut connection, "both").partitions[0].replica_nodes.len(), 2);
 }
 
-/// A cluster of one broker could not get separate voters, or these could not continue without the
-/// broker.
+/// A single-broker cluster can get separate voters, which continue without the broker.
 #[test]
 fn controllers_join_a_broker_and_vote() {
     let mut cluster = Cluster::alone(&[]);
@@ -221,8 +216,8 @@ fn controllers_join_a_broker_and_vote() {
     assert_eq!(acknowledged(&cluster, "kept"), 0);
 }
 
-/// Two controllers that join at the same time would be one voter with two logs, and forget their
-/// votes.
+/// With generated ids, two controllers that join at the same time could become one voter with two
+/// logs, and forget their votes.
 #[test]
 fn a_controller_alone_is_not_given_an_id() {
     let cluster = Cluster::alone(&[]);
@@ -238,7 +233,6 @@ fn a_controller_alone_is_not_given_an_id() {
     assert!(!output.status.success() && said.contains("--set node.id=2"), "{said}");
 }
 
-/// Five nodes would tolerate no more failures than three; they must tolerate two.
 #[test]
 fn five_nodes_write_on_without_two() {
     let mut cluster = Cluster::start(5, &["min.insync.replicas=3"]);

@@ -1,4 +1,4 @@
-//! Three real nodes form one cluster, and each of them answers for it.
+//! Three real nodes form one cluster, and each of them serves requests for it.
 
 use milena_cluster::quorum::QuorumState;
 use milena_harness::process::broker::{
@@ -10,7 +10,7 @@ use milena_protocol::error_code::ErrorCode;
 
 const NAMES: [&str; 3] = ["one", "two", "three"];
 
-/// Nodes would describe different clusters, or send clients away to find the controller.
+/// All nodes describe the same cluster, and none sends clients away to find the controller.
 #[test]
 fn every_node_takes_and_tells_the_same() {
     let cluster = Cluster::start(3, &[]);
@@ -44,7 +44,7 @@ fn every_node_takes_and_tells_the_same() {
     assert_eq!(cluster_ids.len(), 1, "one cluster");
 }
 
-/// A client that writes to a new topic would wait for it in vain at all nodes but one.
+/// Automatic topic creation works through any node.
 #[test]
 fn every_node_makes_the_topics_that_are_asked_for() {
     let cluster = Cluster::start(3, &[]);
@@ -55,7 +55,7 @@ fn every_node_makes_the_topics_that_are_asked_for() {
     }
 }
 
-/// Metadata changes would be lost with the controller, or no new ones would be possible.
+/// Metadata changes survive the controller, and new ones are possible.
 #[test]
 fn another_controller_takes_over() {
     let mut cluster = Cluster::start(3, &[]);
@@ -79,7 +79,7 @@ fn another_controller_takes_over() {
     assert_eq!((described.current_voters.len(), described.observers.len()), (3, 0));
 }
 
-/// Brokers would wait for a paused controller, and be fenced by the new one.
+/// Brokers must not wait for a paused controller and get fenced by the new one.
 #[test]
 fn a_paused_controller_does_not_block_brokers() {
     let mut cluster = Cluster::start(3, &[]);
@@ -105,8 +105,9 @@ fn a_paused_controller_does_not_block_brokers() {
     drop(held);
 }
 
-/// A controller detects the end of a process when its heartbeat connection closes. If brokers did
-/// not send a heartbeat to a new controller at once, it could only wait for the session to expire.
+/// A controller detects a process exit when the heartbeat connection closes. Brokers must therefore
+/// send a heartbeat to a new controller immediately, or it could only wait for the session to
+/// expire.
 #[test]
 fn a_new_controller_notices_at_once_that_a_process_has_ended() {
     const LONG: [&str; 2] =
@@ -125,8 +126,8 @@ fn a_new_controller_notices_at_once_that_a_process_has_ended() {
     cluster.until_live(&others);
 }
 
-/// A client whose leader has died asks another broker at once. If the answer named the dead leader
-/// again, the client would wait before its next attempt.
+/// A client whose leader has died queries another broker immediately. If the response named the
+/// dead leader again, the client would back off before its next attempt.
 #[test]
 fn a_leader_that_was_lost_is_not_named() {
     let mut cluster = Cluster::start(3, &[]);
@@ -157,7 +158,7 @@ fn leaders(node: &Node, name: &str) -> Vec<i32> {
     partitions.iter().map(|partition| partition.leader_id.0).collect()
 }
 
-/// Clients would keep asking a stopped broker until the others have noticed.
+/// Otherwise, clients would keep sending to a stopped broker until the others noticed.
 #[test]
 fn a_broker_that_is_told_to_stop_hands_over_before_it_ends() {
     const SETTINGS: [&str; 2] =
@@ -184,8 +185,8 @@ fn a_broker_that_is_told_to_stop_hands_over_before_it_ends() {
     }
 }
 
-/// No metadata change would be possible until the other voters have noticed the loss of their
-/// leader and elected a new one.
+/// Otherwise, metadata changes would stall until the other voters noticed the loss and elected a
+/// new leader.
 #[test]
 fn a_leader_of_the_quorum_that_is_told_to_stop_has_a_successor_before_it_ends() {
     // With a timeout of ten hours, only the successor named by the old leader starts an election.
@@ -238,7 +239,6 @@ fn records_at(cluster: &mut Cluster, name: &str, offset: i64) -> bytes::Bytes {
     records_of(&response.responses[0].partitions[0])
 }
 
-/// An acknowledged record would be lost with its leader, or the partition would stay without one.
 #[test]
 fn another_replica_leads_on_with_every_acknowledged_record() {
     let mut cluster = Cluster::start(3, &["min.insync.replicas=2"]);
@@ -267,7 +267,7 @@ fn another_replica_leads_on_with_every_acknowledged_record() {
     }
 }
 
-/// Monitors that watch the metadata log would take an idle cluster for a dead one.
+/// Monitors that watch the metadata log must not mistake an idle cluster for a dead one.
 #[test]
 fn an_idle_metadata_log_grows_where_that_is_wanted() {
     let cluster = Cluster::alone(&["metadata.max.idle.interval.ms=20"]);

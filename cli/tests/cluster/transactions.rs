@@ -17,7 +17,7 @@ use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 
 const PARTITIONS: i32 = 3;
-/// Time limit for each condition.
+/// The timeout for each condition.
 const PATIENCE: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(50);
 /// The key types of coordinator lookups.
@@ -97,7 +97,7 @@ fn write(producer: &BaseProducer, topic: &str, value: &str) -> KafkaResult<()> {
     producer.flush(PATIENCE)
 }
 
-/// All values that consumers of committed records see, by partition and in order.
+/// Returns all values that read-committed consumers see, by partition and in order.
 fn committed(cluster: &Cluster, topic: &str) -> Vec<Vec<String>> {
     let consumer = consumer(cluster, "nobody");
     let mut list = TopicPartitionList::new();
@@ -134,7 +134,7 @@ fn committed(cluster: &Cluster, topic: &str) -> Vec<Vec<String>> {
     }
 }
 
-/// The node that coordinates a group or a transactional id, according to a running node.
+/// Returns the coordinator of a group or a transactional id, according to a running node.
 fn coordinator(cluster: &Cluster, key_type: i8, key: &str) -> i32 {
     let mut found = -1;
     until("a live coordinator", || {
@@ -151,7 +151,7 @@ fn coordinator(cluster: &Cluster, key_type: i8, key: &str) -> i32 {
     found
 }
 
-/// A key of the given type that this node coordinates.
+/// Finds a key of the given type that this node coordinates.
 fn key_of(cluster: &Cluster, key_type: i8, node: i32) -> String {
     let keys = (0..100).map(|number| format!("key-{number}"));
     let mut of_node = keys.filter(|key| coordinator(cluster, key_type, key) == node);
@@ -184,8 +184,8 @@ fn commit(producer: &BaseProducer, topic: &str, value: &str) {
     }
 }
 
-/// A marker would never reach partitions that the coordinator does not lead, and consumers would
-/// wait for ever.
+/// Markers must reach partitions that the coordinator does not lead, or consumers would wait for
+/// ever.
 #[test]
 fn what_is_committed_on_all_nodes_is_read_and_what_is_aborted_is_not() {
     let cluster = cluster();
@@ -206,7 +206,7 @@ fn what_is_committed_on_all_nodes_is_read_and_what_is_aborted_is_not() {
     assert_eq!(committed(&cluster, "t"), vec![once; PARTITIONS as usize]);
 }
 
-/// A commit decision would be lost with its coordinator, or reach only some of the partitions.
+/// A commit decision survives its coordinator and reaches all partitions.
 #[test]
 fn transactions_are_whole_though_their_coordinator_is_killed() {
     let mut cluster = cluster();
@@ -246,8 +246,7 @@ fn transactions_are_whole_though_their_coordinator_is_killed() {
     assert_eq!(committed(&cluster, "t"), vec![expected; PARTITIONS as usize]);
 }
 
-/// Offsets would stay pending for ever if the group and the transaction have different
-/// coordinators.
+/// Offsets must not stay pending when the group and the transaction have different coordinators.
 #[test]
 fn offsets_count_with_a_transaction_that_another_node_coordinates() {
     let cluster = cluster();
@@ -284,7 +283,7 @@ fn offsets_count_with_a_transaction_that_another_node_coordinates() {
     }
 }
 
-/// Members would wait for a dead coordinator, or read committed records again.
+/// Members neither wait for the dead coordinator nor reread committed records.
 #[test]
 fn a_group_goes_on_after_its_coordinator_is_killed() {
     let mut cluster = cluster();

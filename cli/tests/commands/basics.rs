@@ -34,7 +34,7 @@ impl CliFixture {
         self.command(line).output().expect("the binary runs")
     }
 
-    /// Standard output of a command that must succeed.
+    /// Runs a command that must succeed, and returns its stdout.
     fn out(&self, line: &str) -> String {
         told(self.run(line), line)
     }
@@ -43,14 +43,14 @@ impl CliFixture {
         serde_json::from_str(&self.out(line)).expect("JSON")
     }
 
-    /// Standard error of a command that must fail.
+    /// Runs a command that must fail, and returns its stderr.
     fn error(&self, line: &str) -> String {
         let output = self.run(line);
         assert!(!output.status.success(), "{line} worked");
         String::from_utf8(output.stderr).unwrap()
     }
 
-    /// Standard output of a command that must succeed with this standard input.
+    /// Runs a command that must succeed with this input, and returns its stdout.
     fn fed(&self, line: &str, input: &str) -> String {
         told(self.run_fed(line, input), line)
     }
@@ -74,7 +74,7 @@ fn told(output: Output, line: &str) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// Topics could not be created, changed and deleted from a terminal or a script.
+/// Creates, changes and deletes topics, as from a terminal or a script.
 #[test]
 fn topics_live_and_die() {
     let shell = CliFixture::start();
@@ -115,7 +115,6 @@ fn topics_live_and_die() {
     assert_eq!(shell.json("topic list --json").as_array().unwrap().len(), 1);
 }
 
-/// Records could not be read back as they were written.
 #[test]
 fn records_go_in_and_come_out() {
     let shell = CliFixture::start();
@@ -150,8 +149,8 @@ fn records_go_in_and_come_out() {
     assert_eq!(shell.json("topic trim t --all --json")["partitions"][0]["first_offset"], 12);
 }
 
-/// One record that is too large would fail all records read after it, and the user would not know
-/// which were written.
+/// One oversized record must not fail the records after it, and the user must learn which were
+/// written.
 #[test]
 fn a_record_that_is_refused_stops_no_other() {
     let shell = CliFixture::start();
@@ -171,7 +170,7 @@ fn a_record_that_is_refused_stops_no_other() {
     assert!(read.ends_with("last\n"));
 }
 
-/// A group's offsets would not change, or be set to another position than requested.
+/// A group's offsets are set to exactly the requested position.
 #[test]
 fn groups_are_moved_and_forgotten() {
     let shell = CliFixture::start();
@@ -204,7 +203,7 @@ fn groups_are_moved_and_forgotten() {
     assert_eq!(shell.json("group list --json").as_array().unwrap().len(), 0);
 }
 
-/// A queue could not be set up before its first member comes, or only with Apache Kafka's tools.
+/// A queue can be set up before its first member joins, without Apache Kafka's tools.
 #[test]
 fn a_share_group_is_prepared() {
     let shell = CliFixture::start();
@@ -225,14 +224,14 @@ fn a_share_group_is_prepared() {
     assert!(shell.error("group config workers --set share.delivery=3").contains("share.delivery"));
 }
 
-/// A broker would start without the options that stand before `serve`: without its file, in a
-/// cluster of its own, or in plaintext.
+/// Ignoring options before `serve` would start a broker without its file, in its own cluster, or in
+/// plaintext.
 #[test]
 fn options_count_before_the_command_too() {
     let shell = CliFixture::start();
     let (data, missing) = (shell.file("other"), shell.file("missing.properties"));
     let own = format!("--set log.dirs={data} --set listeners=PLAINTEXT://127.0.0.1:0");
-    // An option that stands twice takes another way through the parsers.
+    // A repeated option takes a different path through the parsers.
     for twice in ["", "--log-level off"] {
         let line = format!("{twice} --config {missing} serve {own} --set http.listeners= {twice}");
         assert!(shell.error(&line).contains("missing.properties"), "{line}");
@@ -243,8 +242,8 @@ fn options_count_before_the_command_too() {
     assert!(String::from_utf8_lossy(&watch.unwrap().stderr).contains("belong to its command"));
 }
 
-/// A stuck group would look as if it were only slightly behind, or a group with only transaction
-/// markers left would look stuck.
+/// A stuck group must not look as if it lagged only slightly, and a group with only transaction
+/// markers left must not look stuck.
 #[test]
 fn groups_are_behind_in_time() {
     const HOUR_MS: i64 = 3_600_000;
@@ -284,7 +283,6 @@ fn groups_are_behind_in_time() {
     assert_eq!(behind().0["lag"], 3);
 }
 
-/// Errors would not tell users what to do next.
 #[test]
 fn errors_say_what_to_do() {
     let shell = CliFixture::start();
@@ -309,7 +307,7 @@ fn errors_say_what_to_do() {
     }
 }
 
-/// Every command whose name starts with these words, as listed by `--help`.
+/// Returns every command whose name starts with these words, as listed by `--help`.
 fn commands(shell: &CliFixture, words: &str) -> Vec<String> {
     let help = shell.out(&format!("{words} --help"));
     let listed = help.lines().skip_while(|line| *line != "Commands:").skip(1);
@@ -322,8 +320,6 @@ fn commands(shell: &CliFixture, words: &str) -> Vec<String> {
     std::iter::once(words.to_owned()).chain(below).collect()
 }
 
-/// An operator would have to guess the syntax of a command, or read lines broken in the middle of
-/// words.
 #[test]
 fn every_command_has_an_example_and_fits_the_terminal() {
     let shell = CliFixture::start();
@@ -341,7 +337,7 @@ fn every_command_has_an_example_and_fits_the_terminal() {
     }
 }
 
-/// A script could not distinguish an error in its own arguments from a problem of the cluster.
+/// Scripts can distinguish an error in their own arguments from a cluster problem.
 #[test]
 fn exit_codes_tell_what_failed() {
     let shell = CliFixture::start();
@@ -361,7 +357,7 @@ fn exit_codes_tell_what_failed() {
     }
 }
 
-/// With `| head`, a command would end with a panic or an error.
+/// Piping into `head` must not cause a panic or an error.
 #[test]
 fn a_reader_that_wants_no_more_is_no_failure() {
     let shell = CliFixture::start();
@@ -407,8 +403,7 @@ fn a_reader_that_wants_no_more_is_no_failure() {
     assert_eq!(failing.expect("the binary runs").code(), Some(1));
 }
 
-/// Changing a broker's setting would need Apache Kafka's tools, or the operator would not see that
-/// one broker keeps its own value.
+/// Also checks that the operator sees when one broker keeps its own value.
 #[test]
 fn settings_of_brokers_are_changed_while_they_run() {
     let shell = CliFixture::start();
@@ -448,7 +443,6 @@ fn settings_of_brokers_are_changed_while_they_run() {
     }
 }
 
-/// An operator would need Apache Kafka's tools to see more of what a broker does.
 #[test]
 fn levels_of_loggers_are_changed_while_a_broker_runs() {
     const REPLICAS: &str = "milena_broker::replicas";
@@ -478,7 +472,6 @@ fn levels_of_loggers_are_changed_while_a_broker_runs() {
     }
 }
 
-/// Changing feature levels would need Apache Kafka's tools.
 #[test]
 fn feature_levels_go_up_and_down() {
     let shell = CliFixture::start();
@@ -500,7 +493,7 @@ fn feature_levels_go_up_and_down() {
     until("the level is back", || level("transaction.version") == Some(2));
 }
 
-/// An operator would not see the brokers and the leaders.
+/// The output lists the brokers and the leaders.
 #[test]
 fn the_cluster_is_told() {
     let shell = CliFixture::start();
@@ -513,7 +506,7 @@ fn the_cluster_is_told() {
     assert!(text.contains("metadata.version") && text.contains(&shell.broker.address), "{text}");
 }
 
-/// Log files could not be inspected without a broker, or damage would go unnoticed.
+/// Log files can be inspected without a broker, and damage is reported.
 #[test]
 fn files_of_logs_are_shown() {
     let shell = CliFixture::start();
@@ -542,7 +535,7 @@ fn files_of_logs_are_shown() {
     assert!(String::from_utf8_lossy(&output.stdout).contains("WRONG"));
 }
 
-/// A comparison would end in an error, measure the wrong process, or leave its topics behind.
+/// A comparison succeeds, measures the right process, and deletes its topics.
 #[test]
 fn two_brokers_are_compared() {
     let (shell, other) = (CliFixture::start(), CliFixture::start());
@@ -567,7 +560,6 @@ fn two_brokers_are_compared() {
     assert!(refused.contains("belong to one cluster"), "{refused}");
 }
 
-/// A benchmark would report wrong numbers.
 #[test]
 fn benchmarks_count_what_they_do() {
     let shell = CliFixture::start();
@@ -591,8 +583,8 @@ fn benchmarks_count_what_they_do() {
     assert!(shell.out("bench produce --seconds 0.1 --rate 100").contains("p99.9"));
 }
 
-/// An invalid number would cause a panic or an endless run, or an existing topic could be measured
-/// only with matching `--partitions`.
+/// An invalid number must not cause a panic or an endless run. An existing topic can be measured
+/// without a matching `--partitions`.
 #[test]
 fn numbers_that_make_no_sense_are_refused() {
     let shell = CliFixture::start();
@@ -619,7 +611,7 @@ fn numbers_that_make_no_sense_are_refused() {
     assert_eq!(told["count"], 1);
 }
 
-/// A group read from a terminal would start again each time, or skip records that were never
+/// A group consumed from a terminal resumes from its offsets, and skips no record that was not
 /// printed.
 #[test]
 fn a_group_goes_on_where_it_stands() {
@@ -640,7 +632,7 @@ fn a_group_goes_on_where_it_stands() {
     assert_eq!(shell.out("topic consume t --group g -e"), "2\n3\n4\n");
 }
 
-/// Records of a queue that is read from a terminal would come twice, or be skipped.
+/// No record of a queue consumed from a terminal is duplicated or skipped.
 #[test]
 fn a_share_group_gives_each_record_once() {
     let shell = CliFixture::start();
@@ -659,8 +651,8 @@ fn a_share_group_gives_each_record_once() {
     assert_eq!(shell.out("group delete g"), "g deleted\n");
 }
 
-/// The next member would wait until the session of a stopped one has expired, because `timeout`,
-/// service managers and containers send SIGTERM.
+/// `timeout`, service managers and containers send SIGTERM. The next member must not have to wait
+/// for the stopped one's session to expire.
 #[test]
 fn a_group_is_left_at_each_signal_to_stop() {
     let shell = CliFixture::start();

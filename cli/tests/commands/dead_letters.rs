@@ -12,7 +12,7 @@ use milena_harness::milena;
 use milena_harness::process::Process;
 use milena_protocol::ids::PartitionIndex;
 
-/// A broker whose topic `dlq` has `count` records that came from partition 1 of `orders`.
+/// Starts a broker whose topic `dlq` has `count` records that came from partition 1 of `orders`.
 async fn start(directory: &std::path::Path, count: usize) -> (Process, Client) {
     let broker = Process::start(directory, &[]);
     let client = Client::connect(ClientOptions::new(&broker.address)).await.unwrap();
@@ -44,7 +44,7 @@ fn run(broker: &Process, arguments: &[&str]) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// The committed records of `orders`.
+/// Returns the committed records of `orders`.
 async fn returned(client: &Client) -> Vec<ConsumedRecord> {
     let options =
         ConsumerOptions { isolation: Isolation::ReadCommitted, ..ConsumerOptions::default() };
@@ -59,7 +59,7 @@ async fn returned(client: &Client) -> Vec<ConsumedRecord> {
     records
 }
 
-/// Records would go back to another partition, with the headers of their failure, or twice.
+/// Records return to their original partition once, without the failure headers.
 #[tokio::test]
 async fn chosen_records_go_back_where_they_came_from() {
     let directory = tempfile::tempdir().unwrap();
@@ -80,7 +80,7 @@ async fn chosen_records_go_back_where_they_came_from() {
     }
 }
 
-/// After a kill, records would be lost or come twice.
+/// A kill neither loses nor duplicates records.
 #[tokio::test]
 async fn a_kill_while_they_go_back_repeats_none() {
     const COUNT: usize = 5_000;
@@ -98,8 +98,8 @@ async fn a_kill_while_they_go_back_repeats_none() {
     assert_eq!((records.len(), values.len()), (COUNT, COUNT));
 }
 
-/// An empty record would be written in place of one that a share group did not copy, and the letter
-/// would count as sent.
+/// If a share group did not copy the record, no empty record is written in its place and the dead
+/// letter does not count as sent.
 #[tokio::test]
 async fn a_letter_without_its_record_stays() {
     let directory = tempfile::tempdir().unwrap();

@@ -1,5 +1,4 @@
-//! The ways in which a command learns which cluster to ask and how to log in, against a real broker
-//! process.
+//! How a command finds its cluster and credentials, tested against a real broker process.
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
@@ -11,7 +10,8 @@ use serde_json::{Value, json};
 
 const PASSWORD: &str = "planted-password";
 
-/// A broker whose listener `SASL_PLAINTEXT` wants a login, and a user with a home of their own.
+/// A broker whose `SASL_PLAINTEXT` listener requires authentication, and a user with their own home
+/// directory.
 struct Person {
     home: tempfile::TempDir,
     broker: Process,
@@ -31,7 +31,7 @@ impl Person {
         Self { home, broker }
     }
 
-    /// The address where a login is needed.
+    /// Returns the address that requires authentication.
     fn address(&self) -> &str {
         &self.broker.listeners["SASL_PLAINTEXT"]
     }
@@ -52,7 +52,7 @@ impl Person {
         command.envs(variables.iter().copied()).output().expect("the binary runs")
     }
 
-    /// Standard output of a command that must succeed.
+    /// Runs a command that must succeed, and returns its stdout.
     fn out(&self, line: &str) -> String {
         self.out_with(line, &[])
     }
@@ -64,14 +64,14 @@ impl Person {
         String::from_utf8(output.stdout).unwrap()
     }
 
-    /// Standard error of a command that must fail with this exit code.
+    /// Runs a command that must fail with this exit code, and returns its stderr.
     fn error(&self, line: &str, code: i32) -> String {
         let output = self.run(line, &[]);
         assert_eq!(output.status.code(), Some(code), "{line}");
         String::from_utf8(output.stderr).unwrap()
     }
 
-    /// Adds the profile `prod` from a file as editors of Windows and programs in Java write it.
+    /// Adds the profile `prod` from a file as Windows editors and Java programs write it.
     fn add_prod(&self) {
         let escaped = PASSWORD.replace('-', "\\u002d");
         let lines = [
@@ -87,7 +87,8 @@ impl Person {
     }
 }
 
-/// Who works with several clusters would type addresses and files, or ask the wrong one.
+/// With profiles, users of several clusters need not type addresses and files, and do not query the
+/// wrong cluster.
 #[test]
 fn a_profile_names_the_cluster_and_the_login() {
     let person = Person::new();
@@ -124,7 +125,7 @@ fn a_profile_names_the_cluster_and_the_login() {
     assert!(person.error("profile add x --from bare.properties", 2).contains("-b HOST:PORT"));
 }
 
-/// Other users of the machine, or who looks over a shoulder, could read the password.
+/// The password must not be readable by other users of the machine or appear on screen.
 #[test]
 fn profiles_keep_their_secrets() {
     let person = Person::new();
@@ -138,7 +139,7 @@ fn profiles_keep_their_secrets() {
     }
 }
 
-/// A program in a container would need a file for its login.
+/// A program in a container can authenticate without a file.
 #[test]
 fn the_environment_has_client_properties() {
     let person = Person::new();
@@ -158,7 +159,7 @@ fn the_environment_has_client_properties() {
     assert!(String::from_utf8_lossy(&refused.stderr).contains("sasl.jaas.config is missing"));
 }
 
-/// The settings of a secure cluster could not be explained.
+/// `config explain` must work against a secure cluster.
 #[test]
 fn settings_are_explained_with_the_login_of_other_commands() {
     let person = Person::new();

@@ -1,4 +1,4 @@
-//! A broker that cannot start says why in one line.
+//! A broker that cannot start reports the reason in one line.
 
 use std::net::TcpListener;
 use std::os::unix::net::UnixDatagram;
@@ -36,7 +36,7 @@ fn assert_says(said: &str, parts: &[&str]) {
     }
 }
 
-/// Two processes would write into the same directory.
+/// Two processes must not write to the same directory.
 #[test]
 fn a_directory_in_use_is_refused() {
     let directory = tempfile::tempdir().unwrap();
@@ -45,7 +45,6 @@ fn a_directory_in_use_is_refused() {
     assert_says(&said, &["in use", directory.path().to_str().unwrap(), "log.dirs"]);
 }
 
-/// A user who starts a second broker would not learn that the port is taken.
 #[test]
 fn a_port_that_is_taken_is_named() {
     let directory = tempfile::tempdir().unwrap();
@@ -59,7 +58,7 @@ fn a_port_that_is_taken_is_named() {
     assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 0);
 }
 
-/// A broker would mix the records of two clusters or of two nodes.
+/// A broker must not mix the records of two clusters or two nodes.
 #[test]
 fn a_directory_of_others_is_refused() {
     let directory = tempfile::tempdir().unwrap();
@@ -75,7 +74,7 @@ fn a_directory_of_others_is_refused() {
     drop(Process::start(directory.path(), &[]));
 }
 
-/// systemd would treat a recovering broker as ready, or wait for ever.
+/// systemd must neither treat a recovering broker as ready nor wait for ever.
 #[test]
 fn a_service_manager_hears_that_the_broker_serves() {
     let directory = tempfile::tempdir().unwrap();
@@ -91,7 +90,7 @@ fn a_service_manager_hears_that_the_broker_serves() {
     assert_eq!(&message[..length], b"READY=1");
 }
 
-/// A read-only directory would be noticed only with the first record.
+/// A read-only directory must be detected on startup, not with the first record.
 #[test]
 fn a_directory_that_cannot_be_written_is_named() {
     let directory = tempfile::tempdir().unwrap();
@@ -115,7 +114,7 @@ fn a_directory_that_cannot_be_written_is_named() {
     assert_says(&said, &["data directory", closed.to_str().unwrap(), "ermission"]);
 }
 
-/// A mistyped setting would be ignored, or its error would not name the valid ones.
+/// A mistyped setting is not ignored, and its error lists the valid values.
 #[test]
 fn a_wrong_value_is_named_with_the_right_ones() {
     let directory = tempfile::tempdir().unwrap();
@@ -133,7 +132,7 @@ fn a_wrong_value_is_named_with_the_right_ones() {
     assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 0);
 }
 
-/// After a kill, a log without a topic would stay unnoticed, or be used for another topic.
+/// After a kill, a log without a topic must not go unnoticed or be used for another topic.
 #[test]
 fn a_log_without_a_topic_is_put_aside() {
     let mut broker = Broker::start(&[]);
@@ -156,8 +155,8 @@ fn a_log_without_a_topic_is_put_aside() {
     assert_eq!((names(""), names("-stray")), (1, 1));
 }
 
-/// After a power failure, offsets may be assigned again. Without a new leader epoch, no consumer
-/// could notice.
+/// After a power failure, offsets may be assigned again. Consumers can only detect this through a
+/// new leader epoch.
 #[test]
 fn a_restart_of_the_machine_begins_a_new_leader_epoch() {
     let mut broker = Broker::start(&[]);
@@ -177,8 +176,8 @@ fn a_restart_of_the_machine_begins_a_new_leader_epoch() {
     assert_eq!(epoch(&mut broker), 1);
 }
 
-/// The start screen would name the controllers' listener, which accepts no records, if it comes
-/// first as in the compose file of Kafka's image.
+/// The controller listener accepts no records, but may come first, as in the compose file of
+/// Kafka's image.
 #[test]
 fn the_screen_names_a_listener_for_clients_first() {
     let directory = tempfile::tempdir().unwrap();

@@ -34,7 +34,7 @@ impl TransactionShell {
         String::from_utf8(output.stderr).unwrap()
     }
 
-    /// A producer with an open transaction in partition 0 of topic `t`.
+    /// Creates a producer with an open transaction in partition 0 of topic `t`.
     async fn open(&self, id: &str) -> Producer {
         let client = Client::connect(ClientOptions::new(&self.0.address)).await.unwrap();
         let options =
@@ -48,7 +48,7 @@ impl TransactionShell {
     }
 }
 
-/// An operator could neither see nor abort a transaction that holds consumers up.
+/// An operator can see and abort a transaction that blocks consumers.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn transactions_are_seen_and_ended() {
     let directory = tempfile::tempdir().unwrap();
@@ -83,8 +83,7 @@ async fn transactions_are_seen_and_ended() {
     assert_eq!(shell.json("txn list --state Ongoing --json"), serde_json::json!([]));
 }
 
-/// A hanging transaction would make a partition unreadable for ever, or an active one would be
-/// taken for a hanging one.
+/// A hanging transaction can be aborted, and an active one is not mistaken for a hanging one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn transactions_in_a_partition_are_ended() {
     let directory = tempfile::tempdir().unwrap();

@@ -1,5 +1,5 @@
-//! What helps when a broker fails or hangs: the watchdog, the service manager's, and the report on
-//! a process that does not answer.
+//! Tools for a broker that fails or hangs: the watchdog, the service manager's watchdog, and the
+//! report on an unresponsive process.
 
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::net::UnixDatagram;
@@ -12,7 +12,7 @@ use milena_harness::process::Process;
 use milena_harness::process::broker::until;
 use milena_harness::process::cluster::free_ports;
 
-/// A watchdog with a broker, and what it says.
+/// A watchdog with a broker, and its output.
 struct Watched {
     watchdog: Child,
     said: BufReader<std::process::ChildStderr>,
@@ -34,7 +34,7 @@ impl Watched {
         Self { watchdog, said }
     }
 
-    /// The process id of the broker; none while there is none.
+    /// Returns the broker's process id, or `None` while it is not running.
     fn broker(&self) -> Option<String> {
         let id = self.watchdog.id();
         let children = std::fs::read_to_string(format!("/proc/{id}/task/{id}/children")).ok()?;
@@ -57,7 +57,7 @@ impl Watched {
 
 impl Drop for Watched {
     fn drop(&mut self) {
-        // It may have ended already.
+        // It may have exited already.
         if let Some(broker) = self.broker() {
             let _ = Command::new("kill").args(["-KILL", &broker]).status();
         }
@@ -66,7 +66,6 @@ impl Drop for Watched {
     }
 }
 
-/// A broker that crashed or hangs would stay down until an operator starts it again.
 #[test]
 fn a_broker_that_ends_or_hangs_is_started_again() {
     let directory = tempfile::tempdir().unwrap();
@@ -85,7 +84,7 @@ fn a_broker_that_ends_or_hangs_is_started_again() {
     assert!(!serves(), "the broker has stopped with its watchdog");
 }
 
-/// Another broker would answer for the watched one, whose hang would never be noticed.
+/// If another broker responded for the watched one, a hang would never be detected.
 #[test]
 fn the_address_of_another_broker_is_refused() {
     let directory = tempfile::tempdir().unwrap();
@@ -100,7 +99,7 @@ fn the_address_of_another_broker_is_refused() {
     }
 }
 
-/// systemd would kill a broker that works, or keep one that hangs.
+/// systemd must not kill a working broker or keep a hanging one.
 #[test]
 fn the_service_manager_hears_that_the_broker_works() {
     let directory = tempfile::tempdir().unwrap();
@@ -120,7 +119,7 @@ fn the_service_manager_hears_that_the_broker_works() {
     assert!(said.iter().filter(|one| *one == "WATCHDOG=1").count() >= 3, "{said:?}");
 }
 
-/// A broker that hangs could not be examined, because it answers nothing.
+/// A hanging broker must be diagnosable although it responds to nothing.
 #[test]
 fn a_broker_that_does_not_answer_is_described() {
     let directory = tempfile::tempdir().unwrap();
@@ -137,8 +136,8 @@ fn a_broker_that_does_not_answer_is_described() {
     assert!(!said.contains("canary"), "{said}");
 }
 
-/// A report for strangers would tell them names, or a broker that answers would not tell what it
-/// does.
+/// A report meant for outsiders contains no names, but still shows what a responsive broker is
+/// doing.
 #[test]
 fn a_report_for_strangers_has_no_names() {
     let root = tempfile::tempdir().unwrap();
@@ -177,7 +176,7 @@ fn a_report_for_strangers_has_no_names() {
         let words = text.split_whitespace().filter(|word| word.starts_with("client-"));
         words.map(str::to_owned).collect::<std::collections::BTreeSet<_>>()
     };
-    // Of the command line's clients, and of this one.
+    // One for the command line's clients, and one for this client.
     assert_eq!(pseudonym(&first).len(), 2, "{first}");
     assert_eq!(pseudonym(&first), pseudonym(&second));
     for part in ["The last requests", "Produce", "compaction", "node.id", "Stacks"] {

@@ -23,7 +23,7 @@ use milena_protocol::record::{BatchBuilder, BatchOptions};
 /// Files are deleted at once, so that a kill can come between any two of them.
 const SETTINGS: &[&str] = &["log.segment.delete.delay.ms=0"];
 
-/// Acknowledged records would be lost by a kill, or a deleted topic would come back.
+/// Also checks that a deleted topic does not come back.
 #[test]
 fn kill_9_loses_nothing_that_was_acknowledged() {
     let directory = tempfile::tempdir().unwrap();
@@ -58,8 +58,8 @@ fn kill_9_loses_nothing_that_was_acknowledged() {
     }
 }
 
-/// A broker with thousands of partitions would serve no client until it has opened every log. If a
-/// topic is deleted before its logs are open, the broker would keep their files.
+/// A broker with thousands of partitions serves clients before it has opened every log. If a topic
+/// is deleted before its logs are open, their files are still removed.
 #[test]
 fn many_logs_are_opened_while_the_broker_serves() {
     let mut broker = Broker::start(SETTINGS);
@@ -90,7 +90,7 @@ const NAMES: [&str; 5] = ["a", "b", "c", "d", "e"];
 const VALUE_BYTES: usize = 300_000;
 const ROUNDS: usize = 25;
 
-/// A random number generator with a fixed seed.
+/// A seeded PRNG.
 struct SeededRandom(u64);
 
 impl SeededRandom {
@@ -111,7 +111,7 @@ struct TopicHistory {
     acknowledged: i64,
     /// The number of records sent.
     sent: i64,
-    /// Whether it may be missing, because the answer to its creation or deletion did not arrive.
+    /// Whether it may be missing, because the response to its creation or deletion did not arrive.
     is_in_doubt: bool,
 }
 
@@ -123,7 +123,7 @@ enum ClientAction {
     Produce(&'static str),
 }
 
-/// The expected state of a broker that is killed again and again.
+/// The expected state of a broker that is killed repeatedly.
 #[derive(Debug, Default)]
 struct CrashHistory {
     topics: BTreeMap<&'static str, TopicHistory>,
@@ -162,7 +162,7 @@ impl CrashHistory {
         }
     }
 
-    /// Receives the answer and updates the expected state.
+    /// Receives the response and updates the expected state.
     fn receive(&mut self, connection: &mut Connection, step: ClientAction) {
         match step {
             ClientAction::Create(name) => {
@@ -229,7 +229,7 @@ fn create_request(name: &str) -> CreateTopicsRequest {
     }
 }
 
-/// A batch of one large record that contains its own offset.
+/// Builds a batch of one large record that contains its own offset.
 fn numbered(offset: i64) -> Bytes {
     let mut value = vec![offset as u8; VALUE_BYTES];
     value[..8].copy_from_slice(&offset.to_be_bytes());
@@ -256,8 +256,8 @@ fn assert_holds(connection: &mut Connection, name: &str, end: i64) {
     }
 }
 
-/// A kill while the broker starts, creates or deletes a topic, or starts a segment would lose
-/// acknowledged records, bring back a deleted topic, or prevent the next start.
+/// A kill during startup, topic creation or deletion, or a segment roll must not lose acknowledged
+/// records, bring back a deleted topic, or prevent the next start.
 #[test]
 fn kills_at_random_moments_lose_nothing() {
     let seed = std::env::var("SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or(1);

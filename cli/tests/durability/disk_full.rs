@@ -1,4 +1,4 @@
-//! Full disks: produce requests are refused, everything else works, and no record is lost. Also
+//! Full disks: produce requests are rejected, everything else works, and no record is lost. Also
 //! disks that do not report their free space.
 
 use std::io::Write;
@@ -47,7 +47,8 @@ fn fill(connection: &mut Connection, topic: &str) -> i64 {
     unreachable!("the disk never fills")
 }
 
-/// Whether `milena cluster health` and the node itself report the full disk. They must agree.
+/// Returns whether `milena cluster health` and the node itself report the full disk. They must
+/// agree.
 fn is_told_full(process: &Process) -> bool {
     let command = ["cluster", "health", "--json", "-b", &process.address];
     let output = std::process::Command::new(milena()).args(command).output().unwrap();
@@ -85,7 +86,7 @@ fn broker(disk: &SmallDisk) -> Broker {
     Broker { directory: tempfile::tempdir().unwrap(), process, connection }
 }
 
-/// A broker that has filled its disk would lose records, stop, or need manual help to continue.
+/// The broker loses no records, keeps running, and recovers without manual help.
 #[test]
 fn a_broker_that_filled_its_disk_goes_on_by_itself() {
     let Some(disk) = SmallDisk::make(48) else { return };
@@ -124,7 +125,7 @@ fn a_broker_that_filled_its_disk_goes_on_by_itself() {
     assert_eq!(read(&mut broker.connection, "kept"), kept + more + 1);
 }
 
-/// The remedies that an operator has on a full disk would be refused, or help only after minutes.
+/// The operator's remedies for a full disk must be accepted and free space within seconds.
 #[test]
 fn every_remedy_makes_room_within_seconds() {
     let Some(disk) = SmallDisk::make(48) else { return };
@@ -164,7 +165,7 @@ fn every_remedy_makes_room_within_seconds() {
     }
 }
 
-/// If another process fills the disk to the last byte, the broker would crash.
+/// The other process fills the disk to the last byte.
 #[test]
 fn a_broker_survives_a_disk_filled_by_another_process() {
     let Some(disk) = SmallDisk::make(24) else { return };
@@ -195,8 +196,8 @@ fn a_broker_survives_a_disk_filled_by_another_process() {
     assert_eq!(read(&mut broker.connection, "t"), taken + 1);
 }
 
-/// A file system in memory without a limit would count as full, or a service without access to
-/// `/proc/sys` would not start.
+/// An in-memory file system without a limit must not count as full, and a service without access to
+/// `/proc/sys` must start.
 #[test]
 fn a_system_that_tells_little_is_served_all_the_same() {
     for mount in [

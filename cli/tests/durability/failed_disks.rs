@@ -24,7 +24,8 @@ use serde_json::Value;
 
 const HTTP: &str = "http.listeners=http://127.0.0.1:0";
 
-/// The binary, without root's exemption from file permissions. Its log goes to a file.
+/// Builds a command for the binary without root's exemption from file permissions. Its log goes to
+/// a file.
 fn unprivileged(log: &Path) -> Command {
     let mut command = Command::new(milena());
     if rustix::process::geteuid().is_root() {
@@ -55,7 +56,7 @@ fn produce_one(connection: &mut Connection, topic: &str) -> ErrorCode {
     produce(connection, topic, batch(&[1]), -1).error_code
 }
 
-/// The number of batches in the first megabyte of a topic, all verified.
+/// Verifies and counts the batches in the first megabyte of a topic.
 fn fetch_count(connection: &mut Connection, topic: &str) -> Result<usize, ErrorCode> {
     let response = connection.ask(&fetch_request(topic, 0, 0), 12);
     let partition = &response.responses[0].partitions[0];

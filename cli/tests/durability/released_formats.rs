@@ -1,4 +1,4 @@
-//! Data directories that earlier releases wrote and were killed on.
+//! Data directories left behind by killed brokers of earlier releases.
 //!
 //! `fixtures/make_data_directory.py` made each archive, with the release that first had its format.
 
@@ -12,18 +12,18 @@ use serde_json::{Value, json};
 const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
 const GROUPS: [&str; 6] =
     ["audit", "billing", "reporting", "shipping", "warehouse", "notifications"];
-/// The archives grow older, and nothing in them shall expire.
+/// The archives keep ageing, and nothing in them may expire.
 const SETTINGS: [&str; 2] =
     ["offsets.retention.minutes=2000000000", "transaction.state.log.replication.factor=1"];
 
-/// A user who upgrades from 0.1.0 would lose records, settings, offsets or transactions.
+/// An upgrade from 0.1.0 keeps all records, settings, offsets and transactions.
 #[test]
 fn format_1_opens_whole() {
     let directory = tempfile::tempdir().unwrap();
     let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/format-1.tar.gz");
     let unpacked = Command::new("tar").args(["-xzf", archive, "-C"]).arg(directory.path()).status();
     assert!(unpacked.unwrap().success());
-    // The second start finds what the first has made of the directory.
+    // The second start opens the directory as the first one left it.
     for _ in 0..2 {
         let broker = Process::start(directory.path(), &SETTINGS);
         check_topics(&broker);
@@ -66,7 +66,7 @@ fn check_transactions(broker: &Process) {
     assert_eq!(read(), "committed\nbehind\n");
 }
 
-/// The output of a command that must succeed.
+/// Runs a command that must succeed, and returns its output.
 fn ask(broker: &Process, line: &str) -> String {
     let mut command = Command::new(milena());
     command.args(line.split_whitespace()).env("MILENA_BOOTSTRAP", &broker.address);

@@ -23,7 +23,7 @@ const NO_SCRUBBER: &str = "milena.log.scrub.bytes.per.second=0";
 const FAST_SCRUBBER: [&str; 2] =
     ["milena.log.scrub.bytes.per.second=1000000000", "milena.log.scrub.interval.ms=300"];
 
-/// A cluster whose nodes all have the topic's records, and the leader's id.
+/// Starts a cluster whose nodes all have the topic's records, and returns the leader's id too.
 fn filled(nodes: usize, settings: &[&str]) -> (Cluster, i32) {
     let mut cluster = Cluster::start(nodes, settings);
     cluster.until_live(&(1..=nodes as i32).collect::<Vec<_>>());
@@ -97,7 +97,7 @@ fn fetch(node: &Node, next: &mut i64, offsets: &mut Vec<i64>) -> ErrorCode {
     ErrorCode::NONE
 }
 
-/// The offsets that a consumer gets from a node, if it retries as clients do.
+/// Returns the offsets that a consumer gets from a node, retrying as clients do.
 fn consume(node: &Node) -> Vec<i64> {
     let (mut next, mut offsets) = (0, Vec::new());
     until("the end of the log", || {

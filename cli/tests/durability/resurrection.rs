@@ -125,13 +125,13 @@ impl Contents {
         }
     }
 
-    /// Whether each record of a key has a value.
+    /// Returns whether each record of a key has a value.
     fn history(&self, key: &str) -> Vec<bool> {
         self.records.iter().filter(|record| record.0 == key).map(|record| record.1).collect()
     }
 }
 
-/// Waits until each of the replicas has run a pass that began after this call.
+/// Waits until each replica has run a compaction pass that started after this call.
 fn compact_once(leader: &mut Connection, replicas: &mut [Connection]) {
     put(leader, "filler", Some("old"));
     let last = put(leader, "filler", Some("new"));
@@ -194,7 +194,7 @@ fn reassign(cluster: &Cluster, replicas: &[i32]) {
     assert_eq!(response.responses[0].partitions[0].error_code, ErrorCode::NONE);
 }
 
-/// Three nodes with the topic on all of them.
+/// Starts three nodes with the topic on all of them.
 fn start_cluster() -> Cluster {
     let settings = [&SETTINGS[..], &["http.listeners=http://127.0.0.1:0"]].concat();
     let cluster = Cluster::start(3, &settings);

@@ -1,4 +1,4 @@
-//! Upgrades of clusters that earlier releases wrote and were killed on.
+//! Upgrades of clusters left behind by killed brokers of earlier releases.
 //!
 //! `testing/upgrade/make_fixtures.py` made the archives of five brokers. Release 132bc03 keeps
 //! group `billing` in partition 39 of `__consumer_offsets`, and Kafka in partition 9.
@@ -8,7 +8,7 @@ use milena_protocol::error_code::ErrorCode;
 
 use crate::upgrade_support::Fixture;
 
-/// The 40 groups of the fixtures with their offsets. About half have a negative hash.
+/// Returns the 40 groups of the fixtures with their offsets. About half have a negative hash.
 fn groups() -> impl Iterator<Item = (String, i64)> {
     (0..40).map(|number| (format!("app-{}-{number}", number * 7919), 100 + number))
 }

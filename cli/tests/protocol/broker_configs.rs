@@ -47,7 +47,7 @@ fn unset(broker: &mut Broker, kind: i8, name: &str, key: &str) -> ErrorCode {
     broker.connection.ask(&request, 1).responses[0].error_code
 }
 
-/// The log levels of the named loggers, or of all loggers if none is named.
+/// Returns the log levels of the named loggers, or of all loggers if none is named.
 fn loggers(broker: &mut Broker, wanted: &[&str]) -> Vec<(String, String)> {
     let request = DescribeConfigsRequest {
         resources: vec![DescribeConfigsResource {
@@ -62,7 +62,7 @@ fn loggers(broker: &mut Broker, wanted: &[&str]) -> Vec<(String, String)> {
     configs.into_iter().map(shown).collect()
 }
 
-/// An operator would have to restart a broker to get more detailed logs, and lose the moment.
+/// A restart to get more detailed logs would destroy the state being investigated.
 #[test]
 fn log_levels_can_be_changed_while_the_broker_runs() {
     let directory = tempfile::tempdir().unwrap();
@@ -96,7 +96,8 @@ fn log_levels_can_be_changed_while_the_broker_runs() {
     assert_eq!(unset(&mut broker, BROKER_LOGGER, "1", "root"), ErrorCode::INVALID_REQUEST);
 }
 
-/// A member that joins at another broker right after the answer would start at the wrong position.
+/// A member that joins through another broker right after the response must start at the right
+/// position.
 #[test]
 fn every_broker_knows_a_setting_of_a_group_once_it_is_answered() {
     let key = "share.auto.offset.reset";
@@ -134,7 +135,6 @@ fn every_broker_knows_a_setting_of_a_group_once_it_is_answered() {
     }
 }
 
-/// Groups would switch to a protocol that an administrator has disabled.
 #[test]
 fn the_consumer_protocol_can_be_switched_off() {
     let off = "group.coordinator.rebalance.protocols=classic";
@@ -155,8 +155,7 @@ fn the_consumer_protocol_can_be_switched_off() {
     }
 }
 
-/// Committed offsets would be stored uncompressed in spite of the setting, or be lost at the next
-/// start.
+/// Also checks that the compressed offsets survive a restart.
 #[test]
 fn offsets_are_stored_in_the_codec_that_is_set() {
     let settings = ["offsets.topic.num.partitions=1", "offsets.topic.compression.codec=4"];
@@ -179,7 +178,7 @@ fn offsets_are_stored_in_the_codec_that_is_set() {
     assert_eq!(found[0].partitions[0].committed_offset, Offset(7));
 }
 
-/// Clients that send an empty list to request all keys would get none.
+/// Some clients send an empty list to request all keys.
 #[test]
 fn no_key_means_every_key() {
     let mut broker = Broker::start(&[]);
@@ -200,7 +199,6 @@ fn no_key_means_every_key() {
     }
 }
 
-/// Tools would show no node id if the broker has generated it.
 #[test]
 fn a_generated_node_id_is_shown() {
     let mut broker = Broker::start(&[]);
@@ -218,7 +216,7 @@ fn a_generated_node_id_is_shown() {
     assert_eq!((shown.value.as_deref(), shown.config_source), (Some("1"), 4));
 }
 
-/// An administrator's limit would take effect only after a restart, or be lost by one.
+/// The limit takes effect without a restart and survives one.
 #[test]
 fn the_largest_batch_follows_topic_broker_and_cluster() {
     let mut broker = Broker::start(&[]);
@@ -242,7 +240,7 @@ fn the_largest_batch_follows_topic_broker_and_cluster() {
     assert!(is_taken(&mut broker));
 }
 
-/// Space on a full disk could not be freed without a restart.
+/// Space on a full disk can be freed without a restart.
 #[test]
 fn retention_follows_the_broker() {
     let mut broker = Broker::start(&["log.retention.check.interval.ms=20"]);
@@ -253,7 +251,7 @@ fn retention_follows_the_broker() {
     until("the old record to go", || broker.list("t", -2).offset == Offset(1));
 }
 
-/// Timestamp, compression and size settings could not be set for all topics at once.
+/// Timestamp, compression and size settings can be set for all topics at once.
 #[test]
 fn topics_inherit_what_the_broker_is_given() {
     let mut broker = Broker::start(&[]);
@@ -268,7 +266,7 @@ fn topics_inherit_what_the_broker_is_given() {
     assert_eq!(stored.attributes().codec(), Some(gzip));
 }
 
-/// A setting would be accepted without effect because of a space or a capital letter.
+/// A space or a capital letter must not make a setting ineffective.
 #[test]
 fn settings_mean_what_people_write() {
     let mut broker = Broker::start(&["log.message.timestamp.type=LogAppendTime "]);
@@ -290,7 +288,7 @@ fn settings_mean_what_people_write() {
     assert_eq!(stored.attributes().codec(), Some(zstd));
 }
 
-/// A broker would refuse settings that it supports, or accept others.
+/// Only supported settings with valid values are accepted.
 #[test]
 fn what_is_wrong_or_fixed_at_start_is_refused() {
     let mut broker = Broker::start(&[]);
@@ -318,7 +316,7 @@ fn what_is_wrong_or_fixed_at_start_is_refused() {
     }
 }
 
-/// A limit on connections would need a restart, which closes all of them.
+/// The limit takes effect without a restart, which would close all connections.
 #[test]
 fn the_limit_of_connections_follows_the_broker() {
     let mut broker = Broker::start(&[]);
@@ -337,7 +335,7 @@ fn the_limit_of_connections_follows_the_broker() {
     }
 }
 
-/// One client machine could use all connections.
+/// One client machine must not be able to use all connections.
 #[test]
 fn the_limit_of_one_address_follows_the_broker() {
     let mut broker = Broker::start(&["max.connections.per.ip=2"]);
@@ -350,7 +348,7 @@ fn the_limit_of_one_address_follows_the_broker() {
     assert_eq!(broker.process.connect().frame(), None);
 }
 
-/// A host with a limit of its own would get the general one, or need a restart to get another.
+/// A per-host override takes precedence over the general limit, and changes without a restart.
 #[test]
 fn the_limits_of_single_hosts_follow_the_broker() {
     let own = "max.connections.per.ip.overrides";
@@ -367,7 +365,7 @@ fn the_limits_of_single_hosts_follow_the_broker() {
     });
 }
 
-/// Clients of one listener would not be limited, or its limit would apply to all clients.
+/// A listener's limit applies to its clients only.
 #[test]
 fn the_limit_of_one_listener_follows_the_broker() {
     let mut broker = Broker::start(&["listener.name.plaintext.max.connections=9"]);
@@ -378,7 +376,7 @@ fn the_limit_of_one_listener_follows_the_broker() {
     assert_eq!(broker.connection.frame(), None);
 }
 
-/// Old clients that the verification breaks could not be helped without a restart.
+/// Verification can be turned off without a restart for old clients that it breaks.
 #[test]
 fn the_check_of_old_clients_transactions_follows_the_broker() {
     let mut broker = Broker::start(&[]);
@@ -404,8 +402,7 @@ fn the_check_of_old_clients_transactions_follows_the_broker() {
     assert!(is_taken(&mut broker));
 }
 
-/// New partitions would be placed in a directory that is to be emptied, or its state would not be
-/// visible.
+/// Also checks that the directory's state is visible.
 #[test]
 fn a_cordoned_directory_gets_nothing_new() {
     let place = tempfile::tempdir().unwrap();

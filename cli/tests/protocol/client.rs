@@ -21,7 +21,7 @@ async fn connect(broker: &Process) -> Client {
     Client::connect(ClientOptions::new(&broker.address)).await.unwrap()
 }
 
-/// A broker on a fixed port, so that it can be restarted there.
+/// Starts a broker on a fixed port, so that it can be restarted there.
 fn start_at(directory: &Path, port: u16) -> Process {
     Process::start(directory, &[&format!("listeners=PLAINTEXT://127.0.0.1:{port}")])
 }
@@ -43,7 +43,7 @@ async fn values(client: &Client, topic: &str, count: usize) -> Vec<String> {
     values
 }
 
-/// A producer would lose, duplicate or reorder records when its broker is killed and restarted.
+/// Also checks that no record is duplicated or reordered.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn kill_9_under_a_producer_loses_nothing() {
     let directory = tempfile::tempdir().unwrap();
@@ -78,7 +78,7 @@ async fn kill_9_under_a_producer_loses_nothing() {
     broker.kill();
 }
 
-/// Compression, headers, nulls or timestamps would not survive the way through a broker.
+/// Covers compression, headers, nulls and timestamps.
 #[tokio::test]
 async fn records_come_back_as_they_were_sent() {
     let directory = tempfile::tempdir().unwrap();
@@ -119,7 +119,7 @@ async fn records_come_back_as_they_were_sent() {
     assert_eq!(consumer.position("t", P0), Some(Offset(10)));
 }
 
-/// With `acks=0`, the producer would wait for an answer that never comes, or send nothing.
+/// With `acks=0`, the producer must send without waiting for a response.
 #[tokio::test]
 async fn unacknowledged_records_arrive() {
     let directory = tempfile::tempdir().unwrap();
@@ -132,7 +132,7 @@ async fn unacknowledged_records_arrive() {
     assert_eq!(values(&client, "t", 1).await, ["v"]);
 }
 
-/// A consumer whose position was deleted would hang, or continue elsewhere without notice.
+/// A consumer whose position was deleted must not hang or silently continue elsewhere.
 #[tokio::test]
 async fn a_position_that_is_gone_is_reset_or_told() {
     let directory = tempfile::tempdir().unwrap();
@@ -158,7 +158,7 @@ async fn a_position_that_is_gone_is_reset_or_told() {
     assert_eq!(told.code(), Some(ErrorCode::OFFSET_OUT_OF_RANGE));
 }
 
-/// Records fetched before a seek would be returned after it, or a pause would have no effect.
+/// Records fetched before a seek are not returned after it, and a pause takes effect.
 #[tokio::test]
 async fn positions_are_the_callers() {
     let directory = tempfile::tempdir().unwrap();
@@ -190,7 +190,7 @@ async fn positions_are_the_callers() {
     assert_eq!(last.first().map(|record| record.offset), Some(Offset(97)));
 }
 
-/// An administrative request for several things would not report the result of each.
+/// A batched admin request reports a result for each item.
 #[tokio::test]
 async fn administration_answers_for_each() {
     let directory = tempfile::tempdir().unwrap();
@@ -221,7 +221,7 @@ async fn administration_answers_for_each() {
     assert_eq!(missing.code(), Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION));
 }
 
-/// A record that can never be written would wait for ever, or block those behind it.
+/// A record that can never be written must fail, without blocking those after it.
 #[tokio::test]
 async fn a_refused_record_does_not_block_others() {
     let directory = tempfile::tempdir().unwrap();
@@ -251,8 +251,8 @@ async fn a_refused_record_does_not_block_others() {
     assert!(matches!(producer.send(endless).await, Err(ClientError::Unwritable { .. })));
 }
 
-/// A program that was written for 0.1.0 would not compile: it may build these types, match them
-/// without a wildcard, and pass clients to `catch_unwind`.
+/// Programs written for 0.1.0 must still compile: they may build these types, match them without a
+/// wildcard, and pass clients to `catch_unwind`.
 #[test]
 fn types_of_the_first_release_keep_their_shape() {
     use milena_client::admin::{LogDir, ReplicaSize, Resource};

@@ -19,11 +19,11 @@ use milena_protocol::api::leave_group::{LeaveGroupMember, LeaveGroupRequest};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex};
 
-/// Time limit for each condition.
+/// The timeout for each condition.
 const PATIENCE: Duration = Duration::from_secs(30);
 /// How long one poll waits for records.
 const POLL: Duration = Duration::from_millis(50);
-/// Rebalances start at once.
+/// The setting that makes rebalances start immediately.
 const QUICK: &str = "group.initial.rebalance.delay.ms=0";
 
 struct GroupFixture {
@@ -33,7 +33,7 @@ struct GroupFixture {
 }
 
 impl GroupFixture {
-    /// A broker with a topic of four partitions with ten records each.
+    /// Starts a broker with a topic of four partitions with ten records each.
     async fn start() -> Self {
         let directory = tempfile::tempdir().unwrap();
         let broker = Process::start(directory.path(), &[QUICK]);
@@ -101,7 +101,7 @@ impl GroupReader {
         Ok(())
     }
 
-    /// The number of partitions that it reads.
+    /// Returns the number of assigned partitions.
     fn share(&self) -> usize {
         self.consumer.assignment().len()
     }
@@ -124,7 +124,7 @@ async fn until(
     }
 }
 
-/// Every group protocol and assignor that the client supports.
+/// Returns every group protocol and assignor that the client supports.
 fn kinds() -> [(&'static str, GroupOptions); 3] {
     let with = |name: &'static str, protocol, assignors: &[ClassicAssignor]| {
         let options = GroupOptions {
@@ -143,8 +143,8 @@ fn kinds() -> [(&'static str, GroupOptions); 3] {
     ]
 }
 
-/// Two members would read the same partitions, one would read none, or records would be read again
-/// when a member joins or leaves.
+/// Members get distinct, non-empty assignments, and no record is reread when a member joins or
+/// leaves.
 #[tokio::test]
 async fn members_share_and_take_over() {
     let world = GroupFixture::start().await;
@@ -177,7 +177,7 @@ async fn members_share_and_take_over() {
     }
 }
 
-/// With manual commits, processed records would be read again, or unprocessed ones skipped.
+/// With manual commits, processed records are not reread and unprocessed ones are not skipped.
 #[tokio::test]
 async fn commits_are_the_callers() {
     let world = GroupFixture::start().await;
@@ -203,7 +203,7 @@ async fn commits_are_the_callers() {
     }
 }
 
-/// A member removed by an administrator would keep reading next to the others, or never rejoin.
+/// A member that an administrator removed must stop reading, and then rejoin.
 #[tokio::test]
 async fn a_removed_member_is_notified_and_rejoins() {
     let world = GroupFixture::start().await;
@@ -234,7 +234,7 @@ fn any_offset() -> ((Arc<str>, PartitionIndex), CommittedOffset) {
     (("t".into(), PartitionIndex(0)), CommittedOffset::at(Offset(1)))
 }
 
-/// A static member would lose its partitions during a restart, or exist twice.
+/// A static member keeps its partitions across a restart, and never exists twice.
 #[tokio::test]
 async fn static_members_find_their_partitions_again() {
     let world = GroupFixture::start().await;
@@ -261,7 +261,7 @@ async fn static_members_find_their_partitions_again() {
     }
 }
 
-/// A subscription by expression would miss topics created later, or read topics that do not match.
+/// A regex subscription picks up topics created later, and only those that match.
 #[tokio::test]
 async fn expressions_follow_topics() {
     let world = GroupFixture::start().await;
@@ -283,8 +283,7 @@ async fn expressions_follow_topics() {
     assert!(error.to_string().contains("consumer protocol"), "{error}");
 }
 
-/// Members would stay away, lose their partitions or read records twice when their coordinator is
-/// restarted.
+/// Members keep their partitions and read no record twice when their coordinator restarts.
 #[tokio::test]
 async fn members_live_through_a_restart_of_the_broker() {
     for (name, options) in kinds() {
@@ -317,7 +316,7 @@ fn free_port() -> u16 {
     TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
 
-/// A consumer without a reset policy would silently skip or repeat records.
+/// A consumer without a reset policy must fail instead of silently skipping or repeating records.
 #[tokio::test]
 async fn a_partition_without_offset_is_told() {
     let world = GroupFixture::start().await;
@@ -334,7 +333,7 @@ async fn a_partition_without_offset_is_told() {
     assert!(matches!(error, ClientError::NoOffset { .. }), "{error}");
 }
 
-/// Administrators would not see which member reads which partition.
+/// The description shows which member reads which partition.
 #[tokio::test]
 async fn groups_are_described_with_their_members() {
     let world = GroupFixture::start().await;
@@ -374,7 +373,7 @@ async fn groups_are_described_with_their_members() {
     }
 }
 
-/// A consumer that is dropped without `close` would keep its partitions until its session expires.
+/// A consumer dropped without `close` must not keep its partitions until its session expires.
 #[tokio::test]
 async fn a_dropped_consumer_leaves_its_group() {
     let world = GroupFixture::start().await;
@@ -387,8 +386,7 @@ async fn a_dropped_consumer_leaves_its_group() {
     }
 }
 
-/// An application that closes its members one after the other would hang, because one waits for a
-/// rebalance that needs the others.
+/// Closing one member must not hang on a rebalance that needs the others.
 #[tokio::test]
 async fn members_close_one_after_the_other() {
     let world = GroupFixture::start().await;

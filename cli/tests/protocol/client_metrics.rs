@@ -1,5 +1,5 @@
-//! The metrics that clients send (KIP-714), against a real broker process over a raw socket: as the
-//! broker asks for them, keeps them, shows them and passes them on.
+//! Client metrics (KIP-714), tested against a real broker process over a raw socket: how the broker
+//! requests, stores, exposes and forwards them.
 
 use std::io::{Read, Write};
 use std::net::TcpListener;
@@ -28,11 +28,11 @@ use serde_json::Value;
 
 /// The resource type of subscriptions.
 const CLIENT_METRICS: i8 = 16;
-/// The interval of the subscriptions here: the shortest one.
+/// The push interval of these subscriptions, which is the minimum.
 const INTERVAL: (&str, &str) = ("interval.ms", "100");
 const LATENCY: &str = "org.apache.kafka.producer.request.latency.avg";
 
-/// Changes a subscription; no value resets a key. Returns the error.
+/// Changes a subscription, and returns the error code. An empty value resets a key.
 fn subscribe(connection: &mut Connection, name: &str, configs: &[(&str, &str)]) -> ErrorCode {
     let config = |(name, value): &(&str, &str)| IncrementalAlterConfigsConfig {
         name: (*name).into(),
@@ -49,7 +49,7 @@ fn subscribe(connection: &mut Connection, name: &str, configs: &[(&str, &str)]) 
     connection.ask(&request, 1).responses[0].error_code
 }
 
-/// What a client is asked for.
+/// Fetches a client's telemetry subscription.
 fn subscription(connection: &mut Connection, client: Uuid) -> GetTelemetrySubscriptionsResponse {
     connection.ask(&GetTelemetrySubscriptionsRequest { client_instance_id: client }, 0)
 }
@@ -70,13 +70,13 @@ fn push(
     connection.ask(&request, 0).error_code
 }
 
-/// A field of a Protobuf message that is a message or a text of up to 127 bytes.
+/// Encodes a Protobuf field that holds a message or a string of up to 127 bytes.
 fn field(number: u8, contents: &[u8]) -> Vec<u8> {
     let length = u8::try_from(contents.len()).ok().filter(|length| *length < 128).unwrap();
     [&[number << 3 | 2, length], contents].concat()
 }
 
-/// A gauge with one value, as clients send it.
+/// Encodes a gauge with one value, as clients send it.
 fn gauge(name: &str, value: f64) -> Vec<u8> {
     let point = [&[4 << 3 | 1][..], &value.to_le_bytes()].concat();
     let metric = [field(1, name.as_bytes()), field(5, &field(1, &point))].concat();
@@ -89,11 +89,10 @@ fn run(process: &Process, line: &str) -> String {
     command.args(line.split(' ')).env("MILENA_BOOTSTRAP", &process.address);
     let done = command.output().unwrap();
     assert!(done.status.success(), "{line}: {}", String::from_utf8_lossy(&done.stderr));
-    // Metrics in a topic are no text.
+    // Metrics in a topic are binary.
     String::from_utf8_lossy(&done.stdout).into_owned()
 }
 
-/// Nobody would see what clients report, or a subscription would not reach them.
 #[test]
 fn metrics_of_clients_arrive_and_are_shown() {
     let topic = "client-telemetry-metrics";
@@ -155,7 +154,7 @@ fn metrics_of_clients_arrive_and_are_shown() {
     });
 }
 
-/// A client that turns to another broker would have to ask again, or be listed once for each.
+/// A client that switches brokers need not request its subscription again, and is listed only once.
 #[test]
 fn any_broker_takes_the_metrics_of_a_client() {
     let cluster = Cluster::start(2, &[]);
@@ -182,7 +181,7 @@ fn any_broker_takes_the_metrics_of_a_client() {
     assert_eq!((ours.len(), &ours[0]["connections"]), (1, &2.into()), "{listed}");
 }
 
-/// A collector would get no metrics of clients, or not know whose they are.
+/// The collector also learns which client the metrics are from.
 #[test]
 fn a_collector_gets_what_clients_send() {
     let collector = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -217,8 +216,7 @@ fn a_collector_gets_what_clients_send() {
     );
 }
 
-/// A mistake in a subscription would be found only when nothing arrives, or one that is deleted
-/// would go on.
+/// An invalid subscription is rejected immediately, and a deleted one stops.
 #[test]
 fn subscriptions_are_checked_and_deleted() {
     let broker = process::broker::Broker::start(&["milena.client.metrics.interval.ms=0"]);
@@ -245,8 +243,8 @@ fn subscriptions_are_checked_and_deleted() {
     assert_eq!((asked.requested_metrics, asked.push_interval_ms), (Vec::new(), 300_000));
 }
 
-/// A few bytes of a client could fill the memory of the broker, or a client would stop to send
-/// metrics until it is restarted.
+/// A few compressed bytes must not exhaust the broker's memory, and the client must not stop
+/// sending metrics until it is restarted.
 #[test]
 fn metrics_that_grow_are_refused() {
     let broker = process::broker::Broker::start(&[]);
@@ -266,7 +264,7 @@ fn metrics_that_grow_are_refused() {
     let zeros = vec![0; 300 << 20];
     for codec in [Compression::Zstd, Compression::Gzip] {
         let metrics = compress(codec, Some(1), &zeros).unwrap();
-        // Of what a client may send compressed, gzip needs the most for such a text.
+        // Of the codecs that a client may use, gzip needs the most space for such data.
         let metrics = metrics[..metrics.len().min(1 << 20)].to_vec();
         assert_eq!(ask(codec, metrics), ErrorCode::TELEMETRY_TOO_LARGE, "{codec:?}");
     }

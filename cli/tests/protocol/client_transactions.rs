@@ -26,7 +26,7 @@ struct TransactionFixture {
 }
 
 impl TransactionFixture {
-    /// A broker with a topic of two partitions.
+    /// Starts a broker with a topic of two partitions.
     async fn start() -> Self {
         let directory = tempfile::tempdir().unwrap();
         let broker = Process::start(directory.path(), &[]);
@@ -42,7 +42,7 @@ impl TransactionFixture {
         Self { _broker: None, client, admin }
     }
 
-    /// The same with another level of `transaction.version`.
+    /// Starts such a broker with another level of `transaction.version`.
     async fn start_at(level: i16) -> Self {
         let world = Self::start().await;
         let update = UpdateFeaturesUpdate {
@@ -59,7 +59,7 @@ impl TransactionFixture {
         Self { admin: Admin::new(client.clone()), client, ..world }
     }
 
-    /// A producer that is ready for its first transaction.
+    /// Creates a producer that is ready for its first transaction.
     async fn producer(&self, id: &str) -> Producer {
         let options =
             ProducerOptions { transactional_id: Some(id.to_owned()), ..Default::default() };
@@ -68,7 +68,7 @@ impl TransactionFixture {
         producer
     }
 
-    /// The records that a consumer of partition 0 gets.
+    /// Returns the records that a consumer of partition 0 gets.
     async fn read(&self, isolation: Isolation) -> Vec<String> {
         let options = ConsumerOptions { isolation, ..Default::default() };
         let mut consumer = Consumer::new(&self.client, options);
@@ -101,7 +101,7 @@ fn offsets(offset: i64) -> Offsets {
     [(("t".into(), P0), CommittedOffset::at(Offset(offset)))].into()
 }
 
-/// Records of a transaction would be visible before its commit, after an abort, or never.
+/// Records are visible after a commit, but not before it or after an abort.
 #[tokio::test]
 async fn what_is_committed_is_read() {
     for level in LEVELS {
@@ -140,7 +140,7 @@ async fn what_is_committed_is_read() {
     }
 }
 
-/// A group would skip records whose results are lost, or process them twice.
+/// A group must neither skip records whose results are lost nor process them twice.
 #[tokio::test]
 async fn offsets_are_committed_with_the_records() {
     for level in LEVELS {
@@ -176,8 +176,7 @@ async fn offsets_are_committed_with_the_records() {
     }
 }
 
-/// Two producers with the same transactional id would both write, or the first one would never
-/// learn that it is fenced.
+/// The earlier producer can no longer write, and learns that it is fenced.
 #[tokio::test]
 async fn a_later_producer_fences_an_earlier_one() {
     for level in LEVELS {
@@ -202,7 +201,8 @@ async fn a_later_producer_fences_an_earlier_one() {
     }
 }
 
-/// A transaction with a missing record would be committed, or its producer be unusable afterwards.
+/// A transaction with a missing record cannot be committed, and its producer is usable after the
+/// abort.
 #[tokio::test]
 async fn a_lost_record_leaves_only_the_abort() {
     for level in LEVELS {
@@ -223,7 +223,7 @@ async fn a_lost_record_leaves_only_the_abort() {
     }
 }
 
-/// Records would be written outside of transactions, or calls in the wrong order would do harm.
+/// Includes sending records outside a transaction.
 #[tokio::test]
 async fn calls_in_the_wrong_order_are_refused() {
     let world = TransactionFixture::start().await;
@@ -243,7 +243,7 @@ async fn calls_in_the_wrong_order_are_refused() {
     misused(producer.begin_transaction());
 }
 
-/// A transaction would be lost or partly visible after its broker is killed.
+/// No transaction is lost or partly visible after its broker is killed.
 #[tokio::test]
 async fn transactions_live_through_kill_9() {
     let directory = tempfile::tempdir().unwrap();
@@ -280,7 +280,7 @@ async fn transactions_live_through_kill_9() {
     assert_eq!(world.read(Isolation::ReadCommitted).await, expected);
 }
 
-/// An operator would not find the transaction that holds consumers up, or abort an active one.
+/// An operator can find the transaction that blocks consumers without aborting an active one.
 #[tokio::test]
 async fn administrators_see_and_end_transactions() {
     let world = TransactionFixture::start().await;

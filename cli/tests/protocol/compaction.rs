@@ -29,7 +29,7 @@ fn text(bytes: Option<&[u8]>) -> String {
     String::from_utf8(bytes.unwrap().to_vec()).unwrap()
 }
 
-/// Every record of a topic, as a consumer reads it from the beginning.
+/// Reads every record of a topic from the beginning, as a consumer does.
 fn consume(broker: &mut Broker, topic: &str) -> Vec<(i64, String, String)> {
     let end = broker.list(topic, -1).offset;
     let (mut found, mut at) = (Vec::new(), Offset(0));
@@ -54,15 +54,14 @@ fn collect(batch: &Batch<'_>, found: &mut Vec<(i64, String, String)>) {
     }
 }
 
-/// A compacted topic would grow for ever, lose the last value of a key or change its offset, or be
-/// compacted again after each start.
+/// Compaction keeps each key's last value at its offset, and is not repeated after each restart.
 #[test]
 fn a_compacted_topic_converges_to_one_value_per_key() {
     write_compact_and_recover();
 }
 
-/// On an old kernel, a network file system or in a sandbox, records could not be read, compaction
-/// would give up, or the first record would take the directory offline.
+/// On an old kernel, a network file system or in a sandbox, some system calls fail. Reads and
+/// compaction must still work, and the directory must stay online.
 #[test]
 fn a_broker_that_is_refused_calls_keeps_its_records() {
     for (name, refusals) in optional_calls_of_a_process() {
@@ -103,7 +102,8 @@ fn write_compact_and_recover() {
     assert_eq!(broker.list("table", -2).offset, Offset(0), "retention by age deletes nothing");
 }
 
-/// Every record of a topic, read by a consumer that continues after the offset of its last record.
+/// Reads every record of a topic like a consumer that continues after the offset of its last
+/// record.
 fn consume_by_records(broker: &mut Broker, topic: &str) -> Vec<(i64, String, String)> {
     let end = broker.list(topic, -1).offset.0;
     let (mut found, mut at) = (Vec::new(), 0);
@@ -120,8 +120,8 @@ fn consume_by_records(broker: &mut Broker, topic: &str) -> Vec<(i64, String, Str
     found
 }
 
-/// Clients that continue after the offset of their last record (kafka-go, kafkajs) would request
-/// the same offset for ever if compaction has left no record in its segment.
+/// Clients that continue after the offset of their last record (kafka-go, kafkajs) must not request
+/// the same offset for ever if compaction has emptied its segment.
 #[test]
 fn a_consumer_that_counts_records_gets_through_a_compacted_topic() {
     let mut broker = Broker::start(&FAST);
@@ -159,8 +159,8 @@ fn a_consumer_that_counts_records_gets_through_a_compacted_topic() {
     assert_eq!(consume_by_records(&mut broker, "table"), expected);
 }
 
-/// A record without a key, which compaction cannot handle, would be accepted, or records of a topic
-/// with only `compact` would be deleted by retention.
+/// Records without a key are rejected, and retention does not delete records of a `compact`-only
+/// topic.
 #[test]
 fn a_compacted_topic_refuses_what_it_cannot_keep() {
     let mut broker = Broker::start(&FAST);

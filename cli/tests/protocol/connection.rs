@@ -9,7 +9,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 use milena_protocol::message::Message;
 
-/// Bytes that are not a request would be answered, or crash the broker.
+/// Bytes that are not a request get no response and do not crash the broker.
 #[test]
 fn what_is_no_request_closes_the_connection() {
     let broker = Broker::start(&[]);
@@ -30,7 +30,7 @@ fn what_is_no_request_closes_the_connection() {
     assert!(connection.ask(&ApiVersionsRequest::default(), 0).error_code.is_none());
 }
 
-/// A newer client would not learn which versions the broker supports.
+/// This is how a newer client learns which versions the broker supports.
 #[test]
 fn api_versions_of_the_future_are_answered_in_version_0() {
     let mut broker = Broker::start(&[]);
@@ -44,7 +44,7 @@ fn api_versions_of_the_future_are_answered_in_version_0() {
     let response = broker.connection.ask(&bad, 3);
     assert_eq!(response.error_code, ErrorCode::INVALID_REQUEST);
     let response = broker.connection.ask(&software(), 4);
-    // Produce is advertised from version 0, although versions 0 to 2 are refused, as in Kafka.
+    // Produce is advertised from version 0, although versions 0 to 2 are rejected, as in Kafka.
     let produce = response.api_keys.iter().find(|api| api.api_key == 0).unwrap();
     assert_eq!((produce.min_version, produce.max_version), (0, 13));
     assert!(response.finalized_features.iter().any(|f| &*f.name == "metadata.version"));
@@ -58,8 +58,8 @@ fn software() -> ApiVersionsRequest {
     }
 }
 
-/// A client of Kafka 4.4 would continue with a node that has taken over another node's address, or
-/// need a second request on every connection.
+/// A Kafka 4.4 client detects a node that has taken over another's address, without a second
+/// request on every connection.
 #[test]
 fn a_client_is_told_when_it_reaches_another_node_than_it_means_to() {
     let mut broker = Broker::start(&[]);
@@ -89,7 +89,7 @@ fn a_client_is_told_when_it_reaches_another_node_than_it_means_to() {
     assert_eq!(told(&mut broker, None, 1), ErrorCode::INVALID_REQUEST);
 }
 
-/// A client whose id or topic is not valid UTF-8 would be disconnected without an answer.
+/// A client whose id or topic is not valid UTF-8 gets a response instead of being disconnected.
 #[test]
 fn text_that_is_not_utf_8_gets_an_answer() {
     let mut broker = Broker::start(&[]);
@@ -109,7 +109,6 @@ fn text_that_is_not_utf_8_gets_an_answer() {
     assert_eq!(topic.name.as_deref(), Some("\u{fffd}"));
 }
 
-/// A client that pipelines requests would mix up the answers.
 #[test]
 fn pipelined_requests_are_answered_in_their_order() {
     let mut broker = Broker::start(&[]);

@@ -21,7 +21,7 @@ fn resident_kib(process: &Process) -> u64 {
     status_kib(process, "VmRSS:")
 }
 
-/// The largest resident memory so far.
+/// Returns the peak resident memory so far.
 fn peak_kib(process: &Process) -> u64 {
     status_kib(process, "VmHWM:")
 }
@@ -37,10 +37,10 @@ fn assert_serves(process: &Process) {
     assert!(answer.error_code.is_none());
 }
 
-/// Connections that announce large frames without sending them would use up the memory.
+/// Connections that announce large frames without sending them must not exhaust memory.
 #[test]
 fn announced_bytes_cost_nothing() {
-    // The backlog has room for all connections at once.
+    // The backlog holds all connections at once.
     let broker = Broker::start(&["socket.listen.backlog.size=1000"]);
     let before = resident_kib(&broker.process);
     let connections: Vec<Connection> = (0..500)
@@ -56,8 +56,8 @@ fn announced_bytes_cost_nothing() {
     assert!(grown < 40 * 1024, "{grown} KiB for {} connections", connections.len());
 }
 
-/// A compressed batch of a few kilobytes would need a hundred megabytes of memory, whether it holds
-/// one record or many, and whether it is recompressed or not.
+/// A compressed batch of a few kilobytes must not need a hundred megabytes of memory, whether it
+/// holds one record or many, and whether it is recompressed or not.
 #[test]
 fn a_batch_that_expands_is_looked_at_piece_by_piece() {
     let mut broker = Broker::start(&[]);
@@ -85,7 +85,7 @@ fn a_batch_that_expands_is_looked_at_piece_by_piece() {
     assert!(grown < 40 * 1024, "{grown} KiB");
 }
 
-/// Readers over HTTP would each need the memory for a whole decompressed batch.
+/// HTTP readers must not each need memory for a whole decompressed batch.
 #[test]
 fn pages_of_a_batch_that_expands_do_not_pile_up() {
     let rest = Rest::start();
@@ -126,7 +126,7 @@ fn pages_of_a_batch_that_expands_do_not_pile_up() {
     assert!(grown < 200 * 1024, "{grown} KiB");
 }
 
-/// A client that sends requests and never reads would fill the memory with its answers.
+/// A client that sends requests and never reads must not fill memory with responses.
 #[test]
 fn unread_answers_do_not_pile_up() {
     let mut broker = Broker::start(&[]);
@@ -137,7 +137,7 @@ fn unread_answers_do_not_pile_up() {
     let stalled: Vec<Connection> = (0..4)
         .map(|_| {
             let mut connection = broker.process.connect();
-            // Some megabytes of requests for a gigabyte of answers.
+            // A few megabytes of requests for a gigabyte of responses.
             while connection.send_unless_full(&MetadataRequest::default(), 12)
                 && connection.send_unless_full(&fetch_request("t", 0, 0), 12)
             {}
@@ -149,8 +149,7 @@ fn unread_answers_do_not_pile_up() {
     assert!(grown < 40 * 1024, "{grown} KiB for {} connections", stalled.len());
 }
 
-/// Useless connections would stay open for ever: idle ones, ones stuck within a frame, and ones
-/// whose client reads nothing.
+/// Covers idle connections, those stuck within a frame, and those whose client reads nothing.
 #[test]
 fn connections_without_progress_are_closed() {
     let mut broker = Broker::start(&[&format!("connections.max.idle.ms={IDLE_MS}")]);
@@ -167,14 +166,13 @@ fn connections_without_progress_are_closed() {
     assert_serves(&broker.process);
 }
 
-/// A connection in use would be closed as idle.
 #[test]
 fn connections_in_use_stay() {
     let broker = Broker::start(&[&format!("connections.max.idle.ms={IDLE_MS}")]);
     broker.process.connect().work_for(Duration::from_millis(3 * IDLE_MS));
 }
 
-/// New clients would get no answer while idle connections use up the limit.
+/// At the connection limit, idle connections are evicted in favour of new clients.
 #[test]
 fn silent_connections_make_room_for_new_clients() {
     let mut broker = Broker::start(&["max.connections=3"]);
@@ -192,7 +190,8 @@ fn silent_connections_make_room_for_new_clients() {
     assert!(newer.ask(&ApiVersionsRequest::default(), 0).error_code.is_none());
 }
 
-/// With a low limit on open files, clients would be refused, or use up the files that logs need.
+/// With a low limit on open files, clients must neither be rejected nor use up the descriptors that
+/// logs need.
 #[test]
 fn few_descriptors_serve_many_clients_and_logs() {
     let directory = tempfile::tempdir().unwrap();
@@ -212,12 +211,12 @@ fn few_descriptors_serve_many_clients_and_logs() {
     }
 }
 
-/// New clients of HTTP would wait in silence while idle connections have all places.
+/// New HTTP clients must not hang while idle connections hold all slots.
 #[test]
 fn idle_http_connections_make_room_for_new_clients() {
     let directory = tempfile::tempdir().unwrap();
     let mut limited = Command::new("sh");
-    // Leaves HTTP 16 connections.
+    // This leaves 16 connections for HTTP.
     limited.args(["-c", "ulimit -n 256 && exec \"$0\" \"$@\"", milena()]);
     let process =
         Process::launch(limited, directory.path(), &["http.listeners=http://127.0.0.1:0"]);

@@ -1,5 +1,5 @@
-//! Every refusal can be encoded: sends a request that must be refused for every advertised API in
-//! every version, and expects an answer instead of a closed connection.
+//! Checks that every error can be encoded: sends a request that must fail for every advertised API
+//! in every version, and expects a response instead of a closed connection.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -35,7 +35,7 @@ impl ApiProber {
         Self { connection, advertised: advertised.collect(), asked: Vec::new() }
     }
 
-    /// Sends a request in every version, and returns the answers in debug format.
+    /// Sends a request in every version, and returns the responses in debug format.
     fn ask<R>(&mut self, fill: impl Fn(&mut R, i16)) -> Vec<String>
     where
         R: Request<Response: Debug> + Default,
@@ -53,7 +53,7 @@ impl ApiProber {
         versions.map(ask).collect()
     }
 
-    /// Sends a request that must be refused in every version.
+    /// Sends a request that must be rejected in every version.
     fn refused<R>(&mut self, fill: impl Fn(&mut R, i16))
     where
         R: Request<Response: Debug> + Default,
@@ -325,7 +325,7 @@ impl ApiProber {
         self.ask::<api_versions::ApiVersionsRequest>(|_, _| {});
     }
 
-    /// Without an authorizer and without log-in.
+    /// Probes the security APIs, without an authorizer or authentication.
     fn ask_about_users(&mut self) {
         self.refused::<sasl_handshake::SaslHandshakeRequest>(|_, _| {});
         self.refused::<sasl_authenticate::SaslAuthenticateRequest>(|_, _| {});
@@ -368,8 +368,8 @@ impl ApiProber {
     }
 }
 
-/// A client would see a closed connection instead of the reason, because an answer leaves a field
-/// empty that may not be null in its version.
+/// An error response that leaves a non-nullable field null would close the connection instead of
+/// reporting the reason.
 #[test]
 fn what_is_refused_can_be_said_in_every_version() {
     // Requests of quorum members are served by another listener.
@@ -393,7 +393,7 @@ fn what_is_refused_can_be_said_in_every_version() {
     asker.ask_everything();
 }
 
-/// Classic members of librdkafka could not join a group of the consumer protocol.
+/// Classic librdkafka members need this to join a group of the consumer protocol.
 #[test]
 fn a_consumer_group_tells_a_classic_newcomer_its_id() {
     let broker = Broker::start(&[]);
@@ -431,7 +431,7 @@ fn a_consumer_group_tells_a_classic_newcomer_its_id() {
     }
 }
 
-/// A topic to create: name, partitions and replication factor.
+/// Builds a topic to create from its name, partition count and replication factor.
 fn new_topic(name: &str, partitions: i32, replicas: i16) -> create_topics::CreateTopicsTopic {
     create_topics::CreateTopicsTopic {
         name: name.into(),
@@ -441,7 +441,7 @@ fn new_topic(name: &str, partitions: i32, replicas: i16) -> create_topics::Creat
     }
 }
 
-/// A topic to create with explicit replicas for each partition.
+/// Builds a topic to create with explicit replicas for each partition.
 fn placed_topic(assignments: &[(i32, &[i32])]) -> create_topics::CreateTopicsTopic {
     let assignment = |(partition, replicas): &(i32, &[i32])| {
         let broker_ids = replicas.iter().copied().map(NodeId).collect();
@@ -456,7 +456,7 @@ fn placed_topic(assignments: &[(i32, &[i32])]) -> create_topics::CreateTopicsTop
     }
 }
 
-/// Scripts that match Kafka's error messages would break, and users could not search for them.
+/// Scripts match Kafka's error messages, and users search for them.
 #[test]
 fn errors_contain_the_words_of_kafka() {
     let mut broker = Broker::start(&[]);

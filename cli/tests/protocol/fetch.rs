@@ -12,7 +12,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset, Uuid};
 use milena_protocol::record::run::Batches;
 
-/// A fetch from the middle of a batch would lose the batch, or one at the end would fail.
+/// Also checks that a fetch at the end of the log succeeds.
 #[test]
 fn a_fetch_begins_with_the_batch_that_holds_the_offset() {
     let mut broker = Broker::start(&[]);
@@ -30,7 +30,7 @@ fn a_fetch_begins_with_the_batch_that_holds_the_offset() {
     assert_eq!(broker.fetch("none", 0).error_code, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
 }
 
-/// A batch above every limit could never be consumed.
+/// Otherwise, a batch that exceeds every limit could never be consumed.
 #[test]
 fn the_first_batch_is_returned_whole_whatever_the_limits() {
     let mut broker = Broker::start(&[]);
@@ -45,7 +45,6 @@ fn the_first_batch_is_returned_whole_whatever_the_limits() {
     assert_eq!(records.len(), large.len());
 }
 
-/// A consumer at the end would poll in a loop, or not be woken by new records.
 #[test]
 fn a_waiting_fetch_is_woken_by_an_append() {
     let mut broker = Broker::start(&[]);
@@ -53,14 +52,14 @@ fn a_waiting_fetch_is_woken_by_an_append() {
     let mut consumer = broker.process.connect();
     let began = Instant::now();
     consumer.send(&fetch_request("t", 0, 15_000), 12);
-    // The answer can only come from the append, long before the wait is over.
+    // The response can only be triggered by the append, long before the wait is over.
     assert!(broker.produce("t", batch(&[1])).error_code.is_none());
     let response: FetchResponse = consumer.receive::<FetchRequest>(12);
     assert!(!response.responses[0].partitions[0].records.clone().unwrap().0.is_empty());
     assert!(began.elapsed() < Duration::from_secs(14));
 }
 
-/// A client with outdated metadata would read from the wrong leader or topic.
+/// A client with stale metadata must not read from the wrong leader or topic.
 #[test]
 fn epochs_and_topic_ids_of_a_fetch_are_checked() {
     let mut broker = Broker::start(&[]);
@@ -75,7 +74,7 @@ fn epochs_and_topic_ids_of_a_fetch_are_checked() {
     assert_eq!(answer.responses[0].partitions[0].error_code, ErrorCode::UNKNOWN_TOPIC_ID);
 }
 
-/// Much longer than any answer that does not wait.
+/// Much longer than any response that does not wait.
 const LONG_MS: i32 = 15_000;
 
 fn fetch_of(partitions: Vec<FetchPartition>) -> FetchRequest {
@@ -84,7 +83,7 @@ fn fetch_of(partitions: Vec<FetchPartition>) -> FetchRequest {
     request
 }
 
-/// The answer to a request that must not wait.
+/// Sends a request that must not wait, and returns the response.
 fn at_once(connection: &mut Connection, request: &FetchRequest) -> FetchResponse {
     let began = Instant::now();
     let response = connection.ask(request, 12);
@@ -92,7 +91,7 @@ fn at_once(connection: &mut Connection, request: &FetchRequest) -> FetchResponse
     response
 }
 
-/// Fetches without a wait time, without partitions or with an error to report would have to wait.
+/// Covers fetches without a wait time, without partitions, and with an error to report.
 #[test]
 fn a_fetch_with_a_reason_to_answer_does_not_wait() {
     let mut broker = Broker::start(&[]);
@@ -128,7 +127,7 @@ fn a_fetch_with_a_reason_to_answer_does_not_wait() {
     assert_eq!(diverging.diverging_epoch.end_offset, Offset(1));
 }
 
-/// A consumer would get fewer bytes than it asked for, too early or never.
+/// A fetch waits for `min_bytes`, and returns what is available when its wait expires.
 #[test]
 fn a_fetch_waits_for_its_bytes_and_then_takes_what_there_is() {
     let mut broker = Broker::start(&[]);
@@ -145,14 +144,15 @@ fn a_fetch_waits_for_its_bytes_and_then_takes_what_there_is() {
     }
     let response = consumer.receive::<FetchRequest>(12);
     assert_eq!(records_of(&response.responses[0].partitions[0]).len(), 3 * bytes);
-    // There are never enough bytes: the answer comes at the end of the wait, with what there is.
+    // There are never enough bytes, so the response comes at the end of the wait with what is
+    // available.
     let began = Instant::now();
     let response = consumer.ask(&request(300, 9), 12);
     assert!(began.elapsed() >= Duration::from_millis(300));
     assert_eq!(records_of(&response.responses[0].partitions[0]).len(), 3 * bytes);
 }
 
-/// One large batch would hold up a partition for ever, or many would fill the client's memory.
+/// One large batch must not block a partition, and many must not fill the client's memory.
 #[test]
 fn only_the_first_partition_with_records_may_exceed_the_limits() {
     let mut broker = Broker::start(&[]);
@@ -170,7 +170,7 @@ fn only_the_first_partition_with_records_may_exceed_the_limits() {
         sizes.collect::<Vec<_>>()
     };
     let all: Vec<FetchPartition> = (0..4).map(|partition| fetch_partition(partition, 0)).collect();
-    // Partition 0 is empty, so 1 is the first with records, and it uses up the limit of the answer.
+    // Partition 0 is empty, so 1 is the first with records, and it uses up the response's limit.
     let tight = FetchRequest { max_bytes: 10, ..fetch_of(all.clone()) };
     assert_eq!(sizes(&mut broker, &tight), [(0, 0), (1, stored.len()), (2, 0), (3, 0)]);
     // Only the first partition may exceed its own limit.
@@ -187,8 +187,7 @@ fn only_the_first_partition_with_records_may_exceed_the_limits() {
     assert_eq!(sizes(&mut broker, &backwards), [(3, stored.len()), (1, 0)]);
 }
 
-/// A consumer of committed records would wait for a list of aborted transactions that never comes,
-/// or another consumer would get one that it does not expect.
+/// Read-committed consumers always expect the list, and other consumers do not.
 #[test]
 fn aborted_transactions_are_a_list_for_readers_of_committed_records_only() {
     let mut broker = Broker::start(&[]);

@@ -27,7 +27,7 @@ impl FetchSession {
     }
 
     /// Sends the next request, with new offsets for some partitions. Returns the partitions in the
-    /// answer.
+    /// response.
     fn next(&mut self, changed: &[(i32, i64)]) -> Vec<(i32, ErrorCode, usize)> {
         self.epoch += 1;
         let mut request = FetchRequest {
@@ -49,7 +49,7 @@ impl FetchSession {
 
 const NONE: ErrorCode = ErrorCode::NONE;
 
-/// A session would repeat what its client knows, or hold back news.
+/// An incremental response contains exactly the changes.
 #[test]
 fn a_session_tells_what_is_new_and_nothing_else() {
     let mut broker = Broker::start(&[]);
@@ -70,8 +70,7 @@ fn a_session_tells_what_is_new_and_nothing_else() {
     assert_eq!(session.next(&[]), []);
 }
 
-/// The client would not see a new high watermark if the answer has no room for the partition's
-/// records.
+/// The new high watermark is reported even if the partition's records do not fit in the response.
 #[test]
 fn a_session_tells_of_a_high_watermark_that_moved() {
     let mut broker = Broker::start(&[]);
@@ -79,7 +78,7 @@ fn a_session_tells_of_a_high_watermark_that_moved() {
     broker.produce("t", batch(&[1]));
     let (mut session, _) = FetchSession::open(&broker, &[0]);
     assert_eq!(session.next(&[(0, 1)]), []);
-    // With a partition limit of 0, there is news but no room for records.
+    // With a partition limit of 0, there is a change to report but no records fit.
     broker.produce("t", batch(&[1]));
     session.epoch += 1;
     let mut request = FetchRequest {
@@ -95,7 +94,7 @@ fn a_session_tells_of_a_high_watermark_that_moved() {
     assert_eq!(session.next(&[]), []);
 }
 
-/// An error would be reported only once, or its end never.
+/// An error is reported in every response until it clears, and the recovery is reported too.
 #[test]
 fn a_session_tells_an_error_until_it_is_over_and_then_that_it_is() {
     let mut broker = Broker::start(&[]);
@@ -109,7 +108,7 @@ fn a_session_tells_an_error_until_it_is_over_and_then_that_it_is() {
     assert_eq!(session.next(&[]), []);
 }
 
-/// A client that has lost its session would get records that it does not expect.
+/// A client that has lost its session must not get records that it does not expect.
 #[test]
 fn a_session_that_is_not_the_clients_is_refused() {
     let mut broker = Broker::start(&[]);

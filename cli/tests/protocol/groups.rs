@@ -95,7 +95,7 @@ fn committed(broker: &mut Broker, topic: &str) -> i64 {
     broker.connection.ask(&request, 8).groups[0].topics[0].partitions[0].committed_offset.0
 }
 
-/// Clients would have to retry until the internal topic of the coordinators exists.
+/// Clients need not retry until the coordinators' internal topic exists.
 #[test]
 fn the_first_question_for_a_coordinator_makes_its_topic() {
     let mut broker = Broker::start(&[]);
@@ -103,7 +103,7 @@ fn the_first_question_for_a_coordinator_makes_its_topic() {
     assert_eq!(find(&mut broker, "any", 7).1, ErrorCode::INVALID_REQUEST);
 }
 
-/// A group would lose its members or its offsets with the process.
+/// The group keeps its members and offsets.
 #[test]
 fn a_group_goes_on_after_kill_9() {
     let mut broker = Broker::start(&[NO_DELAY]);
@@ -157,7 +157,7 @@ fn a_group_goes_on_after_kill_9() {
     assert_eq!(committed(&mut broker, "topic"), 42);
 }
 
-/// Offsets committed for a topic would apply to a later topic with the same name.
+/// Offsets committed for a topic must not apply to a later topic with the same name.
 #[test]
 fn offsets_go_with_their_topic() {
     let mut broker = Broker::start(&[]);
@@ -199,7 +199,7 @@ fn report(
     connection.ask(&request, 1)
 }
 
-/// A tool would report that offsets were deleted that never existed.
+/// A tool must not report the deletion of offsets that never existed.
 #[test]
 fn offsets_of_what_is_not_there_cannot_be_deleted() {
     let mut broker = Broker::start(&[]);
@@ -236,8 +236,7 @@ fn offsets_of_what_is_not_there_cannot_be_deleted() {
     assert_eq!(committed(&mut broker, "topic"), -1);
 }
 
-/// Members of a consumer group would lose their partitions with the process, or two would have the
-/// same one.
+/// Members keep their partitions across the kill, and no two have the same one.
 #[test]
 fn a_consumer_group_converges_and_goes_on_after_kill_9() {
     let mut broker = Broker::start(&[]);

@@ -5,7 +5,7 @@ use milena_protocol::api::init_producer_id::InitProducerIdRequest;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Offset;
 
-/// A retry would be stored twice, or a gap would go unnoticed.
+/// A retry is not stored twice, and a sequence gap is detected.
 #[test]
 fn idempotent_sequences_are_kept() {
     let mut broker = Broker::start(&[]);
@@ -29,7 +29,7 @@ fn idempotent_sequences_are_kept() {
     assert_eq!(broker.list("t", -1).offset, Offset(9));
 }
 
-/// A retry after a kill of the broker would be stored twice, or a gap would be taken for a retry.
+/// After a broker kill, a retry is not stored twice and a gap is not mistaken for a retry.
 #[test]
 fn a_retry_across_a_kill_is_recognised_before_its_sequence_is_judged() {
     let mut broker = Broker::start(&[]);
@@ -47,7 +47,7 @@ fn a_retry_across_a_kill_is_recognised_before_its_sequence_is_judged() {
     assert_eq!(broker.list("t", -1).offset, Offset(4));
 }
 
-/// A producer whose records were all deleted could not continue.
+/// A producer whose records were all deleted must be able to continue.
 #[test]
 fn a_producer_that_is_not_known_may_begin_anywhere() {
     let mut broker = Broker::start(&[]);

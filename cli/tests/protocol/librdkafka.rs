@@ -14,7 +14,7 @@ use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 
 const PARTITIONS: i32 = 3;
-/// Time limit for each condition.
+/// The timeout for each condition.
 const PATIENCE: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(50);
 
@@ -118,7 +118,7 @@ fn joined(consumers: &[&BaseConsumer]) -> Vec<usize> {
     }
 }
 
-/// Records in any codec would be lost, duplicated or reordered.
+/// No record is lost, duplicated or reordered, in any codec.
 #[test]
 fn what_is_produced_is_consumed() {
     let broker = broker();
@@ -211,8 +211,8 @@ fn copy(
     producer.send_offsets_to_transaction(&offsets, group, PATIENCE)
 }
 
-/// Aborted records would be visible to consumers of committed records, or offsets of an aborted
-/// transaction would count.
+/// Aborted records are invisible to read-committed consumers, and an aborted transaction's offsets
+/// do not count.
 #[test]
 fn a_transaction_counts_as_a_whole_or_not_at_all() {
     let broker = broker();
@@ -235,7 +235,7 @@ fn a_transaction_counts_as_a_whole_or_not_at_all() {
     assert_eq!(everything(&broker, "out", "read_uncommitted", 60).len(), 60);
 }
 
-/// A fenced producer would write into the transactions of its successor.
+/// A fenced producer must not write into its successor's transactions.
 #[test]
 fn the_next_producer_of_an_id_fences_the_one_before() {
     let broker = broker();
@@ -253,7 +253,7 @@ fn the_next_producer_of_an_id_fences_the_one_before() {
     assert_eq!(values(&everything(&broker, "t", "read_committed", 3)), numbers(3..6));
 }
 
-/// A topic created by librdkafka would not be visible on other connections.
+/// A topic created by librdkafka is visible on other connections.
 #[test]
 fn what_it_makes_is_seen_by_others() {
     let mut broker = broker();

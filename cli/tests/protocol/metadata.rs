@@ -7,7 +7,7 @@ use milena_protocol::api::metadata::{MetadataRequest, MetadataRequestTopic, Meta
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, Uuid};
 
-/// A client would not find its topics, or create one without asking for it.
+/// Metadata lists existing topics, and creates a missing one only if the request allows it.
 #[test]
 fn metadata_names_topics_and_makes_them_on_request() {
     let mut broker = Broker::start(&[]);
@@ -59,7 +59,7 @@ fn topics(connection: &mut Connection) -> Vec<MetadataTopic> {
     connection.ask(&MetadataRequest::default(), 12).topics
 }
 
-/// An administrator's requests would go to a node that does not exist.
+/// Admin clients send their requests to this node.
 #[test]
 fn the_controller_named_is_a_live_broker() {
     let mut broker = Broker::start(&[]);
@@ -73,8 +73,8 @@ fn the_controller_named_is_a_live_broker() {
     assert!(cluster.brokers.iter().any(|broker| broker.broker_id == cluster.controller_id));
 }
 
-/// A client without permission, or one that only lists topics, would create topics; one with
-/// permission would wait for ever.
+/// Listing topics, or naming one without allowing creation, creates nothing. An allowed creation
+/// completes.
 #[test]
 fn topics_are_created_only_if_named_and_allowed() {
     let mut broker = Broker::start(&[]);
@@ -88,7 +88,7 @@ fn topics_are_created_only_if_named_and_allowed() {
     assert_eq!(answer.topics[0].error_code, ErrorCode::UNKNOWN_TOPIC_ID);
     assert_eq!(connection.ask(&named("may-not", false), 12).topics.len(), 1);
     assert!(topics(connection).is_empty());
-    // The answer may already have the topic, or ask the client to retry, as Kafka's does.
+    // The response may already have the topic, or make the client retry, as Kafka's does.
     until("the topic that was named", || {
         let topic = connection.ask(&named("made", true), 12).topics[0].clone();
         assert!(matches!(topic.error_code.0, 0 | 3), "{topic:?}");
@@ -97,7 +97,6 @@ fn topics_are_created_only_if_named_and_allowed() {
     assert_eq!(topics(connection).len(), 1);
 }
 
-/// A broker would create topics although that is disabled.
 #[test]
 fn topics_are_not_made_where_the_broker_may_not() {
     let mut broker = Broker::start(&["auto.create.topics.enable=false"]);
@@ -106,7 +105,7 @@ fn topics_are_not_made_where_the_broker_may_not() {
     assert!(topics(&mut broker.connection).is_empty());
 }
 
-/// A client that has created a topic would not find it on the broker that confirmed it.
+/// A created topic is immediately visible on the broker that confirmed it.
 #[test]
 fn what_was_created_is_there_for_the_next_request() {
     let mut broker = Broker::start(&[]);

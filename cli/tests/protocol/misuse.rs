@@ -1,5 +1,5 @@
-//! One client that disconnects at the wrong moment or asks for too much must not affect others,
-//! against a real broker process.
+//! A client that disconnects at the wrong moment or requests too much must not affect others.
+//! Tested against a real broker process.
 
 use milena_harness::process::broker::{
     Broker, batch, create, fetch_request, produce_request, until,
@@ -16,8 +16,8 @@ const GROUP: i8 = 32;
 /// The longest string in Kafka's protocol.
 const LONGEST_NAME: usize = 32_767;
 
-/// If the client that triggered a sync disconnects, other producers would never get their
-/// acknowledgement.
+/// Other producers get their acknowledgement even if the client that triggered the sync
+/// disconnects.
 #[test]
 fn a_disconnect_during_a_sync_does_not_block_other_clients() {
     let mut broker = Broker::start(&[]);
@@ -46,7 +46,7 @@ fn group_config(name: String) -> IncrementalAlterConfigsResource {
     }
 }
 
-/// A request whose metadata records are larger than a segment would end the broker.
+/// A request whose metadata records are larger than a segment must not crash the broker.
 #[test]
 fn a_change_of_metadata_that_is_too_large_is_refused() {
     let mut broker = Broker::start(&[]);
@@ -62,7 +62,7 @@ fn a_change_of_metadata_that_is_too_large_is_refused() {
     assert!(broker.create("after", &[]).is_none());
 }
 
-/// A name in compact encoding could be as long as the request.
+/// Compact encoding would otherwise allow a name as long as the request.
 #[test]
 fn a_name_that_no_log_could_hold_is_no_request() {
     let broker = Broker::start(&[]);
@@ -73,7 +73,7 @@ fn a_name_that_no_log_could_hold_is_no_request() {
     assert!(create(&mut broker.process.connect(), "after", 1, &[]).is_none());
 }
 
-/// A small request could get an answer of any size.
+/// A small request must not produce an arbitrarily large response.
 #[test]
 fn what_is_named_twice_is_answered_once() {
     let mut broker = Broker::start(&[]);
@@ -87,7 +87,7 @@ fn what_is_named_twice_is_answered_once() {
     assert_eq!(names, ["topic", "missing"]);
 }
 
-/// A consumer at the end of a topic would keep waiting after the topic is deleted.
+/// A consumer at the end of a topic stops waiting when the topic is deleted.
 #[test]
 fn a_long_poll_is_told_that_its_topic_is_gone() {
     let mut broker = Broker::start(&[]);
@@ -101,7 +101,7 @@ fn a_long_poll_is_told_that_its_topic_is_gone() {
     assert_eq!(code, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
 }
 
-/// An invalid replica id would end the connection's task.
+/// An invalid replica id must not crash the connection's task.
 #[test]
 fn an_unknown_kind_of_replica_is_refused() {
     let mut broker = Broker::start(&[]);
@@ -110,7 +110,7 @@ fn an_unknown_kind_of_replica_is_refused() {
     assert_eq!(broker.connection.ask(&request, 12).error_code, ErrorCode::INVALID_REQUEST);
 }
 
-/// The internal topic for groups would be created with the wrong configuration.
+/// Auto-creating the groups' internal topic must use its proper configuration.
 #[test]
 fn asking_for_the_groups_topic_makes_it_as_groups_need_it() {
     let mut broker = Broker::start(&["offsets.topic.num.partitions=7"]);

@@ -10,7 +10,6 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex};
 use milena_protocol::record::{BatchOptions, Compression};
 
-/// A consumer would start at the wrong offset.
 #[test]
 fn offsets_are_found_by_sentinel_and_time() {
     let mut broker = Broker::start(&[]);
@@ -32,7 +31,6 @@ fn offsets_are_found_by_sentinel_and_time() {
     assert_eq!(too_new.error_code, ErrorCode::UNSUPPORTED_VERSION);
 }
 
-/// Deleted records would come back.
 #[test]
 fn deleted_records_are_gone_at_once() {
     let mut broker = Broker::start(&[]);
@@ -45,7 +43,7 @@ fn deleted_records_are_gone_at_once() {
     assert_eq!(broker.fetch("t", 1).error_code, ErrorCode::OFFSET_OUT_OF_RANGE);
 }
 
-/// A consumer would start at a batch instead of a record, or miss records that are out of order.
+/// The lookup finds a record rather than a batch, and does not miss out-of-order records.
 #[test]
 fn a_time_finds_the_first_record_that_is_not_older() {
     let mut broker = Broker::start(&[]);
@@ -72,7 +70,7 @@ fn a_time_finds_the_first_record_that_is_not_older() {
     assert_eq!(broker.list("t", 1).offset, Offset(2));
 }
 
-/// A client could not detect that its log has diverged.
+/// Clients use this to detect that their log has diverged.
 #[test]
 fn the_end_of_an_epoch_is_known() {
     let mut broker = Broker::start(&[]);

@@ -1,4 +1,4 @@
-//! What Produce stores, refuses and acknowledges, against a real broker process over a raw socket.
+//! What Produce stores, rejects and acknowledges, against a real broker process over a raw socket.
 
 use bytes::Bytes;
 use milena_harness::process::broker::{
@@ -11,7 +11,8 @@ use milena_protocol::record::compression::compress;
 use milena_protocol::record::run::Batches;
 use milena_protocol::record::{Batch, BatchBuilder, BatchOptions, Compression};
 
-/// A producer with acks=0 would get an answer, or not learn of a failure.
+/// With acks=0 there is no response, so closing the connection is how the producer learns of a
+/// failure.
 #[test]
 fn acks_0_says_nothing_and_closes_on_failure() {
     let mut broker = Broker::start(&[]);
@@ -22,7 +23,6 @@ fn acks_0_says_nothing_and_closes_on_failure() {
     assert_eq!(broker.connection.frame(), None);
 }
 
-/// Invalid data would be stored, or valid data refused.
 #[test]
 fn a_bad_batch_is_refused_with_its_code_and_nothing_is_stored() {
     let mut broker = Broker::start(&[]);
@@ -70,7 +70,7 @@ fn a_bad_batch_is_refused_with_its_code_and_nothing_is_stored() {
     assert_eq!(broker.produce("t", good).base_offset, Offset::ZERO);
 }
 
-/// A client would not know which of its records is invalid.
+/// The response identifies the invalid records.
 #[test]
 fn bad_records_are_named() {
     let mut broker = Broker::start(&[]);
@@ -85,7 +85,6 @@ fn bad_records_are_named() {
     assert!(answer.error_message.is_some());
 }
 
-/// On a topic with append time, records would keep the producer's timestamp.
 #[test]
 fn log_append_time_is_stamped_by_the_broker() {
     let mut broker = Broker::start(&[]);
@@ -98,7 +97,7 @@ fn log_append_time_is_stamped_by_the_broker() {
     stored.verify_crc().unwrap();
 }
 
-/// On a topic with `flush.messages=1`, a record with acks=1 would stay invisible for ever.
+/// With `flush.messages=1`, a record sent with acks=1 must not stay invisible.
 #[test]
 fn durable_records_become_visible_whatever_the_acks() {
     let mut broker = Broker::start(&[]);
@@ -110,7 +109,7 @@ fn durable_records_become_visible_whatever_the_acks() {
     assert_eq!(broker.list("durable", -1).offset, Offset(2));
 }
 
-/// The same batch with modified records, compressed with a codec and with a valid checksum.
+/// Returns the batch with modified records, compressed with a codec and with a valid checksum.
 fn with_records(batch: &Bytes, codec: Compression, change: impl Fn(&mut Vec<u8>)) -> Bytes {
     let (parsed, _) = Batch::parse(batch).unwrap();
     let mut records = parsed.records_bytes().to_vec();
@@ -123,7 +122,7 @@ fn with_records(batch: &Bytes, codec: Compression, change: impl Fn(&mut Vec<u8>)
     Bytes::from(bytes)
 }
 
-/// The same batch with other bytes in its header and a valid checksum.
+/// Returns the batch with other bytes in its header and a valid checksum.
 fn with_header(batch: &Bytes, position: usize, value: &[u8]) -> Bytes {
     let mut bytes = batch.to_vec();
     bytes[position..position + value.len()].copy_from_slice(value);
@@ -140,7 +139,7 @@ const CODECS: [Compression; 5] = [
     Compression::Zstd,
 ];
 
-/// Producing with acks=0 to an unknown topic would look like success for ever.
+/// Otherwise, producing would look successful for ever.
 #[test]
 fn acks_0_to_an_unknown_topic_closes_the_connection() {
     let mut broker = Broker::start(&[]);
@@ -148,8 +147,7 @@ fn acks_0_to_an_unknown_topic_closes_the_connection() {
     assert_eq!(broker.connection.frame(), None);
 }
 
-/// A topic with one replica and `min.insync.replicas=2` could never be written, or its records
-/// never be read.
+/// A topic with one replica and `min.insync.replicas=2` can still be written and read.
 #[test]
 fn more_replicas_in_sync_than_there_are_is_all_of_them() {
     let mut broker = Broker::start(&[]);
@@ -160,7 +158,7 @@ fn more_replicas_in_sync_than_there_are_is_all_of_them() {
     assert_eq!(broker.list("t", -1).offset, Offset(2));
 }
 
-/// A batch with a wrong header would be stored, and every consumer would fail on it.
+/// A batch with a wrong header must be rejected, because every consumer would fail on it.
 #[test]
 fn one_batch_of_the_present_format_with_honest_claims_is_asked() {
     let mut broker = Broker::start(&[]);
@@ -197,7 +195,8 @@ type BatchMutation = fn(&mut Vec<u8>);
 /// The position of the first record's offset delta, after three fields of one byte each.
 const OFFSET_DELTA: usize = 3;
 
-/// A batch with a valid header and invalid records would be stored, and break every consumer.
+/// A batch with a valid header but invalid records must be rejected, because it would break every
+/// consumer.
 #[test]
 fn every_record_is_looked_at_in_every_codec() {
     let mut broker = Broker::start(&[]);
@@ -220,7 +219,6 @@ fn every_record_is_looked_at_in_every_codec() {
     }
 }
 
-/// Bytes that are not valid compressed data would be stored.
 #[test]
 fn what_cannot_be_decompressed_is_refused() {
     let mut broker = Broker::start(&[]);
@@ -236,8 +234,8 @@ fn what_cannot_be_decompressed_is_refused() {
     assert_eq!(broker.list("t", -1).offset, Offset::ZERO);
 }
 
-/// A wrong clock could block retention, old records could slip in, or records without a timestamp
-/// could not be sent.
+/// The bounds keep a wrong clock from blocking retention and keep old records out. Records without
+/// a timestamp are still accepted.
 #[test]
 fn timestamps_are_kept_within_the_topics_bounds() {
     let mut broker = Broker::start(&[]);

@@ -1,5 +1,5 @@
-//! Quotas of clients, against a real broker process over raw sockets. Expected waits follow from
-//! the bytes, so that they do not depend on the speed of the machine.
+//! Client quotas, against a real broker process over raw sockets. Expected throttle times are
+//! computed from the bytes, so that they do not depend on the speed of the machine.
 
 use std::time::{Duration, Instant};
 
@@ -21,7 +21,7 @@ use serde_json::json;
 
 /// A quota that applies to the connections of these tests: their client id is `test`.
 const CLIENT: (&str, &str) = ("client-id", "test");
-/// Ten seconds of a quota are free.
+/// The burst allowance, in seconds of a quota.
 const BURST_SECONDS: f64 = 10.0;
 
 fn limited(key: &str, value: f64) -> Broker {
@@ -43,7 +43,7 @@ fn set(connection: &mut Connection, (entity_type, name): (&str, &str), key: &str
     assert!(answer.entries[0].error_code.is_none(), "{answer:?}");
 }
 
-/// Sends a batch, and returns the wait that the answer tells, in milliseconds.
+/// Sends a batch, and returns the response's throttle time in milliseconds.
 fn produce(connection: &mut Connection, batch: Bytes) -> i32 {
     let answer = connection.ask(&produce_request("t", batch, -1), 12);
     assert!(answer.responses[0].partition_responses[0].error_code.is_none());
@@ -58,7 +58,7 @@ fn is_empty(answer: &FetchResponse) -> bool {
     answer.error_code.is_none() && answer.responses.is_empty()
 }
 
-/// A producer would write as fast as it likes, or wait for an answer that is already decided.
+/// The response is sent immediately, and the throttle delays the next request.
 #[test]
 fn a_produce_beyond_the_quota_is_answered_and_the_next_request_waits() {
     let mut broker = limited("producer_byte_rate", 10_000.0);
@@ -76,7 +76,7 @@ fn a_produce_beyond_the_quota_is_answered_and_the_next_request_waits() {
     assert!(waited >= Duration::from_millis(wait_ms as u64), "{waited:?}");
 }
 
-/// A client that ignores the waits would get more than its quota, or a client that always writes
+/// A client that ignores throttle times gets no more than its quota, and a busy client gets no
 /// less.
 #[test]
 fn a_busy_producer_gets_its_quota() {
@@ -97,7 +97,7 @@ fn a_busy_producer_gets_its_quota() {
     assert!(elapsed + last_wait >= owed - 0.05, "{bytes} bytes in {elapsed} s");
 }
 
-/// A producer that asks for no answers would escape its quota.
+/// A producer with acks=0 must not escape its quota.
 #[test]
 fn produces_without_answers_count() {
     let mut broker = limited("producer_byte_rate", 10_000.0);
@@ -110,8 +110,8 @@ fn produces_without_answers_count() {
     until("the records", || has_records(fetch(&mut other)));
 }
 
-/// A consumer would read as fast as it likes, never get a batch that is larger than its quota, or
-/// lose the records for which it had to wait.
+/// A throttled consumer still gets a batch that is larger than its quota, and loses no records
+/// while it waits.
 #[test]
 fn a_consumer_beyond_its_quota_gets_empty_answers() {
     let mut broker = limited("consumer_byte_rate", 10_000.0);
@@ -126,7 +126,7 @@ fn a_consumer_beyond_its_quota_gets_empty_answers() {
     assert!(!is_empty(&fetch(&mut broker.connection)));
 }
 
-/// A consumer would get the records of many seconds at once, and then none for as long.
+/// A consumer must not get many seconds' worth of records at once and then none for as long.
 #[test]
 fn a_busy_consumer_is_served_evenly() {
     let mut broker = limited("consumer_byte_rate", 10_000.0);
@@ -145,7 +145,7 @@ fn a_busy_consumer_is_served_evenly() {
     assert!(second >= 9_000 && second as f64 <= most, "{second} of {most}");
 }
 
-/// A fetch session would break when its client has to wait.
+/// A fetch session survives throttling.
 #[test]
 fn fetch_sessions_outlive_the_waits() {
     let mut broker = limited("consumer_byte_rate", 10_000.0);
@@ -162,7 +162,7 @@ fn fetch_sessions_outlive_the_waits() {
     assert_eq!(waits.session_id, first.session_id);
     let goes_on = broker.connection.ask(&session(first.session_id, 2), 12);
     assert!(!is_empty(&goes_on), "{goes_on:?}");
-    // A session that would begin with a wait does not begin.
+    // A throttled fetch does not create a session.
     let refused = broker.connection.ask(&session(0, 0), 12);
     assert!(is_empty(&refused) && refused.throttle_time_ms > 0);
     assert_eq!(refused.session_id, 0);
@@ -185,7 +185,7 @@ fn create_topics(
     (answer.topics.iter().map(|topic| topic.error_code).collect(), answer.throttle_time_ms)
 }
 
-/// Milena's own client would give up on a broker that only makes it wait.
+/// Milena's own client must not time out on a broker that is only throttling it.
 #[tokio::test]
 async fn the_time_limit_of_the_client_begins_after_the_wait() {
     let broker = limited("producer_byte_rate", 10_000.0);
@@ -201,8 +201,8 @@ async fn the_time_limit_of_the_client_begins_after_the_wait() {
     assert!(connection.ask(&ApiVersionsRequest::default()).await.is_ok());
 }
 
-/// A client in a loop would fill the cluster with partitions, or clients that do not know error 89
-/// fail.
+/// A looping client must not fill the cluster with partitions, and clients that do not know error
+/// 89 must not fail.
 #[test]
 fn topics_beyond_the_quota_are_refused() {
     let mut broker = limited("controller_mutation_rate", 10.0);
@@ -219,7 +219,7 @@ fn topics_beyond_the_quota_are_refused() {
     assert!((1..=3_000).contains(&wait_ms), "{wait_ms}");
 }
 
-/// Records over HTTP would escape the quota, or their callers get errors instead of waiting.
+/// HTTP producers are subject to the quota, and are delayed instead of getting errors.
 #[test]
 fn records_over_http_wait_for_the_quota() {
     let rest = Rest::start();
@@ -238,7 +238,7 @@ fn records_over_http_wait_for_the_quota() {
     twice("consumer_byte_rate", &|| rest.get(&page).0);
 }
 
-/// A client could keep the processors busy with requests that move few bytes.
+/// A client must not be able to keep the CPU busy with requests that move few bytes.
 #[test]
 fn handling_time_counts() {
     // Ten microseconds of handling time are free.
@@ -251,7 +251,7 @@ fn handling_time_counts() {
     assert!(wait_ms <= 1_000, "{wait_ms}");
 }
 
-/// A client that connects in a loop would keep the broker busy.
+/// A client that connects in a loop must not keep the broker busy.
 #[test]
 fn an_address_connects_at_its_rate() {
     let mut broker = Broker::start(&[]);
@@ -263,11 +263,11 @@ fn an_address_connects_at_its_rate() {
         refused = connection.frame().is_none().then_some(connection);
         refused.is_some()
     });
-    // Open connections go on.
+    // Open connections are unaffected.
     assert!(broker.connection.ask(&ApiVersionsRequest::default(), 0).error_code.is_none());
 }
 
-/// The quota of one client would hold for others, or be forgotten when the broker restarts.
+/// A quota applies only to its client, and survives a broker restart.
 #[test]
 fn quotas_are_kept_and_hold_for_their_client_alone() {
     let mut broker = Broker::start(&[]);

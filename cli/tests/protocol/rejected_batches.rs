@@ -1,4 +1,5 @@
-//! Idempotent producers that have several batches under way when one of them is refused for now.
+//! Idempotent producers that have several batches in flight when one of them is temporarily
+//! rejected.
 
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -18,16 +19,16 @@ use milena_protocol::ids::{NodeId, Offset};
 use rdkafka::ClientConfig;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 
-/// The topic whose batches are refused for a while.
+/// The topic whose batches are rejected for a while.
 const STRICT: &str = "strict";
-/// A topic that takes all batches.
+/// A topic that accepts all batches.
 const OTHER: &str = "other";
 /// The broker that leads both.
 const LEADER: i32 = 2;
 const TOPIC_RESOURCE: i8 = 2;
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// A cluster in which both topics have two replicas, one of them on a broker that is down.
+/// Starts a cluster in which both topics have two replicas, one of them on a broker that is down.
 fn cluster_with_one_copy() -> (Cluster, Connection) {
     let mut cluster = Cluster::split(1, 2, FindBy::Voters, &[]);
     cluster.until_live(&[2, 3]);
@@ -46,7 +47,7 @@ fn cluster_with_one_copy() -> (Cluster, Connection) {
     (cluster, connection)
 }
 
-/// Sets `min.insync.replicas` of the strict topic, and waits until its batches get this answer.
+/// Sets `min.insync.replicas` of the strict topic, and waits until its batches get this error code.
 fn require_copies(connection: &mut Connection, copies: &str, answer: ErrorCode) {
     let settings = [("min.insync.replicas", copies)];
     assert!(alter(connection, TOPIC_RESOURCE, STRICT, &settings).is_none());
@@ -55,8 +56,8 @@ fn require_copies(connection: &mut Connection, copies: &str, answer: ErrorCode) 
     });
 }
 
-/// A producer would take the gap for a fault and begin a new epoch, or one that has given the
-/// refused batch up would never learn of the gap.
+/// A producer must not mistake the gap for a fault and start a new epoch, but one that has given up
+/// on the rejected batch must learn of the gap.
 #[test]
 fn batches_behind_a_refused_one_get_its_error_once() {
     let (_cluster, mut connection) = cluster_with_one_copy();
@@ -76,8 +77,8 @@ fn batches_behind_a_refused_one_get_its_error_once() {
     }
 }
 
-/// The second batch of a new producer would be stored before its first, which would then be refused
-/// for good.
+/// If a new producer's second batch were stored first, its first batch would be rejected
+/// permanently.
 #[test]
 fn a_second_batch_does_not_pass_a_refused_first_one() {
     let mut broker = Broker::start(&[]);
@@ -91,8 +92,8 @@ fn a_second_batch_does_not_pass_a_refused_first_one() {
     }
 }
 
-/// librdkafka would begin a new epoch, and write a record of another partition twice whose answer
-/// it has not got.
+/// If librdkafka started a new epoch, it would duplicate another partition's record whose response
+/// it has not received.
 #[test]
 fn librdkafka_writes_no_record_twice_after_a_refusal() {
     let (mut cluster, mut admin) = cluster_with_one_copy();
@@ -130,11 +131,11 @@ fn librdkafka_writes_no_record_twice_after_a_refusal() {
     assert_eq!(list(&mut admin, OTHER, -1, 7).offset, Offset(2));
 }
 
-/// Passes requests on to a broker one by one. The test can take a connection over.
+/// Forwards requests to a broker one by one. The test can take over a connection.
 struct Relay {
     address: String,
     takes_next_produce: Arc<AtomicBool>,
-    /// The connection, and the produce that was not passed on.
+    /// The connection, and the produce request that was not forwarded.
     taken: Receiver<(RelayedConnection, Vec<u8>)>,
 }
 
@@ -177,7 +178,7 @@ impl RelayedConnection {
         }
     }
 
-    /// The client's next requests, up to and with a produce.
+    /// Reads the client's next requests, up to and including a produce request.
     fn requests_until_produce(&mut self) -> Vec<Vec<u8>> {
         self.client.set_read_timeout(Some(PATIENCE)).unwrap();
         let mut requests: Vec<Vec<u8>> = Vec::new();
@@ -192,7 +193,7 @@ impl RelayedConnection {
         read_frame(&mut self.broker)
     }
 
-    /// Gives the client the broker's answer, with the relay's port in place of the broker's.
+    /// Forwards the broker's response to the client, replacing the broker's port with the relay's.
     fn pass_on(&mut self, request: &[u8]) -> io::Result<()> {
         let endpoint = |port: u16| [&b"127.0.0.1"[..], &i32::from(port).to_be_bytes()].concat();
         let broker = endpoint(self.broker.peer_addr()?.port());
@@ -205,7 +206,7 @@ impl RelayedConnection {
     }
 }
 
-/// A frame with its length in front.
+/// Reads a frame, including its length prefix.
 fn read_frame(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
     let mut length = [0; 4];
     stream.read_exact(&mut length)?;

@@ -1,5 +1,5 @@
 //! The share coordinator over the network: what it keeps when its process is killed, and what it
-//! refuses.
+//! rejects.
 
 use milena_cluster::share::coordinator::{ShareStateApi, ShareStateStart};
 use milena_cluster::share::state::{
@@ -29,7 +29,7 @@ fn key(topic_id: Uuid, partition: i32) -> SharePartitionKey {
     SharePartitionKey { group: GROUP.into(), topic_id, partition: PartitionIndex(partition) }
 }
 
-/// Asks for one share partition, in the newest version.
+/// Sends a request for one share partition, in the newest version.
 fn ask<A: ShareStateApi>(
     connection: &mut Connection,
     key: &SharePartitionKey,
@@ -46,7 +46,7 @@ fn read(connection: &mut Connection, key: &SharePartitionKey) -> ShareState {
     ask::<ReadShareGroupStateRequest>(connection, key, LeaderEpoch(0)).unwrap()
 }
 
-/// The delivery of these records is complete.
+/// Builds a change that completes the delivery of these records.
 fn complete(first: i64, last: i64, state: DeliveryState) -> ShareStateChange {
     let (first, last) = (Offset(first), Offset(last));
     ShareStateChange {
@@ -67,7 +67,7 @@ fn find(connection: &mut Connection, key: &str, version: i16) -> ErrorCode {
     connection.ask(&request, version).coordinators[0].error_code
 }
 
-/// A topic, and the coordinators' topic.
+/// Creates a topic and the coordinators' internal topic.
 fn begin(connection: &mut Connection) -> Uuid {
     assert!(create(connection, TOPIC, PARTITIONS, &[]).is_none());
     let topic_id = topic(connection, TOPIC).topic_id;
@@ -75,7 +75,7 @@ fn begin(connection: &mut Connection) -> Uuid {
     topic_id
 }
 
-/// Consumers would get records again that they have accepted.
+/// Accepted records must not be redelivered after a kill.
 #[test]
 fn kill_9_keeps_every_state_that_was_written() {
     let mut broker = Broker::start(&[]);
@@ -116,7 +116,7 @@ fn kill_9_keeps_every_state_that_was_written() {
     });
 }
 
-/// A broken or old broker would damage a state, or end the coordinator.
+/// A broken or old broker must not damage a state or crash the coordinator.
 #[test]
 fn bad_requests_are_refused() {
     let mut broker = Broker::start(&[]);
@@ -170,8 +170,8 @@ fn bad_requests_are_refused() {
     assert_eq!(response.results[0].partitions.len(), 100_000);
 }
 
-/// Another broker of Kafka's would take a malformed key for one without a coordinator yet, and ask
-/// for ever.
+/// A Kafka broker must not mistake a malformed key for one without a coordinator yet, and retry for
+/// ever.
 #[test]
 fn malformed_keys_have_no_coordinator() {
     let mut broker = Broker::start(&[]);

@@ -1,5 +1,5 @@
-//! An application of Kafka Streams with the new protocol, as people see it: on the command line,
-//! over HTTP and in the console.
+//! A Kafka Streams application with the new protocol, as users see it: on the command line, over
+//! HTTP and in the console.
 
 use std::process::Command;
 
@@ -85,7 +85,6 @@ fn run_milena(rest: &Rest, line: &str) -> String {
     String::from_utf8(ran.stdout).unwrap()
 }
 
-/// People would not find their application among the groups, or not see how far it is behind.
 #[test]
 fn an_application_is_shown_with_its_tasks_and_its_lag() {
     let rest = Rest::start_with(&[NO_DELAY]);
@@ -96,7 +95,7 @@ fn an_application_is_shown_with_its_tasks_and_its_lag() {
     find(&mut connection, APPLICATION, 0);
     let mut answer = heartbeat(&mut connection, 0);
     let mut wishes = 0;
-    // The group waits a moment for more members before it gives out the tasks.
+    // The group waits briefly for more members before it assigns the tasks.
     while answer.active_tasks.as_ref().is_none_or(Vec::is_empty) {
         answer = heartbeat(&mut connection, answer.member_epoch);
         wishes += i32::from(answer.topology_description_required);

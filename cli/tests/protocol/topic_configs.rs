@@ -12,7 +12,7 @@ use milena_protocol::record::compression::{Compression, decompress};
 use milena_protocol::record::run::Batches;
 use milena_protocol::record::{Batch, BatchBuilder, BatchOptions};
 
-/// The codec and the decompressed records of a topic's last batch.
+/// Returns the codec and the decompressed records of the batch at an offset.
 fn stored(broker: &mut Broker, topic: &str, offset: Offset) -> (Compression, Vec<u8>) {
     let records = records_of(&broker.fetch(topic, offset.0));
     let (batch, _) = Batch::parse(&records).unwrap();
@@ -28,7 +28,6 @@ fn compressed(codec: Compression) -> Bytes {
     batch_with(BatchOptions { compression: codec, ..Default::default() }, &[7; 50])
 }
 
-/// A topic's compression setting would have no effect.
 #[test]
 fn batches_are_stored_in_the_topics_codec() {
     let mut broker = Broker::start(&[]);
@@ -57,8 +56,8 @@ fn batches_are_stored_in_the_topics_codec() {
     }
 }
 
-/// A changed codec or level would apply only after a restart, or a retry would be stored again
-/// because it is compressed differently.
+/// A changed codec or level needs no restart, and a retry is not stored again because it is
+/// compressed differently.
 #[test]
 fn a_changed_codec_counts_from_the_next_batch_on() {
     let mut broker = Broker::start(&[]);
@@ -73,7 +72,6 @@ fn a_changed_codec_counts_from_the_next_batch_on() {
     assert_eq!(broker.list("t", -1).offset, Offset(2));
 }
 
-/// `compression.lz4.level` would have no effect.
 #[test]
 fn a_level_of_lz4_makes_batches_smaller() {
     let mut broker = Broker::start(&[]);
@@ -91,7 +89,7 @@ fn a_level_of_lz4_makes_batches_smaller() {
     assert!(sizes[1] < sizes[0] && sizes[0] < batch.len(), "{sizes:?} of {}", batch.len());
 }
 
-/// A malicious batch of a few kilobytes would be stored as hundreds of megabytes.
+/// A malicious batch of a few kilobytes must not be stored as hundreds of megabytes.
 #[test]
 fn what_grows_beyond_the_topics_limit_is_too_large() {
     let mut broker = Broker::start(&[]);
@@ -108,7 +106,7 @@ fn what_grows_beyond_the_topics_limit_is_too_large() {
     assert!(broker.produce("gzip", bomb).error_code.is_none());
 }
 
-/// A topic's size limit would have no effect, or need a restart.
+/// A topic's size limit takes effect without a restart.
 #[test]
 fn the_largest_batch_is_the_topics_own() {
     let mut broker = Broker::start(&[]);
@@ -121,8 +119,7 @@ fn the_largest_batch_is_the_topics_own() {
     assert!(broker.produce("t", batch).error_code.is_none());
 }
 
-/// A change of the timestamp type would need a restart, or batches would be marked with the wrong
-/// one.
+/// The change needs no restart, and batches are marked with the right type.
 #[test]
 fn the_timestamp_type_can_be_changed() {
     let mut broker = Broker::start(&[]);
@@ -145,7 +142,6 @@ fn the_timestamp_type_can_be_changed() {
     }
 }
 
-/// Records would be accepted or refused by outdated timestamp limits.
 #[test]
 fn bounds_of_time_can_be_changed() {
     let mut broker = Broker::start(&[]);

@@ -5,7 +5,6 @@ use milena_protocol::api::delete_topics::DeleteTopicsRequest;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Offset;
 
-/// Topics would be created that cannot be used.
 #[test]
 fn topics_are_created_and_deleted_by_the_rules() {
     let mut broker = Broker::start(&[]);
@@ -29,7 +28,7 @@ fn topics_are_created_and_deleted_by_the_rules() {
     assert!(create(connection, "a.b", 1, &[]).is_none());
 }
 
-/// Records would be kept for ever, or those with a future timestamp deleted too early.
+/// Old records are deleted, but not those with a future timestamp.
 #[test]
 fn retention_goes_by_the_newest_timestamp_of_a_segment() {
     let mut broker = Broker::start(&["log.retention.check.interval.ms=20"]);

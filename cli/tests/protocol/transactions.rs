@@ -109,7 +109,7 @@ fn add_to(broker: &mut Broker, topic: &str, producer: KnownProducer) -> ErrorCod
     answer.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code
 }
 
-/// The answer to a read-committed fetch from the beginning.
+/// Returns the response to a read-committed fetch from the beginning.
 fn committed(broker: &mut Broker) -> FetchPartitionResponse {
     let mut request = fetch_request("t", 0, 0);
     request.isolation_level = 1;
@@ -125,7 +125,7 @@ fn describe(broker: &mut Broker) -> DescribeTransactionsTransaction {
     broker.connection.ask(&request, 0).transaction_states.remove(0)
 }
 
-/// Records would be visible before their commit, or aborted ones not be marked.
+/// Records are invisible until their commit, and aborted ones are listed as such.
 #[test]
 fn what_is_committed_is_seen_and_what_is_aborted_is_named() {
     let mut broker = Broker::start(&[]);
@@ -154,7 +154,7 @@ fn what_is_committed_is_seen_and_what_is_aborted_is_named() {
     assert_eq!(write(&mut broker, third, 0, 12), ErrorCode::NONE);
 }
 
-/// Clients without KIP-890 could not use transactions, or could write to partitions that get no
+/// Clients without KIP-890 can use transactions, but cannot write to partitions that would get no
 /// marker.
 #[test]
 fn older_clients_add_their_partitions_first() {
@@ -173,8 +173,8 @@ fn older_clients_add_their_partitions_first() {
     assert_eq!(write(&mut broker, producer, 1, 11), ErrorCode::NONE);
 }
 
-/// The first batch of a transaction would be refused if the marker of the previous one arrives
-/// while the coordinator is being asked.
+/// A transaction's first batch must not be rejected if the previous one's marker arrives during
+/// verification with the coordinator.
 #[test]
 fn transactions_follow_each_other_without_a_pause() {
     let mut broker = Broker::start(&[]);
@@ -193,7 +193,7 @@ fn transactions_follow_each_other_without_a_pause() {
     until("the markers are written", || stable(&mut broker) == 200);
 }
 
-/// A commit decision would be lost by a kill, or an open transaction would be ended by one.
+/// A kill neither loses a commit decision nor ends an open transaction.
 #[test]
 fn a_kill_changes_no_decision() {
     let mut broker = Broker::start(&[]);
@@ -202,7 +202,7 @@ fn a_kill_changes_no_decision() {
     assert_eq!(write(&mut broker, first, 0, 12), ErrorCode::NONE);
     let second = ended(&mut broker, first, true);
     let mut broker = broker.restart(&[]);
-    // No client asks the coordinator: it continues by itself.
+    // No client contacts the coordinator: it continues on its own.
     until("the marker is written", || stable(&mut broker) >= 2);
     assert!(committed(&mut broker).aborted_transactions.unwrap_or_default().is_empty());
     assert_eq!(ended(&mut broker, first, true), second);
@@ -216,14 +216,14 @@ fn a_kill_changes_no_decision() {
     until("the marker is written", || stable(&mut broker) == end + 3);
 }
 
-/// Two producers with one transactional id would both write.
+/// Two producers with one transactional id must not both write.
 #[test]
 fn the_next_producer_aborts_and_fences_the_one_before() {
     let mut broker = Broker::start(&[]);
     broker.create("t", &[]);
     let first = init(&mut broker, 60_000);
     assert_eq!(write(&mut broker, first, 0, 12), ErrorCode::NONE);
-    // The answer comes once the previous transaction is aborted, without CONCURRENT_TRANSACTIONS.
+    // The response comes once the previous transaction is aborted, without CONCURRENT_TRANSACTIONS.
     let next = init(&mut broker, 60_000);
     assert_eq!(next, (first.0, ProducerEpoch(first.1.0 + 2)));
     assert_eq!(stable(&mut broker), 2);
@@ -232,7 +232,7 @@ fn the_next_producer_aborts_and_fences_the_one_before() {
     assert_eq!(write(&mut broker, next, 0, 12), ErrorCode::NONE);
 }
 
-/// A dead producer would hold up every consumer of committed records.
+/// A dead producer must not block read-committed consumers.
 #[test]
 fn a_transaction_that_takes_too_long_is_aborted() {
     let mut broker = Broker::start(&[]);
@@ -244,7 +244,7 @@ fn a_transaction_that_takes_too_long_is_aborted() {
     assert_eq!(write(&mut broker, producer, 1, 12), ErrorCode::INVALID_PRODUCER_EPOCH);
 }
 
-/// An administrator could neither find nor abort a hanging transaction.
+/// An administrator can find and abort a hanging transaction.
 #[test]
 fn a_transaction_can_be_found_and_ended_from_outside() {
     let mut broker = Broker::start(&[]);
@@ -280,7 +280,8 @@ fn a_transaction_can_be_found_and_ended_from_outside() {
     assert_eq!(stable(&mut broker), 2);
 }
 
-/// A transactional batch outside of a transaction would be accepted, and never be ended.
+/// A transactional batch outside a transaction must be rejected, because no marker would ever end
+/// it.
 #[test]
 fn a_batch_in_a_transaction_needs_one() {
     let mut broker = Broker::start(&[]);
@@ -301,8 +302,9 @@ fn a_batch_in_a_transaction_needs_one() {
     assert_eq!(stable(&mut broker), 0);
 }
 
-/// Under `transaction.version=2`, a batch that overtakes the first one would leave a gap. From
-/// older clients, such a batch may follow records that retention has deleted, so it is accepted.
+/// Under `transaction.version=2`, a batch that overtakes the first one is rejected, since it would
+/// leave a gap. From older clients, such a batch may follow records that retention has deleted, so
+/// it is accepted.
 #[test]
 fn under_version_2_an_unknown_producer_begins_at_zero() {
     let mut broker = Broker::start(&[]);
@@ -326,7 +328,7 @@ fn under_version_2_an_unknown_producer_begins_at_zero() {
     assert_eq!(answer.responses[0].partition_responses[0].error_code, ErrorCode::NONE);
 }
 
-/// A fenced producer would get a fatal error code, where Kafka tells it to abort.
+/// As in Kafka, a fenced producer gets an error that makes it abort, not a fatal one.
 #[test]
 fn offsets_under_an_old_epoch_are_refused_as_such() {
     let mut broker = Broker::start(&[]);
@@ -353,8 +355,8 @@ fn offsets_under_an_old_epoch_are_refused_as_such() {
     }
 }
 
-/// A producer of Kafka 4.4 would commit offsets for a topic that was deleted and created again, or
-/// not learn why the commit is refused.
+/// A Kafka 4.4 producer must not commit offsets for a recreated topic, and learns why the commit is
+/// rejected.
 #[test]
 fn offsets_of_a_transaction_are_committed_by_topic_id() {
     let mut broker = Broker::start(&[]);
@@ -395,7 +397,7 @@ fn offsets_of_a_transaction_are_committed_by_topic_id() {
     assert_eq!(commit(id, "absent", 3, 5), [ErrorCode::ILLEGAL_GENERATION, unknown]);
 }
 
-/// Without any transaction, an invalid pattern would look like one without a match.
+/// Even without any transaction, an invalid pattern must not look like one without a match.
 #[test]
 fn a_filter_is_checked_before_there_is_a_coordinator() {
     let mut broker = Broker::start(&[]);

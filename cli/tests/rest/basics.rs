@@ -5,7 +5,7 @@ use std::io::{BufRead, BufReader, Write};
 use milena_harness::rest_client::Rest;
 use serde_json::json;
 
-/// Scripts written for Confluent's REST API would not find topics.
+/// Scripts written for Confluent's REST API rely on these routes.
 #[test]
 fn topics_are_made_described_grown_and_deleted() {
     let rest = Rest::start();
@@ -39,7 +39,6 @@ fn topics_are_made_described_grown_and_deleted() {
     assert_eq!((status, &gone["error_code"]), (404, &json!(40403)));
 }
 
-/// Records produced over HTTP would be read with other contents.
 #[test]
 fn records_go_in_and_come_out() {
     let rest = Rest::start();
@@ -67,7 +66,7 @@ fn records_go_in_and_come_out() {
     assert_eq!(status, 404);
 }
 
-/// A live view would miss records, or start at the wrong offset after a reconnect.
+/// A live view misses no records and resumes at the right offset after a reconnect.
 #[test]
 fn a_stream_goes_on_behind_the_last_event() {
     let rest = Rest::start();
@@ -88,7 +87,7 @@ fn a_stream_goes_on_behind_the_last_event() {
     assert_eq!(ids, ["1", "2"]);
 }
 
-/// Tools that read only the text format would get another one, or Prometheus a wrong content type.
+/// Tools that read only the text format get it, and Prometheus gets the right content type.
 #[test]
 fn figures_come_in_the_format_that_is_asked_for() {
     let rest = Rest::start();
@@ -109,7 +108,7 @@ fn figures_come_in_the_format_that_is_asked_for() {
     }
 }
 
-/// Dashboards and probes would get no data, or a foreign web page could control the broker.
+/// Dashboards and probes get their data, and a foreign web page cannot control the broker.
 #[test]
 fn health_metrics_and_foreign_hosts() {
     let rest = Rest::start();

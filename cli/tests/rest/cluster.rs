@@ -27,7 +27,7 @@ fn get(node: &Node, path: &str) -> Value {
     answer.json()
 }
 
-/// A field of every item in a list.
+/// Collects a field of every item in a list.
 fn each(list: &Value, field: &str) -> Vec<Value> {
     list.as_array().expect("a list").iter().map(|item| item[field].clone()).collect()
 }
@@ -65,7 +65,7 @@ fn metric(node: &Node, name: &str) -> i64 {
     line.and_then(|value| value.parse().ok()).unwrap_or_else(|| panic!("{name}: {page}"))
 }
 
-/// The output of `milena cluster health --json`, and whether the command succeeds.
+/// Returns the output of `milena cluster health --json`, and whether the command succeeded.
 fn health_by_command(node: &Node, more: &[&str]) -> (Value, bool) {
     let address = &node.process().address;
     let command = ["cluster", "health", "--json", "-b", address];
@@ -73,8 +73,8 @@ fn health_by_command(node: &Node, more: &[&str]) -> (Value, bool) {
     (serde_json::from_slice(&output.stdout).expect("JSON"), output.status.success())
 }
 
-/// A dead voter would be visible at the leader only, no node would name the leader, or a node whose
-/// peers have just died would call the cluster healthy.
+/// Every node reports the leader and dead voters, and one whose peers have just died does not
+/// report a healthy cluster.
 #[test]
 fn every_node_tells_of_the_quorum() {
     let mut cluster = Cluster::start(3, &[HTTP]);
@@ -119,7 +119,6 @@ fn every_node_tells_of_the_quorum() {
     }
 }
 
-/// An operator would look for a problem in three places and find it in none.
 #[test]
 fn a_dead_broker_is_seen_everywhere() {
     let mut cluster = Cluster::start(3, &[HTTP]);
@@ -192,7 +191,7 @@ fn a_dead_broker_is_seen_everywhere() {
     until("the missing quorum is a finding", || {
         kinds(&get(node, "/health")).contains(&json!("the metadata quorum"))
     });
-    // A leader that has lost its followers answers until it steps down.
+    // A leader that has lost its followers responds until it steps down.
     until("the quorum has no leader", || {
         let answer = ask(node, "GET", "/quorum", &Value::Null);
         (answer.status, &answer.json()["error_code"]) == (503, &json!(50302))
@@ -203,7 +202,7 @@ fn a_dead_broker_is_seen_everywhere() {
     assert!(asked_at.elapsed() < Duration::from_secs(20), "{:?}", asked_at.elapsed());
 }
 
-/// A user who gives the port of HTTP would read of an answer of a billion bytes.
+/// A user who gives the HTTP port must not get an error about a response of a billion bytes.
 #[test]
 fn the_port_of_http_is_recognised() {
     let cluster = Cluster::alone(&[HTTP]);
@@ -214,7 +213,7 @@ fn the_port_of_http_is_recognised() {
     assert!(!output.status.success() && told.contains("HTTP port"), "{told}");
 }
 
-/// Moving replicas would need the command line, or a hanging reassignment could not be cancelled.
+/// Also checks that a stuck reassignment can be cancelled.
 #[test]
 fn replicas_are_moved_over_http() {
     let mut cluster = Cluster::start(3, &[HTTP]);
@@ -267,7 +266,7 @@ fn each_number(list: &Value) -> Vec<i32> {
     numbers.map(|one| one.as_i64().expect("a number") as i32).collect()
 }
 
-/// Removing a node or making it a voter would need the command line.
+/// Nodes can be removed and made voters over HTTP.
 #[test]
 fn voters_and_brokers_go_over_http() {
     let mut cluster = Cluster::alone(&[HTTP]);
@@ -281,7 +280,7 @@ fn voters_and_brokers_go_over_http() {
     assert_eq!(each(&answer.json()["voters"], "node_id"), [1, 2]);
     let mut connection = cluster.connect();
     until("it observes", || each(&get(node, "/quorum")["observers"], "node_id") == [3]);
-    // As a client that repeats a request because the first answer was lost.
+    // Like a client that retries because the first response was lost.
     assert_eq!(ask(node, "POST", "/quorum/voters:remove", &third).status, 200);
     until("it votes again", || {
         let answer = ask(node, "POST", "/quorum/voters:add", &third);
@@ -304,7 +303,7 @@ fn voters_and_brokers_go_over_http() {
     }
 }
 
-/// The result of each record, by the code in its report.
+/// Produces records, and returns the result of each by the code in its report.
 fn produce(node: &Node, topic: &str, records: &[Value]) -> Vec<Value> {
     let body: String = records.iter().map(Value::to_string).collect();
     let path = format!("{}/topics/{topic}/records", cluster_path(node));
@@ -313,7 +312,7 @@ fn produce(node: &Node, topic: &str, records: &[Value]) -> Vec<Value> {
     answer.lines()
 }
 
-/// The first event of a stream of records.
+/// Returns the first event of a record stream.
 fn first_event(node: &Node, path: &str) -> Vec<String> {
     let address = node.process().http.clone().expect("a node that serves HTTP");
     let mut stream = TcpStream::connect(&address).expect("the node listens");
@@ -325,7 +324,6 @@ fn first_event(node: &Node, path: &str) -> Vec<String> {
     lines.skip_while(|line| !line.starts_with("event: ")).take(3).collect()
 }
 
-/// A client of one node out of three could write and read only a third of the partitions.
 #[test]
 fn every_node_writes_and_reads_every_partition() {
     let mut cluster = Cluster::start(3, &[HTTP]);
@@ -378,7 +376,6 @@ fn every_node_writes_and_reads_every_partition() {
     }
 }
 
-/// An operator would have to find the address of each broker to see or change its settings.
 #[test]
 fn every_node_shows_and_changes_the_settings_of_every_broker() {
     const KEY: &str = "log.retention.ms";

@@ -16,7 +16,7 @@ const SETTINGS: [&str; 3] = [
 ];
 const GROUPS: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 
-/// The address of the list of groups.
+/// Returns the path of the group list.
 fn groups_path(node: &Node) -> String {
     format!("{}/consumer-groups", cluster_path(node))
 }
@@ -27,7 +27,7 @@ fn get(node: &Node, path: &str) -> Value {
     answer.json()
 }
 
-/// The groups that a node lists, with their coordinators, and the missing coordinators.
+/// Returns the groups that a node lists, with their coordinators, and the missing coordinators.
 fn listed(node: &Node) -> (BTreeMap<String, i32>, Option<String>) {
     let answer = call(node, "GET", &groups_path(node), "");
     assert_eq!(answer.status, 200, "{}", answer.body);
@@ -41,7 +41,7 @@ fn listed(node: &Node) -> (BTreeMap<String, i32>, Option<String>) {
     (groups.collect(), answer.header("missing-coordinators").map(ToOwned::to_owned))
 }
 
-/// Three nodes, a topic of ten records on one of them, and groups that have read four.
+/// Starts three nodes, with a topic of ten records on one of them and groups that have read four.
 fn cluster() -> Cluster {
     let cluster = Cluster::start(3, &SETTINGS);
     cluster.until_live(&[1, 2, 3]);
@@ -65,7 +65,7 @@ fn cluster() -> Cluster {
     cluster
 }
 
-/// A client would see only the groups of the node that it asks.
+/// A node also lists the groups that other nodes coordinate.
 #[test]
 fn every_node_tells_of_every_group() {
     let cluster = cluster();
@@ -88,8 +88,7 @@ fn every_node_tells_of_every_group() {
     }
 }
 
-/// A lag would be missing from all metrics if the coordinator has no replica of the group's
-/// partitions.
+/// Consumer lag must be exported even if the coordinator has no replica of the group's partitions.
 #[test]
 fn scrapes_of_all_nodes_tell_every_lag_once() {
     let cluster = cluster();
@@ -105,7 +104,7 @@ fn scrapes_of_all_nodes_tell_every_lag_once() {
     }
 }
 
-/// Deleting a group would need the address of its coordinator.
+/// A group can be deleted through any node, not only its coordinator.
 #[test]
 fn every_node_forgets_every_group() {
     let cluster = cluster();
@@ -122,7 +121,7 @@ fn every_node_forgets_every_group() {
     }
 }
 
-/// With one node down, no group would be listed.
+/// With one node down, the other nodes' groups are still listed.
 #[test]
 fn the_groups_of_others_are_listed_without_one_coordinator() {
     let mut cluster = cluster();

@@ -8,7 +8,7 @@ use milena_harness::process::broker::{batch, now_ms, produce, until};
 use milena_harness::rest_client::{Answer, Rest};
 use serde_json::json;
 
-/// Text of users that would be a part of the page if it were not escaped.
+/// User-supplied text that would become markup if it were not escaped.
 const MARKUP: &str = "<b onclick=\"x\">&'";
 
 fn page(rest: &Rest, path: &str) -> String {
@@ -20,7 +20,7 @@ fn page(rest: &Rest, path: &str) -> String {
     answer.body
 }
 
-/// Sends a form as a browser does that has it from a page of this site.
+/// Submits a form as a browser does from a page of `site`.
 fn send(rest: &Rest, site: &str, path: &str, fields: &str) -> Answer {
     let request = format!(
         "POST {path} HTTP/1.1\r\nHost: {}\r\nConnection: close\r\nSec-Fetch-Site: {site}\r\n\
@@ -36,7 +36,7 @@ fn submit(rest: &Rest, path: &str, fields: &str) {
     assert_eq!(answer.status, 303, "{path}: {}", answer.body);
 }
 
-/// A page would fail, or a name or a record would run as a part of it.
+/// Every page renders, and escapes names and records.
 #[test]
 fn every_page_shows_names_and_records_as_text() {
     let rest = Rest::start_with(&[NO_DELAY]);
@@ -74,7 +74,7 @@ fn every_page_shows_names_and_records_as_text() {
     assert_eq!(rest.call("GET", "/console/topics/other", "").status, 404);
 }
 
-/// A record in a later partition would never be found, or the newest one not be the first.
+/// Records in later partitions are reachable, and the newest one comes first.
 #[test]
 fn every_record_can_be_reached() {
     let rest = Rest::start();
@@ -107,7 +107,7 @@ fn every_record_can_be_reached() {
     assert!(found.contains("needle in the last"), "{found}");
 }
 
-/// An operator could not tell which programs have to be updated.
+/// Operators need this to see which client programs have to be updated.
 #[tokio::test]
 async fn programs_are_named() {
     let rest = Rest::start();
@@ -118,7 +118,7 @@ async fn programs_are_named() {
     drop(client);
 }
 
-/// Records that a program put aside would need a program of their own to come back.
+/// Dead-letter records can be sent back without writing a program for it.
 #[test]
 fn dead_letters_are_sent_back() {
     let rest = Rest::start();
@@ -137,7 +137,6 @@ fn dead_letters_are_sent_back() {
     assert!(page(&rest, path).contains("No record waits"));
 }
 
-/// A form would change nothing, or another site could send one.
 #[test]
 fn forms_change_topics_and_only_own_pages_send_them() {
     let rest = Rest::start();
@@ -166,7 +165,7 @@ fn forms_change_topics_and_only_own_pages_send_them() {
     assert_eq!(rest.get(&rest.at("/topics/orders")).0, 404);
 }
 
-/// A transaction that hangs would hold up its readers until someone finds the command.
+/// A hanging transaction can be aborted from the console.
 #[test]
 fn an_open_transaction_is_aborted() {
     let rest = Rest::start();
@@ -179,7 +178,7 @@ fn an_open_transaction_is_aborted() {
     until("it is aborted", || !page(&rest, path).contains("Ongoing"));
 }
 
-/// A look at what a reset would do would do it already.
+/// The preview must not perform the reset.
 #[test]
 fn offsets_are_reset_after_a_preview() {
     let rest = Rest::start_with(&[NO_DELAY]);

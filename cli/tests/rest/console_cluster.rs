@@ -1,4 +1,4 @@
-//! The console of a cluster: moving replicas, emptying a node, and a node that hangs.
+//! The console of a cluster: partition reassignment, draining a node, and a node that hangs.
 
 use std::process::Command;
 use std::time::{Duration, SystemTime};
@@ -11,7 +11,7 @@ use milena_harness::rest_client::{Answer, Rest, call, call_as};
 use milena_protocol::error_code::ErrorCode;
 
 const HTTP: &str = "http.listeners=http://127.0.0.1:0";
-/// What a browser sends with a form of this console.
+/// The headers that a browser sends with a form of this console.
 const FORM: &str =
     "Sec-Fetch-Site: same-origin\r\nContent-Type: application/x-www-form-urlencoded\r\n";
 
@@ -30,7 +30,7 @@ fn submit(node: &Node, path: &str, fields: &str) {
     assert_eq!(answer.status, 303, "{path}: {}", answer.body);
 }
 
-/// Three nodes, and a topic with two replicas on the last two.
+/// Starts three nodes, and a topic with two replicas on the last two.
 fn filled() -> Cluster {
     let mut cluster = Cluster::alone(&[HTTP]);
     cluster.grow(2, &[HTTP]);
@@ -45,7 +45,7 @@ fn filled() -> Cluster {
     for partition in topic(&mut cluster.connect(), "orders").partitions {
         let leader = cluster.nodes.iter().find(|node| node.id == partition.leader_id.0);
         let mut connection = leader.expect("a leader").connect();
-        // More than a first fetch brings, whatever the limit.
+        // More than a first fetch returns, whatever the throttle.
         for _ in 0..3 {
             let mut request = produce_request("orders", large(900_000), -1);
             request.topic_data[0].partition_data[0].index = partition.partition_index;
@@ -56,7 +56,7 @@ fn filled() -> Cluster {
     cluster
 }
 
-/// The replicas of each partition in the order of their ids.
+/// Returns the replicas of each partition, sorted by id.
 fn replicas(cluster: &Cluster) -> Vec<Vec<i32>> {
     let partitions = topic(&mut cluster.connect(), "orders").partitions;
     let ids = partitions.iter().map(|partition| {
@@ -67,14 +67,14 @@ fn replicas(cluster: &Cluster) -> Vec<Vec<i32>> {
     ids.collect()
 }
 
-/// The number that a form on a page has for its migration, the newest first.
+/// Returns the number of the newest reassignment in a page's forms.
 fn migration(page: &str) -> &str {
     let (_, rest) = page.split_once("name=\"number\" value=\"").expect("a migration");
     rest.split('"').next().expect("its number")
 }
 
-/// A node could not be emptied without the command line, its moves not be stopped or taken back, or
-/// their limit would stay for ever.
+/// A node can be drained from the console, its reassignments can be stopped or reverted, and their
+/// throttle is removed.
 #[test]
 fn a_node_is_emptied_and_gets_its_replicas_back() {
     let mut cluster = filled();
@@ -114,7 +114,8 @@ fn a_node_is_emptied_and_gets_its_replicas_back() {
     });
 }
 
-/// Clients would refuse a node tomorrow, and neither the command nor the console had said so.
+/// Both the command and the console must warn before an expiring certificate makes clients reject
+/// the node.
 #[test]
 fn a_certificate_that_ends_is_a_warning() {
     const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -142,7 +143,8 @@ fn a_certificate_that_ends_is_a_warning() {
     assert!(overview.contains("1 certificate that others") && overview.contains(&path));
 }
 
-/// A node that takes connections and does not answer would look well, or hide what is known.
+/// A node that accepts connections but does not respond must not look healthy or hide what is
+/// known.
 #[test]
 fn a_node_that_hangs_is_named() {
     let mut cluster = filled();

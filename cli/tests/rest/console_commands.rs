@@ -1,5 +1,5 @@
-//! The commands on the pages of the console, as someone copies them into a shell; and records that
-//! were written with a schema, on a page and on the command line.
+//! The commands on the console's pages, as a user copies them into a shell; and records written
+//! with a schema, on a page and on the command line.
 
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Write};
@@ -31,7 +31,7 @@ fn run(rest: &Rest, line: &str) -> String {
     String::from_utf8(done.stdout).unwrap()
 }
 
-/// What stands between each `begin` and the next `end`, as text.
+/// Returns the text between each `begin` and the next `end`.
 fn between(page: &str, begin: &str, end: &str) -> Vec<String> {
     let found = page.split(begin).skip(1).filter_map(|rest| Some(rest.split_once(end)?.0));
     let text = |html: &str| {
@@ -40,7 +40,7 @@ fn between(page: &str, begin: &str, end: &str) -> Vec<String> {
     found.map(text).collect()
 }
 
-/// The command of a form whose fields have been filled in.
+/// Fills in the fields of a form's command template.
 fn filled(template: &str) -> String {
     let values = [
         ("{partitions}", "2"),
@@ -56,7 +56,6 @@ fn filled(template: &str) -> String {
     values.iter().fold(line, |line, (field, value)| line.replace(field, value))
 }
 
-/// A command that someone copies would be refused.
 #[test]
 fn commands_on_pages_work() {
     let rest = Rest::start_with(&[NO_DELAY]);
@@ -116,7 +115,6 @@ fn commands_on_pages_work() {
     assert_eq!(rest.get(&rest.at("/topics/new")).1["partitions_count"], 2);
 }
 
-/// The command of a search would find something else than the page.
 #[test]
 fn the_command_of_a_search_finds_the_same() {
     let rest = Rest::start();
@@ -143,7 +141,7 @@ fn the_command_of_a_search_finds_the_same() {
     assert!(found.contains("50% of it's"), "{found}");
 }
 
-/// Records with a schema would be unreadable, and a search in them would find nothing.
+/// Also checks that they are searchable.
 #[test]
 fn records_with_a_schema_are_decoded() {
     let rest = Rest::start();
@@ -193,7 +191,7 @@ fn records_with_a_schema_are_decoded() {
     assert!(shown.contains(r#""payload":"\u0000\u0000\u0000\u0000\u0007\u0006tea""#), "{shown}");
 }
 
-/// A group with such a name would have no page, because browsers leave out parts of a path.
+/// Covers group names that browsers would drop from a path.
 #[test]
 fn every_group_has_a_page() {
     let rest = Rest::start_with(&[NO_DELAY]);

@@ -19,7 +19,7 @@ fn check(answer: &Answer, status: u16, error_code: u32, what: &str) {
     assert!(kind.starts_with("application/json"), "{what}: {kind}");
 }
 
-/// Clients that parse Confluent's error format would fail.
+/// Clients parse Confluent's error format.
 #[test]
 fn errors_have_one_form() {
     let rest = Rest::start();
@@ -103,7 +103,7 @@ fn errors_have_one_form() {
     }
 }
 
-/// A client could not find out which methods a resource supports.
+/// The response lists the methods that the resource supports.
 #[test]
 fn a_wrong_method_is_told_the_right_ones() {
     let rest = Rest::start();
@@ -116,7 +116,8 @@ fn a_wrong_method_is_told_the_right_ones() {
     check(&rest.call("DELETE", "/metrics", ""), 405, 405, "DELETE metrics");
 }
 
-/// A foreign web page could have a browser write here: plain text needs no preflight request.
+/// Plain text needs no preflight request, so accepting it would let a foreign web page write
+/// through a browser.
 #[test]
 fn only_json_is_read() {
     let rest = Rest::start();
@@ -143,8 +144,7 @@ fn only_json_is_read() {
     }
 }
 
-/// Requests under a host name of a foreign web page that resolves to this machine would be
-/// answered.
+/// A foreign web page's host name may resolve to this machine, and its requests must be rejected.
 #[test]
 fn foreign_hosts_are_refused() {
     let rest = Rest::start();
@@ -163,7 +163,7 @@ fn foreign_hosts_are_refused() {
     }
 }
 
-/// One request could fill the memory, or one slow request could block the others.
+/// One request must not fill memory, and a slow one must not block the others.
 #[test]
 fn bodies_are_bounded() {
     let rest = Rest::start();
@@ -185,7 +185,7 @@ fn bodies_are_bounded() {
     assert_eq!(rest.get("/v3/clusters").0, 200);
 }
 
-/// Bytes that are not HTTP would crash the broker.
+/// Bytes that are not HTTP must not crash the broker.
 #[test]
 fn nonsense_is_survived() {
     let rest = Rest::start();

@@ -7,7 +7,7 @@ use milena_harness::process::broker::{batch, now_ms, produce};
 use milena_harness::rest_client::Rest;
 use serde_json::{Value, json};
 
-/// The resource at a path below the cluster, which must exist.
+/// Fetches the resource at a path below the cluster, which must exist.
 fn found(rest: &Rest, path: &str) -> Value {
     let (status, found) = rest.get(&rest.at(path));
     assert_eq!(status, 200, "{path}: {found}");
@@ -20,8 +20,8 @@ fn without(mut found: Value, ours: &str) -> Value {
     found
 }
 
-/// Tools for Confluent's API would not find the fields that they expect. The expected answers are
-/// the examples of its OpenAPI document, with the names and numbers of this test.
+/// Tools for Confluent's API must find the fields that they expect. The expected responses are the
+/// examples in its OpenAPI document, with the names and numbers of this test.
 #[test]
 fn a_classic_group_has_the_shapes_of_confluent() {
     let rest = Rest::start_with(&[NO_DELAY]);
@@ -145,8 +145,8 @@ fn a_classic_group_has_the_shapes_of_confluent() {
     assert_eq!(without(found(&rest, path), "max_lag_seconds"), summary);
 }
 
-/// Groups of the consumer protocol, and those that only store offsets, would be missing or reported
-/// with the wrong type, or unusual names would break the links.
+/// Covers groups of the consumer protocol, groups that only store offsets, and unusual names in
+/// links.
 #[test]
 fn groups_of_all_kinds_are_shown() {
     let rest = Rest::start_with(&[NO_DELAY]);
@@ -187,7 +187,7 @@ fn groups_of_all_kinds_are_shown() {
     assert_eq!((&summary["max_lag_consumer_id"], &summary["total_lag"]), (&json!(""), &json!(0)));
 }
 
-/// A client would take an error for an empty group, or not recognise the error code.
+/// Clients must be able to distinguish an error from an empty group, and recognise the error code.
 #[test]
 fn what_is_not_there_is_404() {
     let rest = Rest::start_with(&[NO_DELAY]);

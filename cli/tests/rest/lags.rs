@@ -1,4 +1,4 @@
-//! The lag of groups in offsets and in seconds, over HTTP and in the metrics.
+//! Consumer lag in offsets and in seconds, over HTTP and in the metrics.
 
 use bytes::Bytes;
 use milena_harness::group_client::{
@@ -16,7 +16,7 @@ use serde_json::Value;
 
 const HOUR_MS: i64 = 3_600_000;
 
-/// The lag of a group in partition 0 of `t`.
+/// Returns the group's lag in partition 0 of `t`.
 fn lag(rest: &Rest, query: &str) -> Value {
     let path = rest.at(&format!("/consumer-groups/g/lags/t/partitions/0{query}"));
     let (status, lag) = rest.get(&path);
@@ -34,7 +34,6 @@ fn check_age(rest: &Rest, query: &str, written_at: i64) {
     assert!(bounds[0] <= seconds && seconds <= bounds[1], "{seconds} is not in {bounds:?}");
 }
 
-/// Alerts would fire for a group without a lag, or not fire for one with a lag.
 #[test]
 fn lag_is_exact_in_offsets_and_in_seconds() {
     let rest = Rest::start();
@@ -66,7 +65,7 @@ fn lag_is_exact_in_offsets_and_in_seconds() {
     assert_eq!(lag(&rest, "")["lag_seconds"], 0.0);
 }
 
-/// Alerts based on metrics would see no groups, or wrong values.
+/// Alerts rely on these metrics.
 #[test]
 fn figures_are_those_of_the_groups() {
     let rest = Rest::start_with(&[NO_DELAY]);
@@ -109,7 +108,7 @@ fn figures_are_those_of_the_groups() {
     }
 }
 
-/// A large number of groups would make a page too large to scrape, and keep the node busy with it.
+/// Many groups must not make the page too large to scrape, or keep the node busy.
 #[test]
 fn figures_of_groups_are_bounded() {
     let rest = Rest::start();
@@ -127,7 +126,7 @@ fn figures_of_groups_are_bounded() {
     assert!(page.lines().any(|line| line == left_out), "{left_out} is missing");
 }
 
-/// Deleted records would count as lag.
+/// Deleted records do not count as lag.
 #[test]
 fn records_and_topics_that_are_gone_are_no_lag() {
     let rest = Rest::start();
@@ -151,8 +150,8 @@ fn records_and_topics_that_are_gone_are_no_lag() {
     assert_eq!(rest.get(&rest.at("/consumer-groups/g/lags")).0, 404);
 }
 
-/// Markers and aborted records, which a group never receives, would count as lag in seconds, or
-/// records of open transactions would.
+/// Markers and aborted records, which a group never receives, do not count as lag in seconds.
+/// Neither do records of open transactions.
 #[test]
 fn transactions_count_as_groups_see_them() {
     let rest = Rest::start();

@@ -8,7 +8,7 @@ use milena_harness::process::broker::{Broker, batch, corrupted, fetch_request, u
 use milena_protocol::api::fetch::FetchRequest;
 use milena_protocol::error_code::ErrorCode;
 
-/// The value of the first metric whose name and labels contain all of these parts.
+/// Returns the value of the first metric whose name and labels contain all of these parts.
 fn figure(process: &Process, parts: &[&str]) -> Option<f64> {
     let address = process.http.as_ref().expect("HTTP is served");
     let mut stream = TcpStream::connect(address).unwrap();
@@ -23,7 +23,7 @@ fn figure(process: &Process, parts: &[&str]) -> Option<f64> {
     line.rsplit_once(' ')?.1.parse().ok()
 }
 
-/// Failures would be missing from every dashboard, or deleted topics would stay on it.
+/// Also checks that the metrics of deleted topics are removed.
 #[test]
 fn failures_are_counted() {
     let mut broker = Broker::start(&["http.listeners=http://127.0.0.1:0"]);
@@ -49,7 +49,6 @@ fn failures_are_counted() {
     assert_eq!(figure(&broker.process, &["topic=\"t\""]), None);
 }
 
-/// Refused connections would not be counted.
 #[test]
 fn refused_connections_are_counted() {
     let settings = ["http.listeners=http://127.0.0.1:0", "max.connections.per.ip=1"];

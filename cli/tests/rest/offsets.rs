@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 const HOUR_MS: i64 = 3_600_000;
 const ALTER: &str = "/consumer-groups/g/offsets:alter";
 
-/// The committed offset of the group in each partition of `t`.
+/// Returns the group's committed offset in each partition of `t`.
 fn committed(rest: &Rest) -> Vec<Value> {
     let (_, lags) = rest.get(&rest.at("/consumer-groups/g/lags"));
     let mut lags = lags["data"].as_array().cloned().unwrap_or_default();
@@ -22,7 +22,7 @@ fn alter(rest: &Rest, body: &Value) -> (u16, Value) {
     rest.json("POST", &rest.at(ALTER), &body.to_string())
 }
 
-/// A group would continue at another position than requested.
+/// A group resumes at exactly the requested position.
 #[test]
 fn a_group_goes_on_where_it_is_told() {
     let rest = Rest::start();
@@ -68,7 +68,7 @@ fn a_group_goes_on_where_it_is_told() {
     assert_eq!(committed(&rest), [json!(5), json!(0)], "validation changes nothing");
 }
 
-/// A share group would go on at another record than requested, or its offsets outlive it.
+/// A share group resumes at the requested record, and its offsets are deleted with it.
 #[test]
 fn share_groups_are_moved_and_deleted() {
     let rest = Rest::start();
@@ -89,7 +89,7 @@ fn share_groups_are_moved_and_deleted() {
     assert_eq!(rest.get(&path("/lags")).0, 404);
 }
 
-/// A script would reset a group to an invalid position, or not learn what is wrong.
+/// An invalid position is rejected with an explanation.
 #[test]
 fn places_that_make_no_sense_are_refused() {
     let rest = Rest::start();
@@ -124,7 +124,7 @@ fn places_that_make_no_sense_are_refused() {
     assert_eq!(topics["data"].as_array().map(Vec::len), Some(1), "no internal topic was created");
 }
 
-/// The offsets of a group with members would be reset or deleted while the members read.
+/// The offsets of a group with members cannot be reset or deleted.
 #[test]
 fn a_group_with_members_stays_as_it_is() {
     let rest = Rest::start_with(&[NO_DELAY]);
@@ -148,7 +148,7 @@ fn a_group_with_members_stays_as_it_is() {
     }
 }
 
-/// Deleted offsets would still count, or more than the requested ones would be deleted.
+/// Exactly the requested offsets are deleted.
 #[test]
 fn offsets_and_groups_are_forgotten() {
     let rest = Rest::start();

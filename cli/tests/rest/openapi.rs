@@ -27,7 +27,7 @@ fn template_names(path: &str) -> BTreeSet<&str> {
     path.split('{').skip(1).filter_map(|rest| rest.split_once('}')).map(|(name, _)| name).collect()
 }
 
-/// A generated client would use wrong paths, or tools could not read the document.
+/// Client generators and other tools depend on a valid document.
 #[test]
 fn the_document_keeps_the_rules_of_openapi() {
     let rest = Rest::start();
@@ -81,7 +81,7 @@ fn check_references(document: &Value, value: &Value) {
     }
 }
 
-/// The document would have a route that is not served, or not served below `/kafka`.
+/// Every documented route is served, also under `/kafka`.
 #[test]
 fn what_is_documented_is_served() {
     let rest = Rest::start();
@@ -107,7 +107,7 @@ fn what_is_documented_is_served() {
     }
 }
 
-/// A generated client would not understand the answers, successful or not.
+/// Covers both successful and error responses.
 #[test]
 fn answers_are_as_documented() {
     let rest = Rest::start();
@@ -166,7 +166,7 @@ fn answers_are_as_documented() {
     }
 }
 
-/// Accepted request bodies match the document too.
+/// Checks that an accepted request body matches the document too.
 fn check_body(document: &Value, operation: &Value, body: &str, what: &str) {
     let schema = &operation["requestBody"]["content"]["application/json"]["schema"];
     assert!(schema.is_object(), "{what}");
@@ -191,7 +191,6 @@ fn check_answer(document: &Value, operation: &Value, answer: &Answer, what: &str
     }
 }
 
-/// A route could be served that is missing from the document.
 #[test]
 fn what_is_served_is_documented() {
     let source = include_str!("../../../http/src/routes.rs");
@@ -201,7 +200,7 @@ fn what_is_served_is_documented() {
     }
 }
 
-/// The manual page would list routes that do not exist, or miss some.
+/// The manual page lists exactly the routes that exist.
 #[test]
 fn the_page_lists_what_is_served() {
     let rest = Rest::start();

@@ -20,7 +20,7 @@ fn chunked_head(path: &str) -> String {
     )
 }
 
-/// One invalid record would fail others, or count as valid.
+/// An invalid record neither fails the others nor counts as valid.
 #[test]
 fn every_record_has_a_report_of_its_own() {
     let rest = Rest::start();
@@ -51,7 +51,7 @@ fn every_record_has_a_report_of_its_own() {
     assert_eq!(offsets["latest_offset"], 3);
 }
 
-/// After invalid JSON, the next record would be cut at the wrong place.
+/// After invalid JSON, the start of the next record cannot be found reliably.
 #[test]
 fn a_stream_ends_where_it_is_no_json() {
     let rest = Rest::start();
@@ -65,7 +65,6 @@ fn a_stream_ends_where_it_is_no_json() {
     assert_eq!(send(r#"{} {"key": "#), (200, vec![200, 400]));
 }
 
-/// Records would be stored with other contents than sent.
 #[test]
 fn records_come_out_as_they_went_in() {
     let rest = Rest::start();
@@ -100,7 +99,7 @@ fn records_come_out_as_they_went_in() {
     assert_eq!(codes(&lines), [200]);
 }
 
-/// Records of one key would go to several partitions, or all records without a key to one.
+/// Records with the same key go to one partition, and records without a key are spread round-robin.
 #[test]
 fn keys_decide_and_the_rest_goes_round() {
     let rest = Rest::start();
@@ -118,7 +117,7 @@ fn keys_decide_and_the_rest_goes_round() {
     assert_eq!(partitions(r#"{"partition_id":2}"#), [2]);
 }
 
-/// A streaming client would get no report before its stream ends, and could not react to it.
+/// A streaming client gets reports before its stream ends, so that it can react to them.
 #[test]
 fn a_stream_is_answered_while_it_comes() {
     let rest = Rest::start();
@@ -152,7 +151,7 @@ fn a_stream_is_answered_while_it_comes() {
     assert_eq!(rest_of_answer.trim(), "0");
 }
 
-/// A client that sends `Expect: 100-continue`, as curl does, would wait a second in vain.
+/// Otherwise, a client that sends `Expect: 100-continue`, as curl does, would wait for a second.
 #[test]
 fn expect_100_continue_is_answered() {
     let rest = Rest::start();
@@ -169,7 +168,7 @@ fn expect_100_continue_is_answered() {
     assert_eq!(codes(&Answer::read(stream).lines()), [200]);
 }
 
-/// A client that reads nothing until it has sent everything would wait for ever.
+/// A client that reads nothing until it has sent everything must not deadlock.
 #[test]
 fn a_body_of_known_length_is_read_whole() {
     let rest = Rest::start();
@@ -182,7 +181,7 @@ fn a_body_of_known_length_is_read_whole() {
     assert_eq!(offsets["latest_offset"], count);
 }
 
-/// The answer would not say which records of a batch are stored.
+/// The response reports which records of a batch were stored.
 #[test]
 fn a_batch_says_what_became_of_each_entry() {
     let rest = Rest::start_with(&["message.max.bytes=1000"]);
@@ -216,7 +215,7 @@ fn a_batch_says_what_became_of_each_entry() {
     assert_eq!(failed, expected);
 }
 
-/// A batch with duplicate ids would be stored, and its results could not be matched.
+/// The results of a batch with duplicate ids could not be matched to its records.
 #[test]
 fn a_batch_that_cannot_be_answered_is_refused_as_a_whole() {
     let rest = Rest::start();
@@ -243,8 +242,8 @@ fn a_batch_that_cannot_be_answered_is_refused_as_a_whole() {
     assert_eq!(offsets["latest_offset"], 0);
 }
 
-/// Records on a topic with `flush.messages=1` would be acknowledged before they are on disk, or
-/// each would wait for a sync of its own.
+/// With `flush.messages=1`, records are acknowledged only once on disk, without each waiting for
+/// its own sync.
 #[test]
 fn durable_batches_are_acknowledged() {
     let rest = Rest::start_with(&["log.flush.interval.messages=1"]);
@@ -256,7 +255,7 @@ fn durable_batches_are_acknowledged() {
     assert_eq!(report["successes"].as_array().map(Vec::len), Some(100), "{report}");
 }
 
-/// A client that streams a deleted partition would wait for ever, or not learn the reason.
+/// A client that streams a deleted partition gets the reason instead of waiting for ever.
 #[test]
 fn a_watcher_is_told_when_there_is_nothing_to_watch() {
     let rest = Rest::start();
@@ -274,7 +273,7 @@ fn a_watcher_is_told_when_there_is_nothing_to_watch() {
     assert!(events.contains("event: error\ndata: {\"error_code\":40403"), "{events}");
 }
 
-/// A page of large records would have no size limit.
+/// A page of large records has a size limit.
 #[test]
 fn pages_are_bounded() {
     let rest = Rest::start();

@@ -8,7 +8,7 @@ fn kinds(list: &Value) -> Vec<&str> {
     data.iter().map(|item| item["kind"].as_str().expect("a kind")).collect()
 }
 
-/// Tools that follow links would end up at a 404.
+/// No link leads to a 404.
 #[test]
 fn links_lead_to_what_they_say() {
     let rest = Rest::start();
@@ -53,8 +53,8 @@ fn links_lead_to_what_they_say() {
     assert_eq!(follow(&partition["replicas"])["data"], json!([leader]));
 }
 
-/// Behind a proxy, links would lead to addresses that only the broker can reach, and clients of the
-/// `/kafka` prefix would leave it.
+/// Behind a proxy, links must not use addresses that only the broker can reach, and must keep the
+/// `/kafka` prefix.
 #[test]
 fn links_stay_where_the_caller_is() {
     let rest = Rest::start();
@@ -64,7 +64,7 @@ fn links_stay_where_the_caller_is() {
     assert_eq!(list["metadata"]["self"], format!("http://localhost:1234{path}"));
 }
 
-/// A dry run would create a topic, or the answer would have a wrong address.
+/// A dry run creates no topic, and the response has the right address.
 #[test]
 fn topics_are_imagined_and_made() {
     let rest = Rest::start();
@@ -88,7 +88,7 @@ fn topics_are_imagined_and_made() {
     assert_eq!(rest.get(&rest.at("/topics/t")).1["partitions_count"], 2);
 }
 
-/// An operator would see the brokers, but not their state.
+/// The state of the brokers is reported too.
 #[test]
 fn a_node_alone_is_told_to_be_well() {
     let rest = Rest::start();
@@ -118,7 +118,7 @@ fn a_node_alone_is_told_to_be_well() {
     assert_eq!(states.map(in_state), [0, 0, 0, 1, 0]);
 }
 
-/// A lag could not be computed from offsets over HTTP.
+/// Clients need these offsets to compute consumer lag.
 #[test]
 fn offsets_are_told() {
     let rest = Rest::start();
@@ -130,7 +130,7 @@ fn offsets_are_told() {
     assert_eq!((&offsets["earliest_offset"], &offsets["latest_offset"]), (&json!(0), &json!(3)));
 }
 
-/// A configuration would be changed for another resource, or not be returned afterwards.
+/// A change applies only to its resource, and is returned afterwards.
 #[test]
 fn configurations_belong_to_a_topic_a_broker_or_all() {
     let rest = Rest::start();
@@ -160,7 +160,7 @@ fn configurations_belong_to_a_topic_a_broker_or_all() {
     }
 }
 
-/// Tools that list all configurations would miss some, or get invalid JSON.
+/// The list is complete and valid JSON.
 #[test]
 fn configurations_of_all_are_listed() {
     let rest = Rest::start();
@@ -176,7 +176,7 @@ fn configurations_of_all_are_listed() {
     assert_eq!(all_brokers["data"][0]["broker_id"], 1);
 }
 
-/// Only a part of a change could be made, or a validation could change something.
+/// Also checks that a validation changes nothing.
 #[test]
 fn alterations_are_made_together_or_not_at_all() {
     let rest = Rest::start();
@@ -208,7 +208,7 @@ fn alterations_are_made_together_or_not_at_all() {
     }
 }
 
-/// A form for a new topic would show the overrides of an existing one as defaults.
+/// An existing topic's overrides must not appear as the defaults of a new one.
 #[test]
 fn defaults_are_those_of_a_new_topic() {
     let rest = Rest::start();

@@ -1,4 +1,4 @@
-//! What a collector of OpenTelemetry gets from a broker.
+//! What an OpenTelemetry collector receives from a broker.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
@@ -10,11 +10,11 @@ use milena_protocol::ids::Timestamp;
 use milena_protocol::record::{BatchBuilder, BatchOptions};
 use serde_json::Value;
 
-/// A collector that takes everything.
+/// A collector that accepts everything.
 struct Collector(TcpListener);
 
 impl Collector {
-    /// Takes messages until one has come to this path. Returns its body.
+    /// Receives messages until one arrives at this path, and returns its body.
     fn message_to(&self, path: &str) -> Value {
         loop {
             let (stream, _) = self.0.accept().unwrap();
@@ -39,7 +39,7 @@ impl Collector {
 }
 
 impl Collector {
-    /// Takes spans until there is one with this name. Returns all of them.
+    /// Receives spans until there is one with this name, and returns all of them.
     fn spans_until(&self, name: &str) -> Vec<Value> {
         let mut spans: Vec<Value> = Vec::new();
         while !spans.iter().any(|span| span["name"] == name) {
@@ -51,14 +51,14 @@ impl Collector {
     }
 }
 
-/// The names of the stages of a span.
+/// Returns the names of a span's stages.
 fn stages<'a>(spans: &'a [Value], name: &str) -> Vec<&'a str> {
     let whole = spans.iter().find(|span| span["name"] == name).unwrap();
     let parts = spans.iter().filter(|span| span["parentSpanId"] == whole["spanId"]);
     parts.map(|span| span["name"].as_str().unwrap()).collect()
 }
 
-/// Nobody would see where the time of a slow request has gone.
+/// The stages show where a slow request spent its time.
 #[test]
 fn the_spans_of_requests_have_their_stages() {
     let collector = Collector(TcpListener::bind("127.0.0.1:0").unwrap());
@@ -76,7 +76,7 @@ fn the_spans_of_requests_have_their_stages() {
     );
 }
 
-/// The broker would be missing from the traces of its clients, and from dashboards fed by OTLP.
+/// The broker appears in its clients' traces and in dashboards fed by OTLP.
 #[test]
 fn a_collector_gets_metrics_and_the_spans_of_a_producers_trace() {
     let collector = Collector(TcpListener::bind("127.0.0.1:0").unwrap());

@@ -1,5 +1,5 @@
-//! Access control entries on a running node: an administrator sets them with `milena acl` and over
-//! HTTP, and users who log in are held to them.
+//! ACLs on a running node: an administrator sets them with `milena acl` and over HTTP, and they are
+//! enforced for authenticated users.
 
 use std::fs;
 use std::io::Write as _;
@@ -26,7 +26,7 @@ const SETTINGS: &[&str] = &[
     "super.users=User:ANONYMOUS",
 ];
 
-/// A node with an administrator, who need not log in, and the users alice and bob.
+/// A node with an administrator, who need not authenticate, and the users alice and bob.
 struct GuardedNode {
     directory: tempfile::TempDir,
     process: Process,
@@ -65,7 +65,7 @@ impl GuardedNode {
         command.stdin(Stdio::null()).output().unwrap()
     }
 
-    /// What a command of the administrator prints, which must succeed.
+    /// Runs an administrator's command that must succeed, and returns its output.
     fn out(&self, line: &str) -> String {
         let output = self.run(line);
         assert!(output.status.success(), "{line}: {}", complaint(&output));
@@ -88,7 +88,7 @@ impl GuardedNode {
             .stderr(Stdio::piped())
             .spawn()
             .unwrap();
-        // A command that is refused may end before it has read anything.
+        // A command that is denied may exit before it has read anything.
         let _ = child.stdin.take().unwrap().write_all(input.as_bytes());
         child.wait_with_output().unwrap()
     }
@@ -118,8 +118,7 @@ fn is_allowed(rights: &Value, operation: &str) -> bool {
     rights.find(|right| right["operation"] == operation).unwrap()["is_allowed"] == true
 }
 
-/// A user could do more than the administrator allows, or not what it allows, or lose its rights
-/// when the node restarts.
+/// A user can do exactly what the ACLs allow, also after the node restarts.
 #[test]
 fn users_may_do_what_entries_allow() {
     const PRODUCE: &str = "topic produce orders";
@@ -150,8 +149,7 @@ fn users_may_do_what_entries_allow() {
     assert!(error.contains("no such entries"), "{error}");
 }
 
-/// An administrator would be told another decision than the one that the node makes, or not which
-/// entry is to blame.
+/// The check reports the same decision that the node makes, and the ACL responsible for it.
 #[test]
 fn check_says_who_may_do_what_and_why() {
     let node = GuardedNode::start();
@@ -171,7 +169,7 @@ fn check_says_who_may_do_what_and_why() {
     assert!(all.contains("every other user"), "{all}");
 }
 
-/// A client could change the cluster with the rights of the broker that forwards its request.
+/// A forwarded request must not run with the permissions of the forwarding broker.
 #[test]
 fn forwarded_changes_are_decided_for_their_client() {
     let quorum = free_ports(1)[0];
@@ -191,8 +189,8 @@ fn forwarded_changes_are_decided_for_their_client() {
     assert_eq!(broker.json("topic list --json").as_array().unwrap().len(), 1);
 }
 
-/// The log would not say which request of which user the broker refused, or which user changed an
-/// access control entry. Or a client that repeats a refused request would fill the disk with lines.
+/// The log names the user and request of each denial, and the user who changed an ACL. A client
+/// that repeats a denied request must not fill the disk with log lines.
 #[test]
 fn denials_and_changes_are_in_the_log() {
     let node = GuardedNode::start();
@@ -215,7 +213,7 @@ fn denials_and_changes_are_in_the_log() {
     assert!(!log.contains("pw"), "{log}");
 }
 
-/// An auditor would have to collect the logs of all nodes, or not find what a user did over HTTP.
+/// Auditors need not collect the logs of all nodes, and also see what a user did over HTTP.
 #[test]
 fn the_audit_topic_has_denials_and_changes() {
     let node = GuardedNode::start_with(&[
@@ -251,7 +249,7 @@ fn the_audit_topic_has_denials_and_changes() {
     }
 }
 
-/// Tools for Confluent's API could not manage rights.
+/// Tools for Confluent's API can manage ACLs.
 #[test]
 fn entries_are_managed_over_http() {
     let rest = Rest::start_with(&[

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 const SETTING: &str = "milena.audit.topic=audit";
 
-/// The event about the creation of a topic, once it is in the audit topic.
+/// Waits for a topic's creation event in the audit topic, and returns it.
 fn creation(cluster: &Cluster, name: &str) -> Value {
     let mut found = Value::Null;
     until("the event is in the topic", || {
@@ -28,7 +28,6 @@ fn creation(cluster: &Cluster, name: &str) -> Value {
     found
 }
 
-/// Once the leader of the topic fails, the topic would get no more events.
 #[test]
 fn events_reach_the_next_leader() {
     let mut cluster = Cluster::start(3, &[SETTING]);
@@ -41,7 +40,7 @@ fn events_reach_the_next_leader() {
     creation(&cluster, "after");
 }
 
-/// The active controller decides most changes. They would be missing where it is no broker.
+/// The active controller decides most changes, so they must be recorded even if it is not a broker.
 #[test]
 fn a_node_that_is_only_a_controller_writes_its_events() {
     let cluster = Cluster::split(1, 1, FindBy::Voters, &[SETTING]);
@@ -49,7 +48,7 @@ fn a_node_that_is_only_a_controller_writes_its_events() {
     assert_eq!(creation(&cluster, "orders")["node"], 1);
 }
 
-/// The events of a cluster that began with one node would be lost with that node.
+/// The events of a cluster that started with one node must survive the loss of that node.
 #[test]
 fn nodes_that_join_take_copies_of_the_topic() {
     let mut cluster = Cluster::alone(&[SETTING]);

@@ -1,4 +1,5 @@
-//! A cluster changes to TLS and logins, and to another authority, node by node, while records flow.
+//! A cluster migrates to TLS and authentication, and to another CA, node by node while records
+//! flow.
 
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -19,7 +20,7 @@ const USERS: &str = "listener.name.sasl_ssl.plain.sasl.jaas.config=\
                      org.apache.kafka.common.security.plain.PlainLoginModule required \
                      username=\"node\" password=\"pw\" user_node=\"pw\" user_app=\"pw\";";
 
-/// The configuration of a node. The cluster takes the stages in this order.
+/// The configuration of a node. The cluster goes through the stages in this order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Stage {
     Plain,
@@ -66,14 +67,14 @@ impl ChangingCluster {
         cluster
     }
 
-    /// Writes the key store of all nodes.
+    /// Writes the keystore of all nodes.
     fn certify(&self, authority: &Authority) {
         let (hosts, lifetime) = (["127.0.0.1".to_owned()], Duration::from_secs(3600));
         let node = authority.certify_node(&hosts, SystemTime::now(), lifetime).unwrap();
         fs::write(self.files.path().join("node.pem"), node).unwrap();
     }
 
-    /// Writes the trust store of all nodes and clients.
+    /// Writes the truststore of all nodes and clients.
     fn trust(&self, authorities: &[&Authority]) {
         let text: String = authorities.iter().map(|one| one.certificate_pem()).collect();
         fs::write(self.files.path().join("trusted.pem"), text).unwrap();
@@ -126,7 +127,7 @@ impl ChangingCluster {
         }
     }
 
-    /// A command that connects to the listener `plain` or `encrypted`.
+    /// Builds a command that connects to the listener `plain` or `encrypted`.
     fn milena(&self, line: &str, listener: &str) -> Command {
         let ports = if listener == "plain" { &self.plain } else { &self.encrypted };
         let addresses: Vec<_> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
@@ -173,7 +174,7 @@ impl Traffic {
         Self { producer, consumer, read, end, writer }
     }
 
-    /// Ends both. Neither may have failed, and every record was read once, in order.
+    /// Stops both, and checks that neither failed and that every record was read once, in order.
     fn finish(mut self) {
         self.end.send(()).unwrap();
         let count = self.writer.join().unwrap();
@@ -187,7 +188,7 @@ impl Traffic {
     }
 }
 
-/// A cluster could only be encrypted by stopping all its clients.
+/// Enabling encryption must not require stopping the clients.
 #[test]
 fn a_cluster_is_encrypted_node_by_node() {
     let authority = Authority::create(SystemTime::now()).unwrap();
@@ -201,7 +202,7 @@ fn a_cluster_is_encrypted_node_by_node() {
     encrypted.finish();
 }
 
-/// The certificates of a lost authority could only be replaced by stopping the cluster.
+/// Replacing the certificates of a lost CA must not require stopping the cluster.
 #[test]
 fn the_authority_changes_node_by_node() {
     let [old, new] = [(); 2].map(|()| Authority::create(SystemTime::now()).unwrap());

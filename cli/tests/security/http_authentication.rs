@@ -1,4 +1,4 @@
-//! TLS, log-in and rights over HTTP, against a real broker process.
+//! TLS, authentication and authorization over HTTP, against a real broker process.
 
 use std::fs::{self, File};
 use std::process::Command;
@@ -68,7 +68,7 @@ impl Certificates {
         ]
     }
 
-    /// How a client connects, with a certificate of its own or without one.
+    /// Builds a client's TLS configuration, with or without a client certificate.
     fn client(&self, has_certificate: bool) -> Arc<ClientConfig> {
         let own = self.key_store();
         let identity = Identity::read(own.as_bytes(), own.as_bytes()).unwrap();
@@ -86,7 +86,7 @@ fn launch(settings: &[&str]) -> Rest {
     Rest::launch(Command::new(milena()), settings)
 }
 
-/// The header that logs a user in.
+/// Builds the header that authenticates a user.
 fn login(user: &str, password: &str) -> String {
     let credentials = BASE64.encode(format!("{user}:{password}"));
     format!("Authorization: Basic {credentials}\r\n")
@@ -100,7 +100,7 @@ fn get(rest: &Rest, path: &str) -> Answer {
     rest.call("GET", path, "")
 }
 
-/// Passwords could be read on the way, or the cluster be administered without one.
+/// Passwords are encrypted in transit, and the cluster cannot be administered without one.
 #[test]
 fn https_serves_those_who_log_in() {
     let certificates = Certificates::new();
@@ -128,7 +128,7 @@ fn https_serves_those_who_log_in() {
     assert!(clusters["metadata"]["self"].as_str().unwrap().starts_with("https://"), "{clusters}");
 }
 
-/// Programs with a certificate would need a password too, or get the rights of another user.
+/// A client with a certificate needs no password, and gets its own user's permissions.
 #[test]
 fn a_certificate_logs_its_owner_in() {
     let certificates = Certificates::new();
@@ -148,7 +148,7 @@ fn a_certificate_logs_its_owner_in() {
     assert_eq!(get(&rest, "/metrics").status, 200);
 }
 
-/// The console would show or change what its user may not.
+/// The console shows and changes only what its user is permitted to.
 #[test]
 fn the_console_asks_for_rights() {
     let mut rest = launch(&[AUTHORIZER, SUPER_USERS, REQUIRED, USERS]);
@@ -178,7 +178,7 @@ fn the_console_asks_for_rights() {
     assert_eq!(rest.get(&rest.at("/topics/orders")).0, 200);
 }
 
-/// HTTP would stop when the certificate ends, until the broker is restarted.
+/// HTTP must keep working when the old certificate expires.
 #[test]
 fn a_new_certificate_is_used_without_a_restart() {
     let old = Certificates::new();
@@ -202,7 +202,7 @@ fn a_new_certificate_is_used_without_a_restart() {
     });
 }
 
-/// A user could do over HTTP what it may not do over Kafka's protocol.
+/// A user cannot do over HTTP what is denied over Kafka's protocol.
 #[test]
 fn every_route_asks_for_the_rights_of_the_user() {
     let mut rest = launch(&[AUTHORIZER, SUPER_USERS, USERS]);
@@ -244,7 +244,7 @@ fn every_route_asks_for_the_rights_of_the_user() {
     }
 }
 
-/// A user could do through one node what another refuses, because nodes may do everything.
+/// Nodes may do everything, so a user must not be able to bypass a denial through another node.
 #[test]
 fn rights_hold_for_what_other_nodes_do() {
     let http = "http.listeners=http://127.0.0.1:0";
@@ -283,7 +283,8 @@ fn rights_hold_for_what_other_nodes_do() {
     }
 }
 
-/// A supervisor without a password would restart healthy nodes, or strangers learn about the node.
+/// A supervisor can probe the node without a password, but unauthenticated clients learn nothing
+/// else.
 #[test]
 fn strangers_learn_whether_the_node_is_ready_and_nothing_else() {
     let mut rest = launch(&[AUTHORIZER, SUPER_USERS, USERS]);
@@ -298,7 +299,7 @@ fn strangers_learn_whether_the_node_is_ready_and_nothing_else() {
     assert_eq!(rest.get("/readyz").0, 401);
 }
 
-/// Users of SCRAM could not log in over HTTP, or go on with a password that was changed.
+/// A password stops working once it is changed.
 #[test]
 fn users_of_scram_log_in_with_their_current_password() {
     let mut rest = launch(&[REQUIRED]);
@@ -328,7 +329,7 @@ fn users_of_scram_log_in_with_their_current_password() {
     assert_eq!(rest.get("/v3/clusters").0, 200);
 }
 
-/// Programs with a token of the identity provider would need a password for HTTP.
+/// A client with an identity provider's token needs no password for HTTP.
 #[test]
 fn a_token_logs_its_owner_in() {
     const JOSE4J: &str = include_str!("../../../auth/tests/fixtures/jose4j-tokens.txt");
@@ -342,7 +343,7 @@ fn a_token_logs_its_owner_in() {
         &keys,
         "sasl.oauthbearer.expected.issuer=https://id.example",
         "sasl.oauthbearer.expected.audience=kafka",
-        // The tokens ended in 1970.
+        // The tokens expired in 1970.
         "sasl.oauthbearer.clock.skew.seconds=2147483647",
         AUTHORIZER,
         SUPER_USERS,
@@ -358,7 +359,7 @@ fn a_token_logs_its_owner_in() {
     assert_eq!(get(&rest, "/metrics").status, 401);
 }
 
-/// A user would escape its quota by writing over HTTP.
+/// A user cannot escape its quota by producing over HTTP.
 #[test]
 fn records_count_towards_the_quota_of_the_user() {
     let mut rest = launch(&[REQUIRED, USERS]);
@@ -388,7 +389,7 @@ fn records_count_towards_the_quota_of_the_user() {
     assert!(write(&rest) < Duration::from_millis(1500));
 }
 
-/// Readers of the log could log in as its users.
+/// Readers of the log must not be able to authenticate as its users.
 #[test]
 fn passwords_are_in_no_log_and_no_answer() {
     let directory = tempfile::tempdir().unwrap();

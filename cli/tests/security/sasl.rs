@@ -1,4 +1,4 @@
-//! Logging in by SASL, against a real broker process over a raw socket.
+//! SASL authentication, against a real broker process over a raw socket.
 
 use std::time::{Duration, Instant};
 
@@ -14,7 +14,7 @@ const USERS: &str = "listener.name.sasl_plaintext.plain.sasl.jaas.config=\
                      org.apache.kafka.common.security.plain.PlainLoginModule required \
                      user_alice=\"pw\" user_bob=\"pw\";";
 
-/// A broker with users alice and bob, whose password is `pw`.
+/// Starts a broker with users alice and bob, whose password is `pw`.
 fn broker(settings: &[&str]) -> Broker {
     let listeners = "listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0";
     let mut all = vec![listeners, "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256", USERS];
@@ -40,7 +40,7 @@ fn is_served(connection: &mut Connection) -> bool {
     connection.frame().is_some()
 }
 
-/// Kafka's clients could not log in, or would be refused afterwards.
+/// Kafka's clients can authenticate, and are served afterwards.
 #[test]
 fn a_login_by_plain_has_kafkas_bytes() {
     let broker = broker(&[]);
@@ -61,7 +61,7 @@ fn a_login_by_plain_has_kafkas_bytes() {
     assert!(is_served(&mut connection));
 }
 
-/// A client without a login could use the broker, or take its memory.
+/// An unauthenticated client can neither use the broker nor exhaust its memory.
 #[test]
 fn only_a_login_is_served_before_the_login() {
     let broker = broker(&[]);
@@ -80,7 +80,7 @@ fn only_a_login_is_served_before_the_login() {
     assert_eq!(connection.frame(), None, "a frame above sasl.server.max.receive.size");
 }
 
-/// Passwords could be guessed quickly, or a client would not learn why it is refused.
+/// The delay slows down password guessing, and the client still learns why it is rejected.
 #[test]
 fn a_failed_login_is_answered_late_and_ends_the_connection() {
     let broker = broker(&["connection.failed.authentication.delay.ms=300"]);
@@ -96,7 +96,7 @@ fn a_failed_login_is_answered_late_and_ends_the_connection() {
         assert_eq!(refused.error_code, ErrorCode::SASL_AUTHENTICATION_FAILED);
         assert!(refused.error_message.is_some_and(|text| text.contains(says)), "{login:?}");
         assert_eq!(connection.frame(), None);
-        // Some clients lose an answer that arrives together with the end of the connection.
+        // Some clients lose a response that arrives together with the connection close.
         assert!(began_at.elapsed() >= Duration::from_millis(800));
     }
     let mut connection = broker.process.connect_by("SASL_PLAINTEXT");
@@ -106,7 +106,7 @@ fn a_failed_login_is_answered_late_and_ends_the_connection() {
     assert_eq!(connection.frame(), None);
 }
 
-/// A client could stay logged in for ever, or become another user.
+/// A session expires unless the client re-authenticates, and it cannot switch to another user.
 #[test]
 fn a_login_that_ends_is_renewed_for_the_same_user() {
     let broker = broker(&["connections.max.reauth.ms=2500"]);
@@ -118,7 +118,8 @@ fn a_login_that_ends_is_renewed_for_the_same_user() {
         assert!(is_served(connection));
     }
     assert_eq!(choose(&mut renewed, "PLAIN").error_code, ErrorCode::ILLEGAL_SASL_STATE);
-    // Within a second after the login, its message is refused in the form of its own answer.
+    // Within a second of authenticating, the message is rejected with a regular SaslAuthenticate
+    // response.
     let early = renewed.ask(&message("\0alice\0pw"), 2);
     assert_eq!(early.error_code, ErrorCode::ILLEGAL_SASL_STATE);
     moment(Duration::from_millis(1200));
@@ -133,7 +134,7 @@ fn a_login_that_ends_is_renewed_for_the_same_user() {
     assert!(!is_served(&mut left));
 }
 
-/// A client that is configured for a login would be cut off where none is needed.
+/// A client configured for SASL gets an error, not a disconnect, on a listener that needs none.
 #[test]
 fn a_login_where_none_is_needed_is_refused() {
     let broker = broker(&[]);
@@ -142,11 +143,10 @@ fn a_login_where_none_is_needed_is_refused() {
     assert!(is_served(&mut connection));
 }
 
-/// A key set, and tokens that were signed with its keys and ended in 1970.
+/// A key set, and tokens that were signed with its keys and expired in 1970.
 const TOKENS: &str = include_str!("../../../auth/tests/fixtures/jose4j-tokens.txt");
 
-/// Users of an identity provider could not log in, or their clients would wait for ever after a
-/// refusal.
+/// Users of an identity provider can authenticate, and their clients do not hang after a rejection.
 #[test]
 fn tokens_of_an_identity_provider_log_in() {
     let (keys, tokens) = TOKENS.split_once('\n').unwrap();

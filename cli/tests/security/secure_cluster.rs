@@ -12,13 +12,13 @@ use milena_harness::milena;
 use milena_harness::process::broker::until;
 use milena_harness::process::cluster::free_ports;
 
-/// A node with ports of its own, which keep their numbers when it restarts.
+/// A node with its own ports, which stay the same across restarts.
 struct SecureNode {
     directory: tempfile::TempDir,
     clients: u16,
     nodes: u16,
     process: Option<Child>,
-    /// Where it serves HTTP.
+    /// The HTTP address.
     http: String,
 }
 
@@ -46,7 +46,7 @@ impl SecureNode {
         command
     }
 
-    /// Starts it, and waits until it serves clients.
+    /// Starts the node and waits until it serves clients.
     fn start(&mut self, arguments: &[&str]) {
         let mut child = self.serve(arguments).stdout(Stdio::piped()).spawn().unwrap();
         let screen = BufReader::new(child.stdout.take().unwrap());
@@ -99,7 +99,7 @@ fn run_milena(arguments: &[&str]) -> Output {
     command.args(arguments).stdin(Stdio::null()).output().unwrap()
 }
 
-/// What a command printed, if it succeeded.
+/// Returns the output of a command that must have succeeded.
 fn said(output: &Output) -> String {
     assert!(output.status.success(), "{}", complaint(output));
     String::from_utf8_lossy(&output.stdout).into_owned()
@@ -120,8 +120,8 @@ fn produce(properties: &Path, topic: &str, text: &str) {
     assert!(child.wait().unwrap().success());
 }
 
-/// A first node would leave something open, lock its administrator out, or be another cluster after
-/// a restart.
+/// A first node leaves nothing open, admits its administrator, and stays the same cluster after a
+/// restart.
 #[test]
 fn a_secure_node_serves_only_those_who_log_in() {
     let mut node = SecureNode::new();
@@ -173,14 +173,14 @@ fn a_secure_node_serves_only_those_who_log_in() {
     produce(&file, "orders", "one\n");
 
     node.kill();
-    // The files are enough, so nothing opens if the flag is forgotten.
+    // The files suffice, so forgetting the flag does not make the node insecure.
     node.start(&[]);
     for file in ["admin.properties", "local.properties"] {
         assert_eq!(said(&node.ask(file, &read)), "hello\n");
     }
 }
 
-/// Other machines would need certificates made by hand, or a token would let in more than one.
+/// Machines need no hand-made certificates, and a token admits only one.
 #[test]
 fn machines_join_with_tokens() {
     let mut nodes = [SecureNode::new(), SecureNode::new(), SecureNode::new()];
@@ -195,7 +195,7 @@ fn machines_join_with_tokens() {
     said(&nodes[1].ask("local.properties", &create));
     produce(&nodes[0].file("admin.properties"), "kept", "one\n");
 
-    // The file of a client works when the node is down that wrote it.
+    // A client's file works even when the node that wrote it is down.
     let app = nodes[0].file("app.properties");
     let option = format!("--client-config={}", app.display());
     said(&nodes[0].ask("local.properties", &["user", "add", "app", &option]));
@@ -233,7 +233,7 @@ fn machines_join_with_tokens() {
     assert_eq!(said(&nodes[0].ask("admin.properties", &read)), "one\n");
 }
 
-/// A node would be cut off from its clients and from the other nodes after a while.
+/// Otherwise, a node would eventually be cut off from its clients and from the other nodes.
 #[test]
 fn certificates_are_renewed_while_a_node_runs() {
     const LIFETIME: Duration = Duration::from_secs(4);
@@ -247,7 +247,7 @@ fn certificates_are_renewed_while_a_node_runs() {
     said(&node.ask("admin.properties", &["topic", "list"]));
 }
 
-/// A node would begin a cluster of its own, and never find the one that it is to join.
+/// A node without a token must not form its own cluster instead of joining.
 #[test]
 fn a_secure_cluster_is_joined_with_a_token() {
     let node = SecureNode::new();
@@ -257,7 +257,7 @@ fn a_secure_cluster_is_joined_with_a_token() {
     assert!(!node.file("authority.key").exists());
 }
 
-/// A setting that opens a listener would be ignored, or win over `--secure`.
+/// A setting that opens a listener must neither be ignored nor override `--secure`.
 #[test]
 fn settings_that_contradict_are_refused() {
     let node = SecureNode::new();

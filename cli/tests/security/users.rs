@@ -28,7 +28,7 @@ fn run(broker: &Process, line: &str, input: &str) -> Output {
     child.wait_with_output().unwrap()
 }
 
-/// Standard output of a command that must succeed.
+/// Runs a command that must succeed, and returns its stdout.
 fn out(broker: &Process, line: &str) -> String {
     fed(broker, line, "")
 }
@@ -44,14 +44,13 @@ fn told(broker: &Process, line: &str) -> Value {
     serde_json::from_str(&out(broker, line)).expect("JSON")
 }
 
-/// Standard error of a command that must fail.
+/// Runs a command that must fail, and returns its stderr.
 fn refusal(broker: &Process, line: &str) -> String {
     let output = run(broker, line, "");
     assert!(!output.status.success(), "{line} worked");
     String::from_utf8(output.stderr).unwrap()
 }
 
-/// An operator could not say who may log in, or would lock a user out.
 #[test]
 fn users_are_added_changed_and_removed() {
     let directory = tempfile::tempdir().unwrap();
@@ -86,7 +85,7 @@ fn users_are_added_changed_and_removed() {
     assert!(refusal(&broker, "user add bob --generate").contains("`milena user password bob`"));
 }
 
-/// Limits of clients could not be set, or would apply to others.
+/// Also checks that a quota does not apply to other clients.
 #[test]
 fn quotas_are_set_and_removed() {
     let directory = tempfile::tempdir().unwrap();
@@ -129,7 +128,8 @@ fn quotas_are_set_and_removed() {
     }
 }
 
-/// No one could log in to a new cluster, or a removed user would be back after a restart.
+/// A new cluster starts with the file's users, and a removed user does not come back after a
+/// restart.
 #[test]
 fn a_new_cluster_has_the_users_of_its_file() {
     let directory = tempfile::tempdir().unwrap();
@@ -153,7 +153,7 @@ fn a_new_cluster_has_the_users_of_its_file() {
     assert_eq!(told(&broker, "user list --json"), json!([]), "the file counts once");
 }
 
-/// A broker on which the user alice logs in by SCRAM.
+/// A broker on which the user alice authenticates with SCRAM.
 struct LoginFixture {
     directory: tempfile::TempDir,
     broker: Process,
@@ -185,7 +185,7 @@ impl LoginFixture {
         Self { directory, broker }
     }
 
-    /// The arguments with which a command logs in.
+    /// Returns the arguments with which a command authenticates.
     fn by(&self, user: &str, password: &str, more: &str) -> String {
         let path = self.directory.path().join(user);
         let jaas = format!(
@@ -202,14 +202,13 @@ impl LoginFixture {
         self.by("alice", Self::PASSWORD, "")
     }
 
-    /// The arguments with which a command logs in with a token.
+    /// Returns the arguments with which a command authenticates with a token.
     fn by_token(&self, token: &Value) -> String {
         let [id, secret] = ["token", "secret"].map(|field| token[field].as_str().unwrap());
         self.by(id, secret, " tokenauth=\"true\"")
     }
 }
 
-/// A program could not log in with its token, or go on after the token has ended.
 #[test]
 fn a_token_logs_in_until_it_expires() {
     let fixture = LoginFixture::start();
@@ -233,7 +232,6 @@ fn a_token_logs_in_until_it_expires() {
     assert!(out(broker, &format!("token list {alice}")).contains("there are no tokens"));
 }
 
-/// A removed user would keep a connection that says nothing.
 #[test]
 fn an_idle_connection_closes_when_its_user_is_removed() {
     let fixture = LoginFixture::start();
@@ -254,7 +252,6 @@ fn an_idle_connection_closes_when_its_user_is_removed() {
     assert!(began_at.elapsed() < Duration::from_secs(15), "it was still open");
 }
 
-/// A removed user would go on reading over HTTP.
 #[test]
 fn a_stream_over_http_ends_when_its_user_is_removed() {
     let fixture = LoginFixture::start();
@@ -286,7 +283,7 @@ fn a_stream_over_http_ends_when_its_user_is_removed() {
     assert!(ended.is_ok(), "it was still open: {ended:?}");
 }
 
-/// A login would take the place of a file that has nothing to do with it.
+/// Writing a client's credentials must not overwrite an unrelated file.
 #[test]
 fn a_login_replaces_only_a_login_of_the_same_user() {
     let directory = tempfile::tempdir().unwrap();
@@ -302,7 +299,7 @@ fn a_login_replaces_only_a_login_of_the_same_user() {
     out(&broker, &add("password server"));
 }
 
-/// Logs, metrics or a list of settings would be enough to log in as a user.
+/// Logs, metrics and settings must not reveal enough to authenticate as a user.
 #[test]
 fn passwords_and_tokens_are_shown_nowhere() {
     let fixture = LoginFixture::start_with(&["milena.audit.topic=audit"]);
@@ -340,7 +337,7 @@ fn passwords_and_tokens_are_shown_nowhere() {
     }
 }
 
-/// What a node says that does not start.
+/// Returns the output of a node that fails to start.
 fn serve(data: &Path, setting: &str) -> String {
     let log_dirs = format!("log.dirs={}", data.display());
     let output = Command::new(milena())
@@ -352,7 +349,7 @@ fn serve(data: &Path, setting: &str) -> String {
     String::from_utf8(output.stderr).unwrap()
 }
 
-/// The dump of a log would show the keys of passwords.
+/// A log dump must not show the keys derived from passwords.
 #[test]
 fn a_dump_shows_no_secrets() {
     let directory = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! Access control entries: who may do what.
+//! Access control lists (ACLs).
 
 use std::fmt;
 
@@ -22,24 +22,22 @@ use crate::error::{ClientError, Refused};
 pub struct Acl {
     /// The type of the resource.
     pub resource_type: AclResourceType,
-    /// Its name, `*` for all, or the beginning of names. The name of the cluster is
-    /// `kafka-cluster`.
+    /// The resource name, a prefix of names, or `*` for all. The cluster is named `kafka-cluster`.
     pub resource_name: String,
-    /// How the name is compared.
+    /// How the resource name is matched.
     pub pattern: AclPatternType,
-    /// The principal, such as `User:alice`; `User:*` stands for everyone.
+    /// The principal, such as `User:alice`; `User:*` matches all users.
     pub principal: String,
-    /// The address of the client; `*` for all.
+    /// The client's IP address; `*` for all.
     pub host: String,
-    /// The operation.
+    /// The operation that is allowed or denied.
     pub operation: AclOperation,
-    /// Whether it allows or denies.
+    /// Whether the entry allows or denies the operation.
     pub permission: AclPermission,
 }
 
 impl Acl {
-    /// An entry that allows a principal an operation, from every host, on the resource with this
-    /// name.
+    /// Creates an ACL that allows a principal an operation on the named resource, from any host.
     #[must_use]
     pub fn allow(
         principal: impl Into<String>,
@@ -68,39 +66,39 @@ impl fmt::Display for Acl {
     }
 }
 
-/// Selects access control entries. A field without a value selects all.
+/// A filter for ACLs. A field that is `None` matches everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AclFilter {
     /// The type of the resource.
     pub resource_type: Option<AclResourceType>,
-    /// The name, which is compared as `pattern` says.
+    /// The resource name, which is matched according to `pattern`.
     pub resource_name: Option<String>,
-    /// The patterns.
+    /// How `resource_name` is matched.
     pub pattern: AclPatternFilter,
-    /// The principal. `User:*` selects only the entries for everyone.
+    /// The principal. `User:*` matches only the ACLs for all users.
     pub principal: Option<String>,
-    /// The host. `*` selects only the entries for all hosts.
+    /// The host. `*` matches only the ACLs for all hosts.
     pub host: Option<String>,
-    /// The operation. `All` selects only the entries for all operations.
+    /// The operation. `All` matches only the ACLs for all operations.
     pub operation: Option<AclOperation>,
-    /// The permission.
+    /// Whether to match ACLs that allow or ACLs that deny.
     pub permission: Option<AclPermission>,
 }
 
-/// The patterns that a filter selects.
+/// The resource patterns that a filter matches.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum AclPatternFilter {
-    /// All whose name is the one in the filter.
+    /// Patterns of any type whose name equals the filter's.
     #[default]
     Any,
-    /// All that apply to a resource with the name in the filter.
+    /// All patterns that apply to a resource with the filter's name.
     Match,
-    /// Those of this type whose name is the one in the filter.
+    /// Patterns of this type whose name equals the filter's.
     Exactly(AclPatternType),
 }
 
 impl AclFilter {
-    /// Selects exactly one entry.
+    /// Creates a filter that matches exactly one ACL.
     #[must_use]
     pub fn only(acl: &Acl) -> Self {
         Self {
@@ -123,7 +121,7 @@ impl AclFilter {
     }
 }
 
-/// Both requests have the same fields.
+/// Builds a DescribeAcls request or a DeleteAcls filter, which have the same fields.
 macro_rules! filter_fields {
     ($message:ident, $filter:expr) => {
         $message {
@@ -139,10 +137,10 @@ macro_rules! filter_fields {
 }
 
 impl Admin {
-    /// The access control entries that a filter selects.
+    /// Returns the ACLs that match a filter.
     ///
     /// # Errors
-    /// When there is no answer, or the broker has no authorizer.
+    /// When there is no response, or the broker has no authorizer.
     pub async fn describe_acls(&self, filter: &AclFilter) -> Result<Vec<Acl>, ClientError> {
         let connection = self.client.any().await?;
         let response = connection.ask(&filter_fields!(DescribeAclsRequest, filter)).await?;
@@ -154,11 +152,10 @@ impl Admin {
         acls.collect::<Result<_, Refused>>().map_err(|refused| refused.of("access control entries"))
     }
 
-    /// Creates access control entries. One that exists already is no error. Returns a result for
-    /// each.
+    /// Creates ACLs and returns a result for each. Creating an ACL that already exists succeeds.
     ///
     /// # Errors
-    /// When there is no answer.
+    /// When there is no response.
     pub async fn create_acls(&self, acls: &[Acl]) -> Result<Vec<Result<(), Refused>>, ClientError> {
         let creation = |acl: &Acl| CreateAclsCreation {
             resource_type: acl.resource_type.code(),
@@ -177,11 +174,10 @@ impl Admin {
             .collect())
     }
 
-    /// Deletes the access control entries that filters select. Returns those that each filter
-    /// selected.
+    /// Deletes the ACLs that match the filters. Returns the ACLs that each filter matched.
     ///
     /// # Errors
-    /// When there is no answer.
+    /// When there is no response.
     pub async fn delete_acls(
         &self,
         filters: &[AclFilter],
@@ -225,8 +221,8 @@ fn matching(acl: &DeleteAclsMatchingAcl) -> Option<Acl> {
     })
 }
 
-/// The broker has an entry with an operation or a type that this client does not know. To leave it
-/// out would hide a right.
+/// Returns the error for an ACL whose operation or type this client does not know. Omitting the ACL
+/// would hide a permission.
 fn unknown_code() -> Refused {
     let message = "an entry has a type or an operation that this client does not know";
     Refused { code: ErrorCode::UNSUPPORTED_VERSION, message: Some(message.to_owned()) }

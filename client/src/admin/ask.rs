@@ -1,4 +1,4 @@
-//! The admin client, and retries of requests that only a coordinator or a leader answers.
+//! The admin client, and retries of requests that only a coordinator or a leader can handle.
 
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::PartitionIndex;
@@ -8,10 +8,10 @@ use crate::backoff::Backoff;
 use crate::client::{Client, Leader};
 use crate::error::{ClientError, Refused};
 
-/// The result for each named thing, in the order of the request.
+/// The result for each named item, in request order.
 pub type Each<T> = Vec<(String, Result<T, Refused>)>;
 
-/// Sends administrative requests to brokers and controllers.
+/// A client for administrative requests to brokers and controllers.
 ///
 /// # Examples
 ///
@@ -42,14 +42,15 @@ impl Admin {
         Self { client }
     }
 
-    /// The underlying client.
+    /// Returns the underlying client.
     #[must_use]
     pub fn client(&self) -> &Client {
         &self.client
     }
 
-    /// Repeats a request until the coordinator accepts it. Just after an election or a move, a
-    /// broker may refuse as not the coordinator, or be gone before the other brokers have noticed.
+    /// Retries a request until the coordinator accepts it. Just after an election or a move, a
+    /// broker may respond that it is not the coordinator, or be down before the other brokers have
+    /// noticed.
     pub(super) async fn retry_on_coordinator<T, A>(
         &self,
         ask: impl Fn() -> A,
@@ -74,8 +75,7 @@ impl Admin {
                 ),
                 Ok(_) => false,
             };
-            // Stops when the next answer, if it takes as long as this one, would come after the
-            // deadline.
+            // Give up if another attempt as slow as this one would miss the deadline.
             if !is_passing || Instant::now() + asked_at.elapsed() >= deadline {
                 return outcome;
             }
@@ -83,8 +83,8 @@ impl Admin {
         }
     }
 
-    /// Repeats a request until the partition's leader accepts it. Just after an election or a
-    /// creation, a broker may refuse as not the leader or as not knowing the partition.
+    /// Retries a request until the partition's leader accepts it. Just after an election or a topic
+    /// creation, a broker may respond that it is not the leader or does not know the partition.
     pub(super) async fn retry_on_leader<T>(
         &self,
         topic: &str,
@@ -96,7 +96,7 @@ impl Admin {
     }
 
     /// Like [`Self::retry_on_leader`], for a request that goes to several leaders. An error of
-    /// `ask` itself is final; refusals of the leaders are retried.
+    /// `ask` itself is final; rejections by the leaders are retried.
     pub(super) async fn retry_on_leaders<T>(
         &self,
         ask: impl AsyncFn() -> Result<Result<T, ClientError>, ClientError>,
@@ -112,14 +112,15 @@ impl Admin {
         }
     }
 
-    /// The time that brokers get to carry out a request, as requests encode it.
+    /// Returns the broker-side timeout of a request, in milliseconds.
     pub(super) fn timeout_ms(&self) -> i32 {
         let timeout = self.client.options().connection.request_timeout;
         i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX)
     }
 }
 
-/// Whether the broker refused because it does not lead the partition, or does not know it yet.
+/// Returns whether the broker rejected the request because it does not lead the partition or does
+/// not know it yet.
 fn is_stale_leader<T>(outcome: &Result<T, ClientError>) -> bool {
     match outcome {
         Err(ClientError::Refused { refused, .. }) => matches!(
@@ -143,7 +144,7 @@ mod tests {
     use super::*;
     use crate::client::ClientOptions;
 
-    /// The first command after a start would fail, or a final refusal would be retried in vain.
+    /// The first command after startup succeeds, and permanent errors are not retried.
     #[tokio::test(start_paused = true)]
     async fn a_broker_that_is_not_the_coordinator_yet_is_asked_again() {
         let admin = Admin::new(Client::unconnected(ClientOptions::new("127.0.0.1:1")));

@@ -1,4 +1,4 @@
-//! Subscriptions to the metrics of clients (KIP-714).
+//! Client metrics subscriptions (KIP-714).
 
 use milena_protocol::api::list_config_resources::ListConfigResourcesRequest;
 
@@ -6,14 +6,14 @@ use super::ask::Admin;
 use super::configs::{ConfigChange, ConfigEntry, NamedResource};
 use crate::error::{ClientError, Refused};
 
-/// The type of subscriptions in requests.
+/// The resource type of subscriptions in requests.
 const CLIENT_METRICS: i8 = 16;
 
 impl Admin {
-    /// The names of the subscriptions to the metrics of clients.
+    /// Returns the names of the client metrics subscriptions.
     ///
     /// # Errors
-    /// When no broker answers, or refuses.
+    /// When no broker responds, or the request is rejected.
     pub async fn metrics_subscriptions(&self) -> Result<Vec<String>, ClientError> {
         let request = ListConfigResourcesRequest { resource_types: vec![CLIENT_METRICS] };
         let response = self.client.ask_any(&request).await?;
@@ -22,10 +22,10 @@ impl Admin {
         Ok(response.config_resources.iter().map(|one| one.resource_name.to_string()).collect())
     }
 
-    /// The settings of a subscription, with defaults.
+    /// Returns the settings of a subscription, including defaults.
     ///
     /// # Errors
-    /// When no broker answers, or refuses.
+    /// When no broker responds, or the request is rejected.
     pub async fn describe_metrics_subscription(
         &self,
         name: &str,
@@ -34,10 +34,11 @@ impl Admin {
         subscription(name).describe(&connection, false).await
     }
 
-    /// Changes settings of a subscription, all or none. It exists as long as it has settings.
+    /// Changes settings of a subscription atomically. A subscription exists as long as it has
+    /// settings.
     ///
     /// # Errors
-    /// When no broker answers, or the change is refused.
+    /// When no broker responds, or the change is rejected.
     pub async fn alter_metrics_subscription(
         &self,
         name: &str,

@@ -19,27 +19,27 @@ use crate::metadata::host_and_port;
 /// The endpoint type of controllers in DescribeCluster (KIP-919).
 const CONTROLLERS: i8 = 2;
 
-/// The cluster.
+/// A description of a cluster: its brokers and feature levels.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterDescription {
-    /// Its id.
+    /// The cluster id.
     pub cluster_id: String,
-    /// The broker that the others call the controller.
+    /// The broker that the cluster advertises as controller.
     pub controller: Option<NodeId>,
-    /// Its brokers. Includes fenced ones if the broker reports them.
+    /// The brokers, including fenced ones if the responding broker reports them.
     pub brokers: Vec<DescribedBroker>,
     /// The feature levels, as one broker reported them.
     pub features: Vec<Feature>,
 }
 
-/// A broker.
+/// A broker in a [`ClusterDescription`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribedBroker {
-    /// Its id.
+    /// The broker's node id.
     pub node_id: NodeId,
-    /// The address that it advertises.
+    /// The advertised address.
     pub address: String,
-    /// Its rack.
+    /// The broker's rack, if one is configured.
     pub rack: Option<String>,
     /// Whether it is fenced and may not lead partitions. False if the broker does not report it.
     pub is_fenced: bool,
@@ -48,7 +48,7 @@ pub struct DescribedBroker {
 /// The metadata quorum as its leader reports it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QuorumStatus {
-    /// The leader.
+    /// The node id of the leader, which is the active controller.
     pub leader_id: NodeId,
     /// The leader's epoch.
     pub leader_epoch: LeaderEpoch,
@@ -74,16 +74,16 @@ pub struct KnownVoters {
 /// A listener of a voter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listener {
-    /// The listener's name.
+    /// The listener name.
     pub name: String,
-    /// The host.
+    /// The host name or IP address.
     pub host: String,
-    /// The port.
+    /// The TCP port.
     pub port: u16,
 }
 
 impl Listener {
-    /// The address as `HOST:PORT`.
+    /// Returns the address as `HOST:PORT`.
     #[must_use]
     pub fn address(&self) -> String {
         host_and_port(&self.host, i32::from(self.port))
@@ -93,7 +93,7 @@ impl Listener {
 /// A replica of the metadata log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QuorumReplica {
-    /// The node.
+    /// The id of the node that hosts the replica.
     pub node_id: NodeId,
     /// The id of its log directory.
     pub directory_id: Uuid,
@@ -101,12 +101,12 @@ pub struct QuorumReplica {
     pub log_end_offset: Offset,
     /// When it last fetched; −1 if unknown.
     pub last_fetch: Timestamp,
-    /// When it last had the leader's whole log; −1 if unknown.
+    /// When it was last caught up with the leader; −1 if unknown.
     pub last_caught_up: Timestamp,
 }
 
 impl QuorumStatus {
-    /// The request for the state of the metadata quorum.
+    /// Builds the request for the status of the metadata quorum.
     #[must_use]
     pub fn request() -> DescribeQuorumRequest {
         let partition = DescribeQuorumPartition { partition_index: PartitionIndex(0) };
@@ -118,11 +118,11 @@ impl QuorumStatus {
         }
     }
 
-    /// Reads the answer to [`QuorumStatus::request`].
+    /// Parses the response to [`QuorumStatus::request`].
     ///
     /// # Errors
-    /// The broker's refusal, for example if it does not lead the quorum or the caller lacks the
-    /// right.
+    /// The broker's error, for example if it does not lead the quorum or the caller is not
+    /// authorized.
     pub fn read(response: &DescribeQuorumResponse) -> Result<Self, Refused> {
         Refused::check(response.error_code, response.error_message.as_deref())?;
         let partition = response.topics.first().and_then(|topic| topic.partitions.first());
@@ -139,45 +139,45 @@ impl QuorumStatus {
         })
     }
 
-    /// How many records a replica is behind the longest log of the quorum.
+    /// Returns the number of records by which a replica lags the longest log of the quorum.
     #[must_use]
     pub fn lag(&self, replica: &QuorumReplica) -> i64 {
         let ends = self.voters.iter().chain(&self.observers).map(|one| one.log_end_offset.0);
         ends.max().unwrap_or(0) - replica.log_end_offset.0.max(0)
     }
 
-    /// The voters that last had the leader's whole log longer than `patience` ago, as the leader
-    /// reports it.
+    /// Returns the voters that were last caught up more than `patience` ago, according to the
+    /// leader.
     #[must_use]
     pub fn behind(&self, patience: Duration) -> Vec<NodeId> {
         self.stale_voters(patience, |voter| voter.last_caught_up)
     }
 
-    /// The voters that last fetched longer than `patience` ago, as the leader reports it.
+    /// Returns the voters that last fetched more than `patience` ago, according to the leader.
     #[must_use]
     pub fn silent(&self, patience: Duration) -> Vec<NodeId> {
         self.stale_voters(patience, |voter| voter.last_fetch)
     }
 
-    /// For how long a node has not fetched, as the leader reports it; none if that is unknown.
+    /// Returns the time since a node last fetched, according to the leader; `None` if unknown.
     #[must_use]
     pub fn silent_for(&self, node: NodeId) -> Option<Duration> {
         let all = || self.voters.iter().chain(&self.observers);
         let last_fetch = |id| all().find(|one| one.node_id == id).map(|one| one.last_fetch.0);
-        // The leader's own timestamp is the time of the answer.
+        // The leader's own timestamp is the time of the response.
         let (now, last) =
             (last_fetch(self.leader_id)?, last_fetch(node).filter(|last| *last >= 0)?);
         u64::try_from(now.saturating_sub(last)).ok().map(Duration::from_millis)
     }
 
-    /// Voters other than the leader whose timestamp is older than `patience`.
+    /// Returns the voters other than the leader whose timestamp is older than `patience`.
     fn stale_voters(
         &self,
         patience: Duration,
         last: impl Fn(&QuorumReplica) -> Timestamp,
     ) -> Vec<NodeId> {
         let leader = self.voters.iter().find(|voter| voter.node_id == self.leader_id);
-        // The leader's own timestamp is the time of the answer.
+        // The leader's own timestamp is the time of the response.
         let now = leader.map_or(-1, |leader| leader.last_caught_up.0);
         let patience = i64::try_from(patience.as_millis()).unwrap_or(i64::MAX);
         let is_left = |voter: &&QuorumReplica| {
@@ -193,7 +193,7 @@ impl Admin {
     /// Describes the cluster and its brokers, fenced ones included if the broker reports them.
     ///
     /// # Errors
-    /// When no broker answers.
+    /// When no broker responds.
     pub async fn describe_cluster(&self) -> Result<ClusterDescription, ClientError> {
         let connection = self.client.any().await?;
         Self::brokers_at(&connection).await
@@ -224,17 +224,17 @@ impl Admin {
     /// Describes the metadata quorum.
     ///
     /// # Errors
-    /// When no broker answers, or the quorum has no leader.
+    /// When no broker responds, or the quorum has no leader.
     pub async fn describe_quorum(&self) -> Result<QuorumStatus, ClientError> {
         let response = self.client.ask_any(&QuorumStatus::request()).await?;
         QuorumStatus::read(&response).map_err(|refused| refused.of("the metadata quorum"))
     }
 
-    /// The voters as the connected node knows them. Works without a leader of the quorum.
+    /// Returns the voters as the connected node knows them. Works without a quorum leader.
     ///
     /// # Errors
-    /// When the node does not answer or does not report the voters. Brokers do not report
-    /// controllers that have a listener of their own.
+    /// When the node does not respond or does not report the voters. Brokers do not report
+    /// controllers that have their own listener.
     pub async fn known_voters(&self) -> Result<KnownVoters, ClientError> {
         let connection = self.client.any().await?;
         // Version 0 has no endpoint type: it would return the brokers.

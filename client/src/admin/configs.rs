@@ -14,19 +14,19 @@ use super::ask::Admin;
 use crate::connection::Connection;
 use crate::error::{ClientError, Refused};
 
-/// The type of topics in requests.
+/// The resource type of topics in requests.
 const TOPIC: i8 = 2;
-/// The type of brokers in requests.
+/// The resource type of brokers in requests.
 const BROKER: i8 = 4;
-/// The type of groups in requests.
+/// The resource type of groups in requests.
 const GROUP: i8 = 32;
 
-/// Something that has a configuration.
+/// A resource that has a configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Resource {
-    /// A topic.
+    /// A topic, by name.
     Topic(String),
-    /// A broker.
+    /// A single broker, by node id.
     Broker(NodeId),
     /// The cluster-wide default of all brokers.
     AllBrokers,
@@ -43,18 +43,18 @@ impl Resource {
     }
 }
 
-/// A resource as requests name it.
+/// A resource as it is identified in requests.
 pub(super) struct NamedResource {
-    /// Its type.
+    /// The resource type.
     pub kind: i8,
-    /// Its name among those of its type.
+    /// The resource name.
     pub name: String,
-    /// What people read.
+    /// The name for use in messages.
     pub shown: String,
 }
 
 impl NamedResource {
-    /// Asks a broker for the settings of this resource.
+    /// Requests the settings of this resource from a broker.
     pub async fn describe(
         &self,
         connection: &Connection,
@@ -79,7 +79,7 @@ impl NamedResource {
         Ok(entries)
     }
 
-    /// Asks a broker to change settings of this resource, all or none.
+    /// Requests an atomic change of this resource's settings from a broker.
     pub async fn alter(
         &self,
         connection: &Connection,
@@ -103,20 +103,20 @@ impl NamedResource {
     }
 }
 
-/// Where a value comes from.
+/// The source of a setting's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConfigSource {
     /// Set for this topic.
     Topic,
-    /// Set for this broker while the cluster ran.
+    /// Set dynamically for this broker.
     Broker,
-    /// Set for all brokers while the cluster ran.
+    /// Set dynamically for all brokers.
     AllBrokers,
     /// The node's configuration file, environment or command line.
     Static,
     /// The built-in default.
     Default,
-    /// Another source, by Kafka's number.
+    /// Another source, identified by Kafka's code.
     Other(i8),
 }
 
@@ -132,7 +132,7 @@ impl ConfigSource {
         }
     }
 
-    /// A short name, as the command line prints it.
+    /// Returns a short name, as the command line prints it.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -149,9 +149,9 @@ impl ConfigSource {
 /// One setting and its value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigEntry {
-    /// Its name.
+    /// The name of the setting.
     pub name: String,
-    /// Its value; `None` if it is secret or not set.
+    /// The value; `None` if it is secret or not set.
     pub value: Option<String>,
     /// Where the value comes from.
     pub source: ConfigSource,
@@ -159,7 +159,7 @@ pub struct ConfigEntry {
     pub is_read_only: bool,
     /// Whether the value is secret.
     pub is_sensitive: bool,
-    /// Its meaning, if the request asked for documentation.
+    /// The documentation of the setting, if it was requested.
     pub documentation: Option<String>,
 }
 
@@ -177,10 +177,10 @@ pub enum ConfigChange {
 }
 
 impl Admin {
-    /// Describes a configuration, with the documentation of each setting if wanted.
+    /// Describes a configuration. With `documented`, includes the documentation of each setting.
     ///
     /// # Errors
-    /// When no broker answers, or the resource does not exist.
+    /// When no broker responds, or the resource does not exist.
     pub async fn describe_configs(
         &self,
         resource: &Resource,
@@ -194,10 +194,10 @@ impl Admin {
         resource.named().describe(&connection, documented).await
     }
 
-    /// The value of one setting of a broker. `None` if the broker does not have it.
+    /// Returns the value of one setting of a broker, or `None` if the broker does not have it.
     ///
     /// # Errors
-    /// When the broker does not answer, or refuses.
+    /// When the broker does not respond or rejects the request.
     pub async fn broker_setting(
         &self,
         node_id: NodeId,
@@ -211,17 +211,18 @@ impl Admin {
         let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
         let response = self.client.broker(node_id).await?.ask(&request).await?;
         let found = response.results.iter().flat_map(|result| &result.configs);
-        // A long text comes in parts.
+        // A long value is split across several entries.
         let parts = found
             .filter(|config| *config.name == *key)
             .filter_map(|config| config.value.as_ref().map(ToString::to_string));
         Ok(parts.reduce(|text, part| text + &part))
     }
 
-    /// The value of one setting for each of several topics. Topics without a value are left out.
+    /// Returns the value of one setting for each of several topics. Topics without a value are
+    /// omitted.
     ///
     /// # Errors
-    /// When no broker answers.
+    /// When no broker responds.
     pub async fn topics_setting(
         &self,
         topics: &[&str],
@@ -231,10 +232,11 @@ impl Admin {
         Ok(entries.filter_map(|(topic, entry)| Some((topic, entry.value?))).collect())
     }
 
-    /// One setting of each of several topics. Topics that do not have it are left out.
+    /// Returns the entry of one setting for each of several topics. Topics that do not have it are
+    /// omitted.
     ///
     /// # Errors
-    /// When no broker answers.
+    /// When no broker responds.
     pub async fn topics_entry(
         &self,
         topics: &[&str],
@@ -257,11 +259,10 @@ impl Admin {
         Ok(response.results.iter().filter_map(value).collect())
     }
 
-    /// Changes all the given settings or none. With `validate_only`, only checks whether the change
-    /// is possible.
+    /// Applies all the given changes or none. With `validate_only`, only validates them.
     ///
     /// # Errors
-    /// When no broker answers, or the change is refused.
+    /// When no broker responds, or the change is rejected.
     pub async fn alter_configs(
         &self,
         resource: &Resource,
@@ -279,19 +280,19 @@ impl Admin {
         resource.named().alter(&connection, changes, validate_only).await
     }
 
-    /// The settings of a group, with defaults. The group need not exist.
+    /// Returns the settings of a group, including defaults. The group need not exist.
     ///
     /// # Errors
-    /// When no broker answers, or refuses.
+    /// When no broker responds, or the request is rejected.
     pub async fn describe_group_configs(&self, id: &str) -> Result<Vec<ConfigEntry>, ClientError> {
         let connection = self.client.any().await?;
         group(id).describe(&connection, false).await
     }
 
-    /// Changes settings of a group, all or none. The group need not exist.
+    /// Changes settings of a group atomically. The group need not exist.
     ///
     /// # Errors
-    /// When no broker answers, or the change is refused.
+    /// When no broker responds, or the change is rejected.
     pub async fn alter_group_configs(
         &self,
         id: &str,

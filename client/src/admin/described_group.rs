@@ -13,36 +13,36 @@ pub type TopicPartition = (String, PartitionIndex);
 /// A group with its members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribedGroup {
-    /// Its name.
+    /// The group id.
     pub group: String,
-    /// Its state.
+    /// The group state, such as `Stable`.
     pub state: String,
     /// `classic`, `consumer`, `share` or `streams`.
     pub kind: &'static str,
-    /// The assignor that shares the partitions.
+    /// The name of the partition assignor.
     pub assignor: String,
-    /// The broker that coordinates it.
+    /// The node id of the group coordinator.
     pub coordinator: NodeId,
-    /// Its members.
+    /// The current members.
     pub members: Vec<GroupMember>,
 }
 
 /// A member of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupMember {
-    /// Its id.
+    /// The member id.
     pub member_id: String,
-    /// Its instance id, if it is a static member.
+    /// The group instance id, if this is a static member.
     pub instance_id: Option<String>,
-    /// The client id.
+    /// The member's `client.id`.
     pub client_id: String,
     /// The host from which it connects.
     pub host: String,
-    /// The partitions that it reads now, as far as its assignment can be decoded.
+    /// The currently assigned partitions, as far as the assignment can be decoded.
     pub assigned: BTreeSet<TopicPartition>,
 }
 
-/// The refusal for a group that does not exist.
+/// Returns the error for a group that does not exist.
 pub(super) fn not_found() -> Refused {
     Refused { code: ErrorCode::GROUP_ID_NOT_FOUND, message: None }
 }

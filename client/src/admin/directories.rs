@@ -16,65 +16,65 @@ use crate::error::{ClientError, Refused};
 /// A log directory of a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogDir {
-    /// Its path.
+    /// The directory's path on the broker.
     pub path: String,
     /// The size of its volume in bytes; −1 if the broker does not report it.
     pub total_bytes: i64,
     /// The free space of its volume in bytes; −1 if the broker does not report it.
     pub usable_bytes: i64,
-    /// The replicas in it.
+    /// The replicas stored in it.
     pub replicas: Vec<ReplicaSize>,
 }
 
-/// A log directory of a broker, with its state and the replicas that move to it.
+/// A log directory of a broker, with its state and the replicas that are moving to it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogDirStatus {
-    /// Its path.
+    /// The directory's path on the broker.
     pub path: String,
-    /// Whether it is out of service.
+    /// Whether the directory is offline.
     pub is_offline: bool,
-    /// Whether it gets no new replicas.
+    /// Whether the directory is cordoned, so that it receives no new replicas.
     pub is_cordoned: bool,
     /// The size of its volume in bytes; −1 if the broker does not report it.
     pub total_bytes: i64,
     /// The free space of its volume in bytes; −1 if the broker does not report it.
     pub usable_bytes: i64,
-    /// The replicas in it.
+    /// The replicas stored in it.
     pub replicas: Vec<ReplicaSize>,
-    /// The copies of replicas that are on their way here from another directory of the broker.
+    /// The future replicas: those being copied here from another directory of the broker.
     pub future_replicas: Vec<ReplicaSize>,
 }
 
 /// The size of one replica in a log directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicaSize {
-    /// The topic.
+    /// The topic name.
     pub topic: String,
-    /// The partition.
+    /// The partition index.
     pub partition: PartitionIndex,
     /// The size of its log in bytes.
     pub bytes: i64,
-    /// How many records it is behind the leader, or, on its way, behind the replica.
+    /// The number of records by which it lags the leader or, for a future replica, the current
+    /// replica.
     pub offset_lag: i64,
 }
 
-/// A replica, and the directory of its broker in which it is to be.
+/// A replica, and the directory on its broker to move it to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DirectoryMove {
-    /// The topic.
+    /// The topic name.
     pub topic: String,
-    /// The partition.
+    /// The partition index.
     pub partition: PartitionIndex,
-    /// The directory's path.
+    /// The path of the destination directory.
     pub path: String,
 }
 
 impl Admin {
-    /// The log directories of a broker and the replicas in them.
+    /// Returns the log directories of a broker and the replicas in them.
     ///
     /// # Errors
-    /// When there is no such broker, or it does not answer, or one of the directories is out of
-    /// service.
+    /// When the broker does not exist or does not respond, or one of its directories is offline.
     pub async fn describe_log_dirs(&self, node_id: NodeId) -> Result<Vec<LogDir>, ClientError> {
         let directories = self.all_log_dirs(node_id).await?;
         if directories.iter().any(|directory| directory.is_offline) {
@@ -88,10 +88,10 @@ impl Admin {
         Ok(directories.into_iter().map(described).collect())
     }
 
-    /// As [`Self::describe_log_dirs`], with those that are out of service, and with moves.
+    /// Like [`Self::describe_log_dirs`], but includes offline directories and future replicas.
     ///
     /// # Errors
-    /// When there is no such broker, or it does not answer.
+    /// When the broker does not exist or does not respond.
     pub async fn all_log_dirs(&self, node_id: NodeId) -> Result<Vec<LogDirStatus>, ClientError> {
         let request = DescribeLogDirsRequest { topics: None };
         let response = self.client.broker(node_id).await?.ask(&request).await?;
@@ -108,12 +108,12 @@ impl Admin {
         Ok(directories)
     }
 
-    /// Has a broker move replicas between its log directories. Answers for each whether the broker
-    /// has begun, or is done; the moves go on after that. A replica that is on its way stays where
-    /// it is if that is what is asked for.
+    /// Moves replicas between a broker's log directories. The result for each replica says whether
+    /// its move has started or is already complete; moves continue in the background. Requesting a
+    /// moving replica's current directory cancels its move.
     ///
     /// # Errors
-    /// When there is no such broker, or it does not answer.
+    /// When the broker does not exist or does not respond.
     pub async fn move_between_log_dirs(
         &self,
         node_id: NodeId,

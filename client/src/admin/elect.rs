@@ -31,12 +31,12 @@ impl Election {
 pub type ElectedPartitions = Vec<(TopicPartition, Result<(), Refused>)>;
 
 impl Admin {
-    /// Elects leaders of the given partitions, or of all partitions with `None`. With `None`, the
-    /// answer may leave out partitions that need no election; a named partition that needs none is
-    /// refused with ELECTION_NOT_NEEDED.
+    /// Elects leaders for the given partitions, or for all partitions with `None`. With `None`, the
+    /// response may omit partitions that need no election; a named partition that needs none fails
+    /// with ELECTION_NOT_NEEDED.
     ///
     /// # Errors
-    /// When the controller does not answer, or refuses the whole request.
+    /// When the controller does not respond, or rejects the whole request.
     pub async fn elect_leaders(
         &self,
         election: Election,

@@ -8,18 +8,18 @@ use crate::error::{ClientError, Refused};
 /// The direction in which feature levels may change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LevelChange {
-    /// Up only.
+    /// Levels may only be raised.
     Upgrade,
-    /// Down only, and only if no metadata is lost.
+    /// Levels may only be lowered, and only if no metadata is lost.
     Downgrade,
 }
 
 impl Admin {
-    /// Changes the levels of features, given by name: all of them or none. With `validate_only`,
-    /// only checks whether the change is possible.
+    /// Changes the levels of the named features atomically. With `validate_only`, only validates
+    /// the change.
     ///
     /// # Errors
-    /// When the controller does not answer, or refuses a level.
+    /// When the controller does not respond, or rejects a level.
     pub async fn update_features(
         &self,
         levels: &[(String, i16)],

@@ -24,19 +24,19 @@ use crate::client::Topics;
 use crate::connection::Connection;
 use crate::error::{ClientError, Refused};
 
-/// The highest version that names topics; later ones use topic ids.
+/// The highest version that identifies topics by name; later ones use topic ids.
 const LAST_VERSION_WITH_NAMES: i16 = 9;
 
 /// An entry in the list of groups.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ListedGroup {
-    /// Its name.
+    /// The group id.
     pub group: String,
-    /// Its state; empty if the broker does not report it.
+    /// The group state; empty if the broker does not report it.
     pub state: String,
     /// `classic`, `consumer`, `share` or `streams`; empty if the broker does not report it.
     pub kind: String,
-    /// Its protocol type, such as `consumer`.
+    /// The protocol type, such as `consumer`.
     pub protocol_type: String,
 }
 
@@ -44,7 +44,7 @@ impl Admin {
     /// Lists the groups of all brokers.
     ///
     /// # Errors
-    /// When a broker does not answer.
+    /// When a broker does not respond.
     pub async fn list_groups(&self) -> Result<Vec<ListedGroup>, ClientError> {
         self.client.refresh(Topics::None, false).await?;
         let nodes: Vec<NodeId> = self.client.metadata().brokers.keys().copied().collect();
@@ -58,7 +58,7 @@ impl Admin {
     /// Lists the groups that one broker coordinates.
     ///
     /// # Errors
-    /// When the broker does not answer.
+    /// When the broker does not respond.
     pub async fn groups_of(&self, node_id: NodeId) -> Result<Vec<ListedGroup>, ClientError> {
         let connection = self.client.broker(node_id).await?;
         let response = connection.ask(&ListGroupsRequest::default()).await?;
@@ -76,7 +76,7 @@ impl Admin {
     /// Describes a group and its members.
     ///
     /// # Errors
-    /// When there is no such group, or its coordinator does not answer.
+    /// When the group does not exist, or its coordinator does not respond.
     pub async fn describe_group(&self, group: &str) -> Result<DescribedGroup, ClientError> {
         self.retry_on_coordinator(|| self.try_describe_group(group)).await
     }
@@ -149,10 +149,10 @@ impl Admin {
         })
     }
 
-    /// The committed offset of the group in each partition.
+    /// Returns the group's committed offset in each partition.
     ///
     /// # Errors
-    /// When its coordinator does not answer.
+    /// When its coordinator does not respond.
     pub async fn group_offsets(
         &self,
         group: &str,
@@ -200,8 +200,8 @@ impl Admin {
     /// Sets the committed offsets of a group without members.
     ///
     /// # Errors
-    /// When its coordinator does not answer. Refusals of single partitions are in the result, such
-    /// as UNKNOWN_MEMBER_ID if the group has members.
+    /// When its coordinator does not respond. Errors of individual partitions are in the result,
+    /// such as UNKNOWN_MEMBER_ID if the group has members.
     pub async fn set_group_offsets(
         &self,
         group: &str,
@@ -237,10 +237,10 @@ impl Admin {
         Ok(each.collect())
     }
 
-    /// Deletes a group without members and its committed offsets.
+    /// Deletes an empty group and its committed offsets.
     ///
     /// # Errors
-    /// When there is no such group, it has members, or its coordinator does not answer.
+    /// When the group does not exist or has members, or its coordinator does not respond.
     pub async fn delete_group(&self, group: &str) -> Result<(), ClientError> {
         self.retry_on_coordinator(|| self.try_delete_group(group)).await
     }
@@ -255,7 +255,7 @@ impl Admin {
     }
 }
 
-/// Describes a share group; none if the broker knows no such group.
+/// Describes a share group; `None` if the broker knows no such group.
 async fn describe_share_group(
     connection: &Connection,
     coordinator: NodeId,
@@ -292,8 +292,8 @@ async fn describe_share_group(
     }))
 }
 
-/// The partitions assigned to a member of a classic consumer group; `None` if they cannot be
-/// decoded.
+/// Decodes the partitions assigned to a member of a classic consumer group; `None` if they cannot
+/// be decoded.
 fn assignment(bytes: &bytes::Bytes) -> Option<BTreeSet<TopicPartition>> {
     let version = i16::from_be_bytes(*bytes.first_chunk::<2>()?);
     let version = version.clamp(0, ConsumerProtocolAssignment::VERSIONS.max);
@@ -321,8 +321,8 @@ mod tests {
 
     use super::*;
 
-    /// A classic member would be shown with partitions that it does not read, or a group with
-    /// foreign assignment bytes could not be described.
+    /// Assignments of any version decode correctly, and foreign bytes do not prevent describing a
+    /// group.
     #[test]
     fn an_assignment_is_read_whatever_its_version() {
         let written = ConsumerProtocolAssignment {

@@ -1,4 +1,4 @@
-//! The loggers of a broker: its parts that log, each with a level (KIP-412).
+//! Broker loggers and their log levels (KIP-412).
 
 use milena_protocol::ids::NodeId;
 
@@ -6,23 +6,23 @@ use super::ask::Admin;
 use super::configs::{ConfigChange, NamedResource};
 use crate::error::ClientError;
 
-/// The type of a broker's loggers in requests.
+/// The resource type of a broker's loggers in requests.
 const BROKER_LOGGER: i8 = 8;
 
-/// A part of a broker that logs.
+/// A logger of a broker, with its level.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Logger {
-    /// Its name; `root` stands for everything without a level of its own.
+    /// The logger name; `root` covers everything without a level of its own.
     pub name: String,
-    /// The least important level that it logs, such as `INFO`.
+    /// The lowest level that is logged, such as `INFO`.
     pub level: String,
 }
 
 impl Admin {
-    /// The loggers of a broker.
+    /// Returns the loggers of a broker.
     ///
     /// # Errors
-    /// When the broker does not answer, or does not tell.
+    /// When the broker does not respond or does not report its loggers.
     pub async fn loggers(&self, node_id: NodeId) -> Result<Vec<Logger>, ClientError> {
         let connection = self.client.broker(node_id).await?;
         let entries = of(node_id).describe(&connection, false).await?;
@@ -30,17 +30,17 @@ impl Admin {
         Ok(entries.into_iter().filter_map(|entry| logger((entry.name, entry.value))).collect())
     }
 
-    /// Changes the levels of a broker's loggers, all or none, until its process ends. Deleting one
-    /// goes back to the level that the broker was started with.
+    /// Changes the levels of a broker's loggers atomically, until the broker restarts. Deleting a
+    /// level restores the one that the broker was started with.
     ///
     /// # Errors
-    /// When the broker does not answer, or there is no such logger or level.
+    /// When the broker does not respond, or the logger or level does not exist.
     pub async fn alter_loggers(
         &self,
         node_id: NodeId,
         changes: &[ConfigChange],
     ) -> Result<(), ClientError> {
-        // Levels are the broker's own: no other one can change them.
+        // Log levels are local to a broker, so no other broker can change them.
         let connection = self.client.broker(node_id).await?;
         of(node_id).alter(&connection, changes, false).await
     }

@@ -1,4 +1,4 @@
-//! Changes of the cluster's members: voters of the metadata quorum, and removal of brokers.
+//! Cluster membership changes: voters of the metadata quorum, and removal of brokers.
 
 use milena_protocol::api::add_raft_voter::{AddRaftVoterListener, AddRaftVoterRequest};
 use milena_protocol::api::remove_raft_voter::RemoveRaftVoterRequest;
@@ -11,11 +11,11 @@ use super::cluster::Listener;
 use crate::error::{ClientError, Refused};
 
 impl Admin {
-    /// The address of a broker as `HOST:PORT`, as another broker reports it: a broker reports
-    /// itself under the address that the client used. `None` if there is no such broker.
+    /// Returns a broker's `HOST:PORT` as reported by another broker, since a broker reports itself
+    /// under the address that the client used. `None` if there is no such broker.
     ///
     /// # Errors
-    /// When no broker answers.
+    /// When no broker responds.
     pub async fn address_for_others(&self, node_id: NodeId) -> Result<Option<String>, ClientError> {
         let mut known = self.describe_cluster().await?.brokers;
         let another = known.iter().find(|broker| broker.node_id != node_id && !broker.is_fenced);
@@ -29,7 +29,7 @@ impl Admin {
     /// Makes an observer of the metadata quorum a voter, and waits until the change is committed.
     ///
     /// # Errors
-    /// When there is no answer, or the quorum refuses.
+    /// When there is no response, or the quorum rejects the change.
     pub async fn add_voter(
         &self,
         node_id: NodeId,
@@ -54,10 +54,10 @@ impl Admin {
             .map_err(|refused| refused.of(format!("the vote of node {node_id}")))
     }
 
-    /// Takes the vote from a voter of the metadata quorum, and waits until the change is committed.
+    /// Removes a voter from the metadata quorum, and waits until the change is committed.
     ///
     /// # Errors
-    /// When there is no answer, or the quorum refuses.
+    /// When there is no response, or the quorum rejects the change.
     pub async fn remove_voter(
         &self,
         node_id: NodeId,
@@ -77,7 +77,7 @@ impl Admin {
     /// from then on.
     ///
     /// # Errors
-    /// When there is no answer, or no such broker.
+    /// When there is no response, or the broker does not exist.
     pub async fn unregister_broker(&self, node_id: NodeId) -> Result<(), ClientError> {
         let request = UnregisterBrokerRequest { broker_id: node_id };
         let response = self.client.ask_any(&request).await?;
@@ -85,11 +85,11 @@ impl Admin {
             .map_err(|refused| refused.of(format!("broker {node_id}")))
     }
 
-    /// Removes the registration of a controller that is gone for good and has no vote (KIP-1312).
+    /// Unregisters a controller that is permanently gone and is not a voter (KIP-1312).
     ///
     /// # Errors
-    /// When there is no answer, no such controller, or the cluster's `metadata.version` is below
-    /// 33.
+    /// When there is no response, the controller does not exist, or the cluster's
+    /// `metadata.version` is below 33.
     pub async fn unregister_controller(&self, node_id: NodeId) -> Result<(), ClientError> {
         let request = UnregisterControllerRequest { controller_id: node_id };
         let response = self.client.ask_any(&request).await?;

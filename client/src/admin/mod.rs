@@ -1,7 +1,7 @@
 //! Administration: topics, configurations, groups, transactions, offsets and the cluster itself.
 //!
-//! Requests for several things return nested results: the outer one says whether the request was
-//! answered, the inner ones the result for each thing.
+//! Requests for several items return nested results: the outer one says whether the request got a
+//! response, and the inner ones give the result for each item.
 
 mod acls;
 mod ask;

@@ -13,22 +13,22 @@ use milena_protocol::api::describe_client_quotas::{
 use super::ask::Admin;
 use crate::error::{ClientError, Refused};
 
-/// What a quota applies to.
+/// The type of entity that a quota applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum QuotaSubject {
-    /// The user that has logged in.
+    /// The authenticated user.
     User,
-    /// The client id that a program names itself by.
+    /// The client id that an application sends.
     ClientId,
-    /// The address of a client.
+    /// The client's IP address.
     Ip,
 }
 
 impl QuotaSubject {
-    /// All of them.
+    /// All entity types.
     pub const ALL: [Self; 3] = [Self::User, Self::ClientId, Self::Ip];
 
-    /// The name in requests.
+    /// Returns the name used in requests.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -39,8 +39,8 @@ impl QuotaSubject {
     }
 }
 
-/// The clients that share a quota: a user, a client id, both together, or an address. Each is a
-/// name, or `None` for all that have no quota of their own.
+/// The clients that share a quota: a user, a client id, both together, or an IP address. Each part
+/// is a name, or `None` for the default that applies to those without a quota of their own.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct QuotaEntity(pub BTreeMap<QuotaSubject, Option<String>>);
 
@@ -61,18 +61,18 @@ impl fmt::Display for QuotaEntity {
 pub type Quotas = BTreeMap<String, f64>;
 
 impl Admin {
-    /// All quotas, ordered by what they apply to.
+    /// Returns all quotas, ordered by entity.
     ///
     /// # Errors
-    /// When no broker answers, or the broker refuses.
+    /// When no broker responds, or the request is rejected.
     pub async fn quotas(&self) -> Result<Vec<(QuotaEntity, Quotas)>, ClientError> {
         self.matching_quotas(Vec::new(), false).await
     }
 
-    /// The quotas of one entity; none if it has none of its own.
+    /// Returns the quotas of one entity; empty if it has none of its own.
     ///
     /// # Errors
-    /// When no broker answers, or the broker refuses.
+    /// When no broker responds, or the request is rejected.
     pub async fn quotas_of(&self, entity: &QuotaEntity) -> Result<Quotas, ClientError> {
         let component = |(subject, name): (&QuotaSubject, &Option<String>)| {
             let match_value = name.as_deref().map(Into::into);
@@ -100,11 +100,11 @@ impl Admin {
         Ok(found)
     }
 
-    /// Changes quotas of one entity, all or none: a value sets a key, `None` removes it. With
-    /// `validate_only`, only checks whether the change is possible.
+    /// Changes the quotas of one entity atomically: a value sets a key, and `None` removes it. With
+    /// `validate_only`, only validates the change.
     ///
     /// # Errors
-    /// When the controller does not answer, or refuses the entity, a key or a value.
+    /// When the controller does not respond, or rejects the entity, a key or a value.
     pub async fn alter_quotas(
         &self,
         entity: &QuotaEntity,
@@ -134,7 +134,7 @@ impl Admin {
     }
 }
 
-/// An entity with its quotas. Parts of unknown types are left out.
+/// Converts an entry to an entity with its quotas, omitting parts of unknown types.
 fn described(entry: &DescribeClientQuotasEntry) -> (QuotaEntity, Quotas) {
     let parts = entry.entity.iter().filter_map(|part| {
         let subject = QuotaSubject::ALL.into_iter().find(|it| part.entity_type == it.name())?;

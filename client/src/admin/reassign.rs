@@ -15,20 +15,20 @@ use crate::error::{ClientError, Refused};
 /// The replicas that a partition should have.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Move {
-    /// The topic.
+    /// The topic name.
     pub topic: String,
-    /// The partition.
+    /// The partition index.
     pub partition: PartitionIndex,
-    /// The brokers, the preferred leader first.
+    /// The target replicas, the preferred leader first.
     pub replicas: Vec<NodeId>,
 }
 
 /// A reassignment in progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reassignment {
-    /// The topic.
+    /// The topic name.
     pub topic: String,
-    /// The partition.
+    /// The partition index.
     pub partition: PartitionIndex,
     /// All its current replicas.
     pub replicas: Vec<NodeId>,
@@ -39,14 +39,14 @@ pub struct Reassignment {
 }
 
 impl Reassignment {
-    /// The replicas that remain when the reassignment is complete.
+    /// Returns the replicas that remain when the reassignment is complete.
     #[must_use]
     pub fn target(&self) -> Vec<NodeId> {
         self.replicas.iter().copied().filter(|id| !self.removing.contains(id)).collect()
     }
 
-    /// How many bytes the new replicas lack, compared with the leader. `bytes` is the size of a
-    /// broker's replica.
+    /// Returns how many bytes the new replicas lack compared with the leader. `bytes` returns the
+    /// size of a broker's replica.
     pub fn missing_bytes(&self, leader: NodeId, bytes: impl Fn(NodeId) -> i64) -> i64 {
         self.adding.iter().map(|id| (bytes(leader) - bytes(*id)).max(0)).sum()
     }
@@ -62,7 +62,7 @@ impl Admin {
     /// Starts reassignments. The result says for each partition whether it was accepted.
     ///
     /// # Errors
-    /// When there is no answer, or the controller refuses the whole request.
+    /// When there is no response, or the controller rejects the whole request.
     pub async fn reassign(&self, moves: &[Move]) -> Result<Vec<ChangedPartition>, ClientError> {
         let wanted = |one: &Move| (one.topic.clone(), one.partition, Some(one.replicas.clone()));
         self.alter_reassignments(moves.iter().map(wanted)).await
@@ -112,10 +112,10 @@ impl Admin {
         Ok(begun)
     }
 
-    /// The reassignments in progress.
+    /// Returns the reassignments in progress.
     ///
     /// # Errors
-    /// When there is no answer.
+    /// When there is no response.
     pub async fn reassignments(&self) -> Result<Vec<Reassignment>, ClientError> {
         let request =
             ListPartitionReassignmentsRequest { timeout_ms: self.timeout_ms(), topics: None };
@@ -134,8 +134,8 @@ impl Admin {
         Ok(of_topic.collect())
     }
 
-    /// How many bytes are left to copy, as far as brokers report: a replica counts as empty if its
-    /// broker does not report it.
+    /// Returns the number of bytes left to copy. A replica counts as empty if its broker does not
+    /// report it.
     pub async fn bytes_to_copy(&self, moves: &[Reassignment]) -> i64 {
         let known = self.client.metadata();
         let led = moves.iter().filter_map(|one| {
@@ -165,8 +165,7 @@ impl Admin {
 mod tests {
     use super::*;
 
-    /// An operator would be told that nothing is left to copy while a broker still has everything
-    /// to fetch.
+    /// A new replica that has not started fetching counts with the leader's full size.
     #[test]
     fn new_replicas_lack_what_the_leader_has() {
         let [leader, full, begun, empty] = [1, 2, 3, 4].map(NodeId);

@@ -16,14 +16,14 @@ use crate::error::{ClientError, Refused};
 use crate::metadata::Topic;
 use crate::offsets::{FoundOffset, Isolation, OffsetSpec, missing, read, request};
 
-/// An offset in each partition, or the reason for having none.
+/// The offset found in each partition, or the error.
 pub type PartitionOffsets = BTreeMap<PartitionIndex, Result<FoundOffset, ClientError>>;
 
 impl Admin {
     /// Looks up an offset in every partition of a topic.
     ///
     /// # Errors
-    /// When there is no such topic, or a leader does not answer.
+    /// When the topic does not exist, or a leader does not respond.
     pub async fn list_offsets(
         &self,
         topic: &str,
@@ -88,7 +88,7 @@ impl Admin {
     }
 
     /// Deletes the records below an offset in each of the given partitions; `None` deletes all
-    /// acknowledged records. Returns each new log start offset or the refusal. As in
+    /// acknowledged records. Returns each new log start offset or error. As in
     /// [`Admin::offsets_at_leaders`], there is no wait for elections.
     pub async fn delete_records_at_leaders(
         &self,
@@ -126,7 +126,7 @@ impl Admin {
     /// acknowledged records.
     ///
     /// # Errors
-    /// When there is no such partition, or its leader refuses.
+    /// When the partition does not exist, or its leader rejects the request.
     pub async fn delete_records(
         &self,
         topic: &str,
@@ -148,7 +148,8 @@ impl Admin {
     }
 }
 
-/// Asks one leader for the offsets of several partitions of a topic. The result covers all of them.
+/// Requests the offsets of several partitions of a topic from one leader. The result covers all of
+/// them.
 async fn ask_leader(
     client: &Client,
     node_id: NodeId,
@@ -172,7 +173,7 @@ async fn ask_leader(
 /// The result for each partition.
 type PartitionResults<T> = BTreeMap<PartitionIndex, Result<T, ClientError>>;
 
-/// Groups partitions by leader; partitions without one get a refusal.
+/// Groups partitions by leader. Partitions without one get an error.
 fn by_leader<T>(
     topic: &Topic,
     partitions: &[PartitionIndex],
@@ -195,7 +196,7 @@ fn by_leader<T>(
     (of_leaders, refused)
 }
 
-/// The same error for each partition.
+/// Returns the same error for each partition.
 fn error_for_each<T>(partitions: &[PartitionIndex], error: &ClientError) -> PartitionResults<T> {
     partitions.iter().map(|index| (*index, Err(error.clone()))).collect()
 }

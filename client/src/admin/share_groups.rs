@@ -15,20 +15,20 @@ use super::ask::Admin;
 use super::described_group::TopicPartition;
 use crate::error::{ClientError, Refused};
 
-/// Where a share group is in a partition.
+/// The progress of a share group in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SharePosition {
-    /// The first record that is not done.
+    /// The start offset: that of the first unprocessed record.
     pub start: Offset,
-    /// The number of records that are not done, if known.
+    /// The number of unprocessed records, if known.
     pub lag: Option<i64>,
 }
 
 impl Admin {
-    /// Where a share group is in each partition that it has begun to read.
+    /// Returns a share group's progress in each partition that it has started to consume.
     ///
     /// # Errors
-    /// When its coordinator does not answer.
+    /// When its coordinator does not respond.
     pub async fn share_group_offsets(
         &self,
         group: &str,
@@ -60,11 +60,11 @@ impl Admin {
         Ok(offsets)
     }
 
-    /// Sets from where a share group without members reads. A group that does not exist is created.
+    /// Sets the start offsets of an empty share group. Creates the group if it does not exist.
     ///
     /// # Errors
-    /// When it has members, or its coordinator does not answer. Refusals of single partitions are
-    /// in the result.
+    /// When the group has members, or its coordinator does not respond. Errors of individual
+    /// partitions are in the result.
     pub async fn set_share_group_offsets(
         &self,
         group: &str,

@@ -1,4 +1,4 @@
-//! Streams groups (KIP-1071): the topology that the members run, and who runs which task.
+//! Streams groups (KIP-1071): their topology and task assignment.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,76 +14,76 @@ use super::described_group::{DescribedGroup, GroupMember, TopicPartition, not_fo
 use crate::connection::Connection;
 use crate::error::ClientError;
 
-/// A streams group: the instances of an application of Kafka Streams.
+/// A streams group: the instances of a Kafka Streams application.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StreamsGroup {
-    /// Its name.
+    /// The group id.
     pub group: String,
-    /// Its state.
+    /// The group state, such as `Stable`.
     pub state: String,
-    /// The assignor that shares the tasks; empty if the broker does not report it.
+    /// The task assignor; empty if the broker does not report it.
     pub assignor: String,
-    /// The broker that coordinates it.
+    /// The node id of the group coordinator.
     pub coordinator: NodeId,
     /// The epoch of its topology.
     pub topology_epoch: i32,
     /// The parts of its topology.
     pub subtopologies: Vec<Subtopology>,
-    /// Its members.
+    /// The current members.
     pub members: Vec<StreamsMember>,
 }
 
 /// A part of a topology. It runs as one task for each partition that it reads.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Subtopology {
-    /// Its id.
+    /// The subtopology id.
     pub id: String,
     /// The topics that it reads, internal ones included.
     pub sources: Vec<String>,
-    /// The internal topics with the changes of its stores.
+    /// The changelog topics of its state stores.
     pub changelogs: Vec<String>,
-    /// Its nodes, if a member has described them: applications of Kafka Streams 4.4 do.
+    /// Its nodes, if a member has described them, as Kafka Streams 4.4 applications do.
     pub nodes: Vec<TopologyNode>,
 }
 
 /// A source, a processor or a sink.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopologyNode {
-    /// Its name.
+    /// The name of the node in the topology.
     pub name: String,
     /// The topics that a source reads, or the one that a sink writes.
     pub topics: Vec<String>,
-    /// The stores that a processor uses.
+    /// The state stores that a processor uses.
     pub stores: Vec<String>,
-    /// The names of the nodes that get its records.
+    /// The names of the downstream nodes.
     pub successors: Vec<String>,
 }
 
-/// A part of a topology for one partition.
+/// A task: a subtopology applied to one partition.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct StreamsTask {
     /// The id of the subtopology.
     pub subtopology: String,
-    /// The partition that it reads of each source.
+    /// The partition that the task reads from each source topic.
     pub partition: PartitionIndex,
 }
 
 /// A member of a streams group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StreamsMember {
-    /// Its id.
+    /// The member id.
     pub member_id: String,
-    /// Its instance id, if it is a static member.
+    /// The group instance id, if this is a static member.
     pub instance_id: Option<String>,
-    /// The client id.
+    /// The member's `client.id`.
     pub client_id: String,
     /// The host from which it connects.
     pub host: String,
-    /// The process that it is a thread of.
+    /// The id of the process in which the member is a thread.
     pub process_id: String,
-    /// The tasks that it runs.
+    /// The member's active tasks.
     pub active: BTreeSet<StreamsTask>,
-    /// The tasks of other members whose stores it keeps up to date.
+    /// The member's standby tasks: tasks of other members whose state stores it keeps up to date.
     pub standby: BTreeSet<StreamsTask>,
 }
 
@@ -91,7 +91,7 @@ impl Admin {
     /// Describes a streams group with its topology and tasks.
     ///
     /// # Errors
-    /// When there is no such streams group, or its coordinator does not answer.
+    /// When the streams group does not exist, or its coordinator does not respond.
     pub async fn describe_streams_group(&self, group: &str) -> Result<StreamsGroup, ClientError> {
         self.retry_on_coordinator(|| self.try_describe_streams_group(group)).await
     }
@@ -103,7 +103,7 @@ impl Admin {
     }
 }
 
-/// Describes a streams group; none if the broker knows no such group.
+/// Describes a streams group; `None` if the broker knows no such group.
 pub(super) async fn describe(
     connection: &Connection,
     coordinator: NodeId,
@@ -183,8 +183,8 @@ fn streams_member(member: StreamsGroupDescribeMember) -> StreamsMember {
 }
 
 impl From<StreamsGroup> for DescribedGroup {
-    /// The members with the partitions that their active tasks may read. Where a subtopology reads
-    /// topics of different sizes, some of these partitions do not exist.
+    /// Assigns each member the partitions that its active tasks may read. If a subtopology reads
+    /// topics with different partition counts, some of these partitions do not exist.
     fn from(group: StreamsGroup) -> Self {
         let sources: BTreeMap<&str, &[String]> =
             group.subtopologies.iter().map(|it| (it.id.as_str(), it.sources.as_slice())).collect();
@@ -217,7 +217,7 @@ impl From<StreamsGroup> for DescribedGroup {
 mod tests {
     use super::*;
 
-    /// The lag of an application would be shown without who reads the partitions.
+    /// This lets the lag of an application be shown with the member that reads each partition.
     #[test]
     fn a_task_reads_its_partition_of_every_source() {
         let task = |subtopology: &str, partition| StreamsTask {

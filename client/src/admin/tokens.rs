@@ -1,4 +1,5 @@
-//! Delegation tokens (KIP-48): with one, a program logs in as its owner for a limited time.
+//! Delegation tokens (KIP-48), which let an application authenticate as the token's owner for a
+//! limited time.
 
 use std::fmt;
 use std::time::Duration;
@@ -33,13 +34,13 @@ impl fmt::Debug for TokenSecret {
 /// A delegation token. Principals are written as `User:alice`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DelegationToken {
-    /// Its id, which is the user name when a program logs in with it.
+    /// The token id, which serves as the user name for authentication.
     pub id: String,
-    /// Its secret.
+    /// The token's secret, which serves as the password.
     pub secret: TokenSecret,
-    /// For whom a program logs in with it.
+    /// The principal that the token authenticates as.
     pub owner: String,
-    /// The principal that asked for it; the owner if the broker does not tell.
+    /// The principal that requested the token; the owner if the broker does not report it.
     pub requester: String,
     /// The principals that may renew it, in addition to the owner.
     pub renewers: Vec<String>,
@@ -47,7 +48,7 @@ pub struct DelegationToken {
     pub issued_at: Timestamp,
     /// When it expires unless it is renewed.
     pub expires_at: Timestamp,
-    /// Until when it can be renewed.
+    /// The end of its maximum lifetime, beyond which it cannot be renewed.
     pub max_at: Timestamp,
 }
 
@@ -56,8 +57,8 @@ impl Admin {
     /// long it can be renewed; brokers have a limit too.
     ///
     /// # Errors
-    /// When the controller does not answer or refuses: tokens must be switched on, and the client
-    /// must have logged in other than by a token.
+    /// When the controller does not respond or rejects the request. Tokens must be enabled, and the
+    /// client must have authenticated by other means than a token.
     pub async fn create_token(
         &self,
         owner: Option<&str>,
@@ -94,10 +95,11 @@ impl Admin {
         })
     }
 
-    /// The tokens that this client may see, or those of some owners, ordered by owner and expiry.
+    /// Returns the tokens that this client may see, or those of the given owners, ordered by owner
+    /// and expiry.
     ///
     /// # Errors
-    /// When no broker answers, or the broker refuses.
+    /// When no broker responds, or the request is rejected.
     pub async fn tokens(&self, owners: &[&str]) -> Result<Vec<DelegationToken>, ClientError> {
         let owner = |name: &&str| DescribeDelegationTokenOwner {
             principal_type: USER.into(),
@@ -114,10 +116,12 @@ impl Admin {
         Ok(tokens)
     }
 
-    /// Lets a token expire later, `period` from now or after the broker's usual time. Returns when.
+    /// Renews a token until `period` from now, or for the broker's default period. Returns the new
+    /// expiry time.
     ///
     /// # Errors
-    /// When the controller does not answer, or refuses: only owner and renewers may do that.
+    /// When the controller does not respond or rejects the request. Only the owner and the renewers
+    /// may renew a token.
     pub async fn renew_token(
         &self,
         secret: &TokenSecret,
@@ -133,10 +137,11 @@ impl Admin {
         Ok(response.expiry_timestamp_ms)
     }
 
-    /// Lets a token expire `period` from now, or removes it at once. Returns when it expires.
+    /// Expires a token `period` from now, or immediately with `None`. Returns the expiry time.
     ///
     /// # Errors
-    /// When the controller does not answer, or refuses: only owner and renewers may do that.
+    /// When the controller does not respond or rejects the request. Only the owner and the renewers
+    /// may expire a token.
     pub async fn expire_token(
         &self,
         secret: &TokenSecret,
@@ -157,7 +162,7 @@ fn milliseconds(span: Duration) -> i64 {
     i64::try_from(span.as_millis()).unwrap_or(i64::MAX)
 }
 
-/// A principal as text; none if the broker names none.
+/// Formats a principal; `None` if the broker sent none.
 fn principal(kind: &str, name: &str) -> Option<String> {
     (!kind.is_empty()).then(|| format!("{kind}:{name}"))
 }

@@ -18,20 +18,20 @@ use crate::metadata::Topic;
 /// A topic to create.
 #[derive(Clone, Debug)]
 pub struct NewTopic {
-    /// Its name.
+    /// The topic name.
     pub name: String,
     /// The number of partitions; −1 for the broker's default.
     pub partitions: i32,
-    /// The number of replicas of each partition; −1 for the broker's default.
+    /// The replication factor; −1 for the broker's default.
     pub replication_factor: i16,
-    /// The replicas of each partition by broker, instead of the two numbers.
+    /// The replicas of each partition, as an alternative to `partitions` and `replication_factor`.
     pub assignment: Vec<Vec<NodeId>>,
     /// Settings that differ from the broker's defaults.
     pub configs: Vec<(String, String)>,
 }
 
 impl NewTopic {
-    /// A topic with the broker's default numbers of partitions and replicas.
+    /// Describes a topic with the broker's default partition count and replication factor.
     #[must_use]
     pub fn new(name: impl Into<String>) -> Self {
         Self {
@@ -50,7 +50,7 @@ impl NewTopic {
         self
     }
 
-    /// Sets the number of replicas of each partition.
+    /// Sets the replication factor.
     #[must_use]
     pub fn replication_factor(mut self, count: i16) -> Self {
         self.replication_factor = count;
@@ -68,11 +68,11 @@ impl NewTopic {
 /// A created topic, as far as the broker reports it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CreatedTopic {
-    /// Its id; zero if the broker does not report it.
+    /// The topic id; zero if the broker does not report it.
     pub id: Uuid,
     /// The number of partitions; −1 if the broker does not report it.
     pub partitions: i32,
-    /// The number of replicas of each partition; −1 if the broker does not report it.
+    /// The replication factor; −1 if the broker does not report it.
     pub replication_factor: i16,
 }
 
@@ -80,7 +80,7 @@ impl Admin {
     /// Creates topics. With `validate_only`, only checks whether they could be created.
     ///
     /// # Errors
-    /// When there is no answer.
+    /// When there is no response.
     pub async fn create_topics(
         &self,
         topics: &[NewTopic],
@@ -107,7 +107,7 @@ impl Admin {
     /// Deletes topics with all their records.
     ///
     /// # Errors
-    /// When there is no answer.
+    /// When there is no response.
     pub async fn delete_topics(&self, names: &[&str]) -> Result<Each<()>, ClientError> {
         let by_name =
             |name: &&str| DeleteTopicsTopic { name: Some((*name).into()), topic_id: Uuid::ZERO };
@@ -128,7 +128,7 @@ impl Admin {
     /// Grows a topic to `count` partitions. Keys may map to other partitions from then on.
     ///
     /// # Errors
-    /// When there is no answer, or the controller refuses.
+    /// When there is no response, or the controller rejects the request.
     pub async fn create_partitions(&self, topic: &str, count: i32) -> Result<(), ClientError> {
         let wanted = CreatePartitionsTopic { name: topic.into(), count, assignments: None };
         let request = CreatePartitionsRequest {
@@ -145,10 +145,10 @@ impl Admin {
         Ok(())
     }
 
-    /// All topics, sorted by name.
+    /// Returns all topics, sorted by name.
     ///
     /// # Errors
-    /// When there is no answer.
+    /// When there is no response.
     pub async fn list_topics(&self) -> Result<Vec<Arc<Topic>>, ClientError> {
         let metadata = self.client.refresh(Topics::All, false).await?;
         Ok(metadata.topics.values().cloned().collect())
@@ -157,7 +157,7 @@ impl Admin {
     /// Describes one topic. Never creates it.
     ///
     /// # Errors
-    /// When there is no answer, or no such topic.
+    /// When there is no response, or the topic does not exist.
     pub async fn describe_topic(&self, name: &str) -> Result<Arc<Topic>, ClientError> {
         let metadata = self.client.refresh(Topics::Named(&[name]), false).await?;
         match metadata.topic(name) {

@@ -28,7 +28,7 @@ use crate::client::Topics;
 use crate::error::{ClientError, Refused};
 use crate::metadata::Partition;
 
-/// Selects transactions to list; an empty filter selects all.
+/// A filter for listing transactions. An empty filter matches all.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TransactionFilter {
     /// Only those in one of these states, such as `Ongoing`.
@@ -47,9 +47,9 @@ pub struct TransactionFilter {
 pub struct ListedTransaction {
     /// The transactional id.
     pub transactional_id: String,
-    /// Its producer.
+    /// The id of its producer.
     pub producer_id: ProducerId,
-    /// The state of its transaction, by Kafka's name.
+    /// The transaction state, as Kafka names it.
     pub state: String,
 }
 
@@ -58,9 +58,9 @@ pub struct ListedTransaction {
 pub struct DescribedTransaction {
     /// The transactional id.
     pub transactional_id: String,
-    /// The state of its transaction, by Kafka's name.
+    /// The transaction state, as Kafka names it.
     pub state: String,
-    /// Its producer.
+    /// The id of its producer.
     pub producer_id: ProducerId,
     /// The producer's epoch.
     pub producer_epoch: ProducerEpoch,
@@ -70,18 +70,18 @@ pub struct DescribedTransaction {
     pub began_at: Timestamp,
     /// The partitions that the transaction has written to so far.
     pub partitions: BTreeSet<TopicPartition>,
-    /// The broker that coordinates it.
+    /// The node id of the transaction coordinator.
     pub coordinator: milena_protocol::ids::NodeId,
 }
 
 /// The state of a producer in one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PartitionProducer {
-    /// The producer.
+    /// The producer id.
     pub producer_id: ProducerId,
-    /// Its epoch.
+    /// The producer epoch.
     pub producer_epoch: ProducerEpoch,
-    /// The sequence of its last record; −1 if it has none.
+    /// The sequence number of its last record; −1 if it has none.
     pub last_sequence: Sequence,
     /// When it last wrote; −1 if unknown.
     pub last_timestamp: Timestamp,
@@ -94,7 +94,7 @@ pub struct PartitionProducer {
 /// A hanging transaction: open in a partition, but unknown to any coordinator that could end it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HangingTransaction {
-    /// The partition.
+    /// The partition in which the transaction is open.
     pub place: TopicPartition,
     /// The producer, with the offset at which the transaction begins.
     pub producer: PartitionProducer,
@@ -104,7 +104,7 @@ impl Admin {
     /// Lists the transactional ids of all brokers, sorted by name.
     ///
     /// # Errors
-    /// When a broker does not answer, or does not know one of the states.
+    /// When a broker does not respond, or does not know one of the states.
     pub async fn list_transactions(
         &self,
         filter: &TransactionFilter,
@@ -128,7 +128,7 @@ impl Admin {
     /// Lists the transactional ids that one broker coordinates.
     ///
     /// # Errors
-    /// When the broker does not answer, or does not know one of the states.
+    /// When the broker does not respond, or does not know one of the states.
     pub async fn transactions_of(
         &self,
         node_id: NodeId,
@@ -159,7 +159,7 @@ impl Admin {
     /// Describes a transactional id and its transaction.
     ///
     /// # Errors
-    /// When there is no such id, or its coordinator does not answer.
+    /// When the id does not exist, or its coordinator does not respond.
     pub async fn describe_transaction(
         &self,
         id: &str,
@@ -193,10 +193,10 @@ impl Admin {
         })
     }
 
-    /// The producers that have written to a partition, as its leader knows them.
+    /// Returns the producers that have written to a partition, as its leader knows them.
     ///
     /// # Errors
-    /// When there is no such partition, or its leader does not answer.
+    /// When the partition does not exist, or its leader does not respond.
     pub async fn describe_producers(
         &self,
         topic: &str,
@@ -225,7 +225,7 @@ impl Admin {
     /// does not know that it covers the partition.
     ///
     /// # Errors
-    /// When a broker does not answer.
+    /// When a broker does not respond.
     pub async fn hanging_transactions(
         &self,
         topics: &[&str],
@@ -244,7 +244,7 @@ impl Admin {
     /// Like [`Admin::hanging_transactions`], for the given partitions.
     ///
     /// # Errors
-    /// When a broker does not answer.
+    /// When a broker does not respond.
     pub async fn hanging_transactions_in(
         &self,
         partitions: &[TopicPartition],
@@ -271,7 +271,7 @@ impl Admin {
         Ok(open)
     }
 
-    /// The partitions of the open transactions that coordinators know for these producers.
+    /// Returns the partitions of the open transactions that coordinators know for these producers.
     async fn known_partitions(
         &self,
         producer_ids: BTreeSet<ProducerId>,
@@ -296,7 +296,8 @@ impl Admin {
     /// that does not hang, this breaks its atomicity.
     ///
     /// # Errors
-    /// When the leader does not answer, or refuses because the producer has written again.
+    /// When the leader does not respond, or rejects the request because the producer has written
+    /// again.
     pub async fn abort_hanging(&self, hanging: &HangingTransaction) -> Result<(), ClientError> {
         let (topic, partition) = &hanging.place;
         let marker = WriteTxnMarkersMarker {
@@ -327,7 +328,7 @@ impl Admin {
     /// fencing epoch.
     ///
     /// # Errors
-    /// When the coordinator does not answer, or refuses.
+    /// When the coordinator does not respond or rejects the request.
     pub async fn fence_producer(
         &self,
         id: &str,

@@ -1,4 +1,4 @@
-//! Users that log in by SCRAM, with their credentials (KIP-554).
+//! SCRAM users and their credentials (KIP-554).
 
 use std::fmt;
 
@@ -20,35 +20,35 @@ use crate::error::{ClientError, Refused};
 pub struct UserCredential {
     /// The mechanism: `SCRAM-SHA-256` or `SCRAM-SHA-512`.
     pub mechanism: String,
-    /// How often the password is hashed.
+    /// The number of hash iterations.
     pub iterations: i32,
 }
 
-/// A change of one user's credential. Brokers accept one for each user and request.
+/// A change to one user's credential. Brokers accept one change per user in a request.
 #[derive(Clone, PartialEq, Eq)]
 pub enum UserChange {
     /// Sets the password for a mechanism. Only its salted hash is sent.
     SetPassword {
-        /// The user.
+        /// The user name.
         user: String,
-        /// The mechanism.
+        /// The SCRAM mechanism whose credential is removed.
         mechanism: ScramMechanism,
-        /// The password.
+        /// The password in plain text.
         password: String,
-        /// How often the password is hashed; Kafka accepts 4096 to 16384.
+        /// The number of hash iterations; Kafka accepts 4096 to 16384.
         iterations: u32,
     },
     /// Removes the credential for a mechanism.
     Remove {
-        /// The user.
+        /// The user name.
         user: String,
-        /// The mechanism.
+        /// The SCRAM mechanism whose credential is removed.
         mechanism: ScramMechanism,
     },
 }
 
 impl UserChange {
-    /// Sets a password with the usual number of iterations.
+    /// Creates a change that sets a password with the default number of iterations.
     #[must_use]
     pub fn set_password(user: &str, mechanism: ScramMechanism, password: &str) -> Self {
         let (user, password) = (user.to_owned(), password.to_owned());
@@ -67,10 +67,10 @@ impl fmt::Debug for UserChange {
     }
 }
 
-/// A random password of 32 letters, digits, `-` and `_`.
+/// Generates a random password of 32 letters, digits, `-` and `_`.
 ///
 /// # Errors
-/// When the system gives no random bytes.
+/// When the system's random number generator fails.
 pub fn generated_password() -> Result<String, ClientError> {
     Ok(random_text()?.replace('+', "-").replace('/', "_"))
 }
@@ -81,10 +81,10 @@ fn random_text() -> Result<String, ClientError> {
 }
 
 impl Admin {
-    /// The users that have credentials, or those named, ordered by name.
+    /// Returns the named users, or all users with credentials if `names` is empty, ordered by name.
     ///
     /// # Errors
-    /// When no broker answers, or the broker refuses.
+    /// When no broker responds, or the request is rejected.
     pub async fn users(&self, names: &[&str]) -> Result<Each<Vec<UserCredential>>, ClientError> {
         let user = |name: &&str| DescribeUserScramCredentialsUser { name: (*name).into() };
         let users = (!names.is_empty()).then(|| names.iter().map(user).collect());
@@ -108,7 +108,7 @@ impl Admin {
     /// Changes credentials. The result for each user comes in the broker's order.
     ///
     /// # Errors
-    /// When the controller does not answer, or the system gives no random bytes for a salt.
+    /// When the controller does not respond, or no random salt can be generated.
     pub async fn alter_users(&self, changes: &[UserChange]) -> Result<Each<()>, ClientError> {
         let mut request = AlterUserScramCredentialsRequest::default();
         for change in changes {

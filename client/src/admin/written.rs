@@ -14,7 +14,8 @@ use crate::client::Leader;
 use crate::error::{ClientError, Refused};
 use crate::offsets::{FoundOffset, missing};
 
-/// The highest version of Fetch that names topics, for brokers that report no topic ids.
+/// The highest version of Fetch that identifies topics by name, for brokers that report no topic
+/// ids.
 const LAST_VERSION_WITH_NAMES: i16 = 12;
 /// Marks a fetch outside of any fetch session (KIP-227).
 const NO_SESSION: i32 = -1;
@@ -29,7 +30,7 @@ impl Admin {
     /// record.
     ///
     /// # Errors
-    /// When there is no such partition or offset, or its leader does not answer.
+    /// When the partition or offset does not exist, or the leader does not respond.
     pub async fn first_record(
         &self,
         topic: &str,
@@ -66,7 +67,7 @@ impl Admin {
             let before = next;
             match answer.records.as_ref().and_then(|records| first(records, &mut next)) {
                 Some(found) => return Ok(Some(found)),
-                // The answer was empty.
+                // The response was empty.
                 None if next == before => return Ok(None),
                 None => {}
             }
@@ -75,7 +76,8 @@ impl Admin {
     }
 }
 
-/// A fetch of one batch: a leader returns the first batch whole, however small the limit (KIP-74).
+/// Builds a fetch for one batch. A leader returns the first batch whole, however small the limit
+/// (KIP-74).
 fn one_batch(
     (topic, topic_id): (&str, Uuid),
     (partition, current_leader_epoch): (PartitionIndex, LeaderEpoch),
@@ -96,7 +98,8 @@ fn one_batch(
     }
 }
 
-/// The first record at or after `next` that is not a marker. Moves `next` past the skipped ones.
+/// Returns the first record at or after `next` that is not a marker. Advances `next` past the
+/// skipped ones.
 fn first(records: &RecordBytes, next: &mut Offset) -> Option<FoundOffset> {
     for batch in Batches::new(&records.0) {
         if !batch.attributes().is_control()

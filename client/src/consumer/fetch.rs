@@ -1,4 +1,4 @@
-//! One fetch request to a leader, and its answer split by partition.
+//! One fetch request to a leader, and its response split by partition.
 
 use std::time::Duration;
 
@@ -13,7 +13,8 @@ use super::record::{self, FetchedPartition};
 use crate::client::Client;
 use crate::error::{ClientError, Refused};
 
-/// The highest version of Fetch that names topics, for brokers that report no topic ids.
+/// The highest version of Fetch that identifies topics by name, for brokers that report no topic
+/// ids.
 const LAST_VERSION_WITH_NAMES: i16 = 12;
 /// Marks a fetch outside of any fetch session (KIP-227).
 const NO_SESSION: i32 = -1;
@@ -25,7 +26,7 @@ pub struct FetchTarget {
     pub topic_id: Uuid,
     pub offset: Offset,
     pub epoch: LeaderEpoch,
-    /// The assignment that this fetch belongs to; answers for an older one are dropped.
+    /// The assignment that this fetch belongs to. Responses for an older one are dropped.
     pub generation: u64,
 }
 
@@ -47,7 +48,7 @@ pub async fn fetch(
     wanted: Vec<FetchTarget>,
 ) -> FetchOutcome {
     let outcome = ask(&client, &options, node_id, &wanted).await.map(|response| {
-        // The answer may be full before it reaches every partition.
+        // The response may be full before it covers every partition.
         let read = |wanted: FetchTarget| {
             let partition = read(find(&response, &wanted)?, &wanted, &options);
             Some((wanted, partition))
@@ -107,7 +108,7 @@ fn request(options: &ConsumerOptions, wanted: &[FetchTarget]) -> FetchRequest {
     }
 }
 
-/// A duration in milliseconds, as requests encode it.
+/// Converts a duration to milliseconds for a request.
 fn milliseconds(wait: Duration) -> i32 {
     i32::try_from(wait.as_millis()).unwrap_or(i32::MAX)
 }

@@ -40,17 +40,17 @@ pub struct ConsumerOptions {
     pub isolation: Isolation,
     /// What to do if the position is outside of the log.
     pub reset: Reset,
-    /// How long the broker may hold a fetch back to collect more records.
+    /// How long the broker may delay a fetch response to collect more records.
     pub max_wait: Duration,
-    /// The broker answers at once when it has this many bytes.
+    /// The broker responds as soon as it has this many bytes.
     pub min_bytes: i32,
-    /// The largest answer to a fetch, in bytes. A larger batch comes alone.
+    /// The maximum size of a fetch response, in bytes. A larger batch is returned on its own.
     pub max_bytes: i32,
-    /// The largest share of one partition in an answer, in bytes.
+    /// The maximum bytes per partition in a fetch response.
     pub max_partition_bytes: i32,
-    /// The most records that one poll returns.
+    /// The maximum number of records that one poll returns.
     pub max_poll_records: usize,
-    /// The largest decompressed size of a batch, in bytes.
+    /// The maximum decompressed size of a batch, in bytes.
     pub max_batch_bytes: usize,
     /// Whether to verify checksums.
     pub verify: bool,

@@ -7,7 +7,7 @@ use milena_protocol::ids::{Offset, PartitionIndex};
 /// A topic's name and a partition.
 pub type Key = (Arc<str>, PartitionIndex);
 
-/// The offsets that bound a partition's log, as of the leader's last answer.
+/// The offsets that bound a partition's log, as of the leader's last response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ends {
     /// The first available offset.

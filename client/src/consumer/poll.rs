@@ -20,7 +20,7 @@ use crate::error::{ClientError, Refused};
 use crate::metadata::Metadata;
 use crate::offsets::{Isolation, OffsetSpec, ask_offset};
 
-/// Reads the partitions that the caller assigns. Uses connections of its own.
+/// A consumer of manually assigned partitions. It uses its own connections.
 ///
 /// # Examples
 ///
@@ -68,7 +68,7 @@ enum ConsumerEvent {
 #[derive(Debug)]
 struct AssignedPartition {
     start: Start,
-    /// The offset after the last returned record; `None` until the start is looked up.
+    /// Returns the offset after the last returned record; `None` until the start is looked up.
     position: Option<Offset>,
     /// The leader epoch of the last returned record; −1 before the first.
     read_epoch: LeaderEpoch,
@@ -76,7 +76,7 @@ struct AssignedPartition {
     fetched: Option<Offset>,
     /// The number of fetched records that are not returned yet.
     waiting: usize,
-    /// The number of this assignment. Answers to requests of an earlier one are dropped.
+    /// The number of this assignment. Responses to requests of an earlier one are dropped.
     generation: u64,
     is_paused: bool,
     ends: Option<Ends>,
@@ -91,19 +91,19 @@ struct AssignedPartition {
 }
 
 impl AssignedPartition {
-    /// Records an error, and has the leader looked up again: it may have changed.
+    /// Records an error and marks the leader for another lookup, since it may have changed.
     fn fail(&mut self, error: ClientError) {
         self.is_stale = true;
         self.trouble = Some(error);
     }
 
-    /// Restarts the partition at another place.
+    /// Restarts the partition at another position.
     fn reset_to(&mut self, start: Start) {
         (self.start, self.position, self.fetched) = (start, None, None);
         self.unplaced_at = Instant::now();
     }
 
-    /// If no fetched record waits to be returned, the position moves past the skipped ones too.
+    /// Advances the position past skipped records, if no fetched record is waiting to be returned.
     fn catch_up(&mut self) {
         if self.waiting == 0 {
             self.position = self.fetched;
@@ -163,7 +163,7 @@ impl Consumer {
         self.ready.retain(|record| !record.is_of(&key));
     }
 
-    /// Continues a partition at another place.
+    /// Moves the position of a partition to `start`.
     pub fn seek(&mut self, topic: &str, partition: PartitionIndex, start: Start) {
         self.assign(topic, partition, start);
     }
@@ -184,26 +184,27 @@ impl Consumer {
         }
     }
 
-    /// The offset after the last returned record; `None` until the start is looked up.
+    /// Returns the offset after the last returned record; `None` until the start is looked up.
     #[must_use]
     pub fn position(&self, topic: &str, partition: PartitionIndex) -> Option<Offset> {
         self.partitions.get(&(Arc::from(topic), partition))?.position
     }
 
-    /// The leader epoch of the last returned record; −1 if there is none.
+    /// Returns the leader epoch of the last returned record; −1 if there is none.
     #[must_use]
     pub fn read_epoch(&self, topic: &str, partition: PartitionIndex) -> LeaderEpoch {
         let assigned = self.partitions.get(&(Arc::from(topic), partition));
         assigned.map_or(LeaderEpoch::NONE, |assigned| assigned.read_epoch)
     }
 
-    /// The offsets that bound the partition's log, as of the leader's last answer.
+    /// Returns the offsets that bound the partition's log, as of the leader's last response.
     #[must_use]
     pub fn ends(&self, topic: &str, partition: PartitionIndex) -> Option<Ends> {
         self.partitions.get(&(Arc::from(topic), partition))?.ends
     }
 
-    /// Whether every partition is read up to the end of its log, as of the leader's last answer.
+    /// Returns whether every partition has been read to the end of its log, as of the leader's last
+    /// response.
     #[must_use]
     pub fn is_at_end(&self) -> bool {
         self.ready.is_empty()
@@ -272,8 +273,8 @@ impl Consumer {
         records
     }
 
-    /// Sends a request to every idle leader: for starting offsets, and for records if there is room
-    /// for them. Never waits, so that no partition holds up another.
+    /// Sends a request to every idle leader: for starting offsets, and for records if the buffer
+    /// has capacity. Never waits, so that no partition holds up another.
     fn send_requests(&mut self) {
         let metadata = self.client.metadata();
         let has_room = self.ready.len() <= self.options.max_poll_records;
@@ -342,8 +343,8 @@ impl Consumer {
         });
     }
 
-    /// The error for a start that was not found within the client's patience. Returned once per
-    /// period.
+    /// Returns the error for a starting offset that was not found within the client's `patience`,
+    /// at most once per such period.
     fn take_start_timeout(&mut self) -> Option<ClientError> {
         let (now, patience) = (Instant::now(), self.client.options().patience);
         let mut open = self.partitions.iter_mut().filter(|(_, one)| one.fetched.is_none());
@@ -428,7 +429,7 @@ impl Consumer {
         }
     }
 
-    /// Applies the answer to a fetch.
+    /// Applies a fetch response.
     fn handle_fetch(&mut self, fetched: FetchOutcome) -> Result<(), ClientError> {
         self.leaders_in_flight.remove(&fetched.node_id);
         let partitions = match fetched.outcome {
@@ -442,7 +443,8 @@ impl Consumer {
         let mut trouble = None;
         for (wanted, partition) in partitions {
             let Some(assigned) = self.partitions.get_mut(&wanted.key) else { continue };
-            // Two leaders may have been asked for the same offset; the second answer is dropped.
+            // The same offset may have been requested from two leaders; the second response is
+            // dropped.
             let is_current =
                 assigned.generation == wanted.generation && assigned.fetched == Some(wanted.offset);
             if !is_current {
@@ -464,7 +466,7 @@ impl Consumer {
         trouble.map_or(Ok(()), Err)
     }
 
-    /// Handles a leader that did not answer.
+    /// Handles a leader that did not respond.
     fn handle_disconnect(&mut self, node_id: NodeId, error: &ClientError) {
         let metadata = self.client.metadata();
         for (key, assigned) in &mut self.partitions {
@@ -502,10 +504,10 @@ impl Consumer {
         }
     }
 
-    /// The offset of the first record with this timestamp or a later one, if there is one.
+    /// Returns the offset of the first record with this timestamp or a later one, if there is one.
     ///
     /// # Errors
-    /// When the leader does not answer.
+    /// When the leader does not respond.
     pub async fn offset_at(
         &self,
         topic: &str,

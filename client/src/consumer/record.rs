@@ -20,28 +20,28 @@ use crate::offsets::Isolation;
 /// Where a record's timestamp comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TimestampKind {
-    /// The producer created it.
+    /// The producer set it (`CreateTime`).
     Created,
-    /// The broker set it on append.
+    /// The broker set it on append (`LogAppendTime`).
     Appended,
 }
 
 /// A consumed record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumedRecord {
-    /// The topic.
+    /// The topic name.
     pub topic: Arc<str>,
-    /// The partition.
+    /// The partition index.
     pub partition: PartitionIndex,
-    /// Its offset.
+    /// The record's offset in the partition.
     pub offset: Offset,
     /// The epoch of the leader that appended it.
     pub leader_epoch: LeaderEpoch,
-    /// Its timestamp.
+    /// The record's timestamp, whose source is `timestamp_kind`.
     pub timestamp: Timestamp,
     /// Where the timestamp comes from.
     pub timestamp_kind: TimestampKind,
-    /// The key.
+    /// The key, if the record has one.
     pub key: Option<Bytes>,
     /// The value; `None` is a tombstone.
     pub value: Option<Bytes>,
@@ -55,7 +55,7 @@ impl ConsumedRecord {
     }
 }
 
-/// The part of a fetch answer for one partition.
+/// The part of a fetch response for one partition.
 #[derive(Debug)]
 pub(super) struct FetchedPartition {
     pub records: Vec<ConsumedRecord>,
@@ -64,7 +64,7 @@ pub(super) struct FetchedPartition {
     pub ends: Ends,
 }
 
-/// As [`read`], for a caller that knows its position without this.
+/// Like [`read`], for a caller that tracks its position itself.
 ///
 /// # Errors
 /// As [`read`].
@@ -117,7 +117,7 @@ pub(super) fn read(
     Ok(FetchedPartition { records: reading.records, next, ends })
 }
 
-/// What is wrong with the bytes after the last whole batch, if they are not just a cut-off batch.
+/// Describes what is wrong with the bytes after the last complete batch; `None` if there are none.
 fn no_batch(tail: Tail) -> Option<String> {
     match tail {
         Tail::Clean => None,
@@ -152,7 +152,7 @@ impl RecordCollector<'_> {
         if aborted.is_filtered(batch) { Ok(()) } else { self.add_batch(answer, batch) }
     }
 
-    /// Adds a batch's records. Keys and values share the memory of the answer, or of the batch's
+    /// Adds a batch's records. Keys and values share the memory of the response, or of the batch's
     /// decompressed bytes.
     fn add_batch(&mut self, answer: &Bytes, batch: &Batch<'_>) -> Result<(), String> {
         let codec = batch.attributes().codec().ok_or("it has an unknown codec")?;
@@ -216,7 +216,8 @@ impl AbortedProducers {
         Self { ahead, open: BTreeSet::new() }
     }
 
-    /// Whether a batch's records are filtered out. Must be called for every batch, in order.
+    /// Returns whether a batch's records are filtered out. Must be called for every batch, in
+    /// order.
     fn is_filtered(&mut self, batch: &Batch<'_>) -> bool {
         while self.ahead.last().is_some_and(|one| one.first_offset <= batch.last_offset()) {
             self.open.extend(self.ahead.pop().map(|one| one.producer_id));
@@ -232,7 +233,7 @@ impl AbortedProducers {
     }
 }
 
-/// Whether a control batch is an abort marker.
+/// Returns whether a control batch is an abort marker.
 fn is_abort(batch: &Batch<'_>) -> bool {
     let first = Records::new(batch.records_bytes(), batch.record_count()).next();
     let key = first.and_then(Result::ok).and_then(|record| record.key);
@@ -285,8 +286,8 @@ mod tests {
         fetched.records.iter().map(text).collect()
     }
 
-    /// With read-committed isolation, aborted records would be returned, or committed ones of the
-    /// same producer would be missing.
+    /// With read-committed isolation, aborted records are skipped and the same producer's committed
+    /// records are returned.
     #[test]
     fn aborted_transactions_end_with_their_marker() {
         // Encoded as a leader appends it.
@@ -310,14 +311,14 @@ mod tests {
         assert_eq!(values(&answer, Isolation::ReadUncommitted, 0), all);
     }
 
-    /// A position in the middle of a batch would return records twice.
+    /// A position in the middle of a batch must not return records twice.
     #[test]
     fn records_before_the_position_are_left_out() {
         let answer = answer(&[batch(0, -1, false, &["a", "b", "c"])], &[]);
         assert_eq!(values(&answer, Isolation::ReadUncommitted, 2), ["c"]);
     }
 
-    /// Damaged records would be returned as if they were intact.
+    /// Corrupt records must not be returned as if they were intact.
     #[test]
     fn a_wrong_checksum_is_an_error() {
         let mut bytes = batch(1, -1, false, &["a"]).to_vec();
@@ -329,7 +330,7 @@ mod tests {
         assert!(read(&key, Offset::ZERO, &answer, &options).is_err());
     }
 
-    /// A consumer would fetch the same unreadable bytes in a loop and never report it.
+    /// The consumer reports unreadable bytes instead of fetching them in a loop.
     #[test]
     fn bytes_that_are_no_batch_are_an_error() {
         let key = (Arc::from("t"), PartitionIndex(0));
@@ -354,7 +355,7 @@ mod tests {
         }
     }
 
-    /// Records before a damaged batch could never be read.
+    /// Records before a corrupt batch remain readable.
     #[test]
     fn what_stands_before_damage_is_handed_out() {
         let mut damaged = batch(2, -1, false, &["b"]).to_vec();

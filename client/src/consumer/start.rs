@@ -23,7 +23,7 @@ pub struct StartLookup {
     pub key: Key,
     pub start: Start,
     pub epoch: LeaderEpoch,
-    /// The number of the assignment that asked for it.
+    /// The number of the assignment that requested it.
     pub generation: u64,
 }
 
@@ -56,7 +56,7 @@ pub async fn resolve_starts(
     sought.into_iter().map(outcome).collect()
 }
 
-/// The first lookup for a start.
+/// Returns the first lookup for a start.
 fn first(start: Start) -> OffsetSpec {
     match start {
         Start::Beginning | Start::Offset(_) => OffsetSpec::Earliest,
@@ -64,7 +64,7 @@ fn first(start: Start) -> OffsetSpec {
     }
 }
 
-/// The second lookup, if the start needs one.
+/// Returns the second lookup, if the start needs one.
 fn second(start: Start) -> Option<OffsetSpec> {
     match start {
         Start::Beginning | Start::End | Start::Offset(_) => None,
@@ -73,7 +73,7 @@ fn second(start: Start) -> Option<OffsetSpec> {
     }
 }
 
-/// Computes the starting offset from both answers.
+/// Computes the starting offset from the results of both lookups.
 fn place(start: Start, first: Offset, second: Option<Offset>) -> Offset {
     match (start, second) {
         (Start::Offset(offset), _) => offset,
@@ -145,7 +145,7 @@ mod tests {
 
     use super::*;
 
-    /// Each partition would cost a request of its own, or get the answer of another one.
+    /// All partitions share one request, and each gets its own result.
     #[test]
     fn one_request_asks_for_all() {
         let sought = |topic: &str, partition, start| StartLookup {
@@ -171,7 +171,7 @@ mod tests {
         assert_eq!(told, [("a", vec![(0, -2), (2, -1)]), ("b", vec![(0, -1)])]);
     }
 
-    /// A consumer would start before the first record, or after records that it asked for.
+    /// A consumer starts neither before the first record nor after records that it requested.
     #[test]
     fn two_answers_make_a_start() {
         let place =

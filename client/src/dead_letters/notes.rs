@@ -1,5 +1,5 @@
-//! The notes on what was sent back, in a compacted topic of their own. Unlike committed offsets
-//! they never expire.
+//! Notes that record which dead letters were sent back, kept in a compacted topic. Unlike committed
+//! offsets, they never expire.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,15 +14,15 @@ use crate::consumer::{ConsumedRecord, Consumer, ConsumerOptions, Isolation, Rese
 use crate::error::{ClientError, Refused};
 use crate::producer::NewRecord;
 
-/// The topic with the notes.
+/// The topic that records which dead letters were sent back.
 pub const NOTES_TOPIC: &str = "__milena_dead_letters";
-/// How long one look for records lasts. At the end of a topic it lasts that long.
+/// The timeout of one poll, which elapses in full at the end of a topic.
 const POLL: Duration = Duration::from_millis(10);
 
-/// What was sent back of each partition of one topic.
+/// The offsets that were sent back, for each partition of one topic.
 pub(super) type Sent = BTreeMap<PartitionIndex, SentRanges>;
 
-/// Creates the topic of the notes if it is missing.
+/// Creates the notes topic if it does not exist.
 pub(super) async fn create_topic(client: &Client) -> Result<(), ClientError> {
     if client.topic(NOTES_TOPIC, false).await.is_ok() {
         return Ok(());
@@ -38,7 +38,8 @@ pub(super) async fn create_topic(client: &Client) -> Result<(), ClientError> {
     client.topic(NOTES_TOPIC, true).await.map(drop)
 }
 
-/// Reads the notes on a topic. Its id tells it from an earlier one of the same name.
+/// Reads the notes for a topic. The topic id distinguishes it from an earlier topic of the same
+/// name.
 pub(super) async fn read(
     client: &Client,
     options: &ConsumerOptions,
@@ -68,7 +69,7 @@ pub(super) async fn read(
     Ok(sent)
 }
 
-/// The record that notes what was sent back of a partition.
+/// Builds the record that notes which offsets of a partition were sent back.
 pub(super) fn note(topic: Uuid, partition: PartitionIndex, sent: &SentRanges) -> NewRecord {
     NewRecord::new(NOTES_TOPIC).key(format!("{topic} {partition}")).value(sent.to_text())
 }

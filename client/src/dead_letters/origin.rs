@@ -1,4 +1,4 @@
-//! Where a dead letter came from, as its headers say.
+//! The origin of a dead letter, parsed from its headers.
 
 use bytes::Bytes;
 use milena_protocol::ids::{Offset, PartitionIndex};
@@ -21,26 +21,26 @@ const HEADERS: [[&str; 4]; 3] = [
         "kafka_dlt-exception-message",
     ],
 ];
-/// The beginning of the headers that share groups add.
+/// The prefix of the headers that share groups add.
 pub(super) const SHARE_PREFIX: &str = "__dlq.errors.";
-/// The beginnings of all headers that these programs add.
+/// The prefixes of all headers that Kafka Connect, share groups and Spring add.
 const PREFIXES: [&str; 3] = ["__connect.errors.", SHARE_PREFIX, "kafka_dlt-"];
 
-/// Where a dead letter came from.
+/// The original location of a dead letter, and why it failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Origin {
-    /// The topic.
+    /// The original topic.
     pub topic: String,
-    /// The partition, if it is known.
+    /// The original partition, if known.
     pub partition: Option<PartitionIndex>,
-    /// The offset there, if it is known.
+    /// The original offset, if known.
     pub offset: Option<Offset>,
-    /// Why it was put aside; empty if the record does not say.
+    /// Why processing failed; empty if the record does not say.
     pub reason: String,
 }
 
 impl Origin {
-    /// Reads the headers of a record; none if they name no topic.
+    /// Parses the headers of a record; `None` if they name no topic.
     #[must_use]
     pub fn of(record: &ConsumedRecord) -> Option<Self> {
         let header = |name: &str| {
@@ -59,14 +59,14 @@ impl Origin {
         })
     }
 
-    /// Whether a header was added to the record when it was put aside.
+    /// Returns whether a header is one of those added when a record becomes a dead letter.
     #[must_use]
     pub fn has_header(name: &str) -> bool {
         PREFIXES.iter().any(|prefix| name.starts_with(prefix))
     }
 }
 
-/// A number as text, or as the four or eight bytes that Spring writes.
+/// Parses a number from text, or from the four or eight bytes that Spring writes.
 fn number(bytes: &Bytes) -> Option<i64> {
     let text = std::str::from_utf8(bytes).ok().and_then(|text| text.parse().ok());
     let int = || Some(i32::from_be_bytes(bytes[..].try_into().ok()?).into());
@@ -81,7 +81,7 @@ mod tests {
     use super::*;
     use crate::consumer::TimestampKind;
 
-    /// Dead letters of one of these programs could not be sent back.
+    /// Dead letters from each supported framework can be sent back.
     #[test]
     fn every_programs_headers_are_read() {
         let origin = |headers: &[(&str, &[u8])]| {

@@ -1,18 +1,18 @@
-//! Which records of a partition were sent back, and that as text.
+//! The offsets of a partition that were sent back, and their text encoding.
 
 use std::collections::BTreeMap;
 
 use milena_protocol::ids::Offset;
 
-/// Ranges of offsets that do not touch.
+/// A set of offsets, stored as disjoint, non-adjacent ranges.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct SentRanges {
-    /// The first offset of each range, and the offset behind its last one.
+    /// The start and exclusive end of each range.
     ranges: BTreeMap<i64, i64>,
 }
 
 impl SentRanges {
-    /// Reads the text of a note, such as `0-11,15`.
+    /// Parses the text of a note, such as `0-11,15`.
     pub(super) fn of_text(text: &str) -> Self {
         let ranges = text.split(',').filter_map(|range| {
             let (first, last) = range.split_once('-').unwrap_or((range, range));
@@ -21,7 +21,7 @@ impl SentRanges {
         Self { ranges: ranges.collect() }
     }
 
-    /// The text of a note.
+    /// Formats the ranges as the text of a note.
     pub(super) fn to_text(&self) -> String {
         let ranges = self.ranges.iter().map(|(first, end)| match end - 1 {
             last if last == *first => first.to_string(),
@@ -30,7 +30,7 @@ impl SentRanges {
         ranges.collect::<Vec<_>>().join(",")
     }
 
-    /// The first offset that was not sent back.
+    /// Returns the first offset that was not sent back.
     pub(super) fn start(&self) -> Offset {
         Offset(self.ranges.get(&0).copied().unwrap_or(0))
     }
@@ -55,7 +55,7 @@ impl SentRanges {
 mod tests {
     use super::*;
 
-    /// A record would be sent back twice, or never.
+    /// An error here would send a record back twice, or never.
     #[test]
     fn notes_tell_exactly_what_was_sent() {
         let mut ranges = SentRanges::default();

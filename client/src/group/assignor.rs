@@ -8,16 +8,16 @@ use milena_protocol::ids::PartitionIndex;
 use super::options::ClassicAssignor;
 use crate::consumer::Key;
 
-/// What a member states when it joins.
+/// The metadata that a member sends when it joins.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberSubscription {
-    /// Its instance id, if it is a static member.
+    /// The group instance id, if this is a static member.
     pub instance_id: Option<String>,
     /// The topics that it subscribes to.
     pub topics: BTreeSet<Arc<str>>,
     /// The partitions that it still owns.
     pub owned: BTreeSet<Key>,
-    /// The generation in which it owned them; −1 if it does not say.
+    /// The generation in which it owned them; −1 if not reported.
     pub generation: i32,
 }
 
@@ -76,7 +76,8 @@ fn partitions(topic: &Arc<str>, count: usize) -> impl Iterator<Item = Key> {
     (0..).take(count).map(move |index| (Arc::clone(&topic), PartitionIndex(index)))
 }
 
-/// The current owner of each partition. If two members claim one, the later generation counts.
+/// Returns the current owner of each partition. If two members claim one, the later generation
+/// wins.
 fn current(
     members: &GroupSubscriptions,
     counts: &BTreeMap<Arc<str>, usize>,
@@ -122,7 +123,8 @@ fn assign_sticky(
     shares
 }
 
-/// The next move that makes the distribution more even. Prefers partitions without a current owner.
+/// Returns the next move that makes the distribution more even. Prefers partitions without a
+/// current owner.
 fn next_balancing_move(
     shares: &GroupAssignment,
     members: &GroupSubscriptions,
@@ -179,7 +181,7 @@ mod tests {
         counts.iter().map(|(topic, count)| (Arc::from(*topic), *count)).collect()
     }
 
-    /// In a group with other clients, two members would read one partition, or none would.
+    /// In a group with other clients, each partition must have exactly one consumer.
     #[test]
     fn ranges_are_those_of_kafka() {
         let mut named = member(&["a", "b"], &[]);
@@ -192,8 +194,8 @@ mod tests {
         assert_eq!(shares["2"], keys(&[("a", 3)]));
     }
 
-    /// Two members would read a partition while it moves, or every partition would move at each
-    /// rebalance.
+    /// No partition has two consumers while it moves, and a rebalance does not move every
+    /// partition.
     #[test]
     fn what_moves_is_given_up_first() {
         let old = member(&["a"], &[("a", 0), ("a", 1), ("a", 2), ("a", 3)]);
@@ -210,7 +212,7 @@ mod tests {
         assert!(shares["old"].is_disjoint(&shares["new"]));
     }
 
-    /// A member with an outdated claim would keep partitions that another one reads by now.
+    /// A member with an outdated claim must not keep partitions that another one now consumes.
     #[test]
     fn of_two_claims_the_later_counts() {
         let mut late = member(&["a"], &[("a", 0)]);
@@ -219,8 +221,7 @@ mod tests {
         assert_eq!(current(&members, &counts(&[("a", 1)])).into_values().next().unwrap(), "b");
     }
 
-    /// A topic with few subscribers would be left out, or assigned to a member that does not
-    /// subscribe to it.
+    /// Every topic is assigned, and only to members that subscribe to it.
     #[test]
     fn shares_are_even_among_subscribers() {
         let members = members(&[

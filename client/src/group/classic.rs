@@ -73,7 +73,7 @@ enum ClassicPhase {
     Outside,
     /// The leader waits for partition counts to compute the assignment.
     Assigning,
-    /// The member has joined and asks for its assignment. A leader sends all assignments with that
+    /// The member has joined and requests its assignment. A leader sends all assignments with that
     /// request.
     Joined(GroupAssignment),
     In,
@@ -92,7 +92,7 @@ enum InFlightRequest {
     Leave,
 }
 
-/// What a leader knows of its group.
+/// The state that only the group leader has.
 #[derive(Debug)]
 struct GroupLeadership {
     assignor: ClassicAssignor,
@@ -140,7 +140,7 @@ impl ClassicMember {
         })
     }
 
-    /// The time of the next step if no input comes.
+    /// Returns the time of the next step if no input arrives.
     pub fn deadline(&self) -> Option<Instant> {
         if matches!(self.phase, ClassicPhase::Away | ClassicPhase::Leaving | ClassicPhase::Over) {
             return None;
@@ -180,8 +180,8 @@ impl ClassicMember {
             }
             MemberInput::Leave => {
                 self.phase = ClassicPhase::Leaving;
-                // The coordinator holds a join back until the other members have joined, and those
-                // may wait for this one to leave.
+                // The coordinator delays a join response until the other members have joined, and
+                // those may be waiting for this one to leave.
                 if self.asked.take_if(|asked| *asked == InFlightRequest::Join).is_some() {
                     outputs.push(MemberAction::HangUp);
                 }
@@ -238,7 +238,7 @@ impl ClassicMember {
         }
     }
 
-    /// Handles a request without an answer. The coordinator may or may not have processed it.
+    /// Handles a request that got no response. The coordinator may or may not have processed it.
     fn unanswered(&mut self, now: Instant) {
         match self.asked.take() {
             // No retry of a leave request: the session will expire.
@@ -366,7 +366,7 @@ impl ClassicMember {
         }
     }
 
-    /// Whether it keeps reading during a rebalance.
+    /// Returns whether the member keeps consuming during a rebalance.
     fn is_cooperative(&self) -> bool {
         self.options.classic_assignors == [ClassicAssignor::CooperativeSticky]
     }

@@ -39,7 +39,7 @@ pub enum GroupEvent {
 /// The identity with which a group member commits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupMetadata {
-    /// The group.
+    /// The group id.
     pub group: String,
     /// The member id; empty while it is not a member.
     pub member_id: String,
@@ -95,7 +95,7 @@ pub struct GroupConsumer {
     placed: BTreeSet<Key>,
     /// Partitions to give up at the next poll, with their positions.
     leaving: Offsets,
-    /// The number of the latest revocation, until the application is told.
+    /// The number of the latest revocation, until the application is notified.
     revoking: Option<u64>,
     release: Option<u64>,
     /// Events for the next polls.
@@ -113,7 +113,7 @@ pub struct GroupConsumer {
 enum OffsetTaskResult {
     Found(BTreeMap<Key, u64>, Result<Offsets, ClientError>),
     Committed(Offsets, Result<(), ClientError>),
-    /// The offsets of revoked partitions are committed; the application can be told now.
+    /// The offsets of revoked partitions are committed, so the application can be notified.
     Settled(u64, BTreeSet<Key>),
 }
 
@@ -159,7 +159,7 @@ impl GroupConsumer {
     ///
     /// # Errors
     /// When a partition cannot be read, a partition has no committed offset and there is no reset
-    /// policy, or the group refuses the member. After the first two, the next poll continues.
+    /// policy, or the group rejects the member. After the first two, the next poll continues.
     pub async fn poll(&mut self, limit: Duration) -> Result<GroupEvent, ClientError> {
         let deadline = Instant::now() + limit;
         self.confirm_revocation();
@@ -204,18 +204,18 @@ impl GroupConsumer {
         let _ = self.wishes.send(MemberInput::Subscribed(wanted));
     }
 
-    /// Commits the positions of all partitions and waits for the answer.
+    /// Commits the positions of all partitions and waits for the response.
     ///
     /// # Errors
-    /// When the coordinator does not answer, or refuses, for example because this is no longer a
-    /// member.
+    /// When the coordinator does not respond or rejects the commit, for example because this
+    /// consumer is no longer a member.
     pub async fn commit(&mut self) -> Result<(), ClientError> {
         let offsets = self.uncommitted_offsets();
         self.commit_offsets(offsets).await
     }
 
-    /// Commits the given offsets and waits for the answer. An offset is that of the next record to
-    /// read.
+    /// Commits the given offsets and waits for the response. Each offset is that of the next record
+    /// to read.
     ///
     /// # Errors
     /// As [`GroupConsumer::commit`].
@@ -225,21 +225,21 @@ impl GroupConsumer {
         Ok(())
     }
 
-    /// The committed offsets of the group. Partitions without one are left out.
+    /// Returns the group's committed offsets. Partitions without one are omitted.
     ///
     /// # Errors
-    /// When the coordinator does not answer, or refuses.
+    /// When the coordinator does not respond or rejects the request.
     pub async fn committed(&self, partitions: &[Key]) -> Result<Offsets, ClientError> {
         offsets::fetch(&self.client, &self.options.group, partitions, self.is_stable()).await
     }
 
-    /// The partitions that are read now.
+    /// Returns the partitions that are currently being consumed.
     #[must_use]
     pub fn assignment(&self) -> &BTreeSet<Key> {
         &self.placed
     }
 
-    /// The identity with which this member commits.
+    /// Returns the identity with which this member commits.
     #[must_use]
     pub fn metadata(&self) -> GroupMetadata {
         let standing = self.standing.borrow().clone();
@@ -251,7 +251,8 @@ impl GroupConsumer {
         }
     }
 
-    /// The positions of all partitions, including those given up at the next poll.
+    /// Returns the positions of all partitions, including those that will be given up at the next
+    /// poll.
     #[must_use]
     pub fn positions(&self) -> Offsets {
         let mut positions = self.leaving.clone();
@@ -259,20 +260,21 @@ impl GroupConsumer {
         positions
     }
 
-    /// The offset after the last returned record; `None` if the partition is not being read.
+    /// Returns the offset after the last returned record; `None` if the partition is not being
+    /// consumed.
     #[must_use]
     pub fn position(&self, topic: &str, partition: PartitionIndex) -> Option<Offset> {
         self.consumer.position(topic, partition)
     }
 
-    /// The offsets that bound the partition's log, as of the leader's last answer.
+    /// Returns the offsets that bound the partition's log, as of the leader's last response.
     #[must_use]
     pub fn ends(&self, topic: &str, partition: PartitionIndex) -> Option<Ends> {
         self.consumer.ends(topic, partition)
     }
 
-    /// Whether partitions are assigned and all of them are read up to the end of their logs, as of
-    /// the last answers.
+    /// Returns whether partitions are assigned and all have been read to the end of their logs, as
+    /// of the last responses.
     #[must_use]
     pub fn is_at_end(&self) -> bool {
         !self.placed.is_empty()
@@ -280,7 +282,7 @@ impl GroupConsumer {
             && self.consumer.is_at_end()
     }
 
-    /// Continues an assigned partition at another place.
+    /// Moves the position of an assigned partition to `start`.
     pub fn seek(&mut self, topic: &str, partition: PartitionIndex, start: Start) {
         if self.placed.contains(&(Arc::from(topic), partition)) {
             self.consumer.seek(topic, partition, start);
@@ -298,8 +300,8 @@ impl GroupConsumer {
         self.consumer.resume(topic, partition);
     }
 
-    /// Commits if commits are automatic, leaves the group and waits until the coordinator has heard
-    /// it. A static member's partitions are kept for it until its session expires.
+    /// Commits if auto-commit is enabled, leaves the group and waits for the coordinator's
+    /// acknowledgement. A static member's partitions are kept for it until its session expires.
     ///
     /// # Errors
     /// When the last commit fails; the member leaves nevertheless.
@@ -331,7 +333,7 @@ impl GroupConsumer {
         }
     }
 
-    /// Whether to wait for open transactions when offsets are fetched.
+    /// Returns whether offset fetches wait for open transactions.
     fn is_stable(&self) -> bool {
         self.isolation == Isolation::ReadCommitted
     }
@@ -342,7 +344,7 @@ impl GroupConsumer {
         Some((key.clone(), CommittedOffset { leader_epoch, ..CommittedOffset::at(offset) }))
     }
 
-    /// The positions that are not committed yet.
+    /// Returns the positions that are not committed yet.
     fn uncommitted_offsets(&self) -> Offsets {
         let mut open = self.positions();
         let is_new = |key: &Key, position: &CommittedOffset| {
@@ -352,7 +354,7 @@ impl GroupConsumer {
         open
     }
 
-    /// How often the background task must hear that the application polls.
+    /// Returns how often the background task must be notified that the application is polling.
     fn poll_report_interval(&self) -> Duration {
         self.options.max_poll_interval / 4
     }
@@ -437,7 +439,7 @@ impl GroupConsumer {
         let open = self.uncommitted_offsets();
         self.forget(&keys);
         if told.is_empty() {
-            // The application was never told of them.
+            // The application was never notified of these partitions.
             let _ = self.wishes.send(MemberInput::Released(number));
             return;
         }
@@ -480,13 +482,14 @@ impl GroupConsumer {
             }
             OffsetTaskResult::Committed(_, Err(error)) => {
                 self.is_committing = false;
-                // A refusal after a rebalance is reported by the group as lost partitions.
+                // A rejection after a rebalance is reported separately, as lost partitions.
                 if !error.is_of_the_past() {
                     self.events.push_back(Err(error));
                 }
             }
             OffsetTaskResult::Settled(number, keys) => {
-                // Otherwise they were lost in the meantime, and the application was told.
+                // Otherwise they were lost in the meantime, and the application was already
+                // notified.
                 if self.revoking == Some(number) {
                     self.events.push_back(Ok(GroupEvent::Revoking(keys)));
                 }

@@ -1,6 +1,6 @@
-//! Runs a member's state machine in one task: sends its requests to the coordinator, keeps time,
-//! and passes messages between it and the application. Its only rule of its own is the choice of
-//! the protocol.
+//! Runs a member's state machine in one task: sends its requests to the coordinator, drives its
+//! timers, and passes messages between it and the application. The only decision it makes itself is
+//! the choice of protocol.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -50,7 +50,7 @@ pub fn start(
     let (tell, notices) = mpsc::unbounded_channel();
     let (stand, standing) = watch::channel(MemberIdentity::default());
     let driver = MembershipDriver {
-        // The coordinator may hold a request back, which blocks every later one on its connection.
+        // The coordinator may delay a request, which blocks every later one on its connection.
         client: client.apart(),
         options,
         rack: rack.to_owned(),
@@ -102,7 +102,7 @@ struct MembershipDriver {
     wished: mpsc::UnboundedReceiver<MemberInput>,
     tell: mpsc::UnboundedSender<MembershipNotice>,
     stand: watch::Sender<MemberIdentity>,
-    /// When the coordinator last answered, or when its silence was last reported.
+    /// When the coordinator last responded, or was last reported as unresponsive.
     heard_at: Instant,
 }
 
@@ -110,7 +110,7 @@ struct MembershipDriver {
 enum DriverEvent {
     /// The lookup of the coordinator.
     Found(Result<Arc<Connection>, ClientError>),
-    /// The coordinator's answer.
+    /// The coordinator's response.
     Replied(Result<CoordinatorResponse, ClientError>),
     Named(BTreeMap<Uuid, Arc<str>>),
     Counted(BTreeMap<Arc<str>, usize>),
@@ -234,7 +234,8 @@ impl MembershipDriver {
         true
     }
 
-    /// Whether the error means that the broker knows the consumer protocol but has it disabled.
+    /// Returns whether the error means that the broker supports the consumer protocol but has it
+    /// disabled.
     fn can_fall_back(&self, error: &ClientError) -> bool {
         self.options.protocol == GroupProtocol::Auto
             && matches!(self.machine, Some(MemberStateMachine::Consumer(_)))
@@ -300,8 +301,8 @@ impl MembershipDriver {
         }
     }
 
-    /// Reports the coordinator's silence to the application, once per period of the client's
-    /// patience.
+    /// Reports an unresponsive coordinator to the application, at most once per the client's
+    /// `patience`.
     fn report_trouble(&mut self, error: ClientError) {
         let patience = self.client.options().patience;
         if self.heard_at.elapsed() >= patience {
@@ -350,7 +351,7 @@ impl MembershipDriver {
     }
 }
 
-/// Whether a retry may succeed.
+/// Returns whether a retry may succeed.
 fn is_transient(error: &ClientError) -> bool {
     error.is_retriable() || matches!(error, ClientError::GaveUp { .. })
 }

@@ -71,7 +71,7 @@ fn write<M: Message>(message: &M) -> Bytes {
     let mut writer = Writer::new();
     writer.plain().extend_from_slice(&version.to_be_bytes());
     message.write(&mut writer, version);
-    // A name that is too long for the protocol is refused with the request too.
+    // A name that is too long for the protocol also makes the request itself fail.
     writer.into_bytes().unwrap_or_default()
 }
 
@@ -99,8 +99,8 @@ fn keys(topic: &str, partitions: &[PartitionIndex]) -> Vec<Key> {
 mod tests {
     use super::*;
 
-    /// Members of other clients would not understand their assignment, or undecodable bytes of one
-    /// member would end the leader.
+    /// Other clients must understand their assignment, and one member's undecodable bytes must not
+    /// stop the leader.
     #[test]
     fn what_is_written_is_read_and_nothing_else_breaks() {
         let share: BTreeSet<Key> =

@@ -1,5 +1,5 @@
 //! A member of a consumer group (KIP-848) as a state machine. It reports its state to the
-//! coordinator, which answers with a target assignment that the member reaches step by step.
+//! coordinator, which responds with a target assignment that the member reaches step by step.
 //!
 //! ```text
 //! joining ── report 0 ──► member ── fenced: its partitions are lost ──► joining
@@ -9,8 +9,8 @@
 //!
 //! One request is in flight at a time. The member first gives up partitions outside of the target,
 //! then takes the new ones, and reports both together: the coordinator assigns no partition that
-//! another member still owns. A heartbeat leaves out fields that the coordinator already knows.
-//! After a request without an answer, everything is sent again.
+//! another member still owns. A heartbeat omits fields that the coordinator already knows. After a
+//! request that got no response, everything is sent again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -39,7 +39,7 @@ const JOINING: i32 = 0;
 const LEAVING: i32 = -1;
 /// The epoch of a static member that leaves temporarily.
 const LEAVING_STATIC: i32 = -2;
-/// Lower bound on the heartbeat interval, whatever the coordinator asks for.
+/// Lower bound on the heartbeat interval, whatever the coordinator requests.
 const SHORTEST_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A partition by topic id, as the coordinator names it.
@@ -60,11 +60,11 @@ pub struct ConsumerMember {
     owned: BTreeSet<TopicIdPartition>,
     names: BTreeMap<Uuid, Arc<str>>,
     is_naming: bool,
-    /// The partitions that the application was told to give up, with the number of that notice.
+    /// The partitions that the application was notified to give up, with the number of that notice.
     releasing: Option<(u64, BTreeSet<TopicIdPartition>)>,
     notices: u64,
     asked: Option<InFlightHeartbeat>,
-    /// What the coordinator knows of this member. Empty after a request without an answer.
+    /// What the coordinator knows of this member. Empty after a request that got no response.
     known: ReportedState,
     due_at: Instant,
     polled_at: Instant,
@@ -126,7 +126,7 @@ impl ConsumerMember {
         }
     }
 
-    /// The time of the next step if no input comes.
+    /// Returns the time of the next step if no input arrives.
     pub fn deadline(&self) -> Option<Instant> {
         let absent_at = self.polled_at + self.options.max_poll_interval;
         match self.state {
@@ -211,7 +211,7 @@ impl ConsumerMember {
         MemberIdentity { member_id: self.member_id.clone(), epoch: self.epoch }
     }
 
-    /// Handles a request without an answer. The coordinator may or may not have processed it.
+    /// Handles a request that got no response. The coordinator may or may not have processed it.
     fn unanswered(&mut self, now: Instant) {
         if matches!(self.asked.take(), Some(InFlightHeartbeat::Leave)) {
             // No retry of a leave request: the session will expire.
@@ -250,7 +250,8 @@ impl ConsumerMember {
         }
     }
 
-    /// The coordinator has removed the member: its partitions are lost, and it joins again.
+    /// Handles the member's removal by the coordinator: its partitions are lost, and it joins
+    /// again.
     fn reset_assignment(&mut self, outputs: &mut Vec<MemberAction>) {
         let lost = self.keys(&self.owned);
         self.epoch = JOINING;

@@ -1,4 +1,4 @@
-//! Commits and fetches the offsets of a group, with retries until its coordinator answers.
+//! Commits and fetches the offsets of a group, retrying until its coordinator responds.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use crate::client::Client;
 use crate::consumer::Key;
 use crate::error::{ClientError, Refused};
 
-/// The highest version that names topics; later ones use topic ids.
+/// The highest version that identifies topics by name; later ones use topic ids.
 const LAST_VERSION_WITH_NAMES: i16 = 9;
 /// How long a member with an outdated epoch waits for its next heartbeat.
 const STALE_EPOCH_DELAY: Duration = Duration::from_secs(1);
@@ -35,12 +35,12 @@ pub struct CommittedOffset {
     pub offset: Offset,
     /// The leader epoch of the last record read; −1 if unknown.
     pub leader_epoch: LeaderEpoch,
-    /// The text committed with the offset.
+    /// The metadata string committed with the offset.
     pub metadata: String,
 }
 
 impl CommittedOffset {
-    /// An offset without epoch and text.
+    /// Creates an offset without leader epoch or metadata.
     #[must_use]
     pub fn at(offset: Offset) -> Self {
         Self { offset, leader_epoch: LeaderEpoch::NONE, metadata: String::new() }
@@ -60,10 +60,10 @@ pub struct OffsetCommitter {
 }
 
 impl OffsetCommitter {
-    /// Commits offsets, and retries transient failures within the client's patience.
+    /// Commits offsets, retrying transient failures for up to the client's `patience`.
     ///
     /// # Errors
-    /// When the coordinator does not answer, or refuses.
+    /// When the coordinator does not respond or rejects the commit.
     pub async fn commit(mut self, offsets: Offsets) -> Result<(), ClientError> {
         if offsets.is_empty() {
             return Ok(());
@@ -88,7 +88,7 @@ impl OffsetCommitter {
                 return Err(ClientError::GaveUp { what, after: patience, last });
             }
             if is_stale {
-                // The heartbeat's answer may have come already.
+                // The heartbeat response may already have arrived.
                 let _ = timeout(STALE_EPOCH_DELAY, self.standing.changed()).await;
             } else {
                 sleep(backoff.next_delay()).await;
@@ -134,7 +134,7 @@ fn by_topic(offsets: &Offsets) -> Vec<OffsetCommitRequestTopic> {
     topics
 }
 
-/// The first refusal. Final ones come before transient ones.
+/// Returns the first error in the response, preferring non-retriable errors over transient ones.
 fn check_response(group: &str, response: &OffsetCommitResponse) -> Result<(), ClientError> {
     let codes = response
         .topics
@@ -152,7 +152,7 @@ fn check_response(group: &str, response: &OffsetCommitResponse) -> Result<(), Cl
 /// waits for open transactions that may commit offsets.
 ///
 /// # Errors
-/// When the coordinator does not answer within the client's patience, or refuses.
+/// When the coordinator does not respond within the client's `patience`, or rejects the request.
 pub async fn fetch(
     client: &Client,
     group: &str,

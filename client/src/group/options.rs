@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The topics that a member wants to read.
+/// The topics that a member subscribes to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Subscription {
     /// Topics by name, including ones that do not exist yet.
@@ -26,10 +26,10 @@ impl Subscription {
     }
 }
 
-/// The protocol by which members share partitions.
+/// The protocol that assigns partitions to members.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum GroupProtocol {
-    /// The consumer protocol if the broker has it, else the classic one.
+    /// The consumer protocol if the broker supports it, otherwise the classic one.
     #[default]
     Auto,
     /// The consumer protocol (KIP-848): the coordinator assigns partitions.
@@ -44,12 +44,12 @@ pub enum ClassicAssignor {
     /// Kafka's `range`: a range of each topic per member. Members give up all partitions before
     /// each rebalance.
     Range,
-    /// Kafka's `cooperative-sticky`: even shares, with as few moves as possible.
+    /// Kafka's `cooperative-sticky`: a balanced assignment with as few moves as possible.
     CooperativeSticky,
 }
 
 impl ClassicAssignor {
-    /// The name by which members agree on the assignor.
+    /// Returns the name by which members agree on the assignor.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -88,7 +88,7 @@ pub struct GroupOptions {
 }
 
 impl GroupOptions {
-    /// Options of a dynamic member, with Kafka's defaults.
+    /// Creates the options of a dynamic member, with Kafka's defaults.
     #[must_use]
     pub fn new(group: impl Into<String>) -> Self {
         Self {

@@ -20,9 +20,9 @@ use crate::error::ClientError;
 /// An input of the machine.
 #[derive(Debug)]
 pub enum MemberInput {
-    /// The coordinator's answer to the last request.
+    /// The coordinator's response to the last request.
     Answered(CoordinatorResponse),
-    /// The last request failed without an answer.
+    /// The last request failed without a response.
     Unanswered,
     /// The names of the requested topic ids. Ids that do not exist are left out.
     Named(BTreeMap<Uuid, Arc<str>>),
@@ -43,12 +43,12 @@ pub enum MemberInput {
 /// An action of the machine, to be carried out in order.
 #[derive(Debug)]
 pub enum MemberAction {
-    /// Send a request to the coordinator. No other request is sent before this one is answered.
+    /// Send a request to the coordinator. No other request is sent until its response arrives.
     Ask(CoordinatorRequest),
     /// Look up the coordinator again before the next request.
     FindCoordinator,
     /// Drop the request in flight and send the next one on another connection: the coordinator may
-    /// hold back the first, which would block everything behind it.
+    /// delay the first, which would block everything after it.
     HangUp,
     /// Look up the names of these topic ids.
     ResolveTopicNames(BTreeSet<Uuid>),
@@ -72,14 +72,14 @@ pub enum CoordinatorRequest {
     Leave(LeaveGroupRequest),
 }
 
-/// An answer of the coordinator.
+/// A response from the coordinator.
 #[derive(Debug)]
 pub enum CoordinatorResponse {
     Report(ConsumerGroupHeartbeatResponse),
     Join(JoinGroupResponse),
     Sync(SyncGroupResponse),
     Heartbeat(HeartbeatResponse),
-    /// The answer to a leave request. Its content does not matter.
+    /// The response to a leave request. Its content does not matter.
     Left,
 }
 
@@ -94,7 +94,7 @@ pub enum MembershipNotice {
     Lost(BTreeSet<Key>),
     /// The membership has ended with this error.
     Failed(ClientError),
-    /// The coordinator has been silent for a while. Requests are still being retried.
+    /// The coordinator has been unresponsive for a while. Requests are still being retried.
     Troubled(ClientError),
 }
 

@@ -10,11 +10,11 @@ use crate::error::ClientError;
 /// An acknowledged record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Delivered {
-    /// The topic.
+    /// The topic name.
     pub topic: Arc<str>,
-    /// The partition.
+    /// The partition that the record was written to.
     pub partition: PartitionIndex,
-    /// Its offset; −1 if the broker does not report it (`acks=0`).
+    /// The record's offset; −1 if the broker does not report it (`acks=0`).
     pub offset: Offset,
     /// When the broker appended it; −1 if the record keeps its own timestamp.
     pub log_append_time: Timestamp,

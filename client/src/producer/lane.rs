@@ -1,20 +1,22 @@
 //! The queue of one partition: its batches in order, their sequence numbers, and batches in flight.
 //!
-//! How the order of a partition is kept: Batches are sent from the front. A failed batch returns to
-//! its place, and nothing more is sent until every batch in flight has returned too; then all are
-//! sent again in order with their old sequences, so that the broker recognises duplicates. The
-//! first batch of a producer identity is sent alone: a broker that does not know the producer
-//! accepts any first sequence, so the second batch could be accepted after the first was refused.
+//! Ordering within a partition works as follows. Batches are sent from the front. A failed batch
+//! returns to its position, and nothing more is sent until every batch in flight has returned too;
+//! then all are sent again in order with their old sequences, so that the broker recognises
+//! duplicates. The first batch of a producer identity is sent alone: a broker that does not know
+//! the producer accepts any first sequence, so the second batch could be accepted after the first
+//! was rejected.
 //!
 //! When the producer gives up on a batch that has a sequence, later sequences may have a permanent
-//! gap. The partition then continues under a new producer id, where sequences begin at 0. A batch
+//! gap. The partition then continues under a new producer id, where sequences start at 0. A batch
 //! that may already be written must not change its id, or it would be written twice. So the queue
 //! first resolves uncertain batches: no new batch is sent, and those sent before are repeated in
-//! order with their old sequences until the broker has answered for each. The broker has the batch,
-//! accepts it, or misses the sequence before it, which proves that the batch is not in the log.
+//! order with their old sequences until the broker has responded for each. The broker either has
+//! the batch, accepts it, or lacks the preceding sequence, which proves that the batch is not in
+//! the log.
 //!
-//! A batch that is larger than the topic allows is split in halves, down to one record. The halves
-//! take its place and share its sequences, so that later batches keep theirs.
+//! A batch that is larger than the topic allows is split in half, down to single records. The
+//! halves replace it and share its sequences, so that later batches keep theirs.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -80,7 +82,7 @@ pub struct PartitionQueue {
     backoff: Backoff,
     /// Why nothing could be sent at the last attempt.
     trouble: Option<ClientError>,
-    /// Why the first batch since the last transaction was given up.
+    /// The error of the first batch that was given up since the last transaction.
     lost: Option<ClientError>,
 }
 
@@ -90,7 +92,7 @@ pub struct ProducerBatch {
     order: u64,
     builder: BatchBuilder,
     sequenced: Option<(ProducerIdentity, Sequence)>,
-    /// The batch may have been written: an attempt ended without an answer that rules it out.
+    /// The batch may have been written: an attempt ended without a response that rules this out.
     is_uncertain: bool,
     encoded: Option<Bytes>,
     is_full: bool,
@@ -101,8 +103,8 @@ pub struct ProducerBatch {
     memory: Option<OwnedSemaphorePermit>,
 }
 
-/// Locks the queues. A panic in another task cannot leave them half changed, so a poisoned lock is
-/// used on.
+/// Locks the queues. A panic in another task cannot leave them half modified, so poisoning is
+/// ignored.
 pub fn lock(lanes: &Mutex<RecordAccumulator>) -> MutexGuard<'_, RecordAccumulator> {
     lanes.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -143,7 +145,7 @@ impl RecordAccumulator {
         self.flushing = self.flushing.saturating_sub(1);
     }
 
-    /// Whether a flush is in progress.
+    /// Returns whether a flush is in progress.
     pub fn is_flushing(&self) -> bool {
         self.flushing > 0
     }
@@ -162,7 +164,7 @@ impl RecordAccumulator {
         }
     }
 
-    /// The error of a batch that was given up since the last transaction, if there was one.
+    /// Returns the error of a batch that was given up since the last transaction, if there was one.
     pub fn loss(&self) -> Option<ClientError> {
         self.lanes.values().find_map(|lane| lane.lost.clone())
     }
@@ -193,7 +195,7 @@ impl RecordAccumulator {
         self.active.clear();
     }
 
-    /// The queue of a partition that has a batch in flight.
+    /// Returns the queue of a partition that has a batch in flight.
     pub fn lane(&mut self, key: &PartitionKey) -> Option<&mut PartitionQueue> {
         self.lanes.get_mut(key)
     }
@@ -207,7 +209,7 @@ impl RecordAccumulator {
         }
     }
 
-    /// The topics that were written to.
+    /// Returns the topics that were written to.
     pub fn topics(&self) -> impl Iterator<Item = Arc<str>> {
         self.lanes.keys().map(|key| Arc::clone(&key.0))
     }
@@ -317,7 +319,7 @@ impl PartitionQueue {
         self.renew_identity();
     }
 
-    /// Whether an error is recorded that keeps the partition from being sent.
+    /// Returns whether a recorded error is keeping the partition from being sent.
     pub fn is_hindered(&self) -> bool {
         self.trouble.is_some()
     }
@@ -339,13 +341,13 @@ impl PartitionQueue {
         !must_wait && is_due
     }
 
-    /// The number of batches that may be in flight at once.
+    /// Returns the number of batches that may be in flight at once.
     fn max_in_flight(&self, options: &ProducerOptions) -> usize {
         let is_first = self.identity.is_some() && !self.is_known;
         if is_first { 1 } else { options.lane_width() }
     }
 
-    /// When to check this queue again if nothing happens.
+    /// Returns when to check this queue again if nothing happens.
     fn next_look(&self, now: Instant, options: &ProducerOptions) -> Instant {
         let Some(front) = self.queue.front() else {
             return now + options.delivery_timeout;
@@ -356,13 +358,13 @@ impl PartitionQueue {
         times.filter(|at| *at > now).fold(expires, Instant::min)
     }
 
-    /// The identity for the next batch: the queue's own, else the offered one, unless it was
-    /// abandoned here.
+    /// Returns the identity for the next batch: the queue's own, or else the offered one, unless it
+    /// was abandoned here.
     pub fn identity(&self, offered: Option<ProducerIdentity>) -> Option<ProducerIdentity> {
         self.identity.or(offered.filter(|offered| self.retired != Some(*offered)))
     }
 
-    /// Upper bound on the size of the next batch, in bytes.
+    /// Returns an upper bound on the size of the next batch, in bytes.
     pub fn next_bytes(&self) -> usize {
         self.queue.front().map_or(0, |batch| batch.builder.uncompressed_bytes())
     }
@@ -406,7 +408,7 @@ impl PartitionQueue {
     pub fn failed(&mut self, mut batch: ProducerBatch, error: ClientError, now: Instant) -> bool {
         self.came_back();
         batch.is_uncertain = leaves_uncertain(&error, batch.is_uncertain);
-        // The broker misses a sequence because an earlier batch has not arrived.
+        // The broker lacks a sequence because an earlier batch has not arrived.
         let is_behind = error.code() == Some(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER)
             && (self.needs_renewal || self.unsettled.keys().any(|order| *order < batch.order));
         let is_too_large = error.code() == Some(ErrorCode::MESSAGE_TOO_LARGE);
@@ -428,7 +430,7 @@ impl PartitionQueue {
         again
     }
 
-    /// Returns a batch to its place in the queue.
+    /// Returns a batch to its position in the queue.
     fn put_back(&mut self, batch: ProducerBatch) {
         let place = self.queue.partition_point(|queued| queued.order < batch.order);
         self.queue.insert(place, batch);
@@ -461,12 +463,12 @@ impl PartitionQueue {
                 memory,
             });
         }
-        // Batches in flight behind it will be refused for a missing sequence.
+        // Later batches in flight will be rejected for a missing sequence.
         self.is_recovering = true;
         true
     }
 
-    /// Whether the sender should look at this partition again.
+    /// Returns whether the sender should visit this partition again.
     pub fn has_more(&self) -> bool {
         !self.queue.is_empty()
     }
@@ -478,15 +480,15 @@ impl PartitionQueue {
 
     fn give_up(&mut self, batch: ProducerBatch, error: ClientError) {
         self.needs_renewal |= batch.sequenced.is_some();
-        // Batches in flight behind it must return before anything is sent.
+        // Later batches in flight must return before anything is sent.
         self.is_recovering |= self.needs_renewal;
         self.unsettled.remove(&batch.order);
         self.lost.get_or_insert_with(|| error.clone());
         batch.outcome.settle(Err(error));
     }
 
-    /// Starts sequences anew after a loss, once nothing is in flight and no queued batch may have
-    /// been written under the old identity.
+    /// Restarts sequences after a loss, once nothing is in flight and no queued batch may have been
+    /// written under the old identity.
     fn renew_identity(&mut self) {
         let is_open = |batch: &ProducerBatch| batch.sequenced.is_some() && batch.is_uncertain;
         if !self.needs_renewal || self.under_way > 0 || self.queue.iter().any(is_open) {
@@ -547,13 +549,13 @@ impl Drop for ProducerBatch {
     }
 }
 
-/// Whether the batch may have been written, given an attempt that ended with this error.
+/// Returns whether the batch may have been written, after an attempt that ended with this error.
 fn leaves_uncertain(error: &ClientError, before: bool) -> bool {
     match error.code() {
-        // The broker answers this only if the batch is not in the log, whatever earlier attempts
+        // The broker returns this only if the batch is not in the log, whatever earlier attempts
         // did.
         Some(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER) => false,
-        // Refused before anything is written, which says nothing about earlier attempts.
+        // Rejected before anything was written, which says nothing about earlier attempts.
         Some(
             ErrorCode::NOT_LEADER_OR_FOLLOWER
             | ErrorCode::LEADER_NOT_AVAILABLE

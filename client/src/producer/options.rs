@@ -17,7 +17,7 @@ pub enum Acks {
 }
 
 impl Acks {
-    /// The value as requests encode it.
+    /// Returns the wire value of `acks`.
     #[must_use]
     pub const fn number(self) -> i16 {
         match self {
@@ -35,20 +35,20 @@ pub struct ProducerOptions {
     pub acks: Acks,
     /// Whether the broker discards duplicates caused by retries. Needs [`Acks::All`].
     pub idempotence: bool,
-    /// The compression of batches.
+    /// The compression codec for batches.
     pub compression: Compression,
     /// The compression level; `None` for the codec's default.
     pub compression_level: Option<i32>,
     /// How long a batch waits for more records.
     pub linger: Duration,
-    /// The size at which a batch is full, in bytes.
+    /// The maximum batch size, in bytes.
     pub batch_bytes: usize,
-    /// The largest request, in bytes of batches.
+    /// The maximum total size of the batches in one request, in bytes.
     pub max_request_bytes: usize,
     /// The memory for unacknowledged records, in bytes. When it is full, sending waits.
     pub buffer_bytes: usize,
-    /// The most requests in flight to one broker. With idempotence also the limit for one
-    /// partition, at most five.
+    /// The maximum number of requests in flight to one broker. With idempotence this is also the
+    /// limit per partition, capped at five.
     pub max_in_flight: usize,
     /// How long a record is retried before it is given up.
     pub delivery_timeout: Duration,
@@ -85,13 +85,14 @@ impl Default for ProducerOptions {
 }
 
 impl ProducerOptions {
-    /// Whether batches carry sequences: idempotence needs acknowledgements from all replicas.
+    /// Returns whether batches carry sequence numbers, which requires `idempotence` and
+    /// [`Acks::All`].
     #[must_use]
     pub fn is_idempotent(&self) -> bool {
         self.idempotence && self.acks == Acks::All
     }
 
-    /// The number of batches of one partition that may be in flight.
+    /// Returns the number of batches of one partition that may be in flight.
     pub(crate) fn lane_width(&self) -> usize {
         // The broker remembers the last five batches of a producer.
         if self.is_idempotent() { self.max_in_flight.clamp(1, 5) } else { 1 }

@@ -11,14 +11,15 @@ use super::options::ProducerOptions;
 use crate::entropy::JitterSource;
 use crate::metadata::Topic;
 
-/// The partition of a key, out of `count`. Uses Kafka's murmur2 hash, so that all clients agree.
+/// Returns the partition of a key, out of `count`. Uses Kafka's murmur2 hash, so that all clients
+/// agree.
 #[must_use]
 pub fn partition_of_key(key: &[u8], count: usize) -> PartitionIndex {
     let positive = murmur2(key) & 0x7fff_ffff;
     PartitionIndex((positive % count.max(1) as u32) as i32)
 }
 
-/// The 32-bit murmur2 hash with the seed of Kafka's clients.
+/// Computes the 32-bit murmur2 hash with the seed that Kafka's clients use.
 #[must_use]
 pub fn murmur2(bytes: &[u8]) -> u32 {
     const M: u32 = 0x5bd1_e995;
@@ -55,8 +56,8 @@ struct StickyPartition {
 }
 
 impl StickyPartitioner {
-    /// The partition for a record of `bytes` bytes. Changes after each batch's worth of bytes, and
-    /// prefers partitions with a leader.
+    /// Chooses the partition for a record of `bytes` bytes. Switches after each batch's worth of
+    /// bytes, and prefers partitions with a leader.
     pub fn choose(
         &mut self,
         topic: &Topic,
@@ -82,7 +83,7 @@ impl StickyPartitioner {
     }
 }
 
-/// Locks the partitioner. Its state is always consistent, so a poisoned lock is used on.
+/// Locks the partitioner. Its state is always consistent, so poisoning is ignored.
 pub(super) fn lock(sticky: &Mutex<StickyPartitioner>) -> MutexGuard<'_, StickyPartitioner> {
     sticky.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -91,8 +92,8 @@ pub(super) fn lock(sticky: &Mutex<StickyPartitioner>) -> MutexGuard<'_, StickyPa
 mod tests {
     use super::*;
 
-    /// Records of one key would go to another partition than those of the Java producer. The
-    /// expected hashes come from Kafka's own `Utils.murmur2`.
+    /// A key must map to the same partition as with the Java producer. The expected hashes come
+    /// from Kafka's own `Utils.murmur2`.
     #[test]
     fn hashes_are_those_of_the_java_client() {
         let vectors: &[(&str, i32)] = MURMUR2_OF_JAVA;

@@ -1,20 +1,21 @@
-//! A record to write.
+//! Records to produce.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use milena_protocol::ids::{PartitionIndex, Timestamp};
 
-/// A record to write.
+/// A record to produce.
 #[derive(Clone, Debug)]
 pub struct NewRecord {
-    /// The topic.
+    /// The topic to produce to.
     pub topic: Arc<str>,
-    /// The partition. With `None`, the hash of the key decides, or the producer if there is no key.
+    /// The partition. With `None`, it is chosen by the hash of the key, or by the producer if there
+    /// is no key.
     pub partition: Option<PartitionIndex>,
     /// The timestamp; `None` for the current time.
     pub timestamp: Option<Timestamp>,
-    /// The key.
+    /// The key, which determines the partition unless one is set.
     pub key: Option<Bytes>,
     /// The value; `None` deletes the key from a compacted topic.
     pub value: Option<Bytes>,
@@ -23,7 +24,7 @@ pub struct NewRecord {
 }
 
 impl NewRecord {
-    /// A record without key, value or headers.
+    /// Creates a record without key, value or headers.
     #[must_use]
     pub fn new(topic: impl Into<Arc<str>>) -> Self {
         Self {
@@ -71,7 +72,7 @@ impl NewRecord {
         self
     }
 
-    /// Upper bound on its size in a batch before compression, in bytes.
+    /// Returns an upper bound on the record's size in a batch before compression, in bytes.
     pub(crate) fn cost(&self) -> usize {
         // Lengths and deltas are varints of at most 5 and 10 bytes.
         const FIXED: usize = 36;

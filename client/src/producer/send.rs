@@ -69,7 +69,7 @@ impl Producer {
         Self { shared, sticky: Mutex::default(), sender }
     }
 
-    /// The client with this producer's own connections and metadata.
+    /// Returns the client that holds this producer's connections and metadata.
     #[must_use]
     pub fn client(&self) -> &Client {
         &self.shared.client
@@ -161,7 +161,7 @@ mod tests {
     use crate::client::ClientOptions;
     use crate::metadata::Topic;
 
-    /// A flush whose future is dropped, for example by a timeout, would keep every later batch from
+    /// A flush that is dropped, for example by a timeout, must not keep later batches from
     /// lingering.
     #[tokio::test]
     async fn a_flush_that_is_dropped_is_over() {

@@ -1,5 +1,5 @@
 //! Sends batches: finds the leader of each partition, combines ready batches into one request per
-//! leader, and handles the answers. One task per producer owns this state.
+//! leader, and handles the responses. One task per producer owns this state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -28,11 +28,12 @@ use crate::error::{ClientError, Refused};
 
 /// How old the metadata of written topics may become; a refresh finds new partitions.
 const METADATA_AGE: Duration = Duration::from_secs(300);
-/// The highest version of Produce that names topics, for brokers that report no topic ids.
+/// The highest version of Produce that identifies topics by name, for brokers that report no topic
+/// ids.
 const LAST_VERSION_WITH_NAMES: i16 = 12;
 /// The highest version of Produce in which the broker does not add partitions to a transaction.
 const LAST_EXPLICIT_VERSION: i16 = 11;
-/// How much longer than the broker's own timeout for its replicas the client waits for an answer.
+/// How much longer than the broker's own replication timeout the client waits for a response.
 const ANSWER_SLACK: Duration = Duration::from_secs(5);
 
 /// Runs the sender until the producer is dropped.
@@ -206,7 +207,7 @@ impl BatchSender {
         });
     }
 
-    /// Whether a request can be sent to a leader now. If there is no connection, opens one.
+    /// Returns whether a request can be sent to a leader now. Opens a connection if there is none.
     fn may_send(&mut self, node_id: NodeId) -> bool {
         let width = self.shared.options.max_in_flight.max(1);
         let link = self.links.entry(node_id).or_default();
@@ -336,7 +337,7 @@ impl BatchSender {
             SenderEvent::Refreshed(outcome) => {
                 self.refreshing = false;
                 self.refreshed_at = Instant::now();
-                // Also after success: the answer may still name the old leader.
+                // Back off even after success, since the response may still name the old leader.
                 self.not_before = Instant::now() + self.backoff.next_delay();
                 match outcome {
                     Ok(()) => self.stale.clear(),
@@ -414,7 +415,7 @@ impl BatchSender {
         }
     }
 
-    /// Has the leaders of these partitions looked up again, after one did not answer.
+    /// Schedules a new lookup of the leaders, after one did not respond.
     fn look_for_leaders(&mut self) {
         self.not_before = Instant::now() + self.backoff.next_delay();
         self.stale.extend(lane::lock(&self.shared.lanes).topics());
@@ -437,7 +438,7 @@ impl BatchSender {
         });
     }
 
-    /// When the next postponed background request may be sent.
+    /// Returns when the next postponed background request may be sent.
     fn waits_for_errand(&self, now: Instant) -> Option<Instant> {
         (self.not_before > now).then_some(self.not_before)
     }
@@ -469,7 +470,7 @@ impl BatchSender {
     }
 }
 
-/// Sends a request in a version up to `last`. With `acks=0` there is no answer.
+/// Sends a request in a version up to `last`. With `acks=0` there is no response.
 fn submit(
     connection: &Connection,
     request: &ProduceRequest,
@@ -534,8 +535,8 @@ mod tests {
         lanes.append(&topic, partition, &record, permit, &shared.options).unwrap().0
     }
 
-    /// A producer without the right to write would keep every record until it times out, without
-    /// the reason.
+    /// An unauthorized producer fails with the reason instead of holding every record until it
+    /// times out.
     #[tokio::test]
     async fn a_refused_producer_id_is_told_at_once() {
         let shared = shared();
@@ -547,8 +548,8 @@ mod tests {
         assert_eq!(delivery.wait().await.unwrap_err().code(), Some(code));
     }
 
-    /// The same holds for a topic that the producer may not write to. A topic whose leader is
-    /// missing for now keeps its records.
+    /// The same applies to a topic that the producer may not write to. A topic that is only
+    /// temporarily without a leader keeps its records.
     #[tokio::test]
     async fn a_refused_topic_is_told_at_once() {
         let shared = shared();

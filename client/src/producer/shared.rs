@@ -35,7 +35,7 @@ impl ProducerShared {
         self.transaction.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether records are written in transactions.
+    /// Returns whether records are written in transactions.
     pub fn is_transactional(&self) -> bool {
         self.options.transactional_id.is_some()
     }
@@ -64,7 +64,7 @@ impl ProducerShared {
         self.discard_if_failed();
     }
 
-    /// The coordinator's client, if the producer is transactional.
+    /// Returns the client for the transaction coordinator, if the producer is transactional.
     pub fn coordinator(&self) -> Option<CoordinatorClient> {
         Some(CoordinatorClient {
             client: self.client.clone(),

@@ -1,4 +1,4 @@
-//! Requests of a transactional producer to its coordinator, with retries until there is an answer.
+//! Requests from a transactional producer to its coordinator, retried until there is a response.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -37,7 +37,7 @@ const LAST_ADD_PARTITIONS: i16 = 3;
 /// nor adds the group to the transaction by itself.
 const LAST_EXPLICIT_END: i16 = 4;
 const LAST_EXPLICIT_OFFSETS: i16 = 4;
-/// The highest version of TxnOffsetCommit that names topics.
+/// The highest version of TxnOffsetCommit that identifies topics by name.
 const LAST_WITH_NAMES: i16 = 5;
 
 /// Sends requests about one transactional id to its coordinator.
@@ -50,7 +50,7 @@ pub struct CoordinatorClient {
     pub known: Arc<CoordinatorCache>,
 }
 
-/// The coordinators that answered last, which saves a lookup for each request.
+/// The coordinators that responded last, cached to save a lookup per request.
 #[derive(Debug, Default)]
 pub struct CoordinatorCache {
     transaction: Mutex<Option<Arc<Connection>>>,
@@ -58,7 +58,7 @@ pub struct CoordinatorCache {
 }
 
 impl CoordinatorCache {
-    /// The known coordinator of a group, or with `None` that of the transactional id.
+    /// Returns the cached coordinator of a group or, with `None`, of the transactional id.
     fn find(&self, group: Option<&str>) -> Option<Arc<Connection>> {
         let connection = match group {
             None => lock(&self.transaction).clone(),
@@ -255,8 +255,8 @@ impl CoordinatorClient {
         self.with_retries_at(None, what, ask).await
     }
 
-    /// Sends a request to the coordinator of a group, or of the transactional id, until it answers.
-    /// While markers of an earlier transaction are being written, Kafka answers
+    /// Sends a request to the coordinator of a group, or of the transactional id, until it
+    /// responds. While markers of an earlier transaction are being written, Kafka returns
     /// CONCURRENT_TRANSACTIONS, which is retried too.
     async fn with_retries_at<T, A: Future<Output = Result<T, ClientError>>>(
         &self,
@@ -313,7 +313,7 @@ impl RetryBudget {
     }
 }
 
-/// Whether the cluster uses the transaction protocol of KIP-890.
+/// Returns whether the cluster uses the transaction protocol of KIP-890.
 fn is_implicit(connection: &Connection) -> bool {
     let features = connection.features().iter();
     let level = features
@@ -322,8 +322,8 @@ fn is_implicit(connection: &Connection) -> bool {
     level.is_some_and(|level| level >= IMPLICIT_LEVEL)
 }
 
-/// The version of a request, up to `last`: in later ones the broker does by itself what this client
-/// does explicitly.
+/// Returns the version to use for a request. Without KIP-890 it is capped at `last_explicit`, since
+/// in later versions the broker does implicitly what this client then does explicitly.
 fn version<R: Request>(
     connection: &Connection,
     is_implicit: bool,

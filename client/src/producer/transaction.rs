@@ -46,19 +46,19 @@ enum TransactionPhase {
     Open,
     /// The transaction can only be aborted.
     AbortOnly(ClientError),
-    /// The coordinator was asked to end the transaction and may not have answered: only the same
+    /// A request to end the transaction was sent and may not have had a response. Only the same
     /// request may be repeated.
     Ending(TransactionResult),
     Fatal(ClientError),
 }
 
 impl TransactionManager {
-    /// The identity for new batches; `None` while no transaction is open.
+    /// Returns the identity for new batches; `None` while no transaction is open.
     pub fn identity(&self) -> Option<ProducerIdentity> {
         self.identity.filter(|_| matches!(self.phase, TransactionPhase::Open))
     }
 
-    /// The identity for requests to the coordinator.
+    /// Returns the identity for requests to the coordinator.
     ///
     /// # Errors
     /// Before the first [`TransactionManager::initialised`].
@@ -66,12 +66,12 @@ impl TransactionManager {
         self.identity.ok_or(misused("the transactions are not initialised"))
     }
 
-    /// Whether the broker adds partitions by itself.
+    /// Returns whether the broker adds partitions by itself.
     pub fn is_implicit(&self) -> bool {
         self.is_implicit
     }
 
-    /// Whether the next transaction needs a new epoch.
+    /// Returns whether the next transaction needs a new epoch.
     pub fn needs_epoch(&self) -> bool {
         self.needs_epoch && !self.is_implicit
     }
@@ -147,7 +147,7 @@ impl TransactionManager {
         }
     }
 
-    /// Why the transaction can only be aborted or the producer is unusable, if so.
+    /// Returns the error that made the transaction abort-only or the producer unusable, if any.
     pub fn failure(&self) -> Option<ClientError> {
         match &self.phase {
             TransactionPhase::AbortOnly(error) | TransactionPhase::Fatal(error) => {
@@ -160,8 +160,8 @@ impl TransactionManager {
         }
     }
 
-    /// Begins to end the transaction. Returns whether to tell the coordinator, which does not know
-    /// of an empty transaction.
+    /// Starts ending the transaction. Returns whether to contact the coordinator, which does not
+    /// know of an empty transaction.
     ///
     /// # Errors
     /// When none is open, it can no longer be committed, or the producer is fenced.
@@ -193,13 +193,13 @@ impl TransactionManager {
         self.phase = TransactionPhase::Ready;
     }
 
-    /// Whether a partition may be written to.
+    /// Returns whether a partition may be written to.
     pub fn has(&self, key: &PartitionKey) -> bool {
         self.is_implicit || self.added.contains(key)
     }
 
-    /// Records what the coordinator knows: these partitions, or with none of them a group's
-    /// offsets.
+    /// Records that the coordinator knows of the transaction, through these partitions or, if
+    /// `keys` is empty, through a group's offsets.
     pub fn add(&mut self, keys: impl IntoIterator<Item = PartitionKey>) {
         self.is_known = true;
         self.added.extend(keys);
@@ -210,7 +210,7 @@ fn misused(what: &'static str) -> ClientError {
     ClientError::Misused { what }
 }
 
-/// Converts a coordinator's refusal. Every code for an old epoch means that the producer is fenced.
+/// Converts a coordinator's error. Every code for an old epoch means that the producer is fenced.
 pub fn refused(refused: Refused, what: &str) -> ClientError {
     let code = match refused.code {
         ErrorCode::INVALID_PRODUCER_EPOCH => ErrorCode::PRODUCER_FENCED,
@@ -240,7 +240,7 @@ mod tests {
         refused(Refused { code, message: None }, "writing")
     }
 
-    /// Records would be written outside of a transaction, or under an old epoch.
+    /// Records are never written outside of a transaction or under an old epoch.
     #[test]
     fn records_belong_to_an_open_transaction() {
         let mut transaction = TransactionManager::default();
@@ -263,7 +263,7 @@ mod tests {
         );
     }
 
-    /// A transaction with a missing record would be committed.
+    /// A transaction with a missing record must not be committed.
     #[test]
     fn a_transaction_that_lost_something_can_only_be_aborted() {
         let mut transaction = ready();
@@ -278,8 +278,7 @@ mod tests {
         transaction.take().unwrap();
     }
 
-    /// A commit without an answer would be followed by an abort of a transaction that may be
-    /// committed.
+    /// A commit that got no response may have succeeded, so it must not be followed by an abort.
     #[test]
     fn an_end_without_an_answer_is_asked_for_again() {
         let mut transaction = ready();
@@ -290,7 +289,7 @@ mod tests {
         assert!(transaction.end(TransactionResult::Commit).unwrap());
     }
 
-    /// A fenced producer would keep writing beside its successor.
+    /// A fenced producer must not keep writing alongside its successor.
     #[test]
     fn a_fenced_producer_is_over() {
         let mut transaction = ready();
@@ -306,7 +305,7 @@ mod tests {
         }
     }
 
-    /// A broker without KIP-890 would refuse partitions that were not added.
+    /// A broker without KIP-890 rejects partitions that were not added.
     #[test]
     fn partitions_are_added_anew_in_each_transaction() {
         let key: PartitionKey = ("t".into(), 0.into());

@@ -12,7 +12,8 @@ impl Producer {
     /// transaction. Call it once, before the first transaction.
     ///
     /// # Errors
-    /// When the producer has no transactional id, or its coordinator does not answer or refuses.
+    /// When the producer has no transactional id, or its coordinator does not respond or rejects
+    /// the request.
     pub async fn init_transactions(&self) -> Result<(), ClientError> {
         let coordinator = self.coordinator()?;
         self.shared.transaction().may_initialise()?;
@@ -41,8 +42,9 @@ impl Producer {
     /// to read.
     ///
     /// # Errors
-    /// When no transaction is open, or a coordinator does not answer or refuses, for example
-    /// because the consumer is no longer a member. The transaction can then only be aborted.
+    /// When no transaction is open, or a coordinator does not respond or rejects the request, for
+    /// example because the consumer is no longer a member. The transaction can then only be
+    /// aborted.
     pub async fn send_offsets(
         &self,
         offsets: &Offsets,
@@ -73,7 +75,7 @@ impl Producer {
     /// # Errors
     /// - When a record was lost: only [`Producer::abort_transaction`] is possible.
     /// - When another producer has fenced this one ([`ClientError::ends_producer`]).
-    /// - When the coordinator does not answer: the outcome is unknown, and this method may be
+    /// - When the coordinator does not respond: the outcome is unknown, and this method may be
     ///   called again.
     pub async fn commit_transaction(&self) -> Result<(), ClientError> {
         let coordinator = self.coordinator()?;
@@ -87,7 +89,7 @@ impl Producer {
     /// records never see those already sent.
     ///
     /// # Errors
-    /// When no transaction is open, the producer is fenced, or the coordinator does not answer; in
+    /// When no transaction is open, the producer is fenced, or the coordinator does not respond; in
     /// the last case this method may be called again.
     pub async fn abort_transaction(&self) -> Result<(), ClientError> {
         let coordinator = self.coordinator()?;
@@ -138,7 +140,8 @@ impl Producer {
                 Ok(())
             }
             Err(error) => {
-                // Without an answer the outcome is unknown: only the same request may be repeated.
+                // Without a response the outcome is unknown, so only the same request may be
+                // repeated.
                 if !matches!(error, ClientError::GaveUp { .. }) {
                     self.shared.fail_transaction(&error);
                 }

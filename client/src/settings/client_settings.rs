@@ -12,26 +12,26 @@ use super::librdkafka;
 use super::profiles::{ProfileName, Profiles};
 use crate::security::Security;
 
-/// The key of the brokers to ask first.
+/// The property that lists the bootstrap brokers.
 pub const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
 
-/// What the options of a program name; all of it may be left out.
+/// The cluster that an application's options select. Every field is optional.
 #[derive(Clone, Debug, Default)]
 pub struct NamedCluster {
-    /// The brokers to ask first, as `HOST:PORT[,HOST:PORT]…`.
+    /// The bootstrap brokers, as `HOST:PORT[,HOST:PORT]…`.
     pub bootstrap: Option<String>,
     /// A file of client properties, in the format of Kafka or of librdkafka.
     pub file: Option<PathBuf>,
-    /// A profile.
+    /// The name of a profile.
     pub profile: Option<ProfileName>,
 }
 
-/// A file of client properties. As text it is the name of its profile and its path.
+/// A client properties file. It displays as its profile name and path.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PropertiesFile {
-    /// The profile whose file it is.
+    /// The profile that the file belongs to, if any.
     pub profile: Option<ProfileName>,
-    /// Its path.
+    /// The path of the file.
     pub path: PathBuf,
 }
 
@@ -45,7 +45,7 @@ impl fmt::Display for PropertiesFile {
 }
 
 impl PropertiesFile {
-    /// The file that is named, directly or by its profile.
+    /// Resolves the file that is specified directly or through a profile.
     fn named(
         file: Option<PathBuf>,
         profile: Option<ProfileName>,
@@ -86,7 +86,7 @@ impl PropertiesFile {
 pub struct ClientSettings {
     /// Kafka's client properties.
     pub properties: BTreeMap<String, String>,
-    /// The file from which they are, or most of them.
+    /// The file that all or most of the properties come from.
     pub file: Option<PropertiesFile>,
 }
 
@@ -99,7 +99,7 @@ impl fmt::Debug for ClientSettings {
 }
 
 impl ClientSettings {
-    /// The settings in a file.
+    /// Reads the settings from a file.
     ///
     /// # Errors
     /// When it cannot be read.
@@ -107,18 +107,19 @@ impl ClientSettings {
         Ok(Self { properties: file.read()?, file: Some(file) })
     }
 
-    /// The settings that options, environment and profiles name together. They are empty if
-    /// nothing is named.
+    /// Resolves the settings from options, the environment and profiles. They are empty if none of
+    /// these specifies anything.
     ///
     /// # Errors
-    /// When a file cannot be read, or what is named contradicts itself.
+    /// When a file cannot be read, or the sources conflict.
     pub fn find(named: NamedCluster, environment: &Environment) -> Result<Self, SettingsError> {
         let profiles = Profiles::of(environment);
         let address = environment.text("MILENA_BOOTSTRAP")?.map(str::to_owned);
         let chosen = PropertiesFile::named(named.file, named.profile, &profiles)?;
         let (mut found, address) = match chosen {
-            // What an option names is taken whole, because the variables may be meant for another
-            // cluster. A file without a profile leaves the address to them: few name one.
+            // A file given by an option is used as is, because the variables may be meant for
+            // another cluster. A file without a profile still takes its address from them, since
+            // few files contain one.
             Some(file) => {
                 let address = address.filter(|_| file.profile.is_none());
                 (Self::read(file)?, named.bootstrap.or(address))
@@ -132,7 +133,8 @@ impl ClientSettings {
             found.properties.insert(BOOTSTRAP_SERVERS.to_owned(), address);
         }
         match &found.file {
-            // Another cluster would be asked than the one that the profile means.
+            // Without an address, the client would connect to a different cluster than the profile
+            // is for.
             Some(file) if file.profile.is_some() && found.bootstrap().is_none() => {
                 Err(SettingsError::about(file, format!("{BOOTSTRAP_SERVERS} is missing")))
             }
@@ -149,7 +151,8 @@ impl ClientSettings {
         let profile = environment.text("MILENA_PROFILE")?.map(str::parse).transpose();
         let profile = profile.map_err(|error| SettingsError::about("MILENA_PROFILE", error))?;
         let file = environment.path("MILENA_COMMAND_CONFIG");
-        // The login of a profile is for its own cluster: only an option can send it elsewhere.
+        // A profile's credentials are for its own cluster. Only an explicit option may send them
+        // elsewhere.
         let has_address = has_address || variables.contains_key(BOOTSTRAP_SERVERS);
         let profile = profile.filter(|_| !has_address);
         let file = match PropertiesFile::named(file, profile, profiles)? {
@@ -169,23 +172,23 @@ impl ClientSettings {
         Ok(found)
     }
 
-    /// Whether nothing is named.
+    /// Returns whether nothing is configured.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.file.is_none() && self.properties.is_empty()
     }
 
-    /// The brokers to ask first, if any are named.
+    /// Returns the bootstrap brokers, if any are configured.
     #[must_use]
     pub fn bootstrap(&self) -> Option<&str> {
         let servers = self.properties.get(BOOTSTRAP_SERVERS);
         servers.map(|servers| servers.trim()).filter(|servers| !servers.is_empty())
     }
 
-    /// How connections are secured.
+    /// Builds the security settings for connections.
     ///
     /// # Errors
-    /// When a value is not valid, or a file that one names cannot be used.
+    /// When a value is invalid, or a file that it names cannot be used.
     pub fn security(&self) -> Result<Security, SettingsError> {
         Security::from_properties(&self.properties).map_err(|error| match &self.file {
             Some(file) => SettingsError::about(file, error),
@@ -220,7 +223,7 @@ mod tests {
             self.0.path().join("milena").join(name)
         }
 
-        /// The address and the login that result, each by the name of where they are from.
+        /// Returns the resulting address and credentials, each as the name of its source.
         fn find(&self, options: &[(&str, &str)], variables: &[(&str, &str)]) -> (String, String) {
             let found = self.try_find(options, variables).unwrap();
             let login = found.properties.get("sasl.mechanism").cloned().unwrap_or_default();
@@ -244,7 +247,7 @@ mod tests {
         }
     }
 
-    /// A command would act on another cluster than the user means, or send it a foreign login.
+    /// A command must not act on an unintended cluster or send it another cluster's credentials.
     #[test]
     fn what_is_nearer_to_the_command_counts() {
         let home = Home::new();
@@ -278,7 +281,7 @@ mod tests {
         assert!(home.try_find(&[], &[]).unwrap().is_empty());
     }
 
-    /// A mistake would lead to the broker on this machine instead of a message.
+    /// A mistake produces an error instead of falling back to the local broker.
     #[test]
     fn what_is_missing_or_ambiguous_is_refused() {
         let home = Home::new();
@@ -295,8 +298,7 @@ mod tests {
         assert!(refused(&[], &[]).contains("`milena profile use`"));
     }
 
-    /// A name with a path would open a file elsewhere, or `profile list` would show a name that no
-    /// command accepts.
+    /// A name cannot contain a path, and `profile list` shows only names that commands accept.
     #[test]
     fn names_are_those_of_files_in_any_case() {
         let home = Home::new();
@@ -309,7 +311,7 @@ mod tests {
         }
     }
 
-    /// A password would be in the log of a program that prints its settings.
+    /// An application that prints its settings must not log a password.
     #[test]
     fn settings_are_printed_without_values() {
         let variables = [("MILENA_CLIENT_SSL_KEY_PASSWORD", "hidden")];

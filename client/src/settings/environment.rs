@@ -1,4 +1,4 @@
-//! The environment variables that name a cluster.
+//! The environment variables that select a cluster.
 
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
@@ -12,7 +12,7 @@ use super::error::SettingsError;
 /// The prefix of variables that set one client property each.
 const PROPERTY: &str = "MILENA_CLIENT_";
 
-/// Environment variables.
+/// A snapshot of environment variables.
 #[derive(Clone, Default)]
 pub struct Environment(BTreeMap<OsString, OsString>);
 
@@ -31,26 +31,26 @@ impl<K: Into<OsString>, V: Into<OsString>> FromIterator<(K, V)> for Environment 
 }
 
 impl Environment {
-    /// Those of this process.
+    /// Returns the environment of this process.
     #[must_use]
     pub fn of_process() -> Self {
         std::env::vars_os().collect()
     }
 
-    /// A variable that names a file. An empty one counts as not set.
+    /// Returns a variable as a path. An empty variable counts as unset.
     pub(super) fn path(&self, name: &str) -> Option<PathBuf> {
         self.0.get(OsStr::new(name)).filter(|value| !value.is_empty()).map(PathBuf::from)
     }
 
-    /// A variable with text. An empty one counts as not set.
+    /// Returns a variable as text. An empty variable counts as unset.
     pub(super) fn text(&self, name: &str) -> Result<Option<&str>, SettingsError> {
         let Some(value) = self.0.get(OsStr::new(name)) else { return Ok(None) };
         let text = value.to_str().ok_or_else(|| SettingsError::about(name, "is not UTF-8"))?;
         Ok(Some(text.trim()).filter(|text| !text.is_empty()))
     }
 
-    /// The client properties that are set by variables of their own. An empty value counts, because
-    /// it has a meaning for some keys.
+    /// Returns the client properties set by individual variables. Empty values are kept, because
+    /// they are meaningful for some keys.
     pub(super) fn properties(&self) -> Result<BTreeMap<String, String>, SettingsError> {
         let mut found = BTreeMap::new();
         for (name, value) in &self.0 {

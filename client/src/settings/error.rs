@@ -1,8 +1,8 @@
-//! Why the settings of a client cannot be used.
+//! Errors in a client's settings.
 
 use std::fmt;
 
-/// Why the settings of a client cannot be used. Names files, variables and keys, and no secret.
+/// An error in a client's settings. The message names files, variables and keys, but no secrets.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct SettingsError(String);
@@ -12,7 +12,7 @@ impl SettingsError {
         Self(text.into())
     }
 
-    /// An error about one file or variable.
+    /// Creates an error about one file or variable.
     pub(super) fn about(place: impl fmt::Display, error: impl fmt::Display) -> Self {
         Self(format!("{place}: {error}"))
     }

@@ -1,9 +1,9 @@
-//! Which cluster a program asks, and how it logs in: named by its options, the environment, or a
-//! profile of the user.
+//! Determines which cluster an application connects to and how it authenticates, from its options,
+//! the environment, or one of the user's profiles.
 //!
-//! Each of these is worth more than the next:
+//! In order of precedence:
 //!
-//! 1. Options of the program, [`NamedCluster`].
+//! 1. The application's options, [`NamedCluster`].
 //! 2. The environment, [`Environment`]: `MILENA_BOOTSTRAP`, `MILENA_COMMAND_CONFIG` or
 //!    `MILENA_PROFILE`, and single properties, such as `MILENA_CLIENT_SASL_MECHANISM`.
 //! 3. The profile in use, [`Profiles`].

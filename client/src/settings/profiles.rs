@@ -1,8 +1,8 @@
-//! Named profiles: one file of client properties for each cluster that a person works with.
+//! Named profiles: one client properties file for each cluster that a user works with.
 //!
-//! They are in `$XDG_CONFIG_HOME/milena`, by default `~/.config/milena`:
+//! They are stored in `$XDG_CONFIG_HOME/milena`, by default `~/.config/milena`:
 //!
-//! | File | Has |
+//! | File | Contents |
 //! | --- | --- |
 //! | `NAME.properties` | Kafka's client properties, with `bootstrap.servers` |
 //! | `current-profile` | the name of the profile in use, if there is one |
@@ -17,10 +17,10 @@ use std::str::FromStr;
 use super::environment::Environment;
 use super::error::SettingsError;
 
-/// The longest name, in bytes.
+/// The maximum length of a name, in bytes.
 const MAX_NAME_BYTES: usize = 64;
 
-/// The name of a profile: letters, digits, `-` and `_`. Case has no meaning.
+/// The name of a profile: letters, digits, `-` and `_`. Names are case-insensitive.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ProfileName(String);
 
@@ -50,15 +50,15 @@ impl fmt::Display for ProfileName {
 /// The profiles of a user.
 #[derive(Clone, Debug)]
 pub struct Profiles {
-    /// None if the user has no directory for configurations.
+    /// `None` if the user has no configuration directory.
     directory: Option<PathBuf>,
 }
 
 impl Profiles {
-    /// The profiles of the user with this environment.
+    /// Locates the profiles of the user with this environment.
     #[must_use]
     pub fn of(environment: &Environment) -> Self {
-        // A relative path is to be ignored, by the specification of XDG.
+        // The XDG specification requires relative paths to be ignored.
         let absolute = |name: &str| environment.path(name).filter(|path| path.is_absolute());
         let configurations = absolute("XDG_CONFIG_HOME")
             .or_else(|| absolute("HOME").map(|home| home.join(".config")));
@@ -73,7 +73,7 @@ impl Profiles {
         })
     }
 
-    /// The files of all profiles.
+    /// Returns the files of all profiles.
     ///
     /// # Errors
     /// When the directory cannot be read.
@@ -88,7 +88,7 @@ impl Profiles {
         for entry in entries {
             paths.push(entry.map_err(wrong)?.path());
         }
-        // Of two files that differ in case only, the one in lower case is the last, and counts.
+        // Of two files that differ only in case, the lower-case one sorts last and wins.
         paths.sort();
         let named = paths.into_iter().filter_map(|path| {
             let name = path.file_name()?.to_str()?.strip_suffix(".properties")?;
@@ -98,7 +98,7 @@ impl Profiles {
         Ok(named.collect())
     }
 
-    /// The file of a profile.
+    /// Returns the file of a profile.
     ///
     /// # Errors
     /// When there is no such profile.
@@ -115,23 +115,23 @@ impl Profiles {
         })
     }
 
-    /// Where the file of a new profile belongs.
+    /// Returns the path for the file of a new profile.
     ///
     /// # Errors
-    /// When the user has no directory for configurations.
+    /// When the user has no configuration directory.
     pub fn place_of(&self, name: &ProfileName) -> Result<PathBuf, SettingsError> {
         Ok(self.directory()?.join(format!("{name}.properties")))
     }
 
-    /// The file with the name of the profile in use.
+    /// Returns the path of the file that names the profile in use.
     ///
     /// # Errors
-    /// When the user has no directory for configurations.
+    /// When the user has no configuration directory.
     pub fn current_file(&self) -> Result<PathBuf, SettingsError> {
         Ok(self.directory()?.join("current-profile"))
     }
 
-    /// The profile in use, if there is one.
+    /// Returns the profile in use, if there is one.
     ///
     /// # Errors
     /// When its name cannot be read.

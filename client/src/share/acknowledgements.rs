@@ -10,14 +10,15 @@ use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
 
 use super::options::Acknowledgement;
 
-/// A partition by the id of its topic.
+/// A partition, identified by topic id.
 pub(super) type SharedPartition = (Uuid, PartitionIndex);
 
-/// An offset without a record: of a control record, or one that compaction has removed.
+/// The acknowledgement type for an offset without a record: a control record, or one removed by
+/// compaction.
 pub(super) const GAP: i8 = 0;
 
 impl Acknowledgement {
-    /// Its number in requests.
+    /// Returns the wire value.
     pub(super) fn number(self) -> i8 {
         match self {
             Self::Accept => 1,
@@ -27,12 +28,12 @@ impl Acknowledgement {
     }
 }
 
-/// The acknowledgements for one leader: for each partition the last offset of each range and what
-/// became of it, by the first offset.
+/// The acknowledgements for one leader. For each partition, maps the first offset of a range to its
+/// last offset and acknowledgement type.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Acknowledgements(BTreeMap<SharedPartition, BTreeMap<Offset, (Offset, i8)>>);
 
-/// Offsets in a row with the same acknowledgement.
+/// Consecutive offsets with the same acknowledgement type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct AcknowledgedRange {
     pub first: Offset,
@@ -45,7 +46,7 @@ impl Acknowledgements {
         self.note_range(partition, (offset, offset), kind);
     }
 
-    /// Notes offsets from the first to the last, inclusive.
+    /// Records an acknowledgement for the offsets from `first` to `last`, inclusive.
     pub(super) fn note_range(
         &mut self,
         partition: SharedPartition,
@@ -59,12 +60,12 @@ impl Acknowledgements {
         self.0.is_empty()
     }
 
-    /// The ranges of each partition, in order.
+    /// Returns the ranges of each partition, in order.
     pub(super) fn ranges(&self) -> impl Iterator<Item = (SharedPartition, Vec<AcknowledgedRange>)> {
         self.0.iter().map(|(partition, offsets)| (*partition, ranges(offsets)))
     }
 
-    /// The topics of a ShareAcknowledge request.
+    /// Builds the topics of a ShareAcknowledge request.
     pub(super) fn to_topics(&self) -> Vec<ShareAcknowledgeTopic> {
         let mut topics: Vec<ShareAcknowledgeTopic> = Vec::new();
         for ((topic_id, partition_index), ranges) in self.ranges() {
@@ -96,7 +97,7 @@ impl From<AcknowledgedRange> for ShareFetchAcknowledgementBatch {
     }
 }
 
-/// The offset after this one. The highest one, which only a faulty broker names, has none.
+/// Returns the next offset. Saturates at the maximum, which only a faulty broker would send.
 pub(super) fn following(offset: Offset) -> Offset {
     Offset(offset.0.saturating_add(1))
 }
@@ -118,7 +119,8 @@ fn ranges(offsets: &BTreeMap<Offset, (Offset, i8)>) -> Vec<AcknowledgedRange> {
 mod tests {
     use super::*;
 
-    /// A record would be acknowledged that the application has not seen, or with another's fate.
+    /// Merging must not acknowledge a record that the application has not seen, or change its
+    /// acknowledgement type.
     #[test]
     fn neighbours_with_one_fate_are_one_range() {
         let mut noted = Acknowledgements::default();

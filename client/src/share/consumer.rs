@@ -25,8 +25,8 @@ use crate::entropy::fresh_id;
 use crate::error::{ClientError, Refused};
 use crate::metadata::Metadata;
 
-/// Takes records from a share group. Uses connections of its own: when they break, its records are
-/// free for other members.
+/// A consumer in a share group. It uses its own connections; when they break, its records are
+/// released to other members.
 ///
 /// # Examples
 ///
@@ -56,7 +56,7 @@ pub struct ShareConsumer {
     ready: VecDeque<SharedRecord>,
     /// The first acknowledgement that failed since the last flush.
     lost: Option<ClientError>,
-    /// How many troubles of the membership the application has heard of.
+    /// The number of membership errors already reported to the application.
     told_troubles: u64,
     /// The leaders may have changed.
     is_stale: bool,
@@ -73,14 +73,14 @@ enum ShareEvent {
     Refreshed(Result<Arc<Metadata>, ClientError>),
 }
 
-/// The operation in the errors of acknowledgements.
+/// The name of the operation in acknowledgement errors.
 const ACKNOWLEDGING: &str = "acknowledging records of a share group";
 
 /// The partitions of each leader.
 type PartitionsByLeader = BTreeMap<NodeId, BTreeSet<SharedPartition>>;
 
 impl ShareConsumer {
-    /// Joins a share group that reads these topics.
+    /// Joins a share group and subscribes to these topics.
     #[must_use]
     pub fn join<T: Into<Arc<str>>>(
         client: &Client,
@@ -114,8 +114,8 @@ impl ShareConsumer {
     /// locked for this member until it is [acknowledged](Self::acknowledge).
     ///
     /// # Errors
-    /// When the member is refused, or a partition cannot be read and a retry will not help. After
-    /// other errors than of the membership the next poll continues.
+    /// When the member is rejected, or a partition cannot be read and a retry will not help. After
+    /// any error other than a membership error, the next poll continues.
     pub async fn poll(&mut self, limit: Duration) -> Result<Vec<SharedRecord>, ClientError> {
         let deadline = Instant::now() + limit;
         loop {
@@ -141,8 +141,8 @@ impl ShareConsumer {
         }
     }
 
-    /// Says what became of a record. The leader hears of it with the next poll, or with
-    /// [`ShareConsumer::flush`]. If that is too late, the record is delivered again.
+    /// Acknowledges a record. The acknowledgement is sent to the leader with the next poll or
+    /// [`ShareConsumer::flush`]. If it arrives too late, the record is delivered again.
     pub fn acknowledge(&mut self, record: &SharedRecord, fate: Acknowledgement) {
         match self.sessions.get_mut(&record.node_id) {
             Some(session) => session.noted.note(record.place, record.offset, fate.number()),
@@ -150,8 +150,8 @@ impl ShareConsumer {
         }
     }
 
-    /// Whether the member has partitions, and their leaders had nothing to deliver when they last
-    /// answered.
+    /// Returns whether the member has partitions, and their leaders had nothing to deliver in their
+    /// last responses.
     #[must_use]
     pub fn is_drained(&self) -> bool {
         self.ready.is_empty()
@@ -160,12 +160,12 @@ impl ShareConsumer {
             && self.sessions.values().all(|session| session.is_drained)
     }
 
-    /// Sends all acknowledgements, and returns when all since the last flush are stored, also those
-    /// that a poll has sent.
+    /// Sends all pending acknowledgements, and waits until all since the last flush are stored,
+    /// including those that a poll has sent.
     ///
     /// # Errors
-    /// The first refusal, or the error of a leader that does not answer. The records are delivered
-    /// again then.
+    /// The first rejection, or the error of a leader that does not respond. The records are then
+    /// delivered again.
     pub async fn flush(&mut self) -> Result<(), ClientError> {
         let settled = self.settle().await;
         let acknowledged = self.acknowledge_all(false).await;
@@ -184,7 +184,7 @@ impl ShareConsumer {
         settled.and(acknowledged).and(lost)
     }
 
-    /// The first acknowledgement that failed since the last call.
+    /// Returns the error of the first acknowledgement that failed since the last call.
     fn take_lost(&mut self) -> Result<(), ClientError> {
         let mut has_lost = false;
         for session in self.sessions.values_mut() {
@@ -194,7 +194,7 @@ impl ShareConsumer {
         lost.map_or(Ok(()), Err)
     }
 
-    /// Waits for the fetches in flight, because a leader takes one request at a time.
+    /// Waits for the fetches in flight, because a leader accepts one request at a time.
     async fn settle(&mut self) -> Result<(), ClientError> {
         let mut outcome = Ok(());
         while self.sessions.values().any(|session| session.is_busy) {
@@ -233,7 +233,7 @@ impl ShareConsumer {
         outcome
     }
 
-    /// Sends a fetch to every idle leader. Returns when the next one is due that had to wait.
+    /// Sends a fetch to every idle leader. Returns when the next postponed fetch is due.
     fn send_requests(&mut self) -> Result<Option<Instant>, ClientError> {
         let standing = self.membership.standing();
         let is_new = standing.troubles > self.told_troubles;
@@ -249,7 +249,7 @@ impl ShareConsumer {
         let (now, nothing) = (Instant::now(), BTreeSet::new());
         let mut retry_at = self.is_stale.then_some(self.refresh_at);
         for (node_id, session) in &mut self.sessions {
-            // The records of the last fetch are handed out first, because their locks run.
+            // Return the records of the last fetch first, because their locks are running out.
             if session.is_busy || self.ready.iter().any(|record| record.node_id == *node_id) {
                 continue;
             }
@@ -281,7 +281,8 @@ impl ShareConsumer {
         Ok(retry_at)
     }
 
-    /// Sorts partitions by leader. Those without a known leader wait for the next metadata.
+    /// Groups partitions by leader. Those without a known leader wait for the next metadata
+    /// refresh.
     fn by_leader(&mut self, partitions: &BTreeSet<SharedPartition>) -> PartitionsByLeader {
         let metadata = self.client.metadata();
         let names: BTreeMap<Uuid, &Arc<str>> =
@@ -384,8 +385,8 @@ impl ShareConsumer {
         trouble.map_or(Ok(()), Err)
     }
 
-    /// Takes over the records of a partition. Offsets without a record are done. If the bytes are
-    /// damaged, the records are released.
+    /// Buffers the records of a partition. Offsets without a record are acknowledged as gaps. If
+    /// the bytes are corrupt, the records are released.
     fn take_records(
         &mut self,
         node_id: NodeId,
@@ -425,7 +426,7 @@ impl ShareConsumer {
     }
 }
 
-/// The error of acknowledgements for a session that has ended.
+/// Returns the error for acknowledgements whose session has ended.
 fn lost_session() -> ClientError {
     Refused { code: ErrorCode::SHARE_SESSION_NOT_FOUND, message: None }.of(ACKNOWLEDGING)
 }

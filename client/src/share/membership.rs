@@ -1,5 +1,5 @@
-//! Keeps a member in its share group, in a task of its own, so that it stays there while the
-//! application processes records.
+//! Sends a share group member's heartbeats from a separate task, so that the membership stays alive
+//! while the application processes records.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,18 +23,18 @@ use crate::error::{ClientError, Refused};
 /// The epoch with which a member leaves.
 const LEAVE: i32 = -1;
 
-/// What the group says about this member.
+/// The state of this member in the group.
 #[derive(Clone, Debug, Default)]
 pub(super) struct MemberStanding {
-    /// The partitions that it shall read.
+    /// The assigned partitions.
     pub partitions: Arc<BTreeSet<SharedPartition>>,
-    /// Whether the coordinator has answered.
+    /// Whether the coordinator has responded.
     pub is_member: bool,
-    /// Why it is no member, or why the coordinator does not answer.
+    /// Why it is not a member, or why the coordinator does not respond.
     pub trouble: Option<ClientError>,
-    /// Counts the troubles, so that the application hears of each once.
+    /// The number of errors so far, so that each is reported to the application once.
     pub troubles: u64,
-    /// Whether the last one is final.
+    /// Whether the last error is fatal.
     pub has_ended: bool,
 }
 
@@ -47,7 +47,7 @@ pub(super) struct Membership {
 }
 
 impl Membership {
-    /// Joins the group and stays there.
+    /// Joins the group and keeps the membership alive.
     pub(super) fn begin(
         client: &Client,
         options: &ShareOptions,
@@ -70,12 +70,12 @@ impl Membership {
         Self { standing, leaves, task: tokio::spawn(member.run(left)) }
     }
 
-    /// What the group said last.
+    /// Returns the latest state of the member.
     pub(super) fn standing(&self) -> MemberStanding {
         self.standing.borrow().clone()
     }
 
-    /// Returns when the group says something new, or never will.
+    /// Waits until the state changes. Never completes once the task has ended.
     pub(super) async fn changed(&mut self) {
         if self.standing.changed().await.is_err() {
             std::future::pending::<()>().await;
@@ -97,9 +97,10 @@ struct ShareMember {
     member_id: Text,
     topics: Vec<Text>,
     epoch: i32,
-    /// Whether the next heartbeat names the topics although it does not join: an answer was lost.
+    /// Whether the next heartbeat repeats the topics although it is not a join, because a response
+    /// was lost.
     says_all: bool,
-    /// When the coordinator last answered, or when its silence was last reported.
+    /// When the coordinator last responded, or was last reported as unresponsive.
     heard_at: Instant,
     tell: watch::Sender<MemberStanding>,
 }
@@ -108,7 +109,7 @@ impl ShareMember {
     async fn run(mut self, mut left: watch::Receiver<bool>) {
         let mut backoff = Backoff::default();
         loop {
-            // Also when the application has dropped its end.
+            // This also completes when the application has dropped its end.
             let leaves = async {
                 let _ = left.wait_for(|leaves| *leaves).await;
             };
@@ -152,7 +153,7 @@ impl ShareMember {
             rack_id: self.rack.clone().filter(|_| is_full),
             subscribed_topic_names: is_full.then(|| self.topics.clone()),
         };
-        // Until an answer is here, it may be lost.
+        // Assume that the response is lost until it arrives.
         self.says_all = true;
         let (_, coordinator) = self.client.coordinator(&self.group).await?;
         let answer = coordinator.ask(&request).await?;
@@ -185,11 +186,11 @@ impl ShareMember {
         });
     }
 
-    /// Handles an error. Returns whether the member can go on.
+    /// Handles an error. Returns whether the member can continue.
     fn bear(&mut self, error: &ClientError) -> bool {
         let is_transient = error.is_retriable() || matches!(error, ClientError::GaveUp { .. });
         match error.code() {
-            // The group has gone on without this member, which joins again.
+            // The group has removed this member, so it joins again.
             Some(ErrorCode::UNKNOWN_MEMBER_ID | ErrorCode::FENCED_MEMBER_EPOCH) => {
                 self.begin_again();
                 true
@@ -214,8 +215,8 @@ impl ShareMember {
         });
     }
 
-    /// Reports the coordinator's silence to the application, once per period of the client's
-    /// patience.
+    /// Reports an unresponsive coordinator to the application, at most once per the client's
+    /// `patience`.
     fn report_silence(&mut self, error: &ClientError) {
         let patience = self.client.options().patience;
         if self.heard_at.elapsed() < patience {
@@ -233,7 +234,7 @@ impl ShareMember {
         });
     }
 
-    /// Leaves the group, so that it need not wait for the end of the session.
+    /// Leaves the group, so that the group need not wait for the session to expire.
     async fn leave(self) {
         let request = ShareGroupHeartbeatRequest {
             group_id: self.group.clone(),
@@ -242,7 +243,7 @@ impl ShareMember {
             ..Default::default()
         };
         if let Ok((_, coordinator)) = self.client.coordinator(&self.group).await {
-            // If this is lost, the session ends by itself.
+            // If this request is lost, the session expires by itself.
             let _ = coordinator.ask(&request).await;
         }
     }

@@ -1,14 +1,15 @@
-//! Taking records from a share group (KIP-932): each record goes to one member, which says what
-//! became of it.
+//! Consuming from a share group (KIP-932): each record is delivered to one member, which
+//! acknowledges it.
 //!
 //! ```text
 //! ShareConsumer ◄── partitions ── membership ── heartbeats ──► coordinator
 //!   └─ one session with each leader: fetches with the acknowledgements of earlier records
 //! ```
 //!
-//! A record that a member has got is locked for it, by default for 30 seconds. If the member does
-//! not [acknowledge](ShareConsumer::acknowledge) it in that time, or its connection breaks, another
-//! member gets it. After a number of deliveries, by default five, it is not delivered again.
+//! A record that a member has acquired is locked for it, by default for 30 seconds. If the member
+//! does not [acknowledge](ShareConsumer::acknowledge) it in that time, or its connection breaks,
+//! another member gets it. After a number of deliveries, by default five, it is not delivered
+//! again.
 
 mod acknowledgements;
 mod consumer;

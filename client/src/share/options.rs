@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-/// What became of a record.
+/// The result of processing a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Acknowledgement {
-    /// It is done.
+    /// The record was processed successfully.
     Accept,
-    /// It shall be delivered again, to this member or another.
+    /// The record should be delivered again, to this member or another.
     Release,
-    /// It cannot be processed, and shall not be delivered again.
+    /// The record cannot be processed and must not be delivered again.
     Reject,
 }
 
@@ -18,15 +18,16 @@ pub enum Acknowledgement {
 pub struct ShareOptions {
     /// The group id.
     pub group: String,
-    /// How long a broker may hold a fetch back until there are records.
+    /// How long a broker may delay a fetch response while waiting for records.
     pub max_wait: Duration,
-    /// The broker answers at once when it has this many bytes.
+    /// The broker responds as soon as it has this many bytes.
     pub min_bytes: i32,
-    /// The largest answer to a fetch, in bytes. A larger batch comes alone.
+    /// The maximum size of a fetch response, in bytes. A larger batch is returned on its own.
     pub max_bytes: i32,
-    /// The number of records of one fetch. Brokers deliver whole batches, so more may come.
+    /// The number of records to request per fetch. Brokers deliver whole batches, so more may
+    /// arrive.
     pub max_poll_records: usize,
-    /// The largest decompressed size of a batch, in bytes.
+    /// The maximum decompressed size of a batch, in bytes.
     pub max_batch_bytes: usize,
     /// Whether to verify checksums.
     pub verify: bool,
@@ -35,7 +36,7 @@ pub struct ShareOptions {
 }
 
 impl ShareOptions {
-    /// Options with Kafka's defaults.
+    /// Creates options with Kafka's defaults.
     #[must_use]
     pub fn new(group: impl Into<String>) -> Self {
         Self {

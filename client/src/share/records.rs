@@ -1,6 +1,7 @@
-//! Records of a share group, and how they are decoded from a leader's answer.
+//! Records of a share group, and how they are decoded from a leader's response.
 //!
-//! The answer has whole batches. Only the offsets that it names as acquired belong to this member.
+//! The response contains whole batches. Only the offsets that it lists as acquired belong to this
+//! member.
 
 use std::collections::BTreeMap;
 use std::ops::Deref;
@@ -16,11 +17,11 @@ use crate::consumer::{ConsumedRecord, ConsumerOptions, Key, read_records};
 /// A record that is locked for this member until it is acknowledged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SharedRecord {
-    /// The record.
+    /// The record's content and position.
     pub record: ConsumedRecord,
-    /// How often it has been delivered, this time included.
+    /// The number of times it has been delivered, including this one.
     pub delivery_count: i16,
-    /// The leader that keeps the lock.
+    /// The leader that holds the lock.
     pub(super) node_id: NodeId,
     pub(super) place: SharedPartition,
 }
@@ -33,7 +34,7 @@ impl Deref for SharedRecord {
     }
 }
 
-/// The part of a leader's answer for one partition.
+/// The part of a leader's response for one partition.
 #[derive(Debug, Default)]
 pub(super) struct AcquiredPartition {
     pub records: Vec<SharedRecord>,
@@ -44,7 +45,7 @@ pub(super) struct AcquiredPartition {
 /// Decodes the acquired records.
 ///
 /// # Errors
-/// What is wrong with the bytes. Then nothing is returned of the partition.
+/// A description of what is wrong with the bytes. No records of the partition are returned then.
 pub(super) fn read(
     key: &Key,
     place: SharedPartition,

@@ -1,7 +1,8 @@
-//! The session of a member with one leader: the partitions that it reads there, and the number of
-//! the next request.
+//! A member's share session with one leader: the partitions that it consumes there, and the epoch
+//! of the next request.
 //!
-//! Fetches and acknowledgements share the numbers, so there is one request at a time.
+//! Fetches and acknowledgements share the epoch sequence, so only one request is in flight at a
+//! time.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,13 +19,13 @@ use super::acknowledgements::{Acknowledgements, SharedPartition};
 use super::options::ShareOptions;
 use crate::backoff::Backoff;
 
-/// The number of a request that ends a session.
+/// The session epoch that closes a session.
 const END: i32 = -1;
 
 /// The session with one leader.
 #[derive(Debug)]
 pub(super) struct LeaderSession {
-    /// The number of the next request; 0 opens a session.
+    /// The epoch of the next request; 0 opens a session.
     epoch: i32,
     /// The partitions in the session.
     known: BTreeSet<SharedPartition>,
@@ -36,14 +37,14 @@ pub(super) struct LeaderSession {
     carries: bool,
     /// Whether acknowledgements were lost with a session. Their records are delivered again.
     pub has_lost: bool,
-    /// Whether the leader had nothing to deliver when it last answered.
+    /// Whether the leader had nothing to deliver in its last response.
     pub is_drained: bool,
     /// The earliest time of the next fetch, after an error.
     pub not_before: Instant,
     pub backoff: Backoff,
 }
 
-/// Who asks.
+/// The group id and member id that identify a member in requests.
 #[derive(Clone, Debug)]
 pub(super) struct ShareMemberId {
     pub group: Text,
@@ -65,18 +66,18 @@ impl LeaderSession {
         }
     }
 
-    /// Whether the leader keeps locks for this member, or may do so.
+    /// Returns whether the leader holds, or may hold, locks for this member.
     pub(super) fn is_open(&self) -> bool {
         self.epoch != 0
     }
 
-    /// Whether the leader does not serve anything that the member reads any more.
+    /// Returns whether the leader no longer serves anything that the member consumes.
     pub(super) fn is_obsolete(&self) -> bool {
         !self.is_busy && self.known.is_empty() && self.noted.is_empty()
     }
 
-    /// The next fetch of these partitions, with all acknowledgements. They are lost if it gets no
-    /// answer, and the records are delivered again.
+    /// Builds the next fetch for these partitions, with all pending acknowledgements. If it gets no
+    /// response, they are lost and the records are delivered again.
     pub(super) fn fetch(
         &mut self,
         who: &ShareMemberId,
@@ -131,8 +132,8 @@ impl LeaderSession {
         request
     }
 
-    /// A request with the acknowledgements alone. The last one of a session releases all records
-    /// that are not acknowledged.
+    /// Builds a request with only acknowledgements. The last request of a session releases all
+    /// unacknowledged records.
     pub(super) fn acknowledge(
         &mut self,
         who: &ShareMemberId,
@@ -150,7 +151,7 @@ impl LeaderSession {
         request
     }
 
-    /// Notes that the request in flight was answered.
+    /// Records that the request in flight got its response.
     pub(super) fn settle(&mut self) {
         self.carries = false;
     }
@@ -180,7 +181,7 @@ mod tests {
         (Uuid::from_u128(topic), PartitionIndex(index))
     }
 
-    /// A leader would refuse the request, or not hear of records that are done.
+    /// Requests must be valid for the leader's session and carry all new acknowledgements.
     #[test]
     fn requests_say_what_is_new() {
         let who = ShareMemberId { group: "g".into(), member: "m".into() };
@@ -207,7 +208,7 @@ mod tests {
         assert_eq!(session.fetch(&who, &one, &options).share_session_epoch, 0);
     }
 
-    /// An application would take a record for done that another member gets again.
+    /// The application must not assume that a record is done when another member will get it again.
     #[test]
     fn acknowledgements_that_end_with_a_session_are_noticed() {
         let who = ShareMemberId { group: "g".into(), member: "m".into() };
@@ -224,7 +225,7 @@ mod tests {
         session.noted.note(partition(1, 0), Offset(1), 1);
         session.reset();
         assert!(std::mem::take(&mut session.has_lost));
-        // Sent with a fetch that got no answer.
+        // Sent with a fetch that got no response.
         session.fetch(&who, &all, &options);
         session.settle();
         session.noted.note(partition(1, 0), Offset(2), 1);

@@ -1,9 +1,10 @@
 //! Sockets that belong to the system or to a simulated network, depending on where they are opened.
 //!
-//! Simulated connections have no retransmission: after a dropped segment, the bytes behind it never
-//! arrive, as in an outage that outlasts every timeout. If the first segment of a connection is
-//! dropped, `turmoil` reports that nothing listens there. Real hosts refuse only when the process
-//! has ended, so [`cut`] marks hosts as unreachable, and their refusals are turned into silence.
+//! Simulated connections have no retransmission: after a dropped segment, the bytes that follow
+//! never arrive, as in an outage that outlasts every timeout. If the first segment of a connection
+//! is dropped, `turmoil` reports that nothing listens there. Real hosts refuse connections only
+//! when the process has exited, so [`cut`] marks hosts as unreachable, and connection attempts to
+//! them hang instead of being refused.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -23,12 +24,12 @@ thread_local! {
     static CUTS: RefCell<BTreeMap<IpAddr, usize>> = const { RefCell::new(BTreeMap::new()) };
 }
 
-/// From now on, messages to this host may be dropped.
+/// Marks a host as one to which messages may be dropped from now on.
 pub fn cut(host: IpAddr) {
     CUTS.with_borrow_mut(|cuts| *cuts.entry(host).or_default() += 1);
 }
 
-/// Ends one [`cut`].
+/// Undoes one [`cut`].
 pub fn mend(host: IpAddr) {
     CUTS.with_borrow_mut(|cuts| {
         if let Some(count) = cuts.get_mut(&host) {
@@ -100,7 +101,7 @@ impl TcpListener {
         }
     }
 
-    /// The local address.
+    /// Returns the local address.
     ///
     /// # Errors
     /// When the system does not report it.
@@ -121,7 +122,7 @@ pub enum TcpStream {
     Simulated(simulation::TcpStream),
 }
 
-/// The system's socket behind a stream, for options that only it has.
+/// Returns the operating system socket behind a stream, for options that only it supports.
 #[must_use]
 pub fn of_system(stream: &TcpStream) -> Option<&system::TcpStream> {
     match stream {
@@ -154,7 +155,7 @@ impl TcpStream {
     /// Disables Nagle's algorithm, so that small writes are sent at once.
     ///
     /// # Errors
-    /// When the system refuses.
+    /// When the option cannot be set.
     pub fn set_nodelay(&self, nodelay: bool) -> io::Result<()> {
         match self {
             Self::System(stream) => stream.set_nodelay(nodelay),
@@ -162,7 +163,7 @@ impl TcpStream {
         }
     }
 
-    /// The local address.
+    /// Returns the local address.
     ///
     /// # Errors
     /// When the system does not report it.
@@ -217,7 +218,7 @@ impl TcpStream {
         }
     }
 
-    /// Waits until there is room to write.
+    /// Waits until the socket is writable.
     ///
     /// # Errors
     /// When the connection failed.
@@ -228,10 +229,10 @@ impl TcpStream {
         }
     }
 
-    /// Writes as many bytes as there is room for.
+    /// Writes as many bytes as the send buffer accepts.
     ///
     /// # Errors
-    /// `WouldBlock` if there is no room, or the error of the connection.
+    /// `WouldBlock` if the send buffer is full, or the error of the connection.
     pub fn try_write_vectored(&self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
         match self {
             Self::System(stream) => stream.try_write_vectored(slices),
@@ -239,7 +240,7 @@ impl TcpStream {
         }
     }
 
-    /// Splits it into its reading and writing half.
+    /// Splits the stream into its read and write halves.
     #[must_use]
     pub fn into_split(self) -> (OwnedReadHalf, OwnedWriteHalf) {
         match self {
@@ -260,7 +261,7 @@ fn together(slices: &[IoSlice<'_>]) -> Vec<u8> {
     slices.iter().flat_map(|slice| slice.iter().copied()).collect()
 }
 
-/// The reading half of a connection.
+/// The read half of a connection.
 #[derive(Debug)]
 pub enum OwnedReadHalf {
     /// A socket of the system.
@@ -269,7 +270,7 @@ pub enum OwnedReadHalf {
     Simulated(simulation::tcp::OwnedReadHalf),
 }
 
-/// The writing half of a connection.
+/// The write half of a connection.
 #[derive(Debug)]
 pub enum OwnedWriteHalf {
     /// A socket of the system.

@@ -1,12 +1,12 @@
-//! One access control entry, in one piece of memory, because a decision among many entries takes as
-//! long as the memory that it has to fetch:
+//! An ACL, stored in a single allocation because memory accesses dominate the cost of authorizing
+//! against many ACLs:
 //!
-//! | bytes | what |
+//! | Bytes | Content |
 //! | --- | --- |
-//! | 16 | the id |
-//! | 4 | the codes of the resource's type, the pattern's type, the operation and the permission |
-//! | 4, 4 | the lengths of the resource's name and of the principal, little-endian |
-//! | the rest | the resource's name, the principal and the host |
+//! | 16 | id |
+//! | 4 | codes of the resource type, pattern type, operation and permission type |
+//! | 4, 4 | lengths of the resource name and the principal, little-endian |
+//! | remainder | resource name, principal and host |
 
 use std::borrow::Cow;
 use std::fmt;
@@ -23,31 +23,30 @@ const CODE_BYTES: usize = 4;
 const LENGTH_BYTES: usize = 4;
 const HEAD_BYTES: usize = ID_BYTES + CODE_BYTES + 2 * LENGTH_BYTES;
 
-/// An access control entry. Codes that Milena does not know, which a newer Apache Kafka may have
-/// written, are kept and allow nothing. Copies share the memory.
+/// An access control entry. Unknown codes, which a newer Apache Kafka may have written, are
+/// preserved and grant nothing. Clones share the allocation.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Acl(Arc<[u8]>);
 
 impl Acl {
-    /// The id.
     #[must_use]
     pub fn id(&self) -> Uuid {
         self.0.first_chunk().map_or(Uuid::ZERO, |id| Uuid(*id))
     }
 
-    /// The code of the resource's type.
+    /// Returns the wire code of the resource type.
     #[must_use]
     pub fn resource_type(&self) -> i8 {
         self.code(0)
     }
 
-    /// The resource's name, or the beginning of the names of resources.
+    /// Returns the resource name, or the name prefix for a prefixed pattern.
     #[must_use]
     pub fn resource_name(&self) -> &str {
         text(self.name_bytes())
     }
 
-    /// The code of the pattern's type.
+    /// Returns the wire code of the pattern type.
     #[must_use]
     pub fn pattern_type(&self) -> i8 {
         self.code(1)
@@ -59,55 +58,53 @@ impl Acl {
         text(self.principal_bytes())
     }
 
-    /// `*`, or the address or the network of clients.
+    /// Returns the host: `*`, a client IP address or a network.
     #[must_use]
     pub fn host(&self) -> &str {
         text(self.texts().2)
     }
 
-    /// Whether its host is written as a network (KIP-1276).
+    /// Returns whether the host is in CIDR notation (KIP-1276).
     #[must_use]
     pub fn is_for_network(&self) -> bool {
         self.host().contains('/')
     }
 
-    /// Whether its host can be that of a client.
+    /// Returns whether the host is non-empty and, if in CIDR notation, a valid network.
     #[must_use]
     pub fn has_valid_host(&self) -> bool {
         !self.host().is_empty() && (!self.is_for_network() || Network::read(self.host()).is_some())
     }
 
-    /// The code of the operation.
+    /// Returns the wire code of the operation.
     #[must_use]
     pub fn operation(&self) -> i8 {
         self.code(2)
     }
 
-    /// The code of the permission.
+    /// Returns the wire code of the permission type.
     #[must_use]
     pub fn permission_type(&self) -> i8 {
         self.code(3)
     }
 
-    /// Whether it stands for all resources whose names begin with its name.
+    /// Returns whether the resource name is matched as a prefix.
     #[must_use]
     pub fn is_prefixed(&self) -> bool {
         self.pattern_type() == AclPatternType::Prefixed.code()
     }
 
-    /// Whether it forbids.
     #[must_use]
     pub fn denies(&self) -> bool {
         self.permission_type() == AclPermission::Deny.code()
     }
 
-    /// Whether it allows.
     #[must_use]
     pub fn allows(&self) -> bool {
         self.permission_type() == AclPermission::Allow.code()
     }
 
-    /// The record that adds it.
+    /// Returns the metadata record that creates this ACL.
     #[must_use]
     pub fn to_record(&self) -> AccessControlEntryRecord {
         AccessControlEntryRecord {
@@ -122,7 +119,7 @@ impl Acl {
         }
     }
 
-    /// Whether both say the same, whatever their ids.
+    /// Returns whether both ACLs are equal, ignoring their ids.
     #[must_use]
     pub fn says_the_same(&self, other: &Self) -> bool {
         self.0.get(ID_BYTES..) == other.0.get(ID_BYTES..)
@@ -158,7 +155,7 @@ impl Acl {
 }
 
 fn text(bytes: &[u8]) -> &str {
-    // They come from texts.
+    // The bytes were copied from strings, so they are valid UTF-8.
     std::str::from_utf8(bytes).unwrap_or_default()
 }
 
@@ -188,7 +185,7 @@ impl fmt::Debug for Acl {
 }
 
 impl fmt::Display for Acl {
-    /// The entry in one line, for logs: `DENY User:bob READ on TOPIC:PREFIXED:pay from *`.
+    /// Formats the ACL as one line for logs: `DENY User:bob READ on TOPIC:PREFIXED:pay from *`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let named = |name: Option<&'static str>, code: i8| {
             name.map_or_else(|| Cow::Owned(code.to_string()), Cow::Borrowed)

@@ -1,8 +1,8 @@
 //! The rules of Kafka's StandardAuthorizer.
 //!
-//! In this order: super users may do everything; an entry that denies forbids; an entry that allows
-//! permits; a resource to which no entry applies is open if the settings say so; all else is
-//! forbidden.
+//! The first matching rule wins: super users are allowed everything; a matching DENY entry denies;
+//! a matching ALLOW entry allows; a resource without any ACL is allowed if so configured;
+//! everything else is denied.
 
 use std::fmt;
 
@@ -12,35 +12,30 @@ use super::acl::Acl;
 use super::index::AclIndex;
 use super::rules::AclSubject;
 
-/// A name that no topic has: writing to it is allowed to those who may write to every topic.
+/// A placeholder topic name, used to check whether a principal may write to every topic.
 const ANY_TOPIC: &str = "hardcode";
 
-/// Decides by access control entries and by the settings of a node.
+/// Authorizes requests using the ACLs and the node's configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StandardAuthorizer {
     super_users: Vec<Box<str>>,
     allows_without_acl: bool,
 }
 
-/// What is to be decided.
+/// An action to authorize.
 #[derive(Clone, Copy, Debug)]
 pub struct AclRequest<'a> {
-    /// For whom.
+    /// The client that performs the action.
     pub subject: AclSubject<'a>,
-    /// The operation.
     pub operation: AclOperation,
-    /// The type of the resource.
     pub resource_type: AclResourceType,
-    /// Its name.
     pub resource_name: &'a str,
 }
 
 /// A decision with its reason.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Decision<'a> {
-    /// Whether it is allowed.
     pub is_allowed: bool,
-    /// Why.
     pub reason: AuthorizationReason<'a>,
 }
 
@@ -49,7 +44,7 @@ pub struct Decision<'a> {
 pub enum AuthorizationReason<'a> {
     /// The principal is one of `super.users`.
     SuperUser,
-    /// This entry.
+    /// This ACL matched.
     MatchingAcl(&'a Acl),
     /// No entry allows it.
     DefaultDeny,
@@ -57,20 +52,20 @@ pub enum AuthorizationReason<'a> {
     DefaultAllow,
 }
 
-/// An element of `super.users` that is no principal.
+/// An element of `super.users` that is not a valid principal.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} in super.users is no principal; write User:name, with a semicolon between two")]
 pub struct InvalidSuperUser(pub String);
 
 impl StandardAuthorizer {
-    /// Reads `super.users`, and `allow.everyone.if.no.acl.found`.
+    /// Creates an authorizer from `super.users` and `allow.everyone.if.no.acl.found`.
     ///
     /// # Errors
     /// If an element of `super.users` has no type.
     pub fn new(super_users: &str, allows_without_acl: bool) -> Result<Self, InvalidSuperUser> {
         let users = super_users.split(';').map(str::trim).filter(|user| !user.is_empty());
         let checked = users.map(|user| match user.split_once(':') {
-            // With commas between them, the users would be one that does not exist.
+            // A comma-separated list would be parsed as a single, nonexistent user.
             Some((kind, name)) if kind.is_empty() || name.is_empty() || name.contains(",User:") => {
                 Err(InvalidSuperUser(user.to_owned()))
             }
@@ -80,14 +75,14 @@ impl StandardAuthorizer {
         Ok(Self { super_users: checked.collect::<Result<_, _>>()?, allows_without_acl })
     }
 
-    /// Whether the subject is a super user. Only these may do anything before the entries are
-    /// known.
+    /// Returns whether the subject is a super user. Only super users are authorized before the ACLs
+    /// are loaded.
     #[must_use]
     pub fn is_super_user(&self, subject: &AclSubject<'_>) -> bool {
         self.super_users.iter().any(|user| subject.is_named(user.as_bytes()))
     }
 
-    /// Whether something is allowed.
+    /// Returns whether the request is authorized.
     #[must_use]
     pub fn allows(&self, acls: &AclIndex, request: &AclRequest<'_>) -> bool {
         self.permitted(acls, &request.subject, request.resource_type, request.resource_name)
@@ -95,8 +90,8 @@ impl StandardAuthorizer {
             != 0
     }
 
-    /// What a subject may do to a resource, as bits `1 << code` (KIP-430). Only operations that
-    /// such a resource has are named.
+    /// Returns the subject's authorized operations on a resource as a bitmask of `1 << code`
+    /// (KIP-430). Includes only operations that the resource type supports.
     #[must_use]
     pub fn operations(
         &self,
@@ -109,15 +104,14 @@ impl StandardAuthorizer {
         (permitted & supported_operations(resource_type)).cast_signed()
     }
 
-    /// All operations that a type of resource has, as bits.
+    /// Returns the bitmask of all operations that a resource type supports.
     #[must_use]
     pub const fn all_operations(resource_type: AclResourceType) -> i32 {
         supported_operations(resource_type).cast_signed()
     }
 
-    /// Whether a subject may write to some topic, which is the right to use an idempotent producer.
-    /// An entry that allows does not count if it could never take effect, because one that denies
-    /// covers all its topics.
+    /// Returns whether a subject may write to at least one topic, which authorizes it to use an
+    /// idempotent producer. An ALLOW entry is ignored if a DENY entry covers all of its topics.
     #[must_use]
     pub fn allows_write_to_some_topic(&self, acls: &AclIndex, subject: &AclSubject<'_>) -> bool {
         let any_topic = AclRequest {
@@ -153,7 +147,7 @@ impl StandardAuthorizer {
         !denies_all && (allows_all || allowing.into_iter().any(|acl| !is_covered(acl)))
     }
 
-    /// A decision with its reason, for people.
+    /// Authorizes a request and returns the decision with a reason to display.
     #[must_use]
     pub fn decide<'a>(&self, acls: &'a AclIndex, request: &AclRequest<'_>) -> Decision<'a> {
         let of = |is_allowed, reason| Decision { is_allowed, reason };
@@ -178,7 +172,7 @@ impl StandardAuthorizer {
         }
     }
 
-    /// All operations that a subject may do to a resource, as bits.
+    /// Returns the bitmask of the subject's authorized operations on a resource.
     fn permitted(
         &self,
         acls: &AclIndex,
@@ -217,7 +211,7 @@ impl StandardAuthorizer {
     }
 }
 
-/// The bit of an operation; none for a code that Kafka does not have.
+/// Returns the bit for an operation code, or 0 if the code is out of range.
 const fn bit(operation: i8) -> u32 {
     if operation >= 0 && operation < 32 { 1 << operation } else { 0 }
 }
@@ -232,8 +226,7 @@ const fn bits(operations: &[AclOperation]) -> u32 {
     bits
 }
 
-/// The operations that allow this one where an entry allows them: READ also lets see that a topic
-/// exists.
+/// Returns the operations whose ALLOW entries imply this one. For example, READ implies DESCRIBE.
 const fn grants(operation: AclOperation) -> u32 {
     use AclOperation::{Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write};
     denials(operation)
@@ -244,13 +237,12 @@ const fn grants(operation: AclOperation) -> u32 {
         }
 }
 
-/// The operations that forbid this one where an entry denies them. To deny READ does not deny
-/// DESCRIBE.
+/// Returns the operations whose DENY entries deny this one. Denying READ does not deny DESCRIBE.
 const fn denials(operation: AclOperation) -> u32 {
     bits(&[operation, AclOperation::All])
 }
 
-/// The operations that a type of resource has.
+/// Returns the bitmask of the operations that a resource type supports.
 const fn supported_operations(resource_type: AclResourceType) -> u32 {
     use AclOperation::{
         Alter, AlterConfigs, ClusterAction, Create, CreateTokens, Delete, Describe,
@@ -277,7 +269,7 @@ const fn supported_operations(resource_type: AclResourceType) -> u32 {
 }
 
 impl AclRequest<'_> {
-    /// The resource in one word, for logs: `TOPIC:LITERAL:orders`.
+    /// Formats the resource for logs: `TOPIC:LITERAL:orders`.
     #[must_use]
     pub fn resource(&self) -> String {
         format!("{}:{}:{}", self.resource_type, AclPatternType::Literal, self.resource_name)

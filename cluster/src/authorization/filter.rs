@@ -10,33 +10,29 @@ use milena_protocol::codec::Text;
 use super::acl::Acl;
 use super::host::AclHost;
 
-/// Selects access control entries. A field without a value selects all.
+/// An ACL filter. A field that is `None` matches everything.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AclFilter {
-    /// The resource's type.
     pub resource_type: Option<AclResourceType>,
-    /// The name that is compared as `pattern` says.
+    /// The resource name, compared according to `pattern`.
     pub resource_name: Option<Text>,
-    /// The patterns.
     pub pattern: PatternFilter,
-    /// The principal, as text: `User:*` selects only the entries for every user.
+    /// The principal, compared literally: `User:*` matches only the wildcard ACLs.
     pub principal: Option<Text>,
-    /// The host.
     pub host: Option<Text>,
     /// The operation: ALL selects only entries for ALL.
     pub operation: Option<AclOperation>,
-    /// The permission.
     pub permission: Option<AclPermission>,
 }
 
 /// The patterns that a filter selects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PatternFilter {
-    /// All whose own name is the one in the filter.
+    /// Patterns of any type whose name equals the filter's.
     Any,
-    /// All that apply to a resource with the name in the filter.
+    /// All patterns that apply to a resource with the filter's name.
     Match,
-    /// Those of a type whose own name is the one in the filter.
+    /// Patterns of this type whose name equals the filter's.
     Exactly(AclPatternType),
 }
 
@@ -72,11 +68,11 @@ fn is_same_host(wanted: &str, host: &str) -> bool {
     wanted == host || address != AclHost::None && address == AclHost::read(host)
 }
 
-/// A code that no filter can have.
+/// A code that is not valid in a filter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UnknownAclCode;
 
-/// The meaning of a code in a filter, where [`ANY`] means no restriction.
+/// Decodes a filter code. [`ANY`] means no restriction.
 fn restriction<T>(code: i8, known: Option<T>) -> Result<Option<T>, UnknownAclCode> {
     if code == ANY { Ok(None) } else { known.map(Some).ok_or(UnknownAclCode) }
 }

@@ -1,28 +1,27 @@
-//! The clients for which an access control entry counts, by their addresses.
+//! Matching of client addresses against the host of an ACL.
 
 use std::net::{IpAddr, Ipv6Addr};
 
 use milena_protocol::acl::WILDCARD;
 
-/// The prefix that an IPv4 address has when it is written as IPv6.
+/// The prefix length of an IPv4-mapped IPv6 address, in bits.
 const MAPPED_BITS: u8 = 96;
 
-/// The clients to whose addresses an entry applies. Ordered so that the entries which may apply to
-/// many addresses come first.
+/// The client addresses to which an ACL applies. Variants that can match many addresses sort first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum AclHost {
-    /// All of them.
+    /// Any address.
     Any,
-    /// Those in this network (KIP-1276).
+    /// Any address in this network (KIP-1276).
     Network(Network),
-    /// The one with this address.
+    /// Exactly this address.
     Address(IpAddr),
-    /// None: the text is neither `*` nor an address or network. Apache Kafka knows no host names
-    /// either.
+    /// No address: the host is not `*`, an address or a network. Apache Kafka does not support host
+    /// names either.
     None,
 }
 
-/// The addresses that begin with the same bits. The other bits of `first` are zero.
+/// A CIDR network. The host bits of `first` are zero.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Network {
     first: IpAddr,
@@ -30,8 +29,8 @@ pub(super) struct Network {
 }
 
 impl AclHost {
-    /// The meaning of a text. `::1` and `0:0:0:0:0:0:0:1` are one address, and an IPv4 address is
-    /// the same one when it is written as IPv6.
+    /// Parses a host. `::1` equals `0:0:0:0:0:0:0:1`, and an IPv4-mapped IPv6 address equals its
+    /// IPv4 address.
     pub(super) fn read(host: &str) -> Self {
         if host == WILDCARD {
             return Self::Any;
@@ -47,7 +46,7 @@ impl AclHost {
         Self::Address(canonical(address))
     }
 
-    /// Whether what is for this host counts for a client.
+    /// Returns whether this host matches a client.
     pub(super) fn includes(self, client: Self) -> bool {
         match (self, client) {
             (Self::Any, _) => true,
@@ -82,7 +81,7 @@ impl Network {
     }
 }
 
-/// An IPv4 address for one that is written as IPv6.
+/// Converts an IPv4-mapped IPv6 address to IPv4.
 fn canonical(address: IpAddr) -> IpAddr {
     match address {
         IpAddr::V4(_) => address,
@@ -90,7 +89,7 @@ fn canonical(address: IpAddr) -> IpAddr {
     }
 }
 
-/// The address with all but its first bits set to zero.
+/// Masks an address to its first `bits` bits.
 fn cut(address: IpAddr, bits: u8) -> IpAddr {
     match address {
         IpAddr::V4(address) => {
@@ -112,8 +111,7 @@ mod tests {
         AclHost::read(host).includes(AclHost::of(client.parse().unwrap()))
     }
 
-    /// An entry for a network would allow, or forbid, something to the wrong clients. The results
-    /// are those of Kafka 4.4.0.
+    /// The expected results match Kafka 4.4.0.
     #[test]
     fn networks_include_their_first_and_last_address() {
         for (network, client, expected) in [
@@ -135,7 +133,7 @@ mod tests {
         }
     }
 
-    /// A client that reaches an IPv6 socket over IPv4 would get past a DENY for its network.
+    /// An IPv4 client of an IPv6 socket must not bypass a DENY for its network.
     #[test]
     fn mapped_addresses_are_ipv4_addresses() {
         assert!(includes("10.0.0.0/8", "::ffff:10.1.2.3"));
@@ -143,7 +141,6 @@ mod tests {
         assert!(!includes("::ffff:10.0.0.0/104", "11.1.2.3"));
     }
 
-    /// An entry that can never apply would be stored.
     #[test]
     fn what_is_no_network_is_refused() {
         for text in

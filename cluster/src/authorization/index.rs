@@ -1,7 +1,7 @@
-//! The index of access control entries: it finds them by id, by resource and by user.
+//! The ACL index, for lookups by id, resource and principal.
 //!
-//! Copies share what did not change, so each image has an index of its own. A change costs the same
-//! with a hundred entries and with a hundred thousand.
+//! Clones share unchanged data, so each image has its own index. An update costs the same with a
+//! hundred ACLs as with a hundred thousand.
 
 use std::collections::BTreeMap;
 
@@ -18,9 +18,9 @@ use crate::sorted_map::SortedMap;
 #[derive(Clone, Debug, Default)]
 pub struct AclIndex {
     by_id: SortedMap<Uuid, Acl>,
-    /// The entries by the code of the resource's type and by pattern.
+    /// The ACLs by resource type code and pattern.
     by_resource: BTreeMap<i8, PatternTree>,
-    /// The entries about writing to topics, of all patterns.
+    /// The ACLs that affect writing to topics, across all patterns.
     topic_writers: PatternRules,
 }
 
@@ -31,13 +31,11 @@ impl PartialEq for AclIndex {
 }
 
 impl AclIndex {
-    /// The number of entries.
     #[must_use]
     pub fn len(&self) -> usize {
         self.by_id.len()
     }
 
-    /// Whether there is no entry.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.by_id.is_empty()
@@ -48,7 +46,6 @@ impl AclIndex {
         self.by_id.iter().map(|(_, acl)| acl)
     }
 
-    /// The entry with this id.
     #[must_use]
     pub fn get(&self, id: Uuid) -> Option<&Acl> {
         self.by_id.get(&id)
@@ -78,7 +75,7 @@ impl AclIndex {
         }
     }
 
-    /// An entry that says the same as this one.
+    /// Finds an ACL that equals this one, ignoring ids.
     #[must_use]
     pub fn find_same(&self, acl: &Acl) -> Option<&Acl> {
         let patterns = self.by_resource.get(&acl.resource_type())?;
@@ -123,8 +120,8 @@ impl AclIndex {
         selected
     }
 
-    /// Visits the entries that apply to a resource and a subject. Returns whether any entry applies
-    /// to the resource, for whichever subject it is.
+    /// Visits the ACLs that apply to a resource and a subject. Returns whether the resource has any
+    /// ACL at all, for any subject.
     pub(super) fn visit<'a>(
         &'a self,
         subject: &AclSubject<'_>,
@@ -142,7 +139,7 @@ impl AclIndex {
         has_pattern
     }
 
-    /// Visits the entries about writing to topics that apply to a subject.
+    /// Visits the subject's ACLs that affect writing to topics.
     pub(super) fn visit_topic_writers<'a>(
         &'a self,
         subject: &AclSubject<'_>,

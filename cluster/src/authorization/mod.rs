@@ -1,7 +1,7 @@
-//! Who may do what: access control lists (ACLs) and the rules of Kafka's StandardAuthorizer.
+//! Authorization: access control lists (ACLs) and the rules of Kafka's StandardAuthorizer.
 //!
-//! [`AclIndex`] holds the entries of the metadata image and finds those that apply to a resource
-//! and a user. [`StandardAuthorizer`] decides by them. Both are pure: no IO, no clock.
+//! [`AclIndex`] holds the ACLs of the metadata image and finds those that apply to a resource and a
+//! user. [`StandardAuthorizer`] uses them to authorize requests. Both are pure: no IO, no clock.
 
 mod acl;
 mod decision;

@@ -1,12 +1,11 @@
-//! The patterns for one type of resource, as a tree of their names.
+//! A radix tree of the resource patterns for one resource type.
 //!
-//! A node stands for the names that begin with the labels on the way to it. The way of a resource's
-//! name passes exactly the prefixes that apply to it, so the cost of a look-up grows with the name
-//! and with the prefixes that exist, not with the number of patterns. Copies share all nodes that
-//! did not change.
+//! A node represents the names that start with the labels on the path to it. The path for a
+//! resource name passes exactly the prefixes that apply to it, so the cost of a lookup depends on
+//! the name and its prefixes, not on the number of patterns. Clones share unchanged nodes.
 //!
-//! Invariants: the children of a node begin with different bytes; a node without entries has at
-//! least two children, except the root.
+//! Invariants: the labels of a node's children start with distinct bytes; a non-root node without
+//! entries has at least two children.
 
 use std::sync::Arc;
 
@@ -15,8 +14,8 @@ use milena_protocol::acl::WILDCARD;
 use super::acl::Acl;
 use super::rules::PatternRules;
 
-/// The number of patterns for one resource that are remembered during a walk. With more, there is a
-/// second walk. Tests see both.
+/// The number of patterns buffered during a walk. More patterns require a second walk. It is lower
+/// in tests to cover both cases.
 const FEW_PATTERNS: usize = if cfg!(test) { 2 } else { 4 };
 
 /// The patterns for one type of resource.
@@ -29,11 +28,11 @@ pub(super) struct PatternTree {
 
 #[derive(Clone, Debug, Default)]
 struct Node {
-    /// The bytes between the parent's names and those of this node.
+    /// The bytes that this node appends to its parent's prefix.
     label: Box<[u8]>,
     /// The entries for the name that ends here.
     literal: PatternRules,
-    /// The entries for all names that begin so.
+    /// The entries for all names with this prefix.
     prefixed: PatternRules,
     /// The first bytes of the children's labels.
     first_bytes: ByteSet,
@@ -41,7 +40,6 @@ struct Node {
     children: Box<[Arc<Node>]>,
 }
 
-/// A set of bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct ByteSet([u64; 4]);
 
@@ -56,7 +54,7 @@ impl ByteSet {
         self.0[usize::from(byte / 64)] ^= 1 << (byte % 64);
     }
 
-    /// The number of smaller bytes in the set, if it has this one.
+    /// Returns the number of smaller bytes in the set, or `None` if `byte` is not in it.
     fn rank(&self, byte: u8) -> Option<usize> {
         let word = self.0[usize::from(byte / 64)];
         (word >> (byte % 64) & 1 == 1).then(|| self.count_below(byte))
@@ -110,8 +108,8 @@ impl PatternTree {
         if !self.wildcard.is_empty() {
             visit(&self.wildcard);
         }
-        // The walk compares no labels, which would be one more piece of memory at each node. The
-        // name of the last pattern on the way tells how far the way is that of the resource.
+        // The walk skips label comparisons to save a memory access per node. Comparing against the
+        // name of the last pattern found shows how much of the path really matches.
         let mut found = [None; FEW_PATTERNS];
         let (mut count, mut last) = (0, None);
         self.root.walk(name, |length, rules| {
@@ -136,7 +134,7 @@ impl PatternTree {
     }
 }
 
-/// The length of the common beginning.
+/// Returns the length of the common prefix.
 fn common_length(one: &[u8], other: &[u8]) -> usize {
     if other.starts_with(one) {
         return one.len();
@@ -149,8 +147,8 @@ fn is_wildcard(name: &str, is_prefixed: bool) -> bool {
 }
 
 impl Node {
-    /// Visits the patterns with entries on the way of a name, with the lengths of their names. Only
-    /// the first byte of each label is compared.
+    /// Visits the non-empty patterns on the path for a name, with their name lengths. Compares only
+    /// the first byte of each label.
     fn walk<'a>(&'a self, name: &str, mut visit: impl FnMut(usize, &'a PatternRules)) {
         let (mut node, mut rest) = (self, name.as_bytes());
         loop {
@@ -171,7 +169,7 @@ impl Node {
         self.children.get(self.first_bytes.rank(first)?).map(|child| &**child)
     }
 
-    /// The node for a name, which is made if there is none.
+    /// Returns the node for a name, creating it if necessary.
     fn make(&mut self, name: &[u8]) -> &mut Self {
         let (mut node, mut rest) = (self, name);
         while let Some(first) = rest.first() {
@@ -188,7 +186,7 @@ impl Node {
         node
     }
 
-    /// Changes the node for a name, if there is one, and removes nodes that are not needed then.
+    /// Updates the node for a name, if it exists, and prunes nodes that become redundant.
     fn change(&mut self, name: &[u8], change: &impl Fn(&mut Self)) {
         let Some(first) = name.first() else { return change(self) };
         let Some(at) = self.first_bytes.rank(*first) else { return };
@@ -205,7 +203,7 @@ impl Node {
         }
     }
 
-    /// Adds or removes the child whose label begins with `first`.
+    /// Adds or removes the child whose label starts with `first`.
     fn change_children(&mut self, first: u8, change: impl FnOnce(&mut Vec<Arc<Self>>)) {
         self.first_bytes.flip(first);
         let mut children = std::mem::take(&mut self.children).into_vec();
@@ -221,7 +219,7 @@ impl Node {
         self.literal.is_empty() && self.prefixed.is_empty()
     }
 
-    /// Shortens the label to `length` bytes and gives what follows to a new child.
+    /// Truncates the label to `length` bytes and moves the remainder to a new child.
     fn split(&mut self, length: usize) {
         let (upper, lower) = self.label.split_at(length);
         if let Some(first) = lower.first().copied() {
@@ -232,7 +230,7 @@ impl Node {
         }
     }
 
-    /// Takes the place of its only child.
+    /// Merges this node with its only child.
     fn join(&mut self) {
         if let Some(child) = std::mem::take(&mut self.children).into_iter().next() {
             let child = Arc::unwrap_or_clone(child);

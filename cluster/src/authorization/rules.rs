@@ -1,8 +1,7 @@
-//! The entries of one pattern, ordered so that those for one user are found without a look at the
-//! others.
+//! The ACLs of one pattern, sorted so that a user's ACLs can be found without scanning the others.
 //!
-//! They are ordered by a hash of the principal, so that a search reads one piece of memory. An
-//! entry counts only if its principal is the one sought, whatever its hash.
+//! They are sorted by a hash of the principal, so a search reads contiguous memory. The principal
+//! itself is still compared, so hash collisions are harmless.
 
 use std::cmp::Ordering;
 use std::net::IpAddr;
@@ -15,28 +14,29 @@ use super::acl::Acl;
 use super::host::AclHost;
 use crate::sorted_map::SortedMap;
 
-/// The most entries that are kept in one piece, which each change copies. Tests see both forms.
+/// The maximum number of entries in a flat array, which every update copies. It is lower in tests
+/// to cover both representations.
 const MOST_IN_ONE_PIECE: usize = if cfg!(test) { 2 } else { 16 };
 
-/// For whom something is to be done.
+/// The principal and address of the client to authorize.
 #[derive(Clone, Copy, Debug)]
 pub struct AclSubject<'a> {
     /// The type of the principal: `User`.
     pub kind: &'a str,
-    /// Its name.
+    /// The principal's name.
     pub name: &'a str,
     /// The client's address.
     pub address: IpAddr,
 }
 
 impl AclSubject<'_> {
-    /// Whether this text names the subject: `kind:name`.
+    /// Returns whether `principal` equals the subject's `kind:name`.
     pub(super) fn is_named(&self, principal: &[u8]) -> bool {
         let rest = principal.strip_prefix(self.kind.as_bytes());
         rest.and_then(|rest| rest.strip_prefix(b":")) == Some(self.name.as_bytes())
     }
 
-    /// What is compared with the entries of each pattern.
+    /// Precomputes the values that are compared with each pattern's entries.
     pub(super) fn prepare(&self) -> PreparedSubject<'_> {
         let pieces = [self.kind.as_bytes(), b":", self.name.as_bytes()];
         PreparedSubject {
@@ -48,7 +48,7 @@ impl AclSubject<'_> {
     }
 }
 
-/// A subject with the values by which its entries are found.
+/// A subject with its precomputed lookup keys.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PreparedSubject<'a> {
     subject: &'a AclSubject<'a>,
@@ -72,7 +72,7 @@ fn hash_of(principal: &[u8]) -> u64 {
 #[derive(Clone, Debug)]
 pub(super) enum PatternRules {
     One(Acl),
-    /// None, or a few in their order.
+    /// A small, possibly empty, sorted array.
     Few(Arc<[Rule]>),
     Many(Arc<SortedMap<Rule, ()>>),
 }
@@ -83,7 +83,7 @@ impl Default for PatternRules {
     }
 }
 
-/// An entry with the parts that are compared, ordered by principal, host and id.
+/// An ACL with its sort key: principal hash, host and id.
 #[derive(Clone, Debug)]
 pub(super) struct Rule {
     principal: u64,
@@ -176,12 +176,11 @@ impl PatternRules {
         }
     }
 
-    /// All entries.
     pub(super) fn iter(&self) -> impl Iterator<Item = &Acl> {
         self.one().into_iter().chain(self.from(|_| false).map(|rule| &rule.acl))
     }
 
-    /// The entries with this text as the principal.
+    /// Returns the entries with exactly this principal.
     pub(super) fn of_principal(&self, principal: &[u8]) -> impl Iterator<Item = &Acl> {
         let hash = hash_of(principal);
         let rules = self.from(move |rule| rule.principal < hash);
@@ -194,7 +193,8 @@ impl PatternRules {
         if let Self::One(acl) = self { Some(acl) } else { None }
     }
 
-    /// The rules from the first one on that is not before the place sought; none of a single entry.
+    /// Iterates from the first rule for which `is_before` is false. Yields nothing for a single
+    /// entry.
     fn from(&self, is_before: impl Fn(&Rule) -> bool) -> impl Iterator<Item = &Rule> {
         let (few, many) = match self {
             Self::One(_) => (&[][..], None),
@@ -204,8 +204,8 @@ impl PatternRules {
         few.iter().chain(many.into_iter().flatten().map(|(rule, ())| rule))
     }
 
-    /// Visits the entries that apply to a subject: those for its principal and those for every user
-    /// that are for its address or for all.
+    /// Visits the entries that apply to a subject: those for its principal or the wildcard
+    /// principal whose host matches its address.
     pub(super) fn visit<'a>(
         &'a self,
         subject: &PreparedSubject<'_>,

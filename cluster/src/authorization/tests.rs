@@ -23,7 +23,7 @@ const HOSTS: [&str; 10] = [
     "::/64",
 ];
 
-/// A generator of numbers that gives the same ones for the same seed.
+/// A seeded PRNG.
 struct Random(u64);
 
 impl Random {
@@ -69,7 +69,7 @@ impl Random {
     }
 }
 
-/// The rules as a look at all entries, one after the other.
+/// A reference authorizer that scans all ACLs linearly.
 struct NaiveAuthorizer<'a> {
     acls: &'a [Acl],
     allows_without_acl: bool,
@@ -78,7 +78,7 @@ struct NaiveAuthorizer<'a> {
 impl NaiveAuthorizer<'_> {
     fn applies_to(acl: &Acl, subject: &AclSubject<'_>) -> bool {
         let client = subject.address.to_canonical();
-        // Bits as text.
+        // Compare addresses as binary strings.
         let bits = |address: IpAddr| match address {
             IpAddr::V4(address) => format!("{:032b}", address.to_bits()),
             IpAddr::V6(address) => format!("{:0128b}", address.to_bits()),
@@ -133,7 +133,7 @@ impl NaiveAuthorizer<'_> {
             && fitting.iter().any(|acl| acl.permission_type() == 3 && permits(acl))
     }
 
-    /// As the default method of Kafka's interface `Authorizer` does it.
+    /// Mirrors the default method of Kafka's `Authorizer` interface.
     fn allows_write_to_some_topic(&self, subject: &AclSubject<'_>) -> bool {
         let request = AclRequest {
             subject: *subject,
@@ -210,7 +210,7 @@ fn compare_selection(acls: &AclIndex, random: &mut Random) {
     assert_eq!(selected, all.map(|acl| acl.id()).collect::<Vec<_>>(), "{filter:?} of {acls:?}");
 }
 
-/// A user would get a right that no entry gives, or keep one that was taken away.
+/// Compares the indexed authorizer with the reference authorizer under random ACL changes.
 #[test]
 fn decisions_equal_those_of_a_look_at_all_entries() {
     std::thread::scope(|scope| {
@@ -271,14 +271,14 @@ fn acl(text: &str) -> Acl {
     })
 }
 
-/// A rule of Kafka's authorizer that is easily mistaken would be, and the model with it.
+/// Pins the subtle rules of Kafka's authorizer, which the reference model could get wrong too.
 #[test]
 fn rules_that_surprise_are_kept() {
     for (entries, operation, topic, allowed) in [
-        // A prefix `*` is no wildcard: this entry leaves other topics open.
+        // The prefix `*` is not a wildcard, so this entry leaves other topics open.
         (&["allow User:b read prefixed *"][..], AclOperation::Read, "orders", true),
         (&["allow User:b read prefixed *"], AclOperation::Read, "*orders", false),
-        // To deny reading leaves seeing that the topic exists.
+        // Denying READ does not deny DESCRIBE.
         (
             &["allow User:a read literal t", "deny User:a read literal t"],
             AclOperation::Describe,
@@ -293,7 +293,7 @@ fn rules_that_surprise_are_kept() {
             "topic",
             false,
         ),
-        // A star within a principal is a letter.
+        // An asterisk within a principal is a literal character.
         (&["allow User:* read literal t"], AclOperation::Read, "t", true),
         (&["allow User:a* read literal t"], AclOperation::Read, "t", false),
         // One entry for another user closes the topic, and leaves others open.

@@ -1,5 +1,5 @@
-//! Metrics of clients (KIP-714): which of them each client is asked for, how often it may send
-//! them, and the last ones of each client.
+//! Client metrics (KIP-714): subscriptions, push rate limits, and the latest metrics of each
+//! client.
 
 mod pace;
 mod pattern;

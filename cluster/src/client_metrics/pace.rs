@@ -1,8 +1,7 @@
-//! When a client may ask for its subscription and send its metrics, with the errors that Apache
-//! Kafka gives.
+//! Rate limits for subscription requests and metrics pushes, with Apache Kafka's error codes.
 //!
-//! Some codes make a client stop until it is restarted, others make it ask again or wait. So each
-//! case has its own, and the checks have an order.
+//! Some codes make a client stop pushing until it restarts, while others make it retry or wait. The
+//! exact code and the order of the checks therefore matter.
 
 use std::time::Duration;
 
@@ -11,57 +10,58 @@ use milena_protocol::record::compression::Compression;
 
 use crate::time::MonotonicTime;
 
-/// A message with metrics, before they are read.
+/// A metrics push whose payload has not been decoded yet.
 #[derive(Clone, Copy, Debug)]
 pub struct AnnouncedPush {
-    /// The subscription that the client believes to have.
+    /// The subscription id that the client last received.
     pub subscription_id: i32,
-    /// Whether the client stops after it.
+    /// Whether the client is terminating.
     pub is_last: bool,
-    /// The number of the codec.
+    /// The compression codec id.
     pub compression: i8,
     /// The compressed size.
     pub size_bytes: usize,
 }
 
-/// What one client has asked and sent.
+/// The request history of one client.
 #[derive(Clone, Debug, Default)]
 pub struct ClientPace {
     subscription_id: i32,
     interval: Duration,
     asked_at: Option<MonotonicTime>,
     pushed_at: Option<MonotonicTime>,
-    /// Whether it was asked since the last push, so that the next one is free.
+    /// Whether the client has fetched its subscription since the last push, which exempts the next
+    /// push from throttling.
     may_push: bool,
     has_ended: bool,
     last_error: ErrorCode,
 }
 
 impl ClientPace {
-    /// Applies the present subscription. A client whose subscription has changed begins anew.
+    /// Applies the current subscription, resetting the client's state if it has changed.
     pub fn follow(&mut self, subscription_id: i32, interval: Duration) {
         if (self.subscription_id, self.interval) != (subscription_id, interval) {
             *self = Self { subscription_id, interval, ..Self::default() };
         }
     }
 
-    /// The time between two messages.
+    /// Returns the push interval.
     #[must_use]
     pub fn interval(&self) -> Duration {
         self.interval
     }
 
-    /// Whether the client has sent its last message.
+    /// Returns whether the client has sent its terminating push.
     #[must_use]
     pub fn has_ended(&self) -> bool {
         self.has_ended
     }
 
-    /// Lets the client know its subscription.
+    /// Admits a subscription request.
     ///
     /// # Errors
-    /// THROTTLING_QUOTA_EXCEEDED within the interval after the last request, unless an error has
-    /// told the client to ask again.
+    /// THROTTLING_QUOTA_EXCEEDED within the interval after the last request, unless the last error
+    /// required the client to fetch its subscription again.
     pub fn ask(&mut self, now: MonotonicTime) -> Result<(), ErrorCode> {
         let told_to_ask =
             [ErrorCode::UNKNOWN_SUBSCRIPTION_ID, ErrorCode::UNSUPPORTED_COMPRESSION_TYPE];
@@ -74,12 +74,12 @@ impl ClientPace {
         Ok(())
     }
 
-    /// Lets the client send metrics.
+    /// Admits a metrics push.
     ///
     /// # Errors
-    /// In this order: INVALID_REQUEST after its last message, THROTTLING_QUOTA_EXCEEDED within the
-    /// interval, but neither for the first message after a question nor for the last one;
-    /// UNKNOWN_SUBSCRIPTION_ID, UNSUPPORTED_COMPRESSION_TYPE, TELEMETRY_TOO_LARGE.
+    /// In this order: INVALID_REQUEST after a terminating push; THROTTLING_QUOTA_EXCEEDED within
+    /// the interval, except for the first push after a subscription request and for a terminating
+    /// push; UNKNOWN_SUBSCRIPTION_ID; UNSUPPORTED_COMPRESSION_TYPE; TELEMETRY_TOO_LARGE.
     pub fn push(
         &mut self,
         now: MonotonicTime,
@@ -92,7 +92,7 @@ impl ClientPace {
         checked
     }
 
-    /// Notes that the metrics could not be read.
+    /// Records that the metrics could not be decoded.
     pub fn fail(&mut self, error: ErrorCode) {
         self.last_error = error;
     }
@@ -124,7 +124,7 @@ impl ClientPace {
         Ok(())
     }
 
-    /// Whether the interval since the last request is over.
+    /// Returns whether the interval has elapsed since the last request.
     fn is_due(&self, now: MonotonicTime) -> bool {
         self.asked_at.max(self.pushed_at).is_none_or(|last| now.since(last) >= self.interval)
     }
@@ -148,8 +148,7 @@ mod tests {
         MonotonicTime(seconds * 1000)
     }
 
-    /// Clients would be sent away although they keep the interval, or stop for good because of the
-    /// wrong code.
+    /// Clients that respect the interval must not be throttled or get a fatal error code.
     #[test]
     fn the_interval_is_kept() {
         let mut client = client();
@@ -167,7 +166,7 @@ mod tests {
         assert_eq!(client.ask(at(201)), Ok(()), "another subscription begins anew");
     }
 
-    /// A client would stop for good where it should only ask again.
+    /// The wrong code makes a client stop permanently instead of retrying.
     #[test]
     fn errors_come_in_kafkas_order() {
         let mut push =

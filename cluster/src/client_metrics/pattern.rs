@@ -1,24 +1,24 @@
-//! Which clients a subscription is about.
+//! Matching of clients against subscriptions.
 
 use std::collections::BTreeMap;
 
 use crate::configs::elements;
 use crate::pattern::{Alphabet, NamePattern, StepBudget};
 
-/// What the broker knows of a client when it asks for its subscription.
+/// The attributes of a client that requests its subscription.
 #[derive(Clone, Copy, Debug)]
 pub struct ClientAttributes<'a> {
-    /// Its client id; empty if it sends none.
+    /// The client id, or empty if the client sent none.
     pub client_id: &'a str,
-    /// The id of this instance, which the first answer gives it.
+    /// The client instance id, assigned in the first response.
     pub instance_id: &'a str,
-    /// The name of its library.
+    /// The name of the client library.
     pub software_name: &'a str,
-    /// The version of its library.
+    /// The version of the client library.
     pub software_version: &'a str,
-    /// The address from which it has connected.
+    /// The source address of the connection.
     pub address: &'a str,
-    /// The port from which it has connected.
+    /// The source port of the connection.
     pub port: &'a str,
 }
 
@@ -46,7 +46,7 @@ impl<'a> ClientAttributes<'a> {
     };
 }
 
-/// Attributes with expressions for their values, which all have to fit.
+/// Regular expressions by attribute name, all of which must match.
 #[derive(Clone, Debug, Default)]
 pub struct ClientPatterns(BTreeMap<String, NamePattern>);
 
@@ -54,7 +54,7 @@ impl ClientPatterns {
     /// Reads a list such as `client_id=app-.*,client_software_name=librdkafka`.
     ///
     /// # Errors
-    /// What is wrong with the first pattern that is not legal.
+    /// A description of the first invalid pattern.
     pub fn read(list: &str) -> Result<Self, String> {
         let mut patterns = BTreeMap::new();
         let mut budget = StepBudget::for_one_name();
@@ -79,8 +79,8 @@ impl ClientPatterns {
         Ok(Self(patterns))
     }
 
-    /// Whether each expression fits the whole value of its attribute. One that the client does not
-    /// have never fits, nor does one that takes too many steps to match.
+    /// Returns whether every expression matches the whole value of its attribute. A missing
+    /// attribute never matches, nor does an expression that exceeds the step budget.
     #[must_use]
     pub fn fit(&self, client: &ClientAttributes<'_>) -> bool {
         self.0.iter().all(|(name, expression)| {
@@ -96,7 +96,6 @@ impl ClientPatterns {
 mod tests {
     use super::*;
 
-    /// A subscription would reach other clients than it names.
     #[test]
     fn expressions_fit_whole_values() {
         let client = ClientAttributes {
@@ -119,7 +118,7 @@ mod tests {
         }
     }
 
-    /// A typing error would make a subscription that no client ever gets, or every one.
+    /// A typo must not create a subscription that matches no client, or all of them.
     #[test]
     fn illegal_patterns_are_refused() {
         for list in [

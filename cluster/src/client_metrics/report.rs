@@ -1,54 +1,53 @@
-//! The last metrics of a client, within limits that no client can exceed.
+//! The latest metrics of a client, bounded in size.
 
 use std::collections::BTreeMap;
 
 use milena_protocol::otlp::{Attributes, MetricPoint, OtlpError, PointKind, read_points};
 
-/// The most figures that are kept of a client.
+/// The maximum number of data points kept per client.
 const MAX_FIGURES: usize = 500;
-/// The most bytes that all texts of a client may have.
+/// The maximum total size of a client's strings.
 const MAX_TEXT_BYTES: usize = 64 << 10;
-/// Each text of a client is cut behind so many characters.
+/// Strings from a client are truncated to this many characters.
 const MAX_TEXT_CHARS: usize = 250;
-/// The most attributes of one figure, and of the client itself.
+/// The maximum number of attributes per data point, and for the client itself.
 const MAX_ATTRIBUTES: usize = 8;
 
-/// Who a client is, as its connection tells.
+/// A client's identity, taken from its connection.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ClientIdentity {
-    /// Its client id.
     pub client_id: String,
-    /// The user as whom it has logged in, such as `User:alice`.
+    /// The authenticated principal, such as `User:alice`.
     pub principal: String,
-    /// The address from which it has connected.
+    /// The source address of the connection.
     pub address: String,
-    /// The name of its library.
+    /// The name of the client library.
     pub software_name: String,
-    /// The version of its library.
+    /// The version of the client library.
     pub software_version: String,
 }
 
-/// One figure of a client.
+/// One data point of a client metric.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ClientFigure {
     /// The metric's name.
     pub name: String,
-    /// What the figure is about, such as `node_id`.
+    /// The labels of the data point, such as `node_id`.
     pub attributes: Vec<(String, String)>,
-    /// What the value means.
+    /// How to interpret the value.
     pub kind: PointKind,
-    /// The value. Changes are summed up from the client's first message to this node on.
+    /// The value. Deltas are accumulated since the client's first push to this node.
     pub value: f64,
 }
 
-/// The last metrics of a client.
+/// The latest metrics of a client.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ClientReport {
-    /// Who the client is.
     pub identity: ClientIdentity,
-    /// What it says about itself: `group_id`, `transactional_id`, `client_rack` and others.
+    /// The attributes that the client reports about itself, such as `group_id`, `transactional_id`
+    /// and `client_rack`.
     pub about: BTreeMap<String, String>,
-    /// The figures, ordered by name and attributes.
+    /// The data points, sorted by name and attributes.
     pub figures: Vec<ClientFigure>,
     pub(super) text_bytes: usize,
 }
@@ -65,10 +64,10 @@ impl ClientFigure {
 }
 
 impl ClientReport {
-    /// Reads metrics in OpenTelemetry's binary form. What exceeds the limits is left out.
+    /// Decodes metrics in OpenTelemetry's binary format, dropping anything that exceeds the limits.
     ///
     /// # Errors
-    /// When the bytes are something else.
+    /// If the bytes are not in that format.
     pub fn read(identity: ClientIdentity, metrics: &[u8]) -> Result<Self, OtlpError> {
         let ClientIdentity { client_id, principal, address, software_name, software_version } =
             identity;
@@ -106,7 +105,7 @@ impl ClientReport {
         }
     }
 
-    /// Adds the sums of the client's earlier messages.
+    /// Adds the accumulated deltas of the client's earlier pushes.
     pub(super) fn continue_from(&mut self, earlier: &Self) {
         for sum in earlier.figures.iter().filter(|figure| figure.kind == PointKind::Delta) {
             match self.figures.binary_search_by(|figure| figure.key().cmp(&sum.key())) {
@@ -124,7 +123,7 @@ impl ClientReport {
         }
     }
 
-    /// About the memory that the report uses.
+    /// Returns the approximate memory usage of the report.
     pub(super) fn size_bytes(&self) -> usize {
         let attributes = self.figures.iter().map(|figure| figure.attributes.len());
         self.text_bytes

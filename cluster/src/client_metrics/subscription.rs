@@ -1,4 +1,4 @@
-//! Which metrics a client is asked for, and how often.
+//! Subscriptions: which metrics a client should push, and how often.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -14,8 +14,8 @@ use crate::metadata::image::{ConfigOverrides, ConfigResource, MetadataImage};
 
 /// In a subscription this means all metrics.
 const ALL: &str = "*";
-/// What a client is asked for that no subscription matches: whether it waits, for which broker, and
-/// whether it is throttled.
+/// The metrics requested from clients that match no subscription. They show whether the client is
+/// waiting, for which broker, and whether it is throttled.
 const DEFAULT_METRICS: [&str; 12] = [
     "org.apache.kafka.consumer.coordinator.assigned.partitions",
     "org.apache.kafka.consumer.coordinator.commit.latency",
@@ -42,18 +42,18 @@ struct Subscription {
     clients: ClientPatterns,
 }
 
-/// What a client is asked for.
+/// The metrics requested from a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RequestedMetrics {
-    /// How the names of the metrics begin, in order; one empty prefix means all of them.
+    /// Sorted metric name prefixes. A single empty prefix matches all metrics.
     prefixes: BTreeSet<Cow<'static, str>>,
-    /// The time between two messages.
+    /// The push interval.
     pub interval: Duration,
 }
 
 impl Subscriptions {
-    /// The subscriptions in an image. One with an expression that only other brokers understand
-    /// matches no client.
+    /// Reads the subscriptions from an image. A subscription with an expression that only other
+    /// brokers support matches no client.
     #[must_use]
     pub fn of(image: &MetadataImage) -> Self {
         let resources = image.configs();
@@ -61,9 +61,9 @@ impl Subscriptions {
         Self(subscriptions.filter_map(|(_, overrides)| Subscription::read(overrides)).collect())
     }
 
-    /// What a client is asked for: the metrics of all subscriptions that match it, in the shortest
-    /// of their intervals. If none matches, it is asked for a few metrics in the interval
-    /// `otherwise`, or for none.
+    /// Returns the union of the metrics of all matching subscriptions, with the shortest of their
+    /// intervals. If none matches, returns the default metrics with the interval `otherwise`, or no
+    /// metrics if that is `None`.
     #[must_use]
     pub fn of_client(
         &self,
@@ -86,7 +86,7 @@ impl Subscriptions {
             asked.prefixes.extend(one.metrics.iter().cloned().map(Cow::Owned));
         }
         if asked.prefixes.contains(ALL) {
-            // Some clients take `*` for a prefix, but all of them know the empty one.
+            // Some clients treat `*` as a literal prefix, but all of them support the empty prefix.
             asked.prefixes = BTreeSet::from([Cow::Borrowed("")]);
         }
         asked
@@ -108,13 +108,13 @@ fn setting<T: ConfigValue>(overrides: &ConfigOverrides, key: ConfigKey<T>) -> T 
 }
 
 impl RequestedMetrics {
-    /// How the names of the metrics begin; one empty prefix means all of them.
+    /// Returns the metric name prefixes. A single empty prefix matches all metrics.
     pub fn prefixes(&self) -> impl Iterator<Item = &str> {
         self.prefixes.iter().map(|prefix| &**prefix)
     }
 
-    /// The id of this subscription for a client. It depends on what the client is asked for alone,
-    /// so that the client can turn to any broker without asking again.
+    /// Returns the subscription id for a client. It depends only on what is requested from that
+    /// client, so the client can switch brokers without fetching its subscription again.
     #[must_use]
     pub fn id(&self, client: Uuid) -> i32 {
         let mut text = self.interval.as_millis().to_string();

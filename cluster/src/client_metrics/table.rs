@@ -1,7 +1,7 @@
-//! The clients that send metrics to a broker, with the last metrics of each.
+//! The clients that push metrics to a broker, with the latest metrics of each.
 //!
-//! Their number and their memory have limits, since ids cost a client nothing: the client that was
-//! silent for longest is forgotten first. One that was forgotten begins anew with its next request.
+//! Clients can invent ids freely, so their number and memory are bounded, and the least recently
+//! seen client is evicted first. An evicted client starts over with its next request.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,22 +15,22 @@ use super::report::ClientReport;
 use super::subscription::RequestedMetrics;
 use crate::time::MonotonicTime;
 
-/// The most clients that are known.
+/// The maximum number of tracked clients.
 pub const MAX_CLIENTS: usize = 16_384;
-/// The most memory for the metrics of all clients.
+/// The memory budget for the metrics of all clients.
 const MAX_REPORT_BYTES: usize = 64 << 20;
-/// How long a silent client is known at least.
+/// The minimum time before an inactive client expires.
 const MIN_LIFETIME: Duration = Duration::from_secs(60);
-/// For how many intervals a silent client is known.
+/// The number of push intervals after which an inactive client expires.
 const LIFETIME_INTERVALS: u32 = 3;
-/// How often silent clients are looked for.
+/// The interval between scans for expired clients.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The clients of a broker.
 #[derive(Debug, Default)]
 pub struct ClientTable {
     clients: BTreeMap<Uuid, KnownClient>,
-    /// The clients by the turn of their last request.
+    /// The clients in LRU order, keyed by the sequence number of their last request.
     turns: BTreeMap<u64, Uuid>,
     last_turn: u64,
     report_bytes: usize,
@@ -46,7 +46,7 @@ struct KnownClient {
 }
 
 impl ClientTable {
-    /// Lets a client know its subscription.
+    /// Admits a subscription request.
     ///
     /// # Errors
     /// As [`ClientPace::ask`].
@@ -59,7 +59,7 @@ impl ClientTable {
         self.seen(now, id, wanted).pace.ask(now)
     }
 
-    /// Lets a client send metrics.
+    /// Admits a metrics push.
     ///
     /// # Errors
     /// As [`ClientPace::push`].
@@ -74,14 +74,14 @@ impl ClientTable {
         self.seen(now, id, wanted).pace.push(now, push, limit_bytes)
     }
 
-    /// Notes that the metrics of a client could not be read.
+    /// Records that a client's metrics could not be decoded.
     pub fn fail(&mut self, id: Uuid, error: ErrorCode) {
         if let Some(client) = self.clients.get_mut(&id) {
             client.pace.fail(error);
         }
     }
 
-    /// Keeps the metrics that a client has sent, in place of earlier ones.
+    /// Stores a client's metrics, replacing its earlier ones.
     pub fn keep(&mut self, now: MonotonicTime, id: Uuid, mut report: ClientReport) {
         let Some(client) = self.clients.get_mut(&id) else { return };
         if let Some((_, earlier)) = client.report.take() {
@@ -95,8 +95,7 @@ impl ClientTable {
         }
     }
 
-    /// The clients that are running and whose metrics are known, each with the time since these
-    /// came.
+    /// Returns the latest report of each live client, with its age.
     #[must_use]
     pub fn reports(&self, now: MonotonicTime) -> Vec<(Uuid, Duration, Arc<ClientReport>)> {
         let running = |client: &KnownClient| !client.is_over(now) && !client.pace.has_ended();
@@ -109,13 +108,13 @@ impl ClientTable {
             .collect()
     }
 
-    /// The number of clients that are known.
+    /// Returns the number of unexpired clients.
     #[must_use]
     pub fn count(&self, now: MonotonicTime) -> usize {
         self.clients.values().filter(|client| !client.is_over(now)).count()
     }
 
-    /// The client with this id, who has just sent a request.
+    /// Marks the client as just seen and returns its entry.
     fn seen(
         &mut self,
         now: MonotonicTime,
@@ -126,7 +125,7 @@ impl ClientTable {
         if !self.clients.contains_key(&id) && self.clients.len() >= MAX_CLIENTS {
             self.forget_oldest();
         }
-        // No client has turn 0 but one that was just added.
+        // Only a newly added client has turn 0.
         self.last_turn += 1;
         let turn = self.last_turn;
         let client = self.clients.entry(id).or_default();
@@ -164,7 +163,7 @@ impl ClientTable {
 }
 
 impl KnownClient {
-    /// Whether the client was silent for so long that it must have ended.
+    /// Returns whether the client has been inactive long enough to expire.
     fn is_over(&self, now: MonotonicTime) -> bool {
         let lifetime = self.pace.interval().saturating_mul(LIFETIME_INTERVALS).max(MIN_LIFETIME);
         now.since(self.seen_at) > lifetime
@@ -200,7 +199,7 @@ mod tests {
         MonotonicTime(seconds * 1000)
     }
 
-    /// Clients that invent ids would use up the memory, or push out those that are still there.
+    /// Clients that invent ids must not exhaust memory or evict active clients.
     #[test]
     fn the_clients_that_are_silent_for_longest_are_forgotten() {
         let (mut table, wanted) = (ClientTable::default(), wanted());
@@ -220,7 +219,7 @@ mod tests {
         assert_eq!(table.report_bytes, 0);
     }
 
-    /// A counter would go back with every message, or a value stay that the client has no more.
+    /// Deltas accumulate across pushes, and values that the client no longer reports are dropped.
     #[test]
     fn changes_are_summed_up() {
         let (mut table, wanted, id) = (ClientTable::default(), wanted(), Uuid::from_u128(1));

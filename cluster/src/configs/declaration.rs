@@ -30,19 +30,19 @@ pub enum ConfigUpdateMode {
 /// Whether a key has any effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConfigEffect {
-    /// It has.
+    /// The key takes effect.
     Acts,
     /// It is accepted and has no effect, for this reason.
     None(&'static str),
-    /// It promises a protection that Milena does not provide, so every value but the default is
-    /// refused, with this advice.
+    /// The key promises a protection that Milena does not provide, so any value but the default is
+    /// rejected with this advice.
     Refused(&'static str),
 }
 
-/// The reason why a value is refused.
+/// The reason why a value is rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ConfigValueError {
-    /// The value is not legal; describes the legal ones.
+    /// The value is invalid. Contains a description of the valid values.
     Value(String),
     /// The value promises a protection that Milena does not provide; advises what to do.
     Unprotected(&'static str),
@@ -51,13 +51,11 @@ pub enum ConfigValueError {
 /// The declaration of one key.
 #[derive(Clone, Copy)]
 pub struct ConfigDeclaration {
-    /// Its name.
     pub name: &'static str,
-    /// Its type.
     pub kind: ConfigType,
     /// The default; none if there is none, or if it comes from a coarser key.
     pub default: Option<&'static str>,
-    /// Its legal values.
+    /// The valid values.
     pub legal: ValueConstraint,
     /// Alternative spellings of its words, each with the canonical word.
     pub aliases: &'static [(&'static str, &'static str)],
@@ -88,7 +86,7 @@ impl fmt::Debug for ConfigDeclaration {
 
 macro_rules! kinds {
     ($($name:ident $kind:ident),+) => {$(
-        /// A key of this type, read only at start, for which every value is legal.
+        /// Declares a read-only key of this type that accepts any value.
         pub(super) const fn $name(name: &'static str) -> ConfigDeclaration {
             ConfigDeclaration::of(name, ConfigType::$kind)
         }
@@ -123,7 +121,7 @@ impl ConfigDeclaration {
         Self { default: Some(default), ..self }
     }
 
-    /// Allows integers from this one on.
+    /// Requires an integer of at least `least`.
     pub(super) const fn at_least(self, least: i64) -> Self {
         self.between(least, i64::MAX)
     }
@@ -163,7 +161,7 @@ impl ConfigDeclaration {
         Self { legal: ValueConstraint::OneOfAnyCase(words), ..self }
     }
 
-    /// Refuses an empty value.
+    /// Rejects an empty value.
     pub(super) const fn not_empty(self) -> Self {
         Self { legal: ValueConstraint::NotEmpty, ..self }
     }
@@ -183,7 +181,7 @@ impl ConfigDeclaration {
         Self { legal: ValueConstraint::HostLimits, ..self }
     }
 
-    /// Refuses names that begin like those of internal topics.
+    /// Rejects names with the prefix of internal topics.
     pub(super) const fn not_internal(self) -> Self {
         Self { legal: ValueConstraint::NotInternal, ..self }
     }
@@ -218,23 +216,23 @@ impl ConfigDeclaration {
         Self { is_per_listener: true, ..self }
     }
 
-    /// Is used by Kafka's own tests.
+    /// Marks the key as used only by Kafka's own tests.
     pub(super) const fn internal(self) -> Self {
         Self { scope: ConfigUpdateMode::Internal, is_unlisted: true, ..self }
     }
 
-    /// Is missing from Kafka's list of broker keys.
+    /// Marks the key as absent from Kafka's list of broker keys.
     pub(super) const fn unlisted(self) -> Self {
         Self { is_unlisted: true, ..self }
     }
 
-    /// Is accepted and has no effect, for this reason.
+    /// Marks the key as accepted but ignored, for this reason.
     pub(super) const fn without_effect(self, reason: &'static str) -> Self {
         Self { effect: ConfigEffect::None(reason), ..self }
     }
 
-    /// Promises a protection that Milena does not provide yet: every value but the default is
-    /// refused, with this advice.
+    /// Marks the key as promising a protection that Milena does not provide yet. Any value but the
+    /// default is rejected with this advice.
     pub(super) const fn protects(self, advice: &'static str) -> Self {
         Self { effect: ConfigEffect::Refused(advice), ..self }
     }
@@ -283,7 +281,7 @@ impl ConfigDeclaration {
         }
     }
 
-    /// Describes the legal values for users.
+    /// Describes the valid values for users.
     #[must_use]
     pub fn legal_values(&self) -> String {
         self.legal.told(self.kind)
@@ -292,7 +290,7 @@ impl ConfigDeclaration {
     /// Checks a value and returns its canonical form.
     ///
     /// # Errors
-    /// [`ConfigValueError`] if it is not legal.
+    /// [`ConfigValueError`] if the value is invalid.
     pub fn parse<'a>(&self, value: &'a str) -> Result<Cow<'a, str>, ConfigValueError> {
         if value.len() > MAX_VALUE_BYTES {
             return Err(ConfigValueError::Value(format!("at most {MAX_VALUE_BYTES} bytes")));
@@ -313,7 +311,7 @@ impl ConfigDeclaration {
     /// Checks a value from a request and returns its canonical form.
     ///
     /// # Errors
-    /// A message with the key, the value and the legal values. It does not repeat a secret value.
+    /// A message with the key, the value and the valid values. Secret values are redacted.
     pub fn check_value<'a>(&self, value: &'a str) -> Result<Cow<'a, str>, String> {
         self.parse(value).map_err(|illegal| match illegal {
             ConfigValueError::Value(legal) => {
@@ -398,8 +396,8 @@ impl ConfigDeclaration {
         is_legal.then_some(word)
     }
 
-    /// The effective value, given what each key is set to: that of this key, else that of a coarser
-    /// key, converted to this key's unit. None if none of them is set.
+    /// Returns the value of this key according to `set`, or else that of a coarser key, converted
+    /// to this key's unit. Returns `None` if none of them is set.
     #[must_use]
     pub fn first_set<'a>(
         &'static self,
@@ -420,8 +418,8 @@ impl ConfigDeclaration {
         })
     }
 
-    /// Converts a value of a coarser key to this key's unit. Negative values have a special meaning
-    /// and stay.
+    /// Converts a value of a coarser key to this key's unit. Negative values are sentinels and are
+    /// left unchanged.
     fn converted<'a>(&self, coarser: &Self, value: Cow<'a, str>) -> Cow<'a, str> {
         let factor = i64::try_from(coarser.unit_ms() / self.unit_ms()).unwrap_or(i64::MAX);
         match value.parse::<i64>() {

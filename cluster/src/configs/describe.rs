@@ -1,9 +1,8 @@
 //! Configurations as DescribeConfigs returns them: value, source and synonyms.
 //!
-//! Synonyms are listed as in Kafka. For each source, in order of precedence, they contain the key
-//! and then its coarser keys; and the list begins at the first source that sets the key itself. So
-//! if a retention is set in hours it is effective, but `log.retention.ms` has no synonym and the
-//! source "default".
+//! Synonyms are listed as in Kafka: for each source in order of precedence, the key and then its
+//! coarser keys, starting at the first source that sets the key itself. A retention set in hours
+//! therefore takes effect, but `log.retention.ms` has no synonym and reports the source "default".
 
 use std::borrow::Cow;
 
@@ -15,7 +14,7 @@ use super::source::ConfigValueSource;
 use super::table::{broker, of_brokers, of_client_metrics, of_groups, of_topics};
 use crate::metadata::image::ConfigResource;
 
-/// A source that sets the value, or would set it if those before it did not.
+/// A source that sets the value, possibly overridden by one with higher precedence.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigSynonym {
     /// The key's name in that source.
@@ -233,7 +232,7 @@ pub fn describe_group_of(
         .collect()
 }
 
-/// Describes the keys of a subscription to the metrics of clients, whether it exists or not.
+/// Describes the keys of a client metrics subscription, whether it exists or not.
 #[must_use]
 pub fn describe_client_metrics(
     resolver: &ConfigResolver<'_>,
@@ -286,7 +285,7 @@ mod tests {
         described.synonyms.iter().map(|s| (s.name.as_str(), s.source as i8)).collect()
     }
 
-    /// Tools would show another source than the effective one.
+    /// The reported source must be the one that takes effect.
     #[test]
     fn a_topics_value_comes_from_the_nearest_place() {
         let image = image(&[
@@ -319,7 +318,6 @@ mod tests {
         assert!(!other.is_read_only, "keys of topics are never read-only");
     }
 
-    /// Hours would be shown or applied as milliseconds.
     #[test]
     fn units_of_a_family_are_converted() {
         let image = MetadataImage::default();
@@ -338,8 +336,8 @@ mod tests {
         );
     }
 
-    /// A cluster that has grown to three brokers would still create topics with one replica, or
-    /// tools would show another default than the effective one.
+    /// The default replication factor becomes 3 once the cluster has three brokers, and
+    /// DescribeConfigs reports it.
     #[test]
     fn topics_get_three_copies_where_there_are_three_brokers() {
         let key = broker_keys::DEFAULT_REPLICATION_FACTOR;
@@ -363,7 +361,7 @@ mod tests {
         assert_eq!(shown(3, &set), (1, ConfigValueSource::StaticBroker));
     }
 
-    /// Brokers without throttling would list throttled rates, unlike Apache Kafka's.
+    /// As in Apache Kafka, throttled rates are listed only if they are set.
     #[test]
     fn dynamic_only_keys_are_shown_if_set() {
         let rate = "leader.replication.throttled.rate";
@@ -388,7 +386,6 @@ mod tests {
         assert_eq!(shown(&all, true), expected);
     }
 
-    /// Secrets from a config provider would be shown to every client.
     #[test]
     fn values_from_providers_act_and_are_hidden() {
         let image = MetadataImage::default();
@@ -407,7 +404,6 @@ mod tests {
         assert!(!format!("{static_values:?}").contains('2'));
     }
 
-    /// Clients could read a password.
     #[test]
     fn secrets_and_unknown_keys_are_hidden() {
         let image = MetadataImage::default();

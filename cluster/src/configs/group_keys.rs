@@ -1,4 +1,4 @@
-//! The configurations of groups.
+//! Group settings.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use super::offset_reset::ShareOffsetReset;
 use super::reasons::STICKY_ASSIGNOR;
 
 keys! { ALL =>
-    /// The shortest time between two assignments of the group.
+    /// The minimum interval between assignment updates for the group.
     CONSUMER_ASSIGNMENT_INTERVAL_MS: Duration = int("consumer.assignment.interval.ms")
         .default("1000").at_least(0)
         .inherits(broker_keys::GROUP_CONSUMER_ASSIGNMENT_INTERVAL_MS.declaration);
@@ -20,20 +20,20 @@ keys! { ALL =>
     /// A member that sends no heartbeat for this long is removed.
     CONSUMER_SESSION_TIMEOUT_MS: Duration = int("consumer.session.timeout.ms").default("45000")
         .at_least(1).inherits(broker_keys::GROUP_CONSUMER_SESSION_TIMEOUT_MS.declaration);
-    /// Whether dead letters have the key and the value of their records.
+    /// Whether dead-letter records include the key and value of the original record.
     ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE: bool =
         boolean("errors.deadletterqueue.copy.record.enable").default("false").at_run_time();
-    /// The topic for the dead letters of a share group: records that a member has rejected, or that
-    /// were delivered too often. Without a name such records are archived.
+    /// The dead-letter topic of a share group. It receives records that a member rejected or that
+    /// exceeded the delivery limit. If empty, such records are archived.
     ERRORS_DEADLETTERQUEUE_TOPIC_NAME: String = string("errors.deadletterqueue.topic.name")
         .default("").not_internal().at_run_time();
-    /// The shortest time between two assignments of the group.
+    /// The minimum interval between assignment updates for the group.
     SHARE_ASSIGNMENT_INTERVAL_MS: Duration = int("share.assignment.interval.ms").default("1000")
         .at_least(0).inherits(broker_keys::GROUP_SHARE_ASSIGNMENT_INTERVAL_MS.declaration);
-    /// Where a new share group begins to read.
+    /// The position at which a new share group starts reading.
     SHARE_AUTO_OFFSET_RESET: ShareOffsetReset = string("share.auto.offset.reset").default("latest")
         .reset_strategy().at_run_time();
-    /// The most times that a record is delivered.
+    /// The maximum number of delivery attempts for a record.
     SHARE_DELIVERY_COUNT_LIMIT: i32 = int("share.delivery.count.limit").default("5").at_least(2)
         .inherits(broker_keys::GROUP_SHARE_DELIVERY_COUNT_LIMIT.declaration);
     /// How often members of the group send heartbeats.
@@ -42,19 +42,19 @@ keys! { ALL =>
     /// Whether the group reads records of open transactions.
     SHARE_ISOLATION_LEVEL: String = string("share.isolation.level").default("read_uncommitted")
         .one_of(&["read_committed", "read_uncommitted"]).at_run_time();
-    /// Records of one partition that members may hold at a time.
+    /// The maximum number of records per partition that the group can have locked at a time.
     SHARE_PARTITION_MAX_RECORD_LOCKS: i32 = int("share.partition.max.record.locks").default("2000")
         .at_least(100).inherits(broker_keys::GROUP_SHARE_PARTITION_MAX_RECORD_LOCKS.declaration);
-    /// How long a member may hold a record.
+    /// How long a member holds the acquisition lock on a record.
     SHARE_RECORD_LOCK_DURATION_MS: Duration = int("share.record.lock.duration.ms").default("30000")
         .at_least(1_000).inherits(broker_keys::GROUP_SHARE_RECORD_LOCK_DURATION_MS.declaration);
-    /// Lets members hold a record for longer (KIP-1222).
+    /// Allows members to renew the acquisition lock on a record (KIP-1222).
     SHARE_RENEW_ACKNOWLEDGE_ENABLE: bool = boolean("share.renew.acknowledge.enable")
         .default("true").at_run_time();
     /// A member that sends no heartbeat for this long is removed.
     SHARE_SESSION_TIMEOUT_MS: Duration = int("share.session.timeout.ms").default("45000")
         .at_least(1).inherits(broker_keys::GROUP_SHARE_SESSION_TIMEOUT_MS.declaration);
-    /// The shortest time between two assignments of the group.
+    /// The minimum interval between assignment updates for the group.
     STREAMS_ASSIGNMENT_INTERVAL_MS: Duration = int("streams.assignment.interval.ms")
         .default("1000").at_least(0)
         .inherits(broker_keys::GROUP_STREAMS_ASSIGNMENT_INTERVAL_MS.declaration);
@@ -68,10 +68,10 @@ keys! { ALL =>
     STREAMS_INITIAL_REBALANCE_DELAY_MS: Duration = int("streams.initial.rebalance.delay.ms")
         .default("3000").at_least(0)
         .inherits(broker_keys::GROUP_STREAMS_INITIAL_REBALANCE_DELAY_MS.declaration);
-    /// Standby copies of each task.
+    /// The number of standby replicas for each task.
     STREAMS_NUM_STANDBY_REPLICAS: i32 = int("streams.num.standby.replicas").default("0")
         .at_least(0).inherits(broker_keys::GROUP_STREAMS_NUM_STANDBY_REPLICAS.declaration);
-    /// The tags of clients over which standby copies are spread.
+    /// The client tags across which standby replicas are distributed.
     STREAMS_RACK_AWARE_ASSIGNMENT_TAGS: Vec<String> = list("streams.rack.aware.assignment.tags")
         .default("").inherits(broker_keys::GROUP_STREAMS_RACK_AWARE_ASSIGNMENT_TAGS.declaration)
         .without_effect(STICKY_ASSIGNOR);

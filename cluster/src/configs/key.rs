@@ -9,7 +9,6 @@ use super::values::ConfigValue;
 
 /// A configuration key whose values are read as `T`.
 pub struct ConfigKey<T> {
-    /// The key's declaration.
     pub declaration: &'static ConfigDeclaration,
     pub(super) value: PhantomData<fn() -> T>,
 }
@@ -29,7 +28,6 @@ impl<T> fmt::Debug for ConfigKey<T> {
 }
 
 impl<T> ConfigKey<T> {
-    /// The key's name.
     #[must_use]
     pub const fn name(self) -> &'static str {
         self.declaration.name
@@ -37,7 +35,7 @@ impl<T> ConfigKey<T> {
 }
 
 impl<T: ConfigValue> ConfigKey<T> {
-    /// The effective value, given the canonical text that each key is set to.
+    /// Returns the effective value. `set` looks up the canonical value of a key.
     #[must_use]
     pub fn read<'a>(self, set: impl Fn(&'static ConfigDeclaration) -> Option<Cow<'a, str>>) -> T {
         let text = self.declaration.first_set(set).or_else(|| self.declaration.default_value());

@@ -19,7 +19,7 @@ pub enum ConfigType {
     List,
     /// The name of a Java class.
     Class,
-    /// A secret text, which is never shown.
+    /// A secret string, which is never displayed.
     Password,
 }
 

@@ -15,7 +15,7 @@ pub enum ValueConstraint {
         least: i64,
         /// The largest number.
         most: i64,
-        /// Whether −1 is legal too.
+        /// Whether −1 is also valid.
         or_minus_one: bool,
     },
     /// Real numbers in a range, both ends included.
@@ -34,7 +34,7 @@ pub enum ValueConstraint {
     ResetStrategy,
     /// Comma-separated pairs `host:number`.
     HostLimits,
-    /// Any text that does not begin like the name of an internal topic.
+    /// Any string without the prefix of internal topics.
     NotInternal,
 }
 
@@ -56,7 +56,7 @@ impl ValueConstraint {
         }
     }
 
-    /// Kafka's message for an illegal value, if it has a fixed one.
+    /// Returns Kafka's error message for an invalid value, if it has a fixed one.
     pub(super) fn refusal(self, kind: ConfigType, value: &str) -> Option<String> {
         let is_number = matches!(
             kind,
@@ -85,7 +85,7 @@ impl ValueConstraint {
         }
     }
 
-    /// Describes the legal values for users.
+    /// Describes the valid values for users.
     pub(super) fn told(self, kind: ConfigType) -> String {
         let noun = match kind {
             ConfigType::Boolean => return "true or false".to_owned(),

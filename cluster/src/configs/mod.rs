@@ -1,4 +1,4 @@
-//! Configuration: the declared keys, their legal values, and the effective values.
+//! Configuration: the declared keys, their valid values, and the effective values.
 //!
 //! A broker's value comes from its own dynamic override, else from the override of all brokers,
 //! else from its static configuration, else from the default. A topic's value is its own override,
@@ -6,14 +6,14 @@
 //! and minutes over hours.
 //!
 //! **To add a key**, add a row to the file for its subject: [`broker_keys`], [`topic_keys`],
-//! [`group_keys`] or [`client_metrics_keys`]. The row contains name, type, default, legal values
-//! and when it can change; its doc comment is the description for users. Then read it where it has
-//! its effect: `resolver.broker(broker_keys::NUM_PARTITIONS)`, `resolver.topic(name,
-//! topic_keys::RETENTION_MS)` or, if it is fixed at start, `config.get(broker_keys::NODE_ID)`.
-//! Checks, `milena config explain`, DescribeConfigs and `docs/configuration.md` are derived from
-//! the row; `UPDATE=1 cargo test -p milena-broker configuration_page` writes the page. A key that
-//! Kafka does not list is `unlisted`; for any other, correct the number of Kafka's keys in the test
-//! in `table.rs`.
+//! [`group_keys`] or [`client_metrics_keys`]. The row contains the name, type, default, valid
+//! values and update mode; its doc comment is the description for users. Then read the key where it
+//! takes effect: `resolver.broker(broker_keys::NUM_PARTITIONS)`, `resolver.topic(name,
+//! topic_keys::RETENTION_MS)` or, if it is fixed at startup, `config.get(broker_keys::NODE_ID)`.
+//! Validation, `milena config explain`, DescribeConfigs and `docs/configuration.md` are derived
+//! from the row; `UPDATE=1 cargo test -p milena-broker configuration_page` regenerates the page.
+//! Mark a key that Kafka does not list as `unlisted`; for any other, update the number of Kafka's
+//! keys in the test in `table.rs`.
 //!
 //! **To implement a key of Kafka that has no effect yet**, remove `without_effect` or `protects`
 //! from its row and read its value. Rules that involve several keys are in `rules`.

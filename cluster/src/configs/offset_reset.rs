@@ -1,4 +1,4 @@
-//! Where a share group begins to read a partition.
+//! The position at which a share group starts reading a partition.
 
 use std::time::Duration;
 
@@ -7,12 +7,12 @@ use super::values::ConfigValue;
 /// The value of `share.auto.offset.reset`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ShareOffsetReset {
-    /// With the next new record.
+    /// Start at the next new record.
     #[default]
     Latest,
-    /// With the first record of the log.
+    /// Start at the first record of the log.
     Earliest,
-    /// With the first record that is not older than this.
+    /// Start at the first record that is not older than this.
     NotOlderThan(Duration),
 }
 
@@ -27,7 +27,7 @@ impl ConfigValue for ShareOffsetReset {
     }
 }
 
-/// Reads `PnDTnHnMn.nS`, of which at least one unit is there.
+/// Parses `PnDTnHnMn.nS`. At least one unit must be present.
 fn duration(text: &str) -> Option<Duration> {
     let text = text.strip_prefix('P')?;
     let (days, time) = text.split_once('T').unwrap_or((text, ""));
@@ -46,7 +46,7 @@ fn duration(text: &str) -> Option<Duration> {
     Duration::from_secs(seconds).checked_add(fraction(time)?)
 }
 
-/// The number before a unit, if the unit is there, and what follows it.
+/// Splits off the number before `unit`, if present, and returns it with the remainder.
 fn amount(text: &str, unit: char) -> Option<(Option<u64>, &str)> {
     match text.split_once(unit) {
         Some((digits, rest)) => Some((Some(number(digits)?), rest)),
@@ -58,7 +58,7 @@ fn number(digits: &str) -> Option<u64> {
     digits.bytes().all(|byte| byte.is_ascii_digit()).then(|| digits.parse().ok())?
 }
 
-/// Reads `n.nS`; an empty text is zero.
+/// Parses `n.nS`. An empty string is zero.
 fn fraction(text: &str) -> Option<Duration> {
     if text.is_empty() {
         return Some(Duration::ZERO);
@@ -73,8 +73,7 @@ fn fraction(text: &str) -> Option<Duration> {
 mod tests {
     use super::*;
 
-    /// A group would begin at another time than its setting says, or a misspelled setting would
-    /// count as `latest`.
+    /// Also checks that a malformed value is not treated as `latest`.
     #[test]
     fn durations_are_read_as_java_writes_them() {
         let read = |text: &str| match ShareOffsetReset::read(&format!("by_duration:{text}"), 1) {

@@ -1,4 +1,4 @@
-//! Reasons why keys of Kafka have no effect in Milena, and advice for those that are refused.
+//! Reasons why some Kafka keys have no effect in Milena, and advice for those that are rejected.
 
 /// Sizes of thread pools.
 pub const THREADS: &str = "Milena has no thread pool of this kind";
@@ -11,7 +11,7 @@ pub const WITH_METADATA: &str =
     "controllers listen at once, and brokers as soon as they know the metadata";
 /// Parts of Java's TLS.
 pub const JAVA_TLS: &str = "chooses parts of Java's TLS, which Milena does not use";
-/// Formats of key and trust stores.
+/// Keystore and truststore formats.
 pub const STORE_TYPE: &str = "the format is recognised by the content";
 /// Kerberos.
 pub const KERBEROS: &str = "Kerberos is not served";
@@ -24,9 +24,9 @@ pub const COORDINATOR: &str = "coordinators run on the threads of connections, w
 pub const ONE_ASSIGNOR: &str = "share groups have one assignor, simple";
 /// Settings of an assignor that Kafka does not have yet.
 pub const STICKY_ASSIGNOR: &str = "the assignor sticky does not look at tags, as in Kafka";
-/// When idle states of share partitions are written again.
+/// Snapshots of idle share partitions.
 pub const SNAPSHOTS: &str = "idle states are written again when they hold up too many old records";
-/// Periods of scans for what is due.
+/// Intervals of periodic expiry scans.
 pub const ON_TIME: &str = "Milena acts at the time when something is due, without a scan";
 /// Two-phase commit.
 pub const TWO_PHASES: &str = "two-phase commit is not served";

@@ -90,7 +90,7 @@ impl<'a> ConfigResolver<'a> {
         key.declaration.normalised(own).map(|value| key.typed(Some(&value)))
     }
 
-    /// The value of a topic's or group's key without an override.
+    /// Returns the value that a topic or group key has when it is not overridden.
     #[must_use]
     pub fn inherited(&self, declaration: &'static ConfigDeclaration) -> Option<Cow<'a, str>> {
         let inherited =
@@ -162,8 +162,8 @@ impl<'a> ConfigResolver<'a> {
     }
 }
 
-/// The effective `min.insync.replicas` of a partition with this many replicas: at least one, and at
-/// most the number of replicas, because otherwise no producer could write to it.
+/// Returns the effective `min.insync.replicas` of a partition: at least one, and at most the number
+/// of replicas, because otherwise no producer could write to it.
 #[must_use]
 pub fn min_in_sync(min_insync_replicas: usize, replicas: usize) -> usize {
     min_insync_replicas.clamp(1, replicas.max(1))

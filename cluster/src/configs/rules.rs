@@ -19,11 +19,11 @@ const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.Standard
 pub struct BrokenRule {
     /// The keys that the rule involves.
     pub keys: Vec<&'static str>,
-    /// What the rule requires, and the present values.
+    /// What the rule requires, and the current values.
     pub why: String,
 }
 
-/// Some keys, and the check of a rule between them, which returns what is wrong.
+/// A set of keys and a function that checks them and describes any violation.
 type ConfigRule =
     (&'static [&'static ConfigDeclaration], fn(&ConfigResolver<'_>) -> Option<String>);
 
@@ -152,9 +152,9 @@ pub fn broken_rules(resolver: &ConfigResolver<'_>) -> Vec<BrokenRule> {
     all
 }
 
-/// The rules that the configuration of a group breaks: each value must be within the limits that
-/// the brokers set, and a session must be longer than the heartbeat interval. `value` returns the
-/// name and the number that a group key is set to.
+/// Returns the rules that a group's configuration violates: each value must be within the brokers'
+/// limits, and the session timeout must exceed the heartbeat interval. `value` returns the name and
+/// numeric value of a group key.
 #[must_use]
 pub fn broken_group_rules(
     resolver: &ConfigResolver<'_>,
@@ -229,8 +229,7 @@ mod tests {
         rules.into_iter().map(|rule| rule.keys[0].to_owned()).collect()
     }
 
-    /// Combinations of settings would delete all records, refuse all clients, or change ISRs
-    /// constantly.
+    /// These combinations would delete all records, reject all clients, or make the ISR flap.
     #[test]
     fn conflicting_settings_are_found() {
         assert_eq!(broken(&[]), [""; 0]);

@@ -1,4 +1,4 @@
-//! Values that must not be shown or logged.
+//! Values that must not be displayed or logged.
 
 use std::fmt;
 
@@ -10,12 +10,11 @@ pub const HIDDEN: &str = "[hidden]";
 pub struct Secret<T>(T);
 
 impl<T> Secret<T> {
-    /// Hides a value.
     pub fn new(value: T) -> Self {
         Self(value)
     }
 
-    /// The value itself. The caller must not log or show it.
+    /// Returns the secret value. The caller must not log or display it.
     pub fn reveal(&self) -> &T {
         &self.0
     }

@@ -7,7 +7,7 @@ use std::ops::Deref;
 use super::secret::HIDDEN;
 
 /// Values by key, from the broker's file, environment and command line. Values from a config
-/// provider are secret: they are used but not shown.
+/// provider are secret and never displayed.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct StaticValues {
     values: BTreeMap<String, String>,
@@ -15,7 +15,6 @@ pub struct StaticValues {
 }
 
 impl StaticValues {
-    /// No values.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
@@ -33,7 +32,6 @@ impl StaticValues {
         self.values.insert(name, value);
     }
 
-    /// Whether a value is secret.
     #[must_use]
     pub fn is_secret(&self, name: &str) -> bool {
         self.secret.contains(name)

@@ -36,7 +36,7 @@ pub fn of_groups() -> &'static [&'static ConfigDeclaration] {
     &GROUP
 }
 
-/// All keys of subscriptions to the metrics of clients, by name.
+/// All keys of client metrics subscriptions, by name.
 #[must_use]
 pub fn of_client_metrics() -> &'static [&'static ConfigDeclaration] {
     &CLIENT_METRICS
@@ -65,7 +65,7 @@ pub fn group(name: &str) -> Option<&'static ConfigDeclaration> {
     find(&GROUP, name)
 }
 
-/// The declaration of a key of subscriptions to the metrics of clients.
+/// The declaration of a client metrics subscription key.
 #[must_use]
 pub fn client_metrics(name: &str) -> Option<&'static ConfigDeclaration> {
     find(&CLIENT_METRICS, name)
@@ -81,8 +81,8 @@ mod tests {
     use super::*;
     use crate::configs::ConfigUpdateMode;
 
-    /// A key would be declared twice, or clients would see another number of keys than in Kafka. A
-    /// key that Kafka does not list is `unlisted`, and does not count.
+    /// Checks that no key is declared twice and that clients see as many keys as in Kafka.
+    /// `unlisted` keys are not counted.
     #[test]
     fn tables_are_complete() {
         for table in [of_brokers(), of_topics(), of_groups(), of_client_metrics()] {
@@ -95,8 +95,6 @@ mod tests {
         assert_eq!(counts, [350, 37, 21, 3], "the keys that Kafka lists");
     }
 
-    /// A default would be refused when a user sets it, or be shown in another form than other
-    /// values.
     #[test]
     fn defaults_are_legal_and_canonical() {
         for declaration in [of_brokers(), of_topics(), of_groups()].into_iter().flatten() {
@@ -107,7 +105,7 @@ mod tests {
         }
     }
 
-    /// A topic would have another default than its broker, or inherit a value of another type.
+    /// An inherited key must have the same type and default as its broker synonym.
     #[test]
     fn inherited_keys_fit() {
         for declaration in of_topics().iter().chain(of_groups()) {

@@ -20,7 +20,7 @@ pub trait ConfigValue: Sized {
     }
 }
 
-/// Integers out of the type's range become the nearest one in range.
+/// Out-of-range integers are clamped to the type's range.
 macro_rules! integers {
     ($($type:ty),+) => {$(
         impl ConfigValue for $type {
@@ -92,7 +92,6 @@ impl<T: ConfigValue> ConfigValue for Vec<T> {
 pub struct HostLimit {
     /// The host name or address, without brackets.
     pub host: String,
-    /// The limit.
     pub count: usize,
 }
 
@@ -105,7 +104,7 @@ impl ConfigValue for HostLimit {
     }
 }
 
-/// The elements of a list.
+/// Splits a comma-separated list into its non-empty elements.
 pub fn elements(list: &str) -> impl Iterator<Item = &str> {
     list.split(',').map(trimmed).filter(|element| !element.is_empty())
 }
@@ -221,20 +220,19 @@ impl ConfigValue for ReplicaSelector {
 /// How a coordinator assigns partitions to the members of a consumer group (KIP-848).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum AssignorKind {
-    /// Equal shares, and few partitions that move.
+    /// Balances partitions evenly and minimises movement.
     Uniform,
-    /// Neighbouring partitions, and the same ones of topics with the same subscribers.
+    /// Assigns contiguous ranges, co-partitioning topics that have the same subscribers.
     Range,
 }
 
 impl AssignorKind {
-    /// The assignor of a name.
+    /// Looks up an assignor by name.
     #[must_use]
     pub fn of_name(name: &str) -> Option<Self> {
         [Self::Uniform, Self::Range].into_iter().find(|kind| kind.name() == name)
     }
 
-    /// Its name.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -250,16 +248,16 @@ impl ConfigValue for AssignorKind {
     }
 }
 
-/// Which groups change their protocol while they have members of both protocols.
+/// The directions in which a group may migrate between protocols while it has members of both.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum GroupMigrationPolicy {
-    /// None.
+    /// Neither direction.
     Disabled,
     /// Classic groups become consumer groups.
     Upgrade,
     /// Consumer groups become classic groups.
     Downgrade,
-    /// Both.
+    /// Both directions.
     #[default]
     Bidirectional,
 }

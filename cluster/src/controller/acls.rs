@@ -14,24 +14,24 @@ use crate::authorization::{Acl, AclFilter};
 use crate::metadata::image::METADATA_VERSION;
 use crate::request_limits::{MAX_ACL_COMPARISONS, MAX_CHANGES};
 
-/// The most entries that one request may create or delete, as in Apache Kafka.
+/// The maximum number of ACLs that one request may create or delete, as in Apache Kafka.
 const MAX_ACLS: usize = MAX_CHANGES;
-/// The longest name in an entry. No topic has a longer one; a group or a transactional id might.
+/// The maximum length of a name in an ACL. Topic names are always shorter; a group id or
+/// transactional id might not be.
 const MAX_NAME_BYTES: usize = 4096;
-/// The level of the metadata from which on hosts may be networks (KIP-1276).
+/// The first metadata version that supports networks as hosts (KIP-1276).
 const NETWORKS_LEVEL: i16 = 32;
 
 /// Whether an entry was added, or existed before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AclCreation {
-    /// It was added.
     Added,
-    /// There was one that says the same.
+    /// An identical ACL already existed.
     Existed,
 }
 
 impl Controller {
-    /// Creates entries, which come with new ids. An error for one leaves the others alone.
+    /// Creates ACLs, which must already have fresh ids. An error in one does not affect the others.
     #[must_use]
     pub fn create_acls(
         &self,
@@ -41,7 +41,7 @@ impl Controller {
             let refused = Err(too_many("create"));
             return ControllerDecision { records: Vec::new(), answer: vec![refused; acls.len()] };
         }
-        // Two entries of one request may say the same too.
+        // A request may itself contain duplicates.
         let mut known = self.image.acls().clone();
         let mut records = Vec::new();
         let mut create = |acl: Acl| {
@@ -58,8 +58,8 @@ impl Controller {
         ControllerDecision { records, answer }
     }
 
-    /// Entries for networks are only written once no node is left that would take them for entries
-    /// that never apply: a DENY would not count there.
+    /// Rejects network ACLs until all nodes support them. An older node would never match such an
+    /// ACL, and so would ignore a DENY.
     fn check_host(&self, acl: &Acl) -> Result<(), ControllerError> {
         if acl.is_for_network() && self.image.feature(METADATA_VERSION) < NETWORKS_LEVEL {
             let message = format!(
@@ -72,10 +72,10 @@ impl Controller {
         Ok(())
     }
 
-    /// Deletes the entries that filters select, and returns them for each filter. One that several
-    /// filters select is in the result of each.
+    /// Deletes the ACLs that match the filters and returns them per filter. An ACL that matches
+    /// several filters appears in the result of each.
     ///
-    /// The answer is an error, and nothing is deleted, if there are too many.
+    /// If too many match, returns an error and deletes nothing.
     #[must_use]
     pub fn delete_acls(
         &self,
@@ -212,8 +212,7 @@ mod tests {
         }
     }
 
-    /// A repeated command would fill the log with entries that say the same, of which a deletion
-    /// by id would leave some.
+    /// Repeating a command must not create duplicates, which a deletion by id would leave behind.
     #[test]
     fn an_entry_is_created_once() {
         let mut controller = controller();
@@ -224,7 +223,7 @@ mod tests {
         assert_eq!(controller.image().acls().len(), 2);
     }
 
-    /// A node that knows no networks would take a DENY for one that never applies.
+    /// A node without support for networks would ignore such a DENY.
     #[test]
     fn networks_wait_for_the_level_of_the_cluster() {
         let mut controller = controller();
@@ -244,7 +243,7 @@ mod tests {
         }
     }
 
-    /// An entry would be stored that no request can ever match, and its author believe in it.
+    /// An ACL that can never match is rejected without affecting the rest of the request.
     #[test]
     fn senseless_entries_are_refused_alone() {
         let mut controller = controller();
@@ -273,7 +272,7 @@ mod tests {
         assert_eq!(controller.image().acls().len(), 1);
     }
 
-    /// A deletion would miss entries, name others than it deleted, or write a removal twice.
+    /// Each filter reports exactly the ACLs that it deleted, and each removal is written once.
     #[test]
     fn each_filter_names_what_it_deletes() {
         let mut controller = controller();
@@ -293,7 +292,7 @@ mod tests {
         assert_eq!(records.len(), 3);
     }
 
-    /// One request would hold up the controller, or be larger than a batch of the metadata log.
+    /// A single request must not stall the controller or exceed a metadata log batch.
     #[test]
     fn ten_thousand_entries_are_the_most() {
         let mut controller = controller();

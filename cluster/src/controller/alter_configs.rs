@@ -1,5 +1,5 @@
-//! Changing the configurations of topics, brokers, groups and subscriptions to the metrics of
-//! clients (KIP-133, KIP-339).
+//! Changes to the configuration of topics, brokers, groups and client metrics subscriptions
+//! (KIP-133, KIP-339).
 //!
 //! As in Kafka, an error in a broker's configuration is INVALID_REQUEST, and one in a topic's or a
 //! group's is INVALID_CONFIG. Values are stored in their canonical form, and the changed
@@ -53,7 +53,6 @@ impl ConfigOperation {
 /// Changes to the configuration of one resource.
 #[derive(Clone, Debug)]
 pub struct ConfigAlteration {
-    /// The resource.
     pub resource: ConfigResource,
     /// Key, operation and value of each change; the operation is none if its number is unknown.
     pub changes: Vec<(Text, Option<ConfigOperation>, Option<Text>)>,
@@ -273,10 +272,10 @@ impl Controller {
         Ok(records)
     }
 
-    /// Increases the partition epoch of every partition that gets another `min.insync.replicas`.
-    /// Until its leader knows the new value, it may remove replicas from the ISR by the old one,
-    /// and they must not become eligible by the new one. With the new epoch its proposals are
-    /// refused until it has read the change.
+    /// Bumps the partition epoch of every partition whose `min.insync.replicas` changes. Until the
+    /// leader sees the new value, it may shrink the ISR based on the old one, and the removed
+    /// replicas must not become eligible under the new one. The new epoch ensures that its
+    /// proposals are rejected until it has read the change.
     fn renew_partitions(&self, resource: &ConfigResource) -> Vec<MetadataRecord> {
         let has_own = |topic: &TopicImage| {
             let min =
@@ -406,7 +405,8 @@ impl Controller {
         };
         let canonical = declaration.check_value(&next);
         let canonical = canonical.map_err(|message| match resource.kind {
-            // Kafka reads the type of these first, and has another code for that.
+            // Kafka checks the type of these values first and returns a different code for a type
+            // error.
             ConfigResource::CLIENT_METRICS if declaration.normalised(&next).is_none() => {
                 invalid_config(message)
             }
@@ -525,7 +525,8 @@ mod tests {
     use crate::configs::StaticValues;
     use crate::metadata::image::MetadataImage;
 
-    /// A setting of TLS that an earlier version stored would look like a protection for ever.
+    /// A TLS setting stored by an earlier version must be deletable, or it would forever appear to
+    /// be in effect.
     #[test]
     fn what_is_read_at_start_can_still_be_deleted() {
         let resource = ConfigResource { kind: ConfigResource::BROKER, name: Text::default() };

@@ -1,5 +1,5 @@
-//! The time at which the active controller syncs appended records, and at which it appends an empty
-//! record to an idle log (KIP-835), so that monitoring sees the log grow.
+//! Timers for the active controller: when to sync appended records, and when to append a no-op
+//! record to an idle log (KIP-835) so that monitoring sees it advance.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use milena_protocol::ids::Offset;
 
 use crate::time::MonotonicTime;
 
-/// Lets appended records wait for others, so that they share a sync.
+/// Delays a sync so that several appends can share it.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SyncLinger {
     span: Duration,
@@ -77,7 +77,6 @@ impl IdleLogWatch {
 mod tests {
     use super::*;
 
-    /// Each record would cost a sync, or the last ones never be synced.
     #[test]
     fn records_share_a_sync_for_a_while() {
         let at = |ms| MonotonicTime::default().plus(Duration::from_millis(ms));
@@ -90,7 +89,6 @@ mod tests {
         assert!(SyncLinger::default().is_over(at(50)), "without a span nothing waits");
     }
 
-    /// A busy log would get useless empty records, or an idle one none.
     #[test]
     fn only_an_idle_log_gets_empty_records() {
         let at = |ms| MonotonicTime::default().plus(Duration::from_millis(ms));

@@ -1,10 +1,10 @@
 //! Registration of brokers and controllers (KIP-631, KIP-858, KIP-919).
 //!
 //! A registration gets a new broker epoch, the offset of its record, unless the same process
-//! registers again. A new process ends the leaderships and ISR memberships of its predecessor. The
-//! epoch that it found on its disk tells whether its logs still have everything that the
-//! predecessor acknowledged. A partition with a single replica keeps it as leader, because no other
-//! broker could lead; it resumes when the broker is unfenced.
+//! registers again. A new process removes its predecessor from all leaderships and ISRs. The epoch
+//! that it found on disk shows whether its logs still contain everything that the predecessor
+//! acknowledged. A partition with a single replica keeps its leader, because no other broker could
+//! lead; it resumes when the broker is unfenced.
 
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
@@ -25,31 +25,27 @@ use crate::metadata::image::{BrokerImage, EndpointImage};
 use crate::time::MonotonicTime;
 use crate::trust::TrustRegistry;
 
-/// The level of the metadata from which on controllers can be unregistered (KIP-1312).
+/// The first metadata version that supports unregistering controllers (KIP-1312).
 const UNREGISTER_CONTROLLER_LEVEL: i16 = 33;
 
 /// A broker's registration.
 #[derive(Clone, Debug)]
 pub struct BrokerRegistration {
-    /// The node id.
     pub id: NodeId,
     /// The incarnation id, which is new at every start of the process.
     pub incarnation_id: Uuid,
     /// The epoch of the previous registration if the logs have lost nothing since, as shown by the
     /// loss witness or, for Apache Kafka's brokers, by a clean shutdown (KIP-966).
     pub previous_epoch: Option<BrokerEpoch>,
-    /// Its endpoints.
     pub endpoints: Vec<EndpointImage>,
-    /// The rack.
     pub rack: Option<Text>,
     /// The ids of its log directories.
     pub log_dirs: Vec<Uuid>,
 }
 
-/// A registration from the network, before its checks.
+/// A registration received over the network that has not been validated yet.
 #[derive(Clone, Debug)]
 pub struct UncheckedRegistration {
-    /// The registration.
     pub registration: BrokerRegistration,
     /// The features that the broker supports.
     pub features: Vec<FeatureRange>,
@@ -60,11 +56,9 @@ pub struct UncheckedRegistration {
 /// A controller's registration.
 #[derive(Clone, Debug)]
 pub struct ControllerRegistration {
-    /// The node id.
     pub id: NodeId,
     /// The incarnation id, which is new at every start of the process.
     pub incarnation_id: Uuid,
-    /// Its endpoints.
     pub endpoints: Vec<EndpointImage>,
     /// The features that it supports.
     pub features: Vec<FeatureRange>,
@@ -72,8 +66,8 @@ pub struct ControllerRegistration {
 
 impl Controller {
     /// Registers this node's own broker, which starts fenced. Its epoch is the offset of the
-    /// registration, so [`Controller::advance`] must have passed all control records. The previous
-    /// process of this node has ended, so its session is not checked.
+    /// registration, so [`Controller::advance`] must have passed all control records. The node's
+    /// previous process has exited, so its session is not checked.
     #[must_use]
     pub fn register_broker(
         &self,
@@ -98,7 +92,7 @@ impl Controller {
         ControllerDecision { records, answer: Ok(answer) }
     }
 
-    /// The process that was registered with this id before, if it is another one.
+    /// Returns the previous registration with this id, if it belongs to a different process.
     fn predecessor(&self, registration: &BrokerRegistration) -> Option<&BrokerImage> {
         let before = self.image.broker(registration.id)?;
         (before.incarnation_id != registration.incarnation_id).then_some(before)
@@ -113,9 +107,10 @@ impl Controller {
         let UncheckedRegistration { registration, features, .. } = application;
         let id = registration.id;
         let before = self.predecessor(registration);
-        // After all nodes have moved, a broker need not wait for the session that the new
-        // controller has given its predecessor: one process at a time has a directory. From the
-        // registered address the request may be a delayed one of a run that has ended.
+        // After all nodes have changed addresses, a broker need not wait out the session that the
+        // new controller granted its predecessor, because only one process at a time can hold a
+        // directory. A request from the registered address, however, may be a delayed one from an
+        // earlier run.
         let is_replaced = |before: &BrokerImage| {
             let has_its_disks = !before.log_dirs.is_empty()
                 && before.log_dirs.iter().all(|it| registration.log_dirs.contains(it));
@@ -231,8 +226,9 @@ impl Controller {
         ControllerDecision { records, answer: epoch }
     }
 
-    /// The changes of a restarted broker's partitions. Only the epoch of its last registration
-    /// proves that its logs are complete: after an earlier one, other brokers may have led.
+    /// Returns the partition changes for a restarted broker. Only the epoch of its latest
+    /// registration proves that its logs are complete: since an earlier one, other brokers may have
+    /// been leaders.
     fn after_restart(&self, registration: &BrokerRegistration) -> Vec<MetadataRecord> {
         let known = self.image.broker(registration.id).map(|broker| broker.epoch);
         if known.is_some() && known == registration.previous_epoch {
@@ -297,8 +293,8 @@ impl Controller {
         ControllerDecision { records, answer: Ok(()) }
     }
 
-    /// Removes the registration of a controller that is gone for good. The caller has checked that
-    /// it has no vote.
+    /// Removes the registration of a permanently removed controller. The caller has checked that it
+    /// is not a voter.
     #[must_use]
     pub fn unregister_controller(
         &self,
@@ -328,9 +324,9 @@ impl Controller {
     }
 }
 
-/// Whether the new process proves that its predecessor has ended, so that it need not wait for the
-/// session timeout: it has opened a log directory that the predecessor kept locked, and has read
-/// the predecessor's epoch there.
+/// Returns whether the new process can prove that its predecessor has exited, and so need not wait
+/// for the session timeout. The proof is that it opened a log directory which the predecessor kept
+/// locked, and read the predecessor's epoch from it.
 fn has_succeeded(application: &UncheckedRegistration, before: &BrokerImage) -> bool {
     let mut directories = application.registration.log_dirs.iter();
     application.registration.previous_epoch == Some(before.epoch)

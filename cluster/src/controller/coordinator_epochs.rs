@@ -18,9 +18,9 @@ use crate::metadata::image::{BrokerImage, MILENA_VERSION, MetadataImage, TopicIm
 const OFFSETS_TOPIC: &str = "__consumer_offsets";
 const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 
-/// The records that go with new feature levels. If these end the legacy placement, every partition
-/// that exchanges keys gets a new leader epoch in the same batch: a leader that serves the new
-/// epoch no longer writes the keys that have left.
+/// Returns the records that accompany a feature update. If the update ends the legacy placement,
+/// every partition that exchanges keys gets a new leader epoch in the same batch, so a leader in
+/// the new epoch no longer writes the keys that have moved.
 pub(super) fn on_feature_update<'a>(
     image: &MetadataImage,
     mut levels: impl Iterator<Item = (&'a str, i16)>,
@@ -33,8 +33,8 @@ pub(super) fn on_feature_update<'a>(
     prepare_migration(image)
 }
 
-/// The records that go before the removal of a broker. It ends the legacy placement if all other
-/// brokers joined under a controller of 0.1.0, which does not record the placement for them.
+/// Returns the records that precede a broker's unregistration. It ends the legacy placement if all
+/// other brokers joined under a 0.1.0 controller, which does not record their placement.
 pub(super) fn on_unregistration(image: &MetadataImage, id: NodeId) -> Vec<MetadataRecord> {
     if KeyPlacement::without_broker(image, id) == KeyPlacement::of(image) {
         return Vec::new();
@@ -51,8 +51,8 @@ fn prepare_migration(image: &MetadataImage) -> Vec<MetadataRecord> {
     records
 }
 
-/// The records that go with the registration of a broker that was upgraded in a cluster which
-/// already uses Kafka's placement. Its coordinators migrate transactional ids at once.
+/// Returns the records that accompany the registration of an upgraded broker in a cluster that
+/// already uses Kafka's placement. Its coordinators migrate transactional ids immediately.
 pub(super) fn on_registration(
     image: &MetadataImage,
     before: Option<&BrokerImage>,

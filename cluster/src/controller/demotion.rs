@@ -1,9 +1,9 @@
 //! Lets partitions continue without an [unresponsive](crate::liveness) broker before its session
 //! expires.
 //!
-//! A demoted broker is not fenced. It only leaves the ISRs, and the leaderships, of partitions that
-//! accept `acks=all` writes without it, so a wrong verdict never takes a partition offline. It
-//! rejoins like any follower that has caught up.
+//! A demoted broker is not fenced. It only leaves the ISR, and gives up leadership, of partitions
+//! that can accept `acks=all` writes without it, so a false positive never takes a partition
+//! offline. It rejoins like any follower that has caught up.
 
 use milena_protocol::ids::NodeId;
 

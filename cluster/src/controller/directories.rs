@@ -16,11 +16,8 @@ use crate::metadata::image::{BrokerImage, PartitionImage, TopicImage};
 /// A replica of a broker, with its log directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DirectoryAssignment {
-    /// The directory id.
     pub directory: Uuid,
-    /// The topic id.
     pub topic_id: Uuid,
-    /// The partition.
     pub partition: PartitionIndex,
 }
 
@@ -29,7 +26,7 @@ pub type DirectoryAssignmentResults = Vec<Result<(), ControllerError>>;
 
 impl Controller {
     /// Records the directories that a broker reports for its replicas. A replica in a failed
-    /// directory cannot lead or be in sync. A replica that was created anew after its directory
+    /// directory cannot lead or be in sync. A replica that was recreated after its directory
     /// failed, or that its broker reports as lost, cannot be elected until it has caught up.
     #[must_use]
     pub fn assign_replicas_to_directories(
@@ -92,7 +89,7 @@ impl Controller {
             && is_last
             && broker.has_online_directory(before)
         {
-            // No other replica has more records, so it keeps leading with those that it has.
+            // No other replica has more records, so it remains leader with what it has.
             return None;
         }
         let is_moved = before != placed.directory;
@@ -137,8 +134,8 @@ impl Controller {
         self.image.broker(id).is_some_and(|broker| broker.has_online_directory(directory))
     }
 
-    /// The directory of a new replica if it is certain, which is the broker's only one that is not
-    /// cordoned. Else the broker chooses among these.
+    /// Returns the directory for a new replica if the broker has exactly one that is not cordoned.
+    /// Otherwise the directory is left unassigned for the broker to choose.
     pub(super) fn default_directory(&self, id: NodeId) -> Uuid {
         let Some(broker) = self.image.broker(id) else { return Uuid::UNASSIGNED_DIRECTORY };
         let mut open = broker.open_directories();
@@ -148,9 +145,9 @@ impl Controller {
         }
     }
 
-    /// The changes after directories of a broker failed: their replicas lose leaderships and ISR
-    /// memberships, and the broker continues with its other directories. None if no directory
-    /// failed, or if all did: such a broker is fenced.
+    /// Returns the changes for a broker's failed directories: their replicas lose leadership and
+    /// leave the ISR, and the broker continues with its other directories. Returns none if no
+    /// directory failed, or if all did, in which case the broker is fenced.
     pub(super) fn without_directories(
         &self,
         broker: &BrokerImage,

@@ -28,7 +28,7 @@ const LEADER_UNCHANGED: NodeId = NodeId(-2);
 const RECOVERING: i8 = 1;
 /// The leader has recovered, or needed no recovery.
 const RECOVERED: i8 = 0;
-/// Kafka's message if a partition has the leader already that it should have.
+/// Kafka's error message for a partition that already has the desired leader.
 const NOT_NEEDED: &str = "Leader election not needed for topic partition.";
 
 /// A partition with the result of its election.
@@ -83,7 +83,7 @@ impl Controller {
         ControllerDecision { records, answer }
     }
 
-    /// Checks whether a partition has the leader that it should have, or could get it.
+    /// Checks whether an election is needed and possible for a partition.
     ///
     /// # Errors
     /// UNKNOWN_TOPIC_OR_PARTITION, ELECTION_NOT_NEEDED, PREFERRED_LEADER_NOT_AVAILABLE or
@@ -165,9 +165,9 @@ impl Controller {
         }
     }
 
-    /// The changes of a broker's partitions when it can no longer lead or be in sync. A replica
-    /// that leaves an ISR below `min.insync.replicas` stays eligible, so that no replica without
-    /// its records takes over.
+    /// Returns the partition changes for a broker that can no longer lead or be in sync. A replica
+    /// whose removal takes the ISR below `min.insync.replicas` stays eligible, so that a replica
+    /// which lacks its records cannot take over.
     pub(super) fn without_broker(&self, gone: NodeId) -> Vec<MetadataRecord> {
         let involves =
             |partition: &PartitionImage| partition.leader == gone || partition.isr.contains(&gone);
@@ -186,7 +186,7 @@ impl Controller {
         PartitionElection { gone: Some(gone), ..self.election_of(topic, partition) }.without(false)
     }
 
-    /// The changes of partitions without a leader when a broker is unfenced.
+    /// Returns the changes to leaderless partitions when a broker is unfenced.
     pub(super) fn with_broker(&self, back: NodeId) -> Vec<MetadataRecord> {
         let involves = |partition: &PartitionImage| {
             partition.leader == NodeId::NONE && partition.replicas.contains(&back)
@@ -215,7 +215,7 @@ impl Controller {
         if target.leader == NodeId::NONE {
             return record;
         }
-        // A replica that goes on to lead has another log now, and needs another epoch.
+        // A replica that remains leader now has a different log, so it needs a new epoch.
         let target = PartitionTarget { is_renewed: true, ..target };
         match change(topic, record.partition_id, partition, &target) {
             Some(MetadataRecord::PartitionChange(elected)) => {
@@ -225,9 +225,9 @@ impl Controller {
         }
     }
 
-    /// The changes of a broker's partitions when it registers again and has lost nothing, because
-    /// only its process ended and not the operating system. It leaves each ISR like a fenced
-    /// broker, and stays eligible. Partitions with a single replica do not change.
+    /// Returns the partition changes for a broker that re-registers without data loss, because only
+    /// its process restarted and not the operating system. It leaves each ISR like a fenced broker,
+    /// and stays eligible. Partitions with a single replica do not change.
     pub(super) fn after_lossless_restart(&self, broker: NodeId) -> Vec<MetadataRecord> {
         let involves = |partition: &PartitionImage| {
             let is_in = partition.leader == broker || partition.isr.contains(&broker);
@@ -241,12 +241,12 @@ impl Controller {
         })
     }
 
-    /// The changes of a broker's partitions when it registers again and may have lost unsynced
-    /// records, as the loss witness says or, for Apache Kafka's brokers, because there was no clean
-    /// shutdown (KIP-966). It leaves each ISR and is not eligible until it has caught up. Two kinds
-    /// of partitions are exceptions. Topics that sync every record (`flush.messages` is 1) have
-    /// lost nothing; without this exception a power cut of all brokers would leave no eligible
-    /// leader. Partitions with a single replica continue in a new leader epoch.
+    /// Returns the partition changes for a broker that re-registers and may have lost unsynced
+    /// records, according to the loss witness or, for Apache Kafka brokers, an unclean shutdown
+    /// (KIP-966). It leaves each ISR and is not eligible until it has caught up. There are two
+    /// exceptions. Topics that sync every record (`flush.messages` is 1) have lost nothing;
+    /// otherwise a power failure on all brokers would leave no eligible leader. Partitions with a
+    /// single replica continue in a new leader epoch.
     pub(super) fn after_lossy_restart(&self, broker: NodeId) -> Vec<MetadataRecord> {
         let involves = |partition: &PartitionImage| {
             partition.leader == broker
@@ -263,8 +263,8 @@ impl Controller {
         })
     }
 
-    /// Elects any active replica for partitions without a leader whose topics allow it
-    /// (`unclean.leader.election.enable`), at most `limit`. The answer is the number of elections.
+    /// Elects any active replica for up to `limit` leaderless partitions whose topics allow it
+    /// (`unclean.leader.election.enable`). Returns the number of elections.
     #[must_use]
     pub fn elect_where_unclean_is_allowed(&self, limit: usize) -> ControllerDecision<usize> {
         let is_waiting = |partition: &PartitionImage| partition.leader == NodeId::NONE;
@@ -275,10 +275,10 @@ impl Controller {
         ControllerDecision { answer: records.len(), records }
     }
 
-    /// Makes the preferred replicas leaders again if they are in sync, for each broker that leads
-    /// too few partitions: others lead more than `imbalance_percent` of those that prefer it. At
-    /// most `limit`; the answer is the number of changed partitions
-    /// (`auto.leader.rebalance.enable`). Apache Kafka tolerates no imbalance.
+    /// Moves leadership back to in-sync preferred replicas (`auto.leader.rebalance.enable`). A
+    /// broker qualifies if other brokers lead more than `imbalance_percent` of the partitions that
+    /// prefer it; Apache Kafka tolerates no imbalance. Changes at most `limit` partitions and
+    /// returns their number.
     #[must_use]
     pub fn balance_leaders(
         &self,
@@ -311,7 +311,7 @@ impl Controller {
         ControllerDecision { answer: records.len(), records }
     }
 
-    /// The change records of all partitions that match and get another state.
+    /// Returns the change records for all matching partitions whose state changes.
     pub(super) fn change_each(
         &self,
         involves: impl Fn(&PartitionImage) -> bool,
@@ -368,7 +368,8 @@ impl PartitionElection<'_> {
         Some(id) != self.gone && (is_back || controller.may_lead(partition, id))
     }
 
-    /// The state without the broker that is gone. If its log may be incomplete, it is not eligible.
+    /// Returns the state without the departing broker, which is not eligible if its log may be
+    /// incomplete.
     fn without(&self, is_lossy: bool) -> PartitionTarget {
         let partition = self.partition;
         let mut isr: Vec<NodeId> =
@@ -455,7 +456,7 @@ impl PartitionElection<'_> {
 }
 
 impl PartitionTarget {
-    /// The present state.
+    /// Returns the current state, unchanged.
     fn same(partition: &PartitionImage) -> Self {
         Self {
             isr: partition.isr.clone(),
@@ -467,7 +468,7 @@ impl PartitionTarget {
         }
     }
 
-    /// The present state in a new leader epoch.
+    /// Returns the current state with a new leader epoch.
     fn renewed(partition: &PartitionImage) -> Self {
         Self { is_renewed: true, ..Self::same(partition) }
     }

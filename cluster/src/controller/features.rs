@@ -29,7 +29,7 @@ pub use crate::metadata::image::METADATA_VERSION;
 /// broker of Apache Kafka cannot register once a feature that it does not know is finalized.
 pub use crate::metadata::image::MILENA_VERSION;
 
-/// The feature for the protocol of the metadata quorum.
+/// The feature that versions the protocol of the metadata quorum.
 pub const KRAFT_VERSION: &str = "kraft.version";
 
 /// The feature for share groups (KIP-932).
@@ -44,7 +44,6 @@ const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 /// A feature that this release supports.
 #[derive(Clone, Copy, Debug)]
 pub struct FeatureSupport {
-    /// Its name.
     pub name: &'static str,
     /// The lowest supported level.
     pub min_level: i16,
@@ -79,7 +78,6 @@ pub fn ranges() -> Vec<FeatureRange> {
 /// A change of one feature's level.
 #[derive(Clone, Debug)]
 pub struct FeatureUpdate {
-    /// The feature.
     pub name: String,
     /// The new level; 0 switches the feature off.
     pub level: i16,
@@ -87,9 +85,9 @@ pub struct FeatureUpdate {
     pub upgrade_type: i8,
 }
 
-/// The first records of a new cluster, as Apache Kafka's controller writes them: the level of each
-/// feature and the configuration that it requires. `static_values` is the configuration of the
-/// leading node.
+/// Returns the bootstrap records of a new cluster, as Apache Kafka's controller writes them: the
+/// level of each feature and the configuration that it requires. `static_values` is the
+/// configuration of the leading node.
 #[must_use]
 pub fn bootstrap(static_values: &StaticValues) -> Vec<MetadataRecord> {
     let mut features: Vec<&FeatureSupport> =
@@ -128,7 +126,7 @@ impl Controller {
         bootstrap(&self.static_values)
     }
 
-    /// The first records of a new cluster that was formatted with `records`: these and the
+    /// Returns the bootstrap records of a cluster that was formatted with `records`, adding the
     /// configuration that they require.
     #[must_use]
     pub fn bootstrap_formatted(&self, mut records: Vec<MetadataRecord>) -> Vec<MetadataRecord> {
@@ -141,7 +139,7 @@ impl Controller {
         records
     }
 
-    /// Changes feature levels: all of them, or none if one is refused.
+    /// Changes feature levels atomically: if one update is rejected, none is applied.
     #[must_use]
     pub fn update_features(
         &self,
@@ -209,7 +207,7 @@ impl Controller {
         refuse(update, format!("Broker {} {supported}. Upgrade it first.", broker.id))
     }
 
-    /// Checks that the voters which are no brokers support a new level of `milena.version`.
+    /// Checks that controller-only voters support a new level of `milena.version`.
     /// [`Controller::update_features`] checks the brokers.
     ///
     /// # Errors

@@ -21,9 +21,7 @@ const STOPS: i8 = 1;
 /// A broker's heartbeat.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokerHeartbeat {
-    /// The node id.
     pub id: NodeId,
-    /// The broker epoch.
     pub epoch: BrokerEpoch,
     /// The offset of the last metadata record that the broker has read.
     pub metadata_offset: Offset,
@@ -53,7 +51,7 @@ impl BrokerHeartbeat {
     }
 }
 
-/// The answer to a heartbeat.
+/// The response to a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HeartbeatAnswer {
     /// Whether the broker has read its own registration.
@@ -64,7 +62,7 @@ pub struct HeartbeatAnswer {
     pub should_shut_down: bool,
 }
 
-/// The change of a broker's state by its heartbeat.
+/// The state transition that a heartbeat causes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum BrokerTransition {
     Stays,
@@ -76,10 +74,10 @@ enum BrokerTransition {
 }
 
 impl Controller {
-    /// Answers a heartbeat, which [`BrokerSessions::record_heartbeat`] has recorded before.
+    /// Handles a heartbeat that [`BrokerSessions::record_heartbeat`] has already recorded.
     ///
-    /// Failed directories are handled first, because they change leaders and ISRs. The next
-    /// heartbeat repeats any other request.
+    /// Failed directories are handled first, because they change leaders and ISRs. Any other
+    /// request is repeated by the next heartbeat.
     #[must_use]
     pub fn heartbeat(
         &self,
@@ -118,7 +116,7 @@ impl Controller {
         let is_lost = has_lost_all(broker, &beat.offline_log_dirs);
         let wants_fence = beat.wants_fence || is_lost;
         if broker.fenced {
-            // After a controlled shutdown began, the broker has to register again.
+            // A broker that has started a controlled shutdown must register again.
             let may_return = !broker.in_controlled_shutdown && has_read_registration(broker, beat);
             return match (beat.wants_shut_down, wants_fence) {
                 (true, _) => BrokerTransition::MayStop,
@@ -167,7 +165,7 @@ impl Controller {
         })
     }
 
-    /// Unfences a broker, so that it can lead. After a controlled shutdown began, the broker has to
+    /// Unfences a broker so that it can lead. A broker that has started a controlled shutdown must
     /// register again instead.
     #[must_use]
     pub fn unfence_broker(&self, id: NodeId) -> ControllerDecision<()> {
@@ -192,8 +190,8 @@ impl Controller {
         ControllerDecision { records, answer: () }
     }
 
-    /// Fences the broker that has been silent for longest if its session has timed out. Call it
-    /// again after the records are replayed, until no such broker is left.
+    /// Fences the broker with the oldest heartbeat if its session has expired. Call it again after
+    /// replaying the records, until no expired broker is left.
     #[must_use]
     pub fn fence_expired_broker(
         &self,

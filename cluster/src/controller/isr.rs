@@ -1,8 +1,8 @@
 //! AlterPartition: a leader proposes an ISR and the controller decides (KIP-497, KIP-841, KIP-903).
 //!
-//! A proposal names the epochs that the leader knows: its own broker epoch, the partition's leader
-//! epoch and partition epoch, and the broker epoch of each replica. If one of them is outdated, the
-//! proposal is refused, so that a replica that has restarted since cannot rejoin the ISR unnoticed.
+//! A proposal includes the epochs that the leader knows: its own broker epoch, the partition's
+//! leader epoch and partition epoch, and the broker epoch of each replica. If any of them is stale,
+//! the proposal is rejected, so a replica that has since restarted cannot rejoin the ISR unnoticed.
 
 use std::collections::BTreeSet;
 
@@ -18,9 +18,7 @@ use crate::metadata::image::{PartitionImage, TopicImage};
 /// A leader's proposal for one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IsrChange {
-    /// The topic.
     pub topic_id: Uuid,
-    /// The partition.
     pub partition: PartitionIndex,
     /// The leader epoch of the proposer.
     pub leader_epoch: LeaderEpoch,
@@ -35,9 +33,7 @@ pub struct IsrChange {
 /// A partition's state after a proposal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaderAndIsr {
-    /// The leader.
     pub leader: NodeId,
-    /// The leader epoch.
     pub leader_epoch: LeaderEpoch,
     /// The in-sync replicas.
     pub isr: Vec<NodeId>,
@@ -51,8 +47,8 @@ pub struct LeaderAndIsr {
 pub type AlterPartitionAnswer = Vec<Result<LeaderAndIsr, ControllerError>>;
 
 impl Controller {
-    /// Decides a broker's proposals for partitions that it leads. With an outdated broker epoch the
-    /// whole request is refused with STALE_BROKER_EPOCH.
+    /// Handles a broker's proposals for partitions that it leads. If the broker epoch is stale, the
+    /// whole request is rejected with STALE_BROKER_EPOCH.
     #[must_use]
     pub fn alter_partitions(
         &self,
@@ -151,7 +147,7 @@ impl Controller {
     }
 }
 
-/// Refuses a proposal with outdated epochs, or with later ones than this controller knows.
+/// Rejects a proposal whose epochs are stale, or newer than this controller knows.
 fn check_epochs(
     broker: NodeId,
     partition: &PartitionImage,
@@ -203,8 +199,8 @@ fn check_members(
     Ok(())
 }
 
-/// The record for a proposal that changes nothing. It still increases the partition epoch, so that
-/// no copy of an earlier proposal can be accepted. A leader relies on this after a refusal.
+/// Returns the record for a no-op proposal. It still bumps the partition epoch, so that no
+/// duplicate of an earlier proposal can be accepted. A leader relies on this after a rejection.
 pub(super) fn renewed(
     topic: &TopicImage,
     partition_id: PartitionIndex,
@@ -302,7 +298,6 @@ mod tests {
         decided.answer.unwrap()[0].as_ref().unwrap_err().code
     }
 
-    /// A replica that has caught up would never count, or one that has stopped would block writes.
     #[test]
     fn a_leader_changes_the_isr() {
         let mut controller = controller();
@@ -317,8 +312,8 @@ mod tests {
         assert_eq!((partition.partition_epoch, partition.leader_epoch), (10, LeaderEpoch(7)));
     }
 
-    /// After a refusal a leader could not rule out that a copy of its proposal is accepted later,
-    /// and its high watermark would wait for the proposed replica for ever.
+    /// After a rejection, the leader must be able to rule out that a duplicate of its proposal is
+    /// accepted later. Otherwise its high watermark would wait for the proposed replica forever.
     #[test]
     fn a_proposal_that_changes_nothing_ends_those_before_it() {
         let mut controller = controller();
@@ -334,7 +329,6 @@ mod tests {
         assert_eq!((partition.partition_epoch, partition.leader_epoch), (10, LeaderEpoch(7)));
     }
 
-    /// An outdated proposal would revert later decisions.
     #[test]
     fn a_proposal_with_outdated_epochs_is_refused() {
         let with = |leader_epoch, partition_epoch| IsrChange {
@@ -351,7 +345,7 @@ mod tests {
         assert_eq!(stale.answer.unwrap_err().code, ErrorCode::STALE_BROKER_EPOCH);
     }
 
-    /// A replica that lost records in a restart would count as in sync (KIP-903).
+    /// A replica that lost records in a restart must not count as in sync (KIP-903).
     #[test]
     fn only_active_replicas_that_the_leader_saw_join() {
         assert_eq!(code(1, proposal(&[1, 2, 4])), ErrorCode::INELIGIBLE_REPLICA);

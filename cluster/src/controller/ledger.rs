@@ -61,7 +61,7 @@ impl MetadataLedger {
     /// configuration.
     ///
     /// # Errors
-    /// If a record contradicts earlier ones: a bug, or a damaged log.
+    /// If a record contradicts earlier ones, which indicates a bug or a corrupt log.
     pub fn new(
         node: NodeId,
         static_values: StaticValues,
@@ -90,7 +90,7 @@ impl MetadataLedger {
     /// Adds a batch that was appended to the log.
     ///
     /// # Errors
-    /// If a record contradicts earlier ones: a bug, or a damaged log.
+    /// If a record contradicts earlier ones, which indicates a bug or a corrupt log.
     ///
     /// # Panics
     /// If the batch does not follow the previous one.
@@ -208,7 +208,7 @@ mod tests {
         image.topics().map(|topic| topic.name().to_string()).collect()
     }
 
-    /// A broker would act on records that another leader may remove.
+    /// Brokers must not act on records that another leader may still truncate.
     #[test]
     fn the_image_has_committed_records_and_the_controller_all() {
         let mut ledger = ledger();
@@ -221,7 +221,6 @@ mod tests {
         assert_eq!(ledger.commit(Offset(1)).unwrap(), None, "nothing new is committed");
     }
 
-    /// Decisions would be based on records that were removed from the log.
     #[test]
     fn the_controller_forgets_truncated_records() {
         let mut ledger = ledger();
@@ -238,7 +237,6 @@ mod tests {
         assert_eq!(ledger.image().epoch(), LeaderEpoch(2));
     }
 
-    /// Committed records would be lost.
     #[test]
     #[should_panic(expected = "truncating to 1 would remove committed records")]
     fn committed_records_are_not_truncated() {
@@ -247,7 +245,7 @@ mod tests {
         let _ = ledger.truncate(Offset(1));
     }
 
-    /// A control batch would look like a gap, and the records after it get wrong offsets.
+    /// A control batch must not look like a gap or shift the offsets of later records.
     #[test]
     fn a_control_batch_takes_up_offsets_and_changes_nothing() {
         let mut ledger = ledger();
@@ -260,7 +258,6 @@ mod tests {
         assert_eq!(ledger.image().offset(), Offset(3));
     }
 
-    /// A broker would keep metadata that the snapshot no longer contains.
     #[test]
     fn a_snapshot_replaces_everything() {
         let mut other = MetadataImage::default();
@@ -276,7 +273,6 @@ mod tests {
         assert_eq!(ledger.image().offset(), Offset(9));
     }
 
-    /// A damaged log would be accepted.
     #[test]
     fn a_record_that_does_not_fit_is_refused() {
         let mut ledger = ledger();

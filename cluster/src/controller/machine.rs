@@ -1,4 +1,4 @@
-//! The state on which the controller decides, and its changes by records.
+//! The controller's state, and how records change it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -21,21 +21,19 @@ pub const PRODUCER_ID_BLOCK: i64 = 1000;
 pub struct ControllerDecision<A> {
     /// Records to append as one atomic batch; none if nothing changes.
     pub records: Vec<MetadataRecord>,
-    /// The answer to send once they are committed.
+    /// The response to send once they are committed.
     pub answer: A,
 }
 
-/// A refusal: an error code, and a message for people.
+/// An error code with a human-readable message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ControllerError {
-    /// The error code.
     pub code: ErrorCode,
     /// What is wrong, and what to do.
     pub message: String,
 }
 
 impl ControllerError {
-    /// A refusal.
     #[must_use]
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         Self { code, message: message.into() }
@@ -81,7 +79,7 @@ impl Controller {
     /// Replays a batch of records, the first of which has the offset `base_offset`.
     ///
     /// # Errors
-    /// If a record contradicts earlier ones: a bug, or a damaged log.
+    /// If a record contradicts earlier ones, which indicates a bug or a corrupt log.
     pub fn replay(
         &mut self,
         base_offset: Offset,

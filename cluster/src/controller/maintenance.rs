@@ -13,10 +13,9 @@ const NO_IMBALANCE: usize = 0;
 const SOON: Duration = Duration::from_millis(500);
 
 impl Controller {
-    /// Returns leaderships to the preferred replicas (`auto.leader.rebalance.enable`), and elects
-    /// leaders for partitions without one if unclean elections are allowed
-    /// (`unclean.leader.election.enable`). The answer is the number of partitions with a new
-    /// leader.
+    /// Moves leadership back to the preferred replicas (`auto.leader.rebalance.enable`), and elects
+    /// leaders for leaderless partitions if unclean elections are allowed
+    /// (`unclean.leader.election.enable`). Returns the number of partitions with a new leader.
     #[must_use]
     pub fn run_maintenance(&self) -> ControllerDecision<usize> {
         let ControllerDecision { mut records, answer: elected } =
@@ -81,13 +80,11 @@ mod tests {
         controller
     }
 
-    /// After a restart other brokers would lead all of a node's partitions for ever.
     #[test]
     fn every_partition_returns_to_its_preferred_leader() {
         assert_eq!(controller(StaticValues::new()).run_maintenance().answer, 1);
     }
 
-    /// Leaders would be balanced although that is switched off.
     #[test]
     fn no_leader_changes_if_balancing_is_off() {
         let off = ("auto.leader.rebalance.enable".to_owned(), "false".to_owned());

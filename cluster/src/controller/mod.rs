@@ -1,8 +1,8 @@
 //! The controller, which decides all changes of the cluster's metadata.
 //!
-//! It is event-sourced: a decision returns records and an answer and changes nothing; only
+//! It is event-sourced: a decision returns records and a response but changes nothing; only
 //! [`Controller::replay`] changes state. The driver appends the records as one atomic batch,
-//! replays them, and sends the answer once they are committed.
+//! replays them, and sends the response once they are committed.
 
 pub mod acls;
 pub mod alter_configs;

@@ -1,4 +1,5 @@
-//! The quota for creating and deleting partitions (KIP-599), as one request meets it.
+//! The controller mutation quota (KIP-599), which limits partition creation and deletion, applied
+//! to one request.
 
 use std::time::Duration;
 
@@ -8,8 +9,9 @@ use super::machine::ControllerError;
 use crate::quota::{QuotaMeter, QuotaRule};
 use crate::time::MonotonicTime;
 
-/// What one request may change. A topic is changed as long as the client is within its quota, and
-/// may exceed it then, so that topics with many partitions can be created at all.
+/// The mutation quota of one request. A change is accepted as long as the client is within its
+/// quota, even if that change exceeds it; otherwise topics with many partitions could never be
+/// created.
 #[derive(Clone, Copy, Debug)]
 pub struct MutationQuota {
     limited: Option<ClientMeter>,
@@ -25,14 +27,13 @@ struct ClientMeter {
 }
 
 impl MutationQuota {
-    /// No limit.
     #[must_use]
     pub fn unlimited() -> Self {
         Self { limited: None, wait: Duration::ZERO }
     }
 
-    /// The quota of a client that has used this much of it. Changes beyond it are refused if the
-    /// quota is strict; otherwise they are made, and the client waits afterwards.
+    /// Creates a quota for a client whose usage so far is `meter`. A strict quota rejects changes
+    /// once it is exceeded; a permissive one accepts them and throttles the client afterwards.
     #[must_use]
     pub fn new(meter: QuotaMeter, rule: QuotaRule, now: MonotonicTime, is_strict: bool) -> Self {
         let limited = Some(ClientMeter { meter, rule, now, is_strict });
@@ -68,7 +69,7 @@ impl MutationQuota {
         self.wait
     }
 
-    /// What the client has used now; none without a limit.
+    /// Returns the client's updated usage, or `None` if there is no limit.
     #[must_use]
     pub fn meter(&self) -> Option<QuotaMeter> {
         self.limited.map(|client| client.meter)
@@ -86,8 +87,7 @@ mod tests {
         MutationQuota::new(meter, rule, MonotonicTime(now_ms), is_strict)
     }
 
-    /// A topic with more partitions than the quota allows at once could never be created, or topics
-    /// be created without end.
+    /// A topic larger than the quota can be created, but further changes are then rejected.
     #[test]
     fn one_topic_may_exceed_a_strict_quota() {
         let mut first = quota(QuotaMeter::default(), 0, true);
@@ -101,7 +101,7 @@ mod tests {
         assert!(later.spend(1).is_ok());
     }
 
-    /// Clients that do not know the error would fail instead of waiting.
+    /// Clients that do not know the error code must be throttled instead of failing.
     #[test]
     fn a_lenient_quota_is_exceeded_first_and_waited_for_later() {
         let mut quota = quota(QuotaMeter::default(), 0, false);

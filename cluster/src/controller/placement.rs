@@ -96,8 +96,6 @@ mod tests {
 
     use super::*;
 
-    /// One failed rack would lose all replicas of a partition, or one broker would lead all
-    /// partitions.
     #[test]
     fn replicas_are_spread_over_racks_and_brokers() {
         let active: Vec<BrokerRack<'_>> =
@@ -112,7 +110,7 @@ mod tests {
         assert_eq!(leaders, [100; 6]);
     }
 
-    /// A new partition would have an inactive leader.
+    /// A new partition must not get an inactive leader.
     #[test]
     fn spare_brokers_come_last() {
         let (active, spare) = ([(NodeId(1), None)], [(NodeId(2), None), (NodeId(3), None)]);

@@ -15,7 +15,6 @@ const MAX_BYTES: usize = 8 << 20;
 /// The records of one decision, which are appended atomically.
 #[derive(Clone, Debug)]
 pub struct MetadataProposal {
-    /// The records.
     pub records: Vec<MetadataRecord>,
     /// The encoded records.
     pub values: Vec<Bytes>,
@@ -37,8 +36,8 @@ impl MetadataProposal {
         self.values.iter().map(Bytes::len).sum()
     }
 
-    /// Checks that the records fit a segment of the metadata log, because a failed append ends the
-    /// process.
+    /// Checks that the records fit in a metadata log segment, because a failed append terminates
+    /// the process.
     ///
     /// # Errors
     /// INVALID_REQUEST if they do not.
@@ -49,9 +48,9 @@ impl MetadataProposal {
         Ok(())
     }
 
-    /// The free disk space in bytes that the proposal needs beyond the reserve. None if it only
-    /// deletes topics or changes settings, because both can free space on a full disk, or takes
-    /// rights away: a user who fills the disk could not be stopped.
+    /// Returns the free disk space that the proposal needs beyond the reserve, in bytes. Returns
+    /// `None` if it only deletes topics or changes settings, which can free space on a full disk,
+    /// or revokes permissions, which must remain possible to stop a user who fills the disk.
     #[must_use]
     pub fn needs_room(&self) -> Option<usize> {
         let makes_room = |record: &MetadataRecord| match record {
@@ -87,7 +86,7 @@ mod tests {
         TopicRecord { name: "topic".into(), topic_id: Uuid::from_u128(1) }.into()
     }
 
-    /// A full disk could not be freed.
+    /// It must be possible to free space on a full disk.
     #[test]
     fn deletions_and_settings_need_no_room() {
         let removal = MetadataRecord::from(RemoveTopicRecord { topic_id: Uuid::from_u128(1) });
@@ -103,7 +102,7 @@ mod tests {
         assert!(proposal(vec![removal, topic()]).needs_room().is_some_and(|bytes| bytes > 4096));
     }
 
-    /// The append would fail and end the process.
+    /// A failed append would terminate the process.
     #[test]
     fn records_that_fit_no_segment_are_refused() {
         let proposal = MetadataProposal::encode(vec![topic(); 10], LEVEL).unwrap();

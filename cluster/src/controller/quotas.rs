@@ -1,4 +1,4 @@
-//! Quotas of users, client ids and addresses (KIP-546): which are valid, and which match a filter.
+//! Validation and filtering of quotas for users, client ids and IP addresses (KIP-546).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -14,7 +14,6 @@ use crate::quota::{CLIENT_ID, CONNECTION_CREATION_RATE, IP, QuotaKind, USER};
 /// Changes of one entity's quotas.
 #[derive(Clone, Debug)]
 pub struct QuotaAlteration {
-    /// The entity.
     pub entity: QuotaEntity,
     /// The new value of each key; none removes the key.
     pub changes: Vec<(Text, Option<f64>)>,
@@ -23,13 +22,12 @@ pub struct QuotaAlteration {
 /// A condition on one part of an entity.
 #[derive(Clone, Debug)]
 pub struct QuotaFilter {
-    /// The entity type.
     pub entity_type: Text,
-    /// What the part must be.
+    /// The condition on the entity name.
     pub wanted: QuotaMatch,
 }
 
-/// What one part of an entity must be.
+/// A condition on one component of an entity.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum QuotaMatch {
     /// This name.
@@ -45,7 +43,7 @@ fn invalid<T>(message: impl Into<String>) -> Result<T, ControllerError> {
 }
 
 impl Controller {
-    /// Changes quotas. An error for one entity leaves the others alone.
+    /// Changes quotas. An error for one entity does not affect the others.
     #[must_use]
     pub fn alter_quotas(
         &self,
@@ -69,7 +67,7 @@ impl Controller {
         ControllerDecision { records: if validate_only { Vec::new() } else { records }, answer }
     }
 
-    /// The records that change an entity's quotas; none for what is so already.
+    /// Returns the records that change an entity's quotas, skipping values that are unchanged.
     fn quota_records(
         &self,
         entity: &QuotaEntity,
@@ -102,7 +100,7 @@ impl Controller {
     }
 }
 
-/// The entity in the order of its types, with addresses as Rust writes them.
+/// Validates an entity and returns it sorted by type, with IP addresses in canonical form.
 fn checked_entity(entity: &QuotaEntity) -> Result<QuotaEntity, ControllerError> {
     let mut checked: BTreeMap<Text, Option<Text>> = BTreeMap::new();
     for (entity_type, name) in entity {
@@ -141,8 +139,8 @@ fn check_type(entity_type: &str) -> Result<(), ControllerError> {
     Err(ControllerError::new(ErrorCode::UNSUPPORTED_VERSION, message))
 }
 
-/// An address in the one form in which it is stored. Host names are refused: brokers could resolve
-/// them differently.
+/// Returns the canonical form of an IP address. Host names are rejected, because brokers could
+/// resolve them differently.
 fn address(name: &Text) -> Result<Text, ControllerError> {
     let Ok(address) = name.parse::<IpAddr>() else {
         return invalid(format!("{name} is not a valid IP address"));
@@ -180,7 +178,7 @@ fn check_value(entity: &QuotaEntity, key: &str, value: f64) -> Result<(), Contro
     }
 }
 
-/// An entity for people.
+/// Formats an entity for messages.
 fn shown(entity: &QuotaEntity) -> String {
     let part = |(entity_type, name): &(Text, Option<Text>)| match name {
         Some(name) => format!("{entity_type} {name}"),
@@ -192,8 +190,8 @@ fn shown(entity: &QuotaEntity) -> String {
 /// An entity with its quotas by key.
 pub type EntityQuotas<'a> = (&'a QuotaEntity, &'a BTreeMap<Text, f64>);
 
-/// The quotas of the entities that meet all conditions; `strict` leaves out entities with further
-/// parts.
+/// Returns the quotas of the entities that match all filters. `strict` excludes entities with
+/// additional components.
 ///
 /// # Errors
 /// INVALID_REQUEST if the conditions contradict each other, UNSUPPORTED_VERSION if one names an
@@ -210,7 +208,7 @@ pub fn matching_quotas<'a>(
         }
         check_type(entity_type)?;
         let part = match part {
-            // What is no address matches nothing.
+            // An invalid address matches nothing.
             QuotaMatch::Name(name) if entity_type == IP => {
                 QuotaMatch::Name(address(name).unwrap_or_else(|_| name.clone()))
             }
@@ -271,7 +269,7 @@ mod tests {
             Self(Controller::new(NodeId(1), StaticValues::new(), MetadataImage::default()))
         }
 
-        /// Changes quotas, and returns the number of records and the messages of refusals.
+        /// Changes quotas and returns the number of records and the error messages.
         fn alter(&mut self, alterations: Vec<QuotaAlteration>) -> (usize, Vec<String>) {
             let decided = self.0.alter_quotas(alterations, false);
             let base = self.0.image().offset().plus(1);
@@ -292,7 +290,7 @@ mod tests {
         }
     }
 
-    /// Quotas would not be set or removed, or the log would grow with changes that change nothing.
+    /// Also checks that a no-op change writes no records.
     #[test]
     fn quotas_are_set_and_removed() {
         let mut cluster = Cluster::new();
@@ -308,7 +306,6 @@ mod tests {
         assert!(dry.records.is_empty() && dry.answer[0].is_ok());
     }
 
-    /// A quota would be stored that no broker can enforce.
     #[test]
     fn invalid_quotas_are_refused() {
         let mut cluster = Cluster::new();
@@ -334,7 +331,6 @@ mod tests {
         }
     }
 
-    /// Half of what a request says about an entity would be done.
     #[test]
     fn an_entity_named_twice_is_refused_alone() {
         let mut cluster = Cluster::new();
@@ -345,7 +341,6 @@ mod tests {
         assert_eq!((count, refusals.len()), (1, 2));
     }
 
-    /// Administrators would see other quotas than they ask for.
     #[test]
     fn filters_find_entities() {
         let mut cluster = Cluster::new();

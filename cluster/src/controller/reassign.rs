@@ -30,9 +30,7 @@ const RECOVERING: i8 = 1;
 /// A request to reassign one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionReassignment {
-    /// The topic.
     pub topic: Text,
-    /// The partition.
     pub partition: PartitionIndex,
     /// The target replicas, the preferred leader first; none cancels the current reassignment.
     pub replicas: Option<Vec<NodeId>>,
@@ -41,9 +39,7 @@ pub struct PartitionReassignment {
 /// A partition that is being reassigned.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OngoingReassignment {
-    /// The topic.
     pub topic: Text,
-    /// The partition.
     pub partition: PartitionIndex,
     /// Its replicas, the preferred leader first.
     pub replicas: Vec<NodeId>,
@@ -166,8 +162,8 @@ impl Controller {
         self.assignment(partition, replicas, adding, removing)
     }
 
-    /// Cancels a reassignment. It is refused if fewer of the original replicas are in sync than
-    /// `min.insync.replicas` requires, because acknowledged records could be lost.
+    /// Cancels a reassignment. Fails if fewer than `min.insync.replicas` of the original replicas
+    /// are in sync, because acknowledged records could be lost.
     fn cancel(
         &self,
         topic: &TopicImage,

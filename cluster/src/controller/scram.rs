@@ -1,5 +1,5 @@
-//! Users' SCRAM credentials (KIP-554). The keys are derived from the passwords before a change
-//! comes here.
+//! SCRAM credentials (KIP-554). Keys are derived from the passwords before a change reaches the
+//! controller.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -15,7 +15,8 @@ use crate::metadata::image::{ConfigResource, MetadataImage};
 
 /// The numbers of SCRAM-SHA-256 and SCRAM-SHA-512.
 const MECHANISMS: RangeInclusive<i8> = 1..=2;
-/// Fewer iterations protect a password badly, more keep clients and brokers busy at each log-in.
+/// Fewer iterations protect passwords poorly; more make each authentication too expensive for
+/// clients and brokers.
 const ITERATIONS: RangeInclusive<i32> = 4096..=16384;
 /// 3.5-IV2 added the records of credentials.
 const MINIMUM_METADATA_VERSION: i16 = 11;
@@ -40,9 +41,8 @@ pub fn needs_decoy_secret(image: &MetadataImage) -> bool {
 /// A change of one credential.
 #[derive(Clone, Debug)]
 pub enum CredentialChange {
-    /// Set it, whether the user has one for this mechanism or not.
+    /// Creates or replaces the user's credential for this mechanism.
     Set(UserScramCredentialRecord),
-    /// Remove it.
     Remove(RemoveUserScramCredentialRecord),
 }
 
@@ -222,7 +222,6 @@ mod tests {
         }
     }
 
-    /// A user could not log in, or still could after the removal.
     #[test]
     fn credentials_are_set_and_removed_by_mechanism() {
         let mut cluster = Cluster::new();
@@ -238,7 +237,7 @@ mod tests {
         assert_eq!(cluster.code(remove("alice", 1)), ErrorCode::RESOURCE_NOT_FOUND);
     }
 
-    /// Weak credentials would be stored, or such that no client can use.
+    /// Weak or unusable credentials must not be stored.
     #[test]
     fn unfit_credentials_are_refused() {
         let mut cluster = Cluster::new();
@@ -251,7 +250,7 @@ mod tests {
         assert_eq!(cluster.0.image().credentials().count(), 0);
     }
 
-    /// One user's error would keep others from being changed, or a user would get half a change.
+    /// The duplicated user is not changed at all, and the other users are not affected.
     #[test]
     fn a_user_named_twice_is_refused_alone() {
         let mut cluster = Cluster::new();
@@ -263,8 +262,8 @@ mod tests {
         assert_eq!(cluster.0.image().credentials().count(), 1);
     }
 
-    /// A client could log in with the rights of the nodes, or the users beside this one would not
-    /// be changed.
+    /// A client must not be able to authenticate as the nodes' principal. The other users in the
+    /// request are still changed.
     #[test]
     fn a_reserved_user_is_refused_alone() {
         let mut cluster = Cluster::new();
@@ -272,7 +271,7 @@ mod tests {
         let expected =
             [("alice", ErrorCode::NONE), ("node", ErrorCode::UNACCEPTABLE_CREDENTIAL)].map(owned);
         assert_eq!(codes, expected);
-        // One that is there from before can go.
+        // Removing a pre-existing credential is allowed.
         assert_eq!(cluster.code(remove("node", 1)), ErrorCode::RESOURCE_NOT_FOUND);
     }
 
@@ -280,7 +279,7 @@ mod tests {
         (user.to_owned(), code)
     }
 
-    /// A log or an error would show the keys of a password.
+    /// Logs and errors must not reveal the keys derived from a password.
     #[test]
     fn keys_are_hidden() {
         let shown = format!("{:?}", set("alice", 1, 4096));

@@ -29,7 +29,8 @@ struct BrokerSession {
     epoch: BrokerEpoch,
     is_fenced: bool,
     is_stopping: bool,
-    /// None if there was no heartbeat yet, or if the broker's process has ended.
+    /// The time of the last heartbeat, or `None` if there was none yet or the broker's process has
+    /// exited.
     heard_at: Option<MonotonicTime>,
     /// How much the session has been extended since the last heartbeat.
     excused: Duration,
@@ -125,16 +126,16 @@ impl BrokerSessions {
         }
     }
 
-    /// Ends the session of a broker whose process has ended: its connection was reset, and a new
-    /// one is refused.
+    /// Expires the session of a broker whose process has exited: its connection was reset and
+    /// reconnecting fails with "connection refused".
     pub fn expire(&mut self, id: NodeId) {
         if let Some(known) = self.brokers.get_mut(&id) {
             known.heard_at = None;
         }
     }
 
-    /// Whether a broker has registered with this controller, or reported its progress to it. Until
-    /// then its session only presumes that it runs.
+    /// Returns whether a broker has registered with this controller or reported its progress to it.
+    /// Until then it is only presumed to be running.
     #[must_use]
     pub fn has_reported(&self, id: NodeId) -> bool {
         self.brokers
@@ -142,7 +143,7 @@ impl BrokerSessions {
             .is_some_and(|known| !known.is_inherited || known.metadata_offset != Offset::NONE)
     }
 
-    /// Whether the process of an unfenced broker has ended.
+    /// Returns whether the process of an unfenced broker has exited.
     #[must_use]
     pub fn has_ended(&self, id: NodeId) -> bool {
         self.brokers.get(&id).is_some_and(|known| !known.is_fenced && known.heard_at.is_none())
@@ -154,9 +155,9 @@ impl BrokerSessions {
         self.brokers.get(&id).is_some_and(|known| known.is_live(now, self.timeout))
     }
 
-    /// The next broker to fence: of those whose sessions have timed out, the one that has been
-    /// silent for longest. They are fenced one at a time, so that each decision knows the result of
-    /// the previous one.
+    /// Returns the next broker to fence: the one with the oldest heartbeat among those whose
+    /// sessions have expired. Brokers are fenced one at a time, so that each decision sees the
+    /// result of the previous one.
     #[must_use]
     pub fn find_expired_broker(&self, now: MonotonicTime) -> Option<NodeId> {
         let silent = self.unfenced().filter(|(_, known)| !known.is_live(now, self.timeout));
@@ -283,7 +284,6 @@ mod tests {
         }
     }
 
-    /// A silent broker would keep leading, or a live one be fenced.
     #[test]
     fn the_longest_silent_is_fenced_first() {
         let mut stage = SessionsFixture::new();
@@ -301,7 +301,7 @@ mod tests {
         assert_eq!((stage.stale(14), stage.sessions.deadline()), (None, None));
     }
 
-    /// A new controller would fence all brokers before they can reach it.
+    /// A new controller must not fence brokers before they can reach it.
     #[test]
     fn a_new_controller_starts_with_full_sessions() {
         let stage = SessionsFixture::new();
@@ -311,7 +311,7 @@ mod tests {
         assert_eq!(sessions.find_expired_broker(at(109)), Some(NodeId(1)));
     }
 
-    /// After a pause the controller would fence every broker before it reads their heartbeats.
+    /// After a pause, the controller must not fence brokers whose heartbeats it has yet to read.
     #[test]
     fn silence_does_not_count_while_the_controller_is_paused() {
         let mut stage = SessionsFixture::new();
@@ -325,7 +325,7 @@ mod tests {
         assert!(!stage.sessions.is_live(at(37), NodeId(2)));
     }
 
-    /// A controller with a slow disk would never fence a broker that lost its power.
+    /// A controller with a slow disk must still fence a broker that lost power.
     #[test]
     fn a_slow_controller_fences_silent_brokers() {
         let mut stage = SessionsFixture::new();
@@ -338,7 +338,7 @@ mod tests {
         assert_eq!(fenced, Some(18), "a session, and as much again");
     }
 
-    /// Fencing a killed process would take a full session timeout.
+    /// Fencing a killed process must not take a full session timeout.
     #[test]
     fn an_ended_process_is_stale_at_once() {
         let mut stage = SessionsFixture::new();
@@ -354,7 +354,7 @@ mod tests {
         assert_eq!(stage.stale(1), None);
     }
 
-    /// Heartbeats of an old process would extend the session of its successor.
+    /// Heartbeats from an old process must not extend its successor's session.
     #[test]
     fn only_heartbeats_with_the_registered_epoch_count() {
         let mut stage = SessionsFixture::new();
@@ -371,7 +371,7 @@ mod tests {
         assert!(stage.sessions.is_live(at(18), NodeId(1)), "a fenced broker has a session too");
     }
 
-    /// Clients would be sent to a stopped broker by brokers that have not read of its shutdown.
+    /// Otherwise brokers that have not seen the shutdown would direct clients to a stopped broker.
     #[test]
     fn a_broker_stops_after_all_others_have_read_of_it() {
         let mut stage = SessionsFixture::new();

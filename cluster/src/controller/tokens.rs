@@ -1,7 +1,8 @@
-//! Delegation tokens (KIP-48): with one, a program logs in as its owner for a limited time.
+//! Delegation tokens (KIP-48), which let a client authenticate as the token's owner for a limited
+//! time.
 //!
-//! A token's secret follows from its id and a key that all nodes share. It is computed outside and
-//! is in no record.
+//! A token's secret is derived from its id and a key that all nodes share. It is computed outside
+//! the controller and never stored in a record.
 //!
 //! Whoever had a user's password may have created or read the tokens that the user owns or has
 //! requested. These tokens are therefore removed when the password is changed or removed.
@@ -32,20 +33,20 @@ const SOON: Duration = Duration::from_secs(1);
 pub struct NewToken {
     /// Its id, which must be new and random.
     pub id: Text,
-    /// The principal that logs in with it.
+    /// The principal as which the token authenticates.
     pub owner: Text,
-    /// The principal that asks for it.
+    /// The principal that requested the token.
     pub requester: Text,
     /// The principals that may renew it, in addition to the owner.
     pub renewers: Vec<Text>,
-    /// The longest time that it may be renewed for; none for the configured one.
+    /// The maximum lifetime including renewals, or `None` for the configured one.
     pub max_lifetime: Option<Duration>,
 }
 
-/// The decision about one token: the token as it is afterwards.
+/// The result of a token operation, containing the updated token.
 pub type TokenDecision = ControllerDecision<Result<DelegationTokenRecord, ControllerError>>;
 
-/// Whether a token has expired: a login with it fails.
+/// Returns whether a token has expired and can no longer be used to authenticate.
 #[must_use]
 pub fn is_expired(token: &DelegationTokenRecord, now: Timestamp) -> bool {
     token.expiration_timestamp.min(token.max_timestamp) < now
@@ -82,7 +83,6 @@ pub fn tokens_of_unknown_users(image: &MetadataImage, is_node: impl Fn(&str) -> 
 }
 
 impl Controller {
-    /// Creates a token.
     #[must_use]
     pub fn create_token(&self, now: Timestamp, token: NewToken) -> TokenDecision {
         if self.image.metadata_version() < MINIMUM_METADATA_VERSION {
@@ -104,7 +104,8 @@ impl Controller {
         })
     }
 
-    /// Lets a token expire later, `period` from now; without a period after the configured time.
+    /// Extends a token's expiry to `period` from now, or by the configured time if there is no
+    /// period.
     #[must_use]
     pub fn renew_token(
         &self,
@@ -122,8 +123,8 @@ impl Controller {
         keep(DelegationTokenRecord { expiration_timestamp, ..token.clone() })
     }
 
-    /// Lets a token expire `period` from now, or removes it at once without a period. A token that
-    /// has expired can only be removed.
+    /// Sets a token to expire `period` from now, or removes it immediately if there is no period.
+    /// An expired token can only be removed.
     #[must_use]
     pub fn expire_token(
         &self,
@@ -174,7 +175,7 @@ impl Controller {
         self.image.tokens().filter(is_revoked).take(MAX_REMOVALS).map(removal).collect()
     }
 
-    /// Removes tokens that have expired. The answer is their number.
+    /// Removes expired tokens and returns their number.
     #[must_use]
     pub fn remove_expired_tokens(&self, now: Timestamp) -> ControllerDecision<usize> {
         let expired = self.image.tokens().filter(|token| is_expired(token, now));
@@ -182,8 +183,8 @@ impl Controller {
         ControllerDecision { answer: records.len(), records }
     }
 
-    /// The delay until the next look for expired tokens, given the number that the last one removed
-    /// (`delegation.token.expiry.check.interval.ms`).
+    /// Returns the delay until the next check for expired tokens, given how many the last one
+    /// removed (`delegation.token.expiry.check.interval.ms`).
     #[must_use]
     pub fn token_check_interval(&self, removed: usize) -> Duration {
         if removed >= MAX_REMOVALS {
@@ -206,7 +207,7 @@ impl Controller {
         Ok((token, is_expired(token, now)))
     }
 
-    /// When a token expires that is renewed now.
+    /// Returns the expiry time of a token that is renewed now.
     fn renewed(&self, now: Timestamp, period: Option<Duration>) -> Timestamp {
         let usual = self.resolver().broker(broker_keys::DELEGATION_TOKEN_EXPIRY_TIME_MS);
         after(now, period.map_or(usual, |period| period.min(usual)))
@@ -289,7 +290,7 @@ mod tests {
         }
     }
 
-    /// A token would be valid for longer or shorter than its owner and the settings say.
+    /// A token's expiry follows both the requested and the configured lifetime.
     #[test]
     fn a_token_lives_as_long_as_it_may() {
         let mut cluster = Cluster::with_token(Some(Duration::from_secs(30 * 3600)));
@@ -303,7 +304,7 @@ mod tests {
         assert_eq!(unlimited.0.image().token("id").unwrap().max_timestamp.0, 7 * 24 * HOUR);
     }
 
-    /// A stranger could prolong a stolen token, or end those of others.
+    /// Other principals must not be able to renew or expire a token.
     #[test]
     fn only_owner_and_renewers_change_a_token() {
         let mut cluster = Cluster::with_token(None);
@@ -380,7 +381,7 @@ mod tests {
         assert_eq!(expire(None), Err(ErrorCode::DELEGATION_TOKEN_NOT_FOUND));
     }
 
-    /// An expired token would come back to life, or stay for ever.
+    /// An expired token cannot be renewed and is eventually removed.
     #[test]
     fn expired_tokens_are_removed() {
         let mut cluster = Cluster::with_token(None);

@@ -6,7 +6,7 @@
 //! coordinator replays the whole partition. Later the driver appends the records that the machine
 //! returns and replays them too, so state changes in one place only.
 //!
-//! The driver executes [`CoordinatorOutput`]s in order and sends an answer once every earlier
+//! The driver executes [`CoordinatorOutput`]s in order and sends a response once every earlier
 //! append is committed. If an append with [`OnFailure::Rebuild`] fails, the machine is dropped and
 //! rebuilt from the log, and pending requests get a retriable error.
 
@@ -23,14 +23,13 @@ use self::placement::KeyPlacement;
 use crate::metadata::image::MetadataImage;
 use crate::time::{ClockReading, MonotonicTime};
 
-/// Identifies a request that has no answer yet.
+/// Identifies a request that is awaiting its response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RequestTicket(pub u64);
 
 /// A record of a coordinator's topic, encoded: type and key, version and value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CoordinatorRecord {
-    /// The key.
     pub key: Bytes,
     /// The value; none is a tombstone, which deletes the key.
     pub value: Option<Bytes>,
@@ -39,7 +38,6 @@ pub struct CoordinatorRecord {
 /// Records that are appended as one atomic batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AtomicAppend {
-    /// The records.
     pub records: Vec<CoordinatorRecord>,
     /// The producer in whose transaction they are written, if any.
     pub transaction: Option<ProducerIdentity>,
@@ -50,9 +48,7 @@ pub struct AtomicAppend {
 /// A producer id with its epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ProducerIdentity {
-    /// The producer id.
     pub id: ProducerId,
-    /// The producer epoch.
     pub epoch: ProducerEpoch,
 }
 
@@ -65,12 +61,12 @@ pub enum OnFailure {
     Rebuild,
 }
 
-/// What the driver has to do, in this order.
+/// An action for the driver. Actions are executed in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CoordinatorOutput<A, E> {
     /// Append the records, then replay them.
     Append(AtomicAppend),
-    /// Send the answer once every earlier append is committed.
+    /// Send the response once every earlier append is committed.
     Answer(RequestTicket, A),
     /// Execute an effect of this kind of coordinator once every earlier append is committed, and
     /// not at all if one fails. The result comes back as a request.
@@ -84,11 +80,9 @@ pub type CoordinatorOutputs<M> =
 /// A record read from the log.
 #[derive(Clone, Copy, Debug)]
 pub struct ReplayedRecord<'a> {
-    /// Its offset.
     pub offset: Offset,
     /// The producer in whose transaction it was written, if any.
     pub transaction: Option<ProducerIdentity>,
-    /// The key.
     pub key: &'a [u8],
     /// The value; none is a tombstone.
     pub value: Option<&'a [u8]>,
@@ -101,7 +95,8 @@ pub fn partition_for(key: &str, count: usize) -> PartitionIndex {
     KeyPlacement::Kafka.partition(key, count)
 }
 
-/// Whether a record with this key belongs to this partition. Keys of an unknown type do.
+/// Returns whether a record with this key belongs to this partition. Keys of an unknown type always
+/// do.
 #[must_use]
 pub fn belongs<M: CoordinatorMachine>(
     key: &[u8],
@@ -116,13 +111,13 @@ pub fn belongs<M: CoordinatorMachine>(
 pub trait CoordinatorMachine: Sized + Send + 'static {
     /// A request to the coordinator.
     type Request: Send + 'static;
-    /// An answer of the coordinator.
+    /// A response from the coordinator.
     type Answer: Send + 'static;
-    /// An action other than appends and answers.
+    /// An action other than an append or a response.
     type Effect: Send + 'static;
 
-    /// The name by whose hash the partition of a record with this key is found: a group or a
-    /// transactional id, unless said otherwise. None if the type of the key is unknown.
+    /// Returns the name whose hash selects the partition for a record with this key: by default a
+    /// group id or transactional id. Returns `None` for an unknown key type.
     #[must_use]
     fn owner(key: &[u8]) -> Option<Cow<'_, str>> {
         record::owner(key).map(Cow::Borrowed)
@@ -137,7 +132,7 @@ pub trait CoordinatorMachine: Sized + Send + 'static {
         false
     }
 
-    /// Handles a request. The answer may follow with a later request or tick.
+    /// Handles a request. The response may be produced by a later request or tick.
     fn handle(
         &mut self,
         now: ClockReading,
@@ -176,8 +171,8 @@ mod tests {
     use crate::share::coordinator::record::tombstone;
     use crate::share::state::SharePartitionKey;
 
-    /// Groups would lose their offsets when Milena takes over a log directory of Kafka's. The
-    /// expected partitions are those of Kafka 4.3.1.
+    /// Groups must keep their offsets when Milena takes over a Kafka log directory. The expected
+    /// partitions are those of Kafka 4.3.1.
     #[test]
     fn keys_are_where_kafka_keeps_them() {
         for (key, partition) in [
@@ -192,8 +187,8 @@ mod tests {
         }
     }
 
-    /// Two partitions would answer for the same group and expire it twice, or no partition would
-    /// know a share partition after a restart.
+    /// Otherwise two partitions could serve the same group and expire it twice, or a share
+    /// partition could be lost on restart.
     #[test]
     fn records_belong_where_their_owner_does() {
         fn is_at<M: CoordinatorMachine>(key: &[u8], index: i32) -> bool {

@@ -55,7 +55,8 @@ impl KeyPlacement {
         }
     }
 
-    /// The placement that a registration stands for; none if it follows the other brokers.
+    /// Returns the placement that a registration implies, or `None` if it follows the other
+    /// brokers.
     fn of_broker(broker: &BrokerImage) -> Option<Self> {
         let has = |name: &str| broker.features.contains_key(name);
         if has(LEGACY_FLAG) || is_legacy_release(broker) {
@@ -129,8 +130,8 @@ pub fn with_placement_flag(
     features
 }
 
-/// The id for a new coordinator topic, from a random one. Where 0.1.0 can never write to the topic,
-/// the id records that, and its coordinators skip the migration.
+/// Derives the id of a new coordinator topic from a random one. If 0.1.0 can never write to the
+/// topic, the id records that, so its coordinators skip the migration.
 #[must_use]
 pub fn coordinator_topic_id(mut random: Uuid, image: &MetadataImage) -> Uuid {
     if !allows_legacy_release(image) {

@@ -2,8 +2,8 @@
 
 use milena_protocol::ids::Uuid;
 
-/// With this many answers from each server, a missing node is known to be gone: the second answer
-/// was requested after the first had arrived.
+/// The number of responses from each server that proves a missing node is gone: the second request
+/// was sent after the first response arrived.
 const ANSWERS_WITHOUT: u8 = 2;
 
 /// A node's vote for the node that forms the cluster.
@@ -23,18 +23,18 @@ impl FormationVote {
     }
 }
 
-/// The answer of a server in the bootstrap list.
+/// The response of a server in the bootstrap list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum BootstrapAnswer {
-    /// No answer.
+    /// No response.
     Silence,
-    /// The server is a new node, possibly the one that asks.
+    /// The server is a new node, possibly the requester itself.
     New(FormationVote),
     /// The server belongs to a cluster.
     Member,
 }
 
-/// What the driver has to do, in this order.
+/// An action for the driver. Actions are executed in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum FormationOutput {
     /// Persist this vote before any other node learns of it.
@@ -50,14 +50,14 @@ pub enum FormationOutput {
     StartOver,
 }
 
-/// The state machine of one new node. The driver passes in each server's answer and asks that
-/// server again after a pause.
+/// The state machine of one new node. The driver passes in each server's response and queries that
+/// server again after a delay.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ClusterFormation {
     vote: FormationVote,
-    /// The last answer of each server of the list.
+    /// The last response of each server in the list.
     answers: Vec<BootstrapAnswer>,
-    /// The number of answers from each server since all servers are new nodes and none is the
+    /// The number of responses from each server since all servers became new nodes and none is the
     /// candidate.
     without_candidate: Vec<u8>,
 }
@@ -70,25 +70,24 @@ impl ClusterFormation {
         Self { vote, answers, without_candidate: vec![0; server_count] }
     }
 
-    /// The node's vote.
     #[must_use]
     pub fn vote(&self) -> FormationVote {
         self.vote
     }
 
-    /// The last answer of each server in the list.
+    /// Returns the last response of each server in the list.
     #[must_use]
     pub fn answers(&self) -> &[BootstrapAnswer] {
         &self.answers
     }
 
-    /// Whether an answer came from this node itself, which may be in its own list.
+    /// Returns whether a response came from this node itself, which may be in its own list.
     #[must_use]
     pub fn is_own(&self, answer: &BootstrapAnswer) -> bool {
         matches!(answer, BootstrapAnswer::New(vote) if vote.voter == self.vote.voter)
     }
 
-    /// Handles the answer of a server.
+    /// Handles a server's response.
     pub fn step(
         &mut self,
         server: usize,
@@ -127,7 +126,7 @@ impl ClusterFormation {
         let is_there = |id: Uuid| self.votes().any(|vote| vote.voter == id);
         let of_candidate = self.votes().find(|vote| vote.voter == self.vote.candidate);
         let next = of_candidate.map(|vote| vote.candidate);
-        // Votes only move to lower ids, whatever a server answers, so a vote never returns.
+        // Votes only move to lower ids, whatever a server responds, so a vote never moves back.
         if let Some(next) = next.filter(|next| *next < self.vote.candidate && is_there(*next)) {
             self.vote_for(next, outputs);
         }
@@ -163,7 +162,7 @@ impl ClusterFormation {
     fn votes(&self) -> impl Iterator<Item = FormationVote> {
         let own = (!self.is_listed()).then_some(self.vote);
         let heard = self.answers.iter().filter_map(|answer| match answer {
-            // Its own answer may be outdated.
+            // Its own response may be outdated.
             answer if self.is_own(answer) => Some(self.vote),
             BootstrapAnswer::New(vote) => Some(*vote),
             BootstrapAnswer::Silence | BootstrapAnswer::Member => None,
@@ -171,7 +170,7 @@ impl ClusterFormation {
         heard.chain(own)
     }
 
-    /// Whether a majority of the list and this node has such a vote.
+    /// Returns whether a majority of the listed nodes, counting this one, has a matching vote.
     fn is_majority(&self, is_such: impl Fn(&FormationVote) -> bool) -> bool {
         let size = self.answers.len() + usize::from(!self.is_listed());
         2 * self.votes().filter(is_such).count() > size

@@ -13,7 +13,8 @@
 //! turn. Its vote left the first winner only after that one had moved its own vote away from
 //! itself. Such a vote never returns, so the first winner did not form a cluster.
 //!
-//! The majority counts new nodes only: a node that does not answer may belong to a cluster.
+//! Only new nodes count towards the majority, because a node that does not respond may already
+//! belong to a cluster.
 
 mod machine;
 #[cfg(test)]

@@ -1,6 +1,6 @@
-//! Explores every order in which new nodes start, ask, lose answers, are killed and restart. No
-//! reachable state has two clusters, and once all nodes run and reach each other, all belong to one
-//! cluster.
+//! Explores every order in which new nodes start, send requests, lose responses, are killed and
+//! restart. No reachable state has two clusters, and once all nodes are running and connected, they
+//! all belong to one cluster.
 
 #![expect(clippy::disallowed_types, reason = "the order of visited states does not matter")]
 
@@ -39,10 +39,10 @@ impl FormingNode {
     }
 }
 
-/// Faults other than kills and lost answers.
+/// Faults other than kills and lost responses.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct FaultModel {
-    /// Answers arrive late, after other events.
+    /// Responses can arrive late, after other events.
     has_delays: bool,
     /// The number of disks that may be lost.
     wipes: u8,
@@ -53,7 +53,7 @@ struct FormationModel {
     nodes: Vec<FormingNode>,
     /// The bootstrap list of each node, as node indexes.
     lists: Vec<Vec<usize>>,
-    /// Answers in flight, by the node that asked and the server's index in its list.
+    /// Responses in flight, by requesting node and by the server's index in its list.
     on_their_way: Vec<Vec<Option<BootstrapAnswer>>>,
     wipes: u8,
 }
@@ -111,7 +111,7 @@ impl FormationModel {
                 FormationOutput::FormCluster => Some(self.nodes[node].vote.voter),
                 FormationOutput::Join { server } => self.nodes[self.lists[node][server]].cluster,
             };
-            // A server that lost its disk belongs to no cluster, so the node asks again.
+            // A server that lost its disk belongs to no cluster, so the node retries.
             self.nodes[node].cluster = cluster;
             self.nodes[node].machine = None;
             self.on_their_way[node].fill(None);
@@ -171,7 +171,7 @@ impl FormationModel {
         self.nodes.iter().all(|node| node.cluster.is_some())
     }
 
-    /// Starts all nodes and delivers answers until nothing changes.
+    /// Starts all nodes and delivers responses until nothing changes.
     fn settle(mut self) -> Self {
         for node in 0..self.nodes.len() {
             if !self.nodes[node].is_up {
@@ -214,7 +214,7 @@ fn explore(lists: &[&[usize]], rules: FaultModel) -> usize {
 
 const PROMPT: FaultModel = FaultModel { has_delays: false, wipes: 0 };
 
-/// Kafka's default configuration lists the node itself, which would never start.
+/// Kafka's default configuration lists only the node itself.
 #[test]
 fn a_node_that_is_alone_in_its_list_begins_at_once() {
     let mut world = FormationModel::new(&[&[0]]);
@@ -223,8 +223,7 @@ fn a_node_that_is_alone_in_its_list_begins_at_once() {
     assert!(world.nodes[0].cluster.is_some());
 }
 
-/// Two new nodes would form two clusters, or wait for each other for ever, in some order of starts,
-/// kills and late answers.
+/// Covers every order of starts, kills and delayed responses.
 #[test]
 fn two_nodes_form_one_cluster_in_every_order() {
     let late = FaultModel { has_delays: true, wipes: 0 };
@@ -234,7 +233,6 @@ fn two_nodes_form_one_cluster_in_every_order() {
     }
 }
 
-/// Three nodes, of which two are enough, would form two clusters or none.
 #[test]
 fn three_nodes_form_one_cluster_in_every_order() {
     let states = explore(&[&[0, 1, 2], &[0, 1, 2], &[0, 1, 2]], PROMPT);
@@ -242,7 +240,7 @@ fn three_nodes_form_one_cluster_in_every_order() {
     assert!(states > 10_000, "{states} states");
 }
 
-/// Five nodes would form two clusters or none when answers are late; the orders are random.
+/// Includes delayed responses.
 #[test]
 fn five_nodes_form_one_cluster_in_random_orders() {
     let all: &[usize] = &[0, 1, 2, 3, 4];
@@ -275,14 +273,13 @@ fn five_nodes_form_one_cluster_in_random_orders() {
     assert!((50..=199).contains(&formed), "a cluster formed on the way in {formed} of 200 runs");
 }
 
-/// A disk lost during formation would leave the other nodes waiting, or make them form a second
-/// cluster.
+/// Losing a disk during formation must neither block the other nodes nor create a second cluster.
 #[test]
 fn a_lost_disk_is_survived() {
     explore(&[&[0, 1], &[0, 1]], FaultModel { has_delays: false, wipes: 1 });
 }
 
-/// A cluster of three would wait for its third node, or one node would form a cluster alone.
+/// Two of three nodes form a cluster without the third, but one alone does not.
 #[test]
 fn a_majority_is_needed_and_enough() {
     let all: &[usize] = &[0, 1, 2];

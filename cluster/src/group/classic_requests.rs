@@ -16,7 +16,7 @@ use crate::coordinator::{CoordinatorOutput, OnFailure, RequestTicket};
 use crate::time::ClockReading;
 
 impl GroupCoordinator {
-    /// Handles JoinGroup for a consumer group, which is answered at once.
+    /// Handles JoinGroup for a consumer group, responding immediately.
     pub(super) fn join_consumers(
         &mut self,
         now: ClockReading,

@@ -47,7 +47,7 @@ impl GroupCoordinator {
             self.conclude(now, id, decision.records, OnFailure::Refuse, outputs);
             return decision.answer;
         }
-        // Decides on the new group first, so that nothing has changed if it refuses.
+        // Run the request against the new group first, so that nothing changes if it is rejected.
         let mut beginning = self.beginning(now, request, &settings)?;
         let decision = decide(&mut beginning.group);
         if decision.answer.is_ok() {

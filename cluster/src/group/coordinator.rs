@@ -227,7 +227,7 @@ impl GroupCoordinator {
         Answer::Leave(LeaveGroupResponse { members, ..Default::default() })
     }
 
-    /// Drops a group that was created for a request that was then refused.
+    /// Drops a group that was created for a request that was then rejected.
     pub(super) fn settle(&mut self, id: &Text) {
         let is_idle = self.groups.get(id).is_some_and(|group| match group {
             HostedGroup::Classic(classic) => {

@@ -4,15 +4,13 @@ use milena_protocol::error_code::ErrorCode;
 
 use crate::coordinator::CoordinatorRecord;
 
-/// The maximum length of a text in a record's key.
+/// The maximum length of a string in a record key.
 pub(super) const MAX_KEY_TEXT: usize = i16::MAX as usize;
 
-/// A refusal: an error code, and a message for people.
+/// An error code with a human-readable message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupError {
-    /// The error code.
     pub code: ErrorCode,
-    /// What is wrong.
     pub message: String,
 }
 
@@ -25,9 +23,9 @@ impl GroupError {
 /// The result of a decision.
 #[derive(Clone, Debug)]
 pub struct GroupDecision<A> {
-    /// Records to append as one atomic batch and to replay before the next request; empty if
-    /// nothing changes or the request is refused.
+    /// Records to append as one atomic batch and replay before the next request. Empty if nothing
+    /// changes or the request is rejected.
     pub records: Vec<CoordinatorRecord>,
-    /// The answer to send once they are committed.
+    /// The response to send once they are committed.
     pub answer: Result<A, GroupError>,
 }

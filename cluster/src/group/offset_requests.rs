@@ -152,8 +152,8 @@ impl GroupCoordinator {
         commit.metadata.len() > max && commit.metadata.encode_utf16().count() > max
     }
 
-    /// Checks the sender's right to commit for a partition. With an older epoch, a member of a
-    /// consumer group may commit only for partitions that it has owned since.
+    /// Checks that the sender may commit for a partition. With an older epoch, a member of a
+    /// consumer group may commit only for partitions that it has owned since that epoch.
     fn may_commit_of(
         &self,
         group: &Text,
@@ -175,8 +175,8 @@ impl GroupCoordinator {
         }
     }
 
-    /// Checks the sender's right to commit for the group. If there is no such group, clients that
-    /// are not members may commit: consumers with manual assignment do so.
+    /// Checks that the sender may commit for the group. If the group does not exist, non-members
+    /// may commit, as consumers with manual assignment do.
     fn admit_commit(
         &mut self,
         now: ClockReading,

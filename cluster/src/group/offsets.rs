@@ -179,8 +179,8 @@ impl GroupOffsets {
         }
     }
 
-    /// The offsets of a group whose retention has passed. It starts at `since`, or without that at
-    /// each commit.
+    /// Returns a group's offsets whose retention has expired. Retention is measured from `since`
+    /// or, if that is `None`, from each commit.
     #[must_use]
     pub fn expired(
         &self,

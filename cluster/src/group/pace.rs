@@ -1,11 +1,11 @@
 //! How often a group gets a new assignment, and the heartbeat interval of its members.
 //!
-//! Kafka computes at most one assignment in each interval, by default one second, and members send
-//! heartbeats every five seconds even while partitions move; so a group of fifty takes five seconds
-//! to converge. Here the interval is a limit for the long term: an idle group can get several
-//! assignments in quick succession, the quicker the smaller it is, and then one in each interval.
-//! And members that do not have all their partitions yet are told to send heartbeats sooner. These
-//! intervals grow again if a member takes long to revoke partitions.
+//! Kafka computes at most one assignment per interval, by default one second, and members send
+//! heartbeats every five seconds even while partitions move, so a group of fifty takes five seconds
+//! to converge. Here the interval is a long-term rate limit: an idle group can get a burst of
+//! assignments, spaced more closely the smaller it is, and then one per interval. Members that do
+//! not have all their partitions yet also get a shorter heartbeat interval, which grows again if a
+//! member is slow to revoke partitions.
 
 use std::time::Duration;
 
@@ -37,10 +37,10 @@ const MIN_SETTLED_INTERVAL: Duration = Duration::from_millis(300);
 pub(super) struct PaceSettings {
     /// On average at most one assignment in this time.
     pub assignment_interval: Duration,
-    /// The longest interval that members are told.
+    /// The longest heartbeat interval sent to members.
     pub heartbeat_interval: Duration,
-    /// Whether that interval was configured. Then members of a stable group are told exactly this
-    /// interval; otherwise a shorter one while the group is small.
+    /// Whether that interval was set explicitly. If so, members of a stable group get exactly this
+    /// interval; otherwise they get a shorter one while the group is small.
     pub is_heartbeat_interval_set: bool,
 }
 
@@ -117,7 +117,6 @@ mod tests {
         is_heartbeat_interval_set: false,
     };
 
-    /// The configured interval would have no effect, or delay a new group.
     #[test]
     fn assignments_are_quick_at_first_and_limited_later() {
         let settings = DEFAULT;
@@ -134,7 +133,6 @@ mod tests {
         assert!((21..39).all(|n| gap(n) == 1000), "{times:?}");
     }
 
-    /// An interval of 0 would still delay assignments.
     #[test]
     fn an_interval_of_zero_does_not_delay() {
         let settings = PaceSettings { assignment_interval: Duration::ZERO, ..DEFAULT };
@@ -143,7 +141,7 @@ mod tests {
         assert_eq!(pace.next_at(), MonotonicTime(5));
     }
 
-    /// A group would take at least one heartbeat interval to converge.
+    /// Otherwise a group would take at least one full heartbeat interval to converge.
     #[test]
     fn heartbeats_are_frequent_while_the_group_converges() {
         let mut settings = DEFAULT;

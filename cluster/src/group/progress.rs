@@ -11,8 +11,8 @@ use super::registry::HostedGroup;
 use super::request::{CommittedPosition, GroupProgress, GroupProgressPage};
 
 impl GroupCoordinator {
-    /// At most `max_rows` rows after one. The cost is that of the rows, plus a little for each
-    /// group after them.
+    /// Returns up to `max_rows` rows after the given row. The cost is proportional to the rows,
+    /// plus a little for each remaining group.
     pub(super) fn progress(
         &self,
         behind: Option<&GroupProgress>,
@@ -44,7 +44,7 @@ impl GroupCoordinator {
         page
     }
 
-    /// The ids of all groups with members or offsets from one on, in order.
+    /// Returns the ids of all groups with members or offsets, in order, starting at `from`.
     fn ids_from<'a>(&'a self, from: Option<&'a Text>) -> impl Iterator<Item = &'a Text> {
         let from = from.map_or(Bound::Unbounded, Bound::Included);
         let mut known = self.groups.ids_from(from).peekable();

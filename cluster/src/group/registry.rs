@@ -1,4 +1,4 @@
-//! The groups of a coordinator, and when each needs attention.
+//! The groups of a coordinator, and their timer deadlines.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -37,7 +37,6 @@ impl HostedGroup {
         }
     }
 
-    /// The number of members.
     pub(super) fn member_count(&self) -> usize {
         match self {
             Self::Classic(group) => group.member_count(),
@@ -47,7 +46,7 @@ impl HostedGroup {
         }
     }
 
-    /// How often its partitions have been shared out.
+    /// Returns the generation or group epoch, which increases with each rebalance.
     pub(super) fn generation(&self) -> i32 {
         match self {
             Self::Classic(group) => group.generation(),
@@ -92,7 +91,7 @@ impl HostedGroup {
 #[derive(Debug, Default)]
 pub(super) struct GroupRegistry {
     groups: BTreeMap<Text, HostedGroup>,
-    /// When each group needs attention.
+    /// The next deadline of each group.
     due: BTreeSet<(MonotonicTime, Text)>,
 }
 
@@ -124,7 +123,7 @@ impl GroupRegistry {
         }
     }
 
-    /// Applies a function to a group, and updates when it needs attention.
+    /// Applies a function to a group and updates its deadline.
     pub(super) fn change<T>(
         &mut self,
         id: &str,
@@ -144,13 +143,13 @@ impl GroupRegistry {
         Some(result)
     }
 
-    /// The groups that need attention now.
+    /// Returns the groups whose deadline has passed.
     pub(super) fn due(&self, now: MonotonicTime) -> Vec<Text> {
         let due = self.due.iter().take_while(|(at, _)| *at <= now);
         due.map(|(_, id)| id.clone()).collect()
     }
 
-    /// When the next group needs attention.
+    /// Returns the earliest deadline of any group.
     pub(super) fn next_due_at(&self) -> Option<MonotonicTime> {
         self.due.first().map(|(at, _)| *at)
     }

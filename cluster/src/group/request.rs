@@ -1,4 +1,4 @@
-//! Requests to the group coordinator, and its answers.
+//! Requests to the group coordinator, and its responses.
 
 use milena_protocol::api::alter_share_group_offsets::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse,
@@ -41,7 +41,6 @@ use super::topic_filter::TopicFilter;
 /// The client that sent a request.
 #[derive(Clone, Debug, Default)]
 pub struct GroupRequestContext {
-    /// The client id.
     pub client_id: Text,
     /// The client's host, as in Kafka: `/127.0.0.1`.
     pub host: Text,
@@ -123,11 +122,10 @@ pub struct SharePartitions(pub Vec<(Uuid, Vec<PartitionIndex>)>);
 /// A group with one of its committed offsets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupProgress {
-    /// The group id.
     pub group: Text,
     /// The number of members.
     pub members: usize,
-    /// How often its partitions have been shared out anew: its generation or epoch.
+    /// The generation or group epoch, which increases with each rebalance.
     pub generation: i32,
     /// The committed offset; none if the group has no offsets.
     pub committed: Option<CommittedPosition>,
@@ -140,7 +138,6 @@ pub struct CommittedPosition {
     pub topic: Text,
     /// The topic id at the time of the commit; zero if unknown.
     pub topic_id: Uuid,
-    /// The partition.
     pub partition: PartitionIndex,
     /// The offset of the next record that the group will read.
     pub offset: Offset,
@@ -149,7 +146,6 @@ pub struct CommittedPosition {
 /// A page of rows, ordered by group, topic and partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GroupProgressPage {
-    /// The rows.
     pub rows: Vec<GroupProgress>,
     /// The number of rows that follow.
     pub left: usize,
@@ -158,12 +154,11 @@ pub struct GroupProgressPage {
 /// The results of a commit for each partition, in the order of the request.
 pub type CommitAnswer = Vec<(Text, Vec<(PartitionIndex, ErrorCode)>)>;
 
-/// Declares the answers, with a conversion from the response type of each.
+/// Declares the response enum, with a conversion for each response type.
 macro_rules! answers {
     ($($kind:ident($answer:ty),)*) => {
-        /// An answer of the group coordinator.
+        /// A response from the group coordinator.
         #[derive(Clone, Debug, PartialEq)]
-        #[allow(missing_docs, reason = "each answers the request of its name")]
         pub enum Answer {
             $($kind($answer),)*
             TopicsDeleted,

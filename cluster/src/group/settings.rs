@@ -153,7 +153,7 @@ mod tests {
     use super::*;
     use crate::metadata::image::ConfigResource;
 
-    /// An interval that was changed at runtime would apply after the next restart, or never.
+    /// An interval that is changed at runtime must apply without a restart.
     #[test]
     fn the_assignment_interval_comes_from_the_nearest_override() {
         let settings = GroupSettings { node: NodeId(7), ..GroupSettings::default() };

@@ -48,7 +48,7 @@ impl GroupCoordinator {
         });
     }
 
-    /// Goes on after the share coordinators have changed states.
+    /// Continues after the share coordinators have changed states.
     pub(super) fn share_states_changed(
         &mut self,
         now: ClockReading,
@@ -117,7 +117,7 @@ impl GroupCoordinator {
         is_share
     }
 
-    /// Deletes share groups that have had no members for the time that is set.
+    /// Deletes share groups that have been empty for the configured retention time.
     pub(super) fn expire_share_groups(&mut self, now: ClockReading, outputs: &mut GroupOutputs) {
         let settings = &self.settings.share;
         let expired = |(id, group): (&Text, &HostedGroup)| match group {
@@ -159,7 +159,7 @@ impl GroupCoordinator {
         SharePartitions(each.collect())
     }
 
-    /// Has share groups forget deleted topics. Their states are deleted by the share coordinators.
+    /// Removes deleted topics from share groups. The share coordinators delete their states.
     pub(super) fn forget_topics_of_share_groups(&mut self, outputs: &mut GroupOutputs) {
         let topics = Arc::clone(&self.topics);
         let forget = |(_, group): (_, &HostedGroup)| match group {
@@ -170,7 +170,7 @@ impl GroupCoordinator {
         append(records, outputs);
     }
 
-    /// Finds or begins a share group. A group of another type stays what it is, even if it is
+    /// Finds or creates a share group. A group of another type is never converted, even if it is
     /// empty.
     fn admit_to_share_group(&mut self, id: &Text, begins: bool) -> Result<(), GroupError> {
         match self.groups.get(id) {
@@ -198,7 +198,7 @@ impl GroupCoordinator {
         GroupError::new(ErrorCode::GROUP_ID_NOT_FOUND, message)
     }
 
-    /// Lets a share group take a step, and hands on what it decides.
+    /// Runs one step of a share group and forwards its outputs.
     fn step_share(
         &mut self,
         id: &Text,
@@ -219,7 +219,7 @@ impl GroupCoordinator {
         let effect = effect.map(GroupEffect::ChangeShareStates);
         outputs.extend(effect.map(CoordinatorOutput::Effect));
         if is_idle {
-            // The group may have begun for a request that it refused.
+            // The group may have been created for a request that it rejected.
             self.settle(id);
         }
     }

@@ -1,4 +1,4 @@
-//! Changes of the states of share partitions, which groups ask the share coordinators for.
+//! Changes to share partition states, which groups request from the share coordinators.
 
 use std::collections::BTreeMap;
 
@@ -6,15 +6,13 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
 
-/// A partition by the id of its topic.
+/// A topic id and a partition.
 pub type StatePartition = (Uuid, PartitionIndex);
 
 /// A change of the states of a group's share partitions. Its outcome comes back as a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShareStatesEffect {
-    /// The group.
     pub group: Text,
-    /// What to do.
     pub change: ShareStatesChange,
 }
 
@@ -32,16 +30,15 @@ pub enum ShareStatesChange {
     Delete(Vec<StatePartition>),
 }
 
-/// The outcome of a change: all other partitions are done.
+/// The outcome of a change. It succeeded for all partitions that are not listed as failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShareStatesReport {
-    /// The group.
     pub group: Text,
     /// The partitions whose state could not be changed, and why.
     pub failed: BTreeMap<StatePartition, ErrorCode>,
 }
 
-/// What groups want besides appends and answers.
+/// An action of a group other than an append or a response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum GroupEffect {
     /// Have the share coordinators change states, then report the outcome with

@@ -57,8 +57,8 @@ impl GroupCoordinator {
             append(decision.records, OnFailure::Refuse, outputs);
             return decision.answer;
         }
-        // An empty classic group can change its protocol. The batch that does it deletes the old
-        // group, so if that fails everything is read again.
+        // An empty classic group can change its protocol. The same batch deletes the old group, so
+        // the coordinator must reload if the append fails.
         let (mut records, on_failure) = match self.groups.get(id) {
             None => (Vec::new(), OnFailure::Refuse),
             Some(HostedGroup::Classic(group)) if group.is_deserted() => {
@@ -89,7 +89,7 @@ impl GroupCoordinator {
         append(records.unwrap_or_default(), OnFailure::Refuse, outputs);
     }
 
-    /// Keeps the description of a group's topology.
+    /// Stores the description of a group's topology.
     pub(super) fn describe_topology(
         &mut self,
         request: &StreamsGroupTopologyDescriptionUpdateRequest,

@@ -3,7 +3,8 @@
 use std::fmt;
 use std::sync::Arc;
 
-/// Whether a client may describe a topic, by the rights that it has when it is asked.
+/// Returns whether a client may describe a topic, according to its permissions at the time of the
+/// call.
 type MayDescribe = dyn Fn(&str) -> bool + Send + Sync;
 
 /// The topics that a client may describe; by default all.

@@ -9,7 +9,6 @@ use crate::coordinator::{CoordinatorRecord, ProducerIdentity, ReplayedRecord};
 pub enum LogEntry<'a> {
     /// A record with state.
     Record {
-        /// The record.
         record: ReplayedRecord<'a>,
         /// The base offset of its batch, which compaction preserves.
         batch_offset: Offset,

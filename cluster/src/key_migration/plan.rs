@@ -197,8 +197,9 @@ fn transaction_of(key: &[u8], version: &Version) -> Option<TransactionMetadata> 
     transaction::record::read(&record)?.1
 }
 
-/// Keeps an unfinished transaction whose id has since been given to another producer, under a new
-/// id in the target. Its coordinator ends it; otherwise it would block `read_committed` for ever.
+/// Preserves an unfinished transaction whose id has since been given to another producer, under a
+/// new id in the target. Its coordinator then completes it; otherwise it would block
+/// `read_committed` consumers forever.
 fn orphan_record(orphan: &TransactionMetadata, target: &MovedKeys) -> Option<MigrationRecord> {
     let count = target.partition_count;
     let mut ids = (0..count.saturating_mul(1000))

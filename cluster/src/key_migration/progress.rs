@@ -1,4 +1,4 @@
-//! How far the migration to a partition has come, as its log shows.
+//! The progress of the migration into a partition, derived from its log.
 //!
 //! The completion record has the key type `0x4d00` followed by the string `milena.keys.migrated`,
 //! and the value version 0 without fields. Earlier releases and Apache Kafka skip records of an
@@ -17,7 +17,7 @@ const COMPLETION_VALUE: &[u8] = &[0, 0];
 /// Set in the producer id of a copied transaction. Real ids are allocated from 0 upwards.
 const COPY_BIT: i64 = 1 << 62;
 
-/// The record that ends the copy into a partition.
+/// Returns the record that marks the copy into a partition as complete.
 #[must_use]
 pub fn completion_record(now: Timestamp) -> MigrationRecord {
     let (key, value) = (Bytes::from_static(COMPLETION_KEY), Bytes::from_static(COMPLETION_VALUE));

@@ -4,7 +4,7 @@
 //! last contact ──700 ms──► suspect: three probes ──900 ms──► unresponsive: reported every 300 ms
 //! ```
 //!
-//! Any contact starts again from the left, and so does a pause of this node.
+//! Any contact resets the sequence, and so does a pause of this node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::marker::PhantomData;
@@ -39,12 +39,12 @@ pub enum DetectorInput {
     Tick,
 }
 
-/// What the driver has to do.
+/// An action for the driver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DetectorOutput {
     /// Probe the peer, and [record](FailureDetector::record_contact) its response.
     Probe(NodeId),
-    /// The peer is frozen or cut off. Repeated until there is contact again.
+    /// The peer is frozen or unreachable. Repeated until there is contact again.
     Unresponsive(NodeId),
 }
 
@@ -75,8 +75,8 @@ impl<R> Default for FailureDetector<R> {
 }
 
 impl<R: DetectorRules> FailureDetector<R> {
-    /// Records a sign of life of a peer; ignored unless the peer is watched. It never makes a step
-    /// due earlier, so the driver need not be woken.
+    /// Records contact with a peer, if it is watched. This never moves the deadline earlier, so the
+    /// driver need not be woken.
     pub fn record_contact(&mut self, now: MonotonicTime, peer: NodeId) {
         if let Some(state) = self.peers.get_mut(&peer) {
             *state = PeerState::Alive(now);

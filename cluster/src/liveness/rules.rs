@@ -14,8 +14,8 @@ pub trait DetectorRules {
         lateness > Duration::from_millis(200)
     }
 
-    /// Whether peers may be reported while `suspects` of `nodes`, which include this one, are
-    /// silent. A node that misses most of the others is probably the one that is cut off.
+    /// Returns whether peers may be reported while `suspects` of `nodes`, which include this one,
+    /// are silent. A node that cannot reach most of the others is probably the isolated one.
     #[must_use]
     fn may_report(suspects: usize, nodes: usize) -> bool {
         2 * suspects <= nodes

@@ -24,7 +24,7 @@ use crate::quorum::{
 /// The reason why a batch cannot be decoded.
 #[derive(Debug, thiserror::Error)]
 pub enum BadBatch {
-    /// The batch is damaged.
+    /// The batch is corrupt.
     #[error("a metadata batch is damaged: {0}")]
     Damaged(String),
     /// A record in it is malformed or of an unknown type.
@@ -175,7 +175,7 @@ pub fn voters_value(voters: &VoterSet) -> Result<Bytes, EncodeError> {
 /// Control records of unknown types are skipped.
 ///
 /// # Errors
-/// [`BadBatch`] if a control record is damaged.
+/// [`BadBatch`] if a control record is corrupt.
 pub fn decode_control_records(
     batch: &Batch<'_>,
 ) -> Result<Vec<(Offset, MembershipRecord)>, BadBatch> {
@@ -221,11 +221,10 @@ fn voter_set(record: &VotersRecord) -> VoterSet {
     record.voters.iter().map(voter).collect()
 }
 
-/// The complete batches at the start of what was read or fetched. A batch that is cut off at the
-/// end is left out.
+/// Decodes the complete batches in a read or fetched buffer, ignoring a truncated batch at the end.
 ///
 /// # Errors
-/// [`BadBatch`] if a checksum does not match or a control record is damaged.
+/// [`BadBatch`] if a checksum does not match or a control record is corrupt.
 pub fn decode_replicated_batches(bytes: &Bytes) -> Result<Vec<quorum::ReplicatedBatch>, BadBatch> {
     let mut found = Vec::new();
     let mut begin = 0;
@@ -295,7 +294,7 @@ mod tests {
 
     use super::*;
 
-    /// Apache Kafka would not start on a log directory in which this node has led the quorum.
+    /// Apache Kafka must be able to start on a log directory in which this node has led the quorum.
     #[test]
     fn a_leader_change_is_written_as_kafka_does() {
         let voter = ReplicaKey { id: NodeId(1), directory_id: Uuid::from_u128(7) };

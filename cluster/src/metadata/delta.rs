@@ -1,8 +1,8 @@
 //! Applies records to an image and tracks what they change.
 //!
-//! Records change an image in [`MetadataImage::replay`] only. A [`MetadataDelta`] collects the
-//! changes between two images, so that a broker applies them in one place. Texts are copied out of
-//! the batch, so that an image does not keep the batch in memory.
+//! Records change an image only in [`MetadataImage::replay`]. A [`MetadataDelta`] collects the
+//! changes between two images, so that a broker can apply them in one place. Strings are copied out
+//! of the batch, so that an image does not keep the batch in memory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use super::image::{
 };
 use crate::sorted_map::SortedMap;
 
-/// A record that contradicts earlier ones: the log is damaged, or this is a bug.
+/// A record that contradicts earlier ones, which indicates a corrupt log or a bug.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReplayError {
     /// The record names a topic that does not exist.
@@ -39,7 +39,7 @@ pub enum ReplayError {
     /// The record names a controller that is not registered.
     #[error("controller {0} is not registered")]
     UnknownController(NodeId),
-    /// A metadata transaction begins inside another one, or ends without a beginning.
+    /// A metadata transaction begins inside another one, or ends without having begun.
     #[error("metadata transactions are not properly nested")]
     Transaction,
 }
@@ -513,8 +513,8 @@ impl MetadataImage {
     }
 }
 
-/// A credential in memory of its own. Its byte strings share one allocation: a cluster may have
-/// many users.
+/// Copies a credential out of its batch. Its byte strings share one allocation, because a cluster
+/// may have many users.
 fn detached(record: &UserScramCredentialRecord) -> UserScramCredentialRecord {
     let UserScramCredentialRecord { name, mechanism, salt, stored_key, server_key, iterations } =
         record;

@@ -1,7 +1,7 @@
 //! The metadata image: the cluster's metadata at an offset of the log, as an immutable value.
 //!
-//! Copies share unchanged parts, so an image for each change costs little. An image depends on the
-//! log alone: the same records give the same image on every node.
+//! Clones share unchanged parts, so creating an image for each change is cheap. An image depends
+//! only on the log: the same records produce the same image on every node.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -135,20 +135,17 @@ impl MetadataImage {
         self.names.iter().map(|(_, id)| self.topics.get(id).expect("a name stands for a topic"))
     }
 
-    /// The number of topics.
     #[must_use]
     pub fn topic_count(&self) -> usize {
         self.topics.len()
     }
 
-    /// The topic with this name.
     #[must_use]
     pub fn topic(&self, name: &str) -> Option<&Arc<TopicImage>> {
         let id = self.names.find(|other| other.as_str().cmp(name))?;
         self.topics.get(id)
     }
 
-    /// The topic with this id.
     #[must_use]
     pub fn topic_by_id(&self, id: Uuid) -> Option<&Arc<TopicImage>> {
         self.topics.get(&id)
@@ -171,7 +168,7 @@ impl MetadataImage {
         self.brokers.get(&id).map(|broker| &**broker)
     }
 
-    /// Whether a broker is registered and not fenced.
+    /// Returns whether a broker is registered and not fenced.
     #[must_use]
     pub fn is_live(&self, id: NodeId) -> bool {
         self.broker(id).is_some_and(|broker| !broker.fenced)
@@ -337,13 +334,11 @@ pub struct TopicImage {
 }
 
 impl TopicImage {
-    /// The topic name.
     #[must_use]
     pub fn name(&self) -> &Text {
         &self.name
     }
 
-    /// The topic id.
     #[must_use]
     pub fn id(&self) -> Uuid {
         self.id
@@ -360,13 +355,11 @@ impl TopicImage {
         self.partitions.iter().map(|(index, partition)| (*index, &**partition))
     }
 
-    /// The number of partitions.
     #[must_use]
     pub fn partition_count(&self) -> i32 {
         self.partitions.len() as i32
     }
 
-    /// One partition.
     #[must_use]
     pub fn partition(&self, index: PartitionIndex) -> Option<&PartitionImage> {
         self.partitions.get(&index).map(|partition| &**partition)
@@ -399,7 +392,6 @@ pub struct PartitionImage {
     pub last_known_elr: Vec<NodeId>,
     /// The leader; −1 none.
     pub leader: NodeId,
-    /// The leader epoch.
     pub leader_epoch: LeaderEpoch,
     /// The partition epoch, which increases with every change.
     pub partition_epoch: i32,
@@ -467,17 +459,14 @@ impl PartitionImage {
 /// A registered broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokerImage {
-    /// The node id.
     pub id: NodeId,
     /// The broker epoch: the offset of its registration record.
     pub epoch: BrokerEpoch,
     /// The incarnation id, which is new at every start of the process.
     pub incarnation_id: Uuid,
-    /// Its endpoints.
     pub endpoints: Vec<EndpointImage>,
     /// The lowest and highest supported level of each feature.
     pub features: BTreeMap<Text, (i16, i16)>,
-    /// The rack.
     pub rack: Option<Text>,
     /// Whether it is fenced: it leads no partition and is in no ISR.
     pub fenced: bool,
@@ -529,7 +518,6 @@ pub struct EndpointImage {
     pub name: Text,
     /// The host name or address.
     pub host: Text,
-    /// The port.
     pub port: u16,
     /// 0 PLAINTEXT, 1 SSL, 2 SASL_PLAINTEXT, 3 SASL_SSL.
     pub security_protocol: i16,

@@ -35,7 +35,6 @@ const RECORDS_PER_BATCH: usize = 1024;
 /// The content of a checkpoint file.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct MetadataSnapshot {
-    /// The image.
     pub image: MetadataImage,
     /// `kraft.version` and voters, if the log holds them.
     pub membership: Option<QuorumMembership>,
@@ -44,7 +43,7 @@ pub struct MetadataSnapshot {
 /// The reason why a checkpoint file cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum BadSnapshot {
-    /// A batch in it is damaged.
+    /// A batch in it is corrupt.
     #[error(transparent)]
     Batch(BadBatch),
     /// The header or the footer is missing, or the file has trailing bytes.

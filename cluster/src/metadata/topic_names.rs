@@ -1,6 +1,6 @@
 //! Rules for topic names.
 
-/// The topic of the metadata log, which is no topic of the controller.
+/// The topic name of the metadata log, which the controller does not manage as a topic.
 pub const METADATA_TOPIC: &str = "__cluster_metadata";
 
 /// The maximum length of a topic name in bytes.

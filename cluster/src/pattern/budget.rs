@@ -1,4 +1,4 @@
-//! The limit on the work for a regular expression.
+//! The limit on the work spent on a regular expression.
 
 /// Why a regular expression is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -11,7 +11,7 @@ use regex_syntax::is_word_byte;
 use super::budget::{PatternError, StepBudget};
 use super::translate::{Alphabet, translate};
 
-/// The most memory of a compiled expression.
+/// The memory limit of a compiled expression.
 const MAX_NFA_BYTES: usize = 2 << 20;
 /// The bytes of a compiled expression that count as one step.
 const NFA_BYTES_PER_STEP: usize = 2;
@@ -166,7 +166,7 @@ impl NameMatcher<'_> {
     }
 }
 
-/// One byte for all that the assertions cannot tell apart.
+/// Maps a byte to a representative of all bytes that assertions treat alike.
 fn kind(byte: u8) -> u8 {
     match byte {
         b'\n' => b'\n',

@@ -1,8 +1,8 @@
 //! Translates the syntax tree of an expression to `regex_syntax`'s intermediate form.
 //!
-//! That crate's own translator has no limit on its work. This one counts it, and cuts character
-//! classes down to the alphabet of the names before it folds their case, which costs a step for
-//! each character. `\d`, `\s`, `\w` and `\b` know only ASCII, as in Kafka.
+//! That crate's own translator has no limit on its work. This one counts its steps, and restricts
+//! character classes to the alphabet of the names before case folding, which costs a step per
+//! character. `\d`, `\s`, `\w` and `\b` are ASCII-only, as in Kafka.
 
 use regex_syntax::ast::{
     self, AssertionKind, Ast, ClassPerlKind, ClassSet, ClassSetBinaryOpKind, ClassSetItem, Flag,

@@ -1,4 +1,4 @@
-//! Where voters are reached when the log has their old addresses.
+//! Reaching voters whose addresses in the log are outdated.
 //!
 //! The voter set changes only through a leader, and a leader is elected only by voters that reach
 //! each other. So a member also keeps the addresses that it learned outside the log. They decide
@@ -16,8 +16,8 @@ use super::voters::{DYNAMIC_VOTERS, MovedVoter, QuorumEndpoint, ReplicaKey, Vote
 use crate::time::ClockReading;
 
 impl<R: QuorumRules> QuorumParticipant<R> {
-    /// Sends requests for a voter to these endpoints from now on. Ignored for a replica that is no
-    /// voter, and for configured voters, whose addresses the operator sets.
+    /// Sends future requests for a voter to these endpoints. Ignored for non-voters, and for
+    /// statically configured voters, whose addresses the operator sets.
     pub(super) fn locate(
         &mut self,
         now: ClockReading,
@@ -84,8 +84,8 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         self.voters().iter().filter_map(moved).collect()
     }
 
-    /// Whether this member leads, or has received records or a high watermark from the leader that
-    /// it follows. After a restart it names a leader that it may not reach.
+    /// Returns whether this member leads, or has received records or a high watermark from its
+    /// leader. After a restart, it may know a leader that it cannot reach.
     #[must_use]
     pub fn has_leader_contact(&self) -> bool {
         matches!(self.role, QuorumRole::Leader(_))

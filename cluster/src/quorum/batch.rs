@@ -11,11 +11,9 @@ use super::voters::{QuorumMembership, ReplicaKey, VoterSet};
 pub struct LeaderBatch {
     /// The offset of its first record.
     pub base_offset: Offset,
-    /// The leader epoch.
     pub epoch: LeaderEpoch,
     /// The timestamp of its records.
     pub timestamp: Timestamp,
-    /// The records.
     pub content: BatchContent,
 }
 
@@ -24,7 +22,6 @@ pub struct LeaderBatch {
 pub enum BatchContent {
     /// The control record that begins an epoch.
     LeaderChange {
-        /// The leader.
         leader: ReplicaKey,
         /// All voters.
         voters: Vec<ReplicaKey>,
@@ -41,7 +38,6 @@ pub enum BatchContent {
 }
 
 impl BatchContent {
-    /// The number of records.
     #[must_use]
     pub fn record_count(&self) -> i64 {
         match self {
@@ -98,7 +94,6 @@ pub struct ReplicatedBatch {
     pub base_offset: Offset,
     /// The offset after its last record.
     pub end_offset: Offset,
-    /// The leader epoch.
     pub epoch: LeaderEpoch,
     /// The control records in it, each with its offset; most batches have none.
     pub control: Vec<(Offset, MembershipRecord)>,

@@ -1,9 +1,9 @@
 //! A member that started on an empty disk does not vote until it has caught up.
 //!
 //! It may be a voter that lost its disk, and with it records that it had acknowledged. Its vote
-//! could then elect a candidate without these records. Configured voters have no directory id that
-//! would tell the new disk from the old one. There are two exceptions, without which no leader
-//! could be elected:
+//! could then elect a candidate without these records. Statically configured voters have no
+//! directory id to distinguish the new disk from the old one. There are two exceptions, without
+//! which no leader could be elected:
 //!
 //! - A new cluster: every log that the member has seen is empty.
 //! - The member has seen the logs of all other voters in their vote requests, and the candidate's

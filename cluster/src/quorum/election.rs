@@ -1,4 +1,4 @@
-//! Elections: pre-votes, votes, and the begin and end of an epoch (KIP-595, KIP-996).
+//! Elections: pre-votes, votes, and the start and end of an epoch (KIP-595, KIP-996).
 //!
 //! A voter that loses its leader first sends pre-votes. It raises the epoch only if a majority
 //! would vote for it, so a voter that was cut off does not disturb the leader when it reconnects.
@@ -90,9 +90,9 @@ impl<R: QuorumRules> QuorumParticipant<R> {
             return;
         };
         let is_won = may_win && tally.granted_count() >= R::majority(voters);
-        // Two of three voters that became candidates together have refused each other. If the third
-        // is down, neither can win, so the election ends before its timeout. A pre-vote goes on: a
-        // voter that refuses may grant it when asked again.
+        // Two of three voters that became candidates simultaneously have rejected each other. If
+        // the third is down, neither can win, so the election ends before its timeout. A pre-vote
+        // continues, because a voter that rejects it may grant a later request.
         let is_split = !is_pre_vote && tally.attainable_count() < R::majority(voters);
         let is_lost = tally.refused_count() > voters.saturating_sub(R::majority(voters))
             || is_split
@@ -145,7 +145,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         };
     }
 
-    /// Answers a Vote request, which is a pre-vote or a vote.
+    /// Handles a Vote request, which is a pre-vote or a vote.
     pub(super) fn on_vote(
         &mut self,
         now: ClockReading,
@@ -185,7 +185,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
             && (self.state.voted_id.0 < 0 || self.has_voted_for(request));
         match &self.role {
             QuorumRole::Leader(_) => false,
-            // A follower that hears from its leader refuses pre-votes.
+            // A follower that is in contact with its leader rejects pre-votes.
             QuorumRole::Follower(follower) => request.pre_vote && !follower.has_fetched,
             QuorumRole::Observer(observer) if observer.following().is_some() => false,
             QuorumRole::Candidate(_) | QuorumRole::Resigned(_) => request.pre_vote,
@@ -200,7 +200,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
             && self.state.voted_directory_id == request.candidate.directory_id
     }
 
-    /// Persists the vote before the answer is sent.
+    /// Persists the vote before the response is sent.
     fn vote(&mut self, now: ClockReading, request: &VoteRequest, outputs: &mut Vec<QuorumOutput>) {
         let state = QuorumState {
             voted_id: request.candidate.id,
@@ -216,7 +216,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         }
     }
 
-    /// Counts a voter's answer.
+    /// Counts a voter's response.
     pub(super) fn on_vote_response(
         &mut self,
         now: ClockReading,
@@ -232,9 +232,10 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         if self.update_epoch_and_leader(now, &response, outputs) {
             return;
         }
-        // Voters answer a pre-vote by whether they hear from the leader now. Old grants from
-        // different moments could add up to a majority and depose a leader that a majority follows,
-        // so a pre-vote is repeated until it is decided. A vote is final and asked for once.
+        // A pre-vote response reflects the voter's contact with the leader at that moment. Stale
+        // grants from different moments could add up to a majority and depose a leader that a
+        // majority follows, so a pre-vote is repeated until it is decided. A vote is final and
+        // requested only once.
         let is_pre_vote = matches!(self.role, QuorumRole::Prospective(_));
         let again_at = is_pre_vote.then(|| now.instant.plus(self.timing.pre_vote_retry_backoff()));
         if let Some(tally) = self.tally_mut() {
@@ -244,7 +245,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         self.conclude_election(now, outputs);
     }
 
-    /// Answers a new leader's BeginQuorumEpoch.
+    /// Handles a new leader's BeginQuorumEpoch.
     pub(super) fn on_begin_quorum_epoch(
         &mut self,
         now: ClockReading,
@@ -289,7 +290,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         ErrorCode::NONE
     }
 
-    /// A voter acknowledged this leader's epoch, or knows of a later one.
+    /// Handles a voter's response, which acknowledges this leader's epoch or reports a later one.
     pub(super) fn on_begin_quorum_epoch_response(
         &mut self,
         now: ClockReading,
@@ -307,7 +308,8 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         }
     }
 
-    /// The leader resigned: its preferred successors start elections in the order that it gave.
+    /// Handles the leader's resignation. Its preferred successors start elections in the order that
+    /// it gave.
     pub(super) fn on_end_quorum_epoch(
         &mut self,
         now: ClockReading,
@@ -327,8 +329,8 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         self.answer(caller, error, ResponseBody::EndQuorumEpoch, outputs);
     }
 
-    /// The leader of this epoch resigned or restarted. It cannot lead the same epoch again, so a
-    /// new election is due.
+    /// Schedules an election because the leader of this epoch resigned or restarted, and cannot
+    /// lead the same epoch again.
     pub(super) fn lose_leader(&mut self, now: ClockReading, preferred: &[NodeId]) {
         match &self.role {
             QuorumRole::Follower(_) | QuorumRole::Unattached(_) => {
@@ -346,7 +348,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         }
     }
 
-    /// Resigns and asks the other voters to elect a successor.
+    /// Resigns and notifies the other voters so that they elect a successor.
     pub(super) fn resign(&mut self, now: ClockReading, outputs: &mut Vec<QuorumOutput>) {
         let election_deadline = self.election_deadline(now);
         let QuorumRole::Leader(leader) = &self.role else {
@@ -378,7 +380,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         });
     }
 
-    /// A voter acknowledged that this leader resigned.
+    /// Handles a voter's acknowledgement of this leader's resignation.
     pub(super) fn on_end_quorum_epoch_response(
         &mut self,
         now: ClockReading,

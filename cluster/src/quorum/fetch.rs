@@ -1,5 +1,5 @@
-//! Replication of the metadata log (KIP-595): the leader answers fetches and commits what a
-//! majority holds; followers and observers fetch, truncate diverging records and append new ones.
+//! Replication of the metadata log (KIP-595). The leader serves fetches and commits what a majority
+//! holds; followers and observers fetch, truncate diverging records and append new ones.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ use super::rules::QuorumRules;
 use crate::time::{ClockReading, MonotonicTime};
 
 impl<R: QuorumRules> QuorumParticipant<R> {
-    /// Answers the fetch of a replica.
+    /// Handles a replica's fetch.
     pub(super) fn on_fetch(
         &mut self,
         now: ClockReading,
@@ -60,7 +60,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         self.answer(caller, ErrorCode::NONE, body, outputs);
     }
 
-    /// Delays the fetch; [`Self::complete_delayed_fetches`] answers it at the end of the step if
+    /// Delays the fetch. [`Self::complete_delayed_fetches`] completes it at the end of the step if
     /// there is anything new.
     fn enqueue_fetch(
         &mut self,
@@ -86,7 +86,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         }
     }
 
-    /// Retries a request that got no answer, after a backoff.
+    /// Retries a request that got no response, after a backoff.
     pub(super) fn on_request_failed(
         &mut self,
         now: ClockReading,
@@ -110,14 +110,14 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         }
     }
 
-    /// The leader's process has ended, so this member looks for another leader at once. A new
-    /// leader still needs the votes of a majority.
+    /// Looks for another leader immediately, because the leader's process has exited. A new leader
+    /// still needs the votes of a majority.
     pub(super) fn leader_gone(&mut self, now: ClockReading, node: NodeId) {
         let retry = self.retry_deadline(now);
         match &mut self.role {
             QuorumRole::Follower(follower) if follower.following.leader == node => {
                 follower.fetch_deadline = follower.fetch_deadline.min(retry);
-                // Else it would refuse the pre-vote of a voter that noticed first.
+                // Otherwise it would reject the pre-vote of a voter that noticed first.
                 follower.has_fetched = false;
             }
             QuorumRole::Observer(observer)
@@ -129,7 +129,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         }
     }
 
-    /// Answers delayed fetches that have new records or a new high watermark, or that timed out.
+    /// Completes delayed fetches that have new records or a new high watermark, or that timed out.
     pub(super) fn complete_delayed_fetches(
         &mut self,
         now: ClockReading,
@@ -186,7 +186,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         }
     }
 
-    /// The leader's timers: it resigns if no majority has fetched in time, and sends
+    /// Runs the leader's timers: it resigns if no majority has fetched in time, and sends
     /// BeginQuorumEpoch to voters that do not fetch.
     pub(super) fn tick_leader(&mut self, now: ClockReading, outputs: &mut Vec<QuorumOutput>) {
         let span = self.timing.leader_quorum_timeout();
@@ -226,8 +226,8 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         }
     }
 
-    /// The timers of followers and observers: requests time out, and a leader that does not answer
-    /// for too long is given up.
+    /// Runs the timers of followers and observers: requests time out, and a leader that does not
+    /// respond for too long is abandoned.
     pub(super) fn tick_follower(&mut self, now: ClockReading, outputs: &mut Vec<QuorumOutput>) {
         match &mut self.role {
             QuorumRole::Follower(follower) if follower.fetch_deadline <= now.instant => {
@@ -286,7 +286,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         self.send(to, QuorumRequest::Fetch(request), outputs)
     }
 
-    /// A member without a leader asks the next voter or bootstrap server for it, with an ordinary
+    /// If no leader is known, queries the next voter or bootstrap server for it with an ordinary
     /// fetch.
     fn search_leader(&mut self, now: ClockReading, outputs: &mut Vec<QuorumOutput>) {
         let Some(seeking) = self.role.seeking() else {
@@ -309,7 +309,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         }
     }
 
-    /// Handles the answer to a fetch that was sent to the leader or to find the leader.
+    /// Handles the response to a fetch that was sent to the leader or to discover it.
     pub(super) fn on_fetch_response(
         &mut self,
         now: ClockReading,
@@ -362,8 +362,8 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         self.role.seeking()?.awaited
     }
 
-    /// Handles the answer to a fetch that was sent to find the leader. It names the leader, or
-    /// comes from it.
+    /// Handles the response to a leader discovery fetch, which either names the leader or comes
+    /// from it.
     fn on_leader_found(
         &mut self,
         now: ClockReading,
@@ -386,7 +386,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         let is_gone =
             response.error == ErrorCode::NOT_LEADER_OR_FOLLOWER && response.epoch == self.epoch();
         if is_gone {
-            // The leader itself says that it has resigned, and it cannot lead this epoch again.
+            // The leader itself reports that it has resigned, and it cannot lead this epoch again.
             self.lose_leader(now, &[]);
             return;
         }
@@ -471,7 +471,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         outputs.push(QuorumOutput::Truncate(end_offset, self.log.generation()));
     }
 
-    /// Answers DescribeQuorum.
+    /// Handles DescribeQuorum.
     pub(super) fn on_describe(
         &self,
         now: ClockReading,

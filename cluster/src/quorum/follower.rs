@@ -1,6 +1,6 @@
-//! Following a leader: one fetch at a time, and each answer is matched to its request.
+//! Following a leader: one fetch at a time, with each response matched to its request.
 //!
-//! A follower fetches from its flushed end, so the fetch offset tells the leader what the follower
+//! A follower fetches from its flushed end, so the fetch offset shows the leader what the follower
 //! has on stable storage.
 
 use milena_protocol::ids::{NodeId, Offset};
@@ -14,9 +14,9 @@ use crate::time::MonotonicTime;
 pub struct QuorumFollower {
     /// The leader, and the state of replication from it.
     pub following: FollowedLeader,
-    /// When it starts an election unless the leader answers.
+    /// When it starts an election unless the leader responds.
     pub fetch_deadline: MonotonicTime,
-    /// Whether the leader has answered a fetch. Such a follower refuses pre-votes.
+    /// Whether the leader has responded to a fetch. If so, the follower rejects pre-votes.
     pub has_fetched: bool,
 }
 
@@ -34,7 +34,7 @@ pub struct QuorumObserver {
 pub enum ObserverMode {
     /// It follows a leader.
     Following(FollowedLeader),
-    /// It asks voters and bootstrap servers in turn for the leader.
+    /// It queries voters and bootstrap servers in turn for the leader.
     Seeking(LeaderSearch),
 }
 
@@ -43,35 +43,33 @@ pub enum ObserverMode {
 pub struct LeaderSearch {
     /// The number of requests sent.
     pub asked_count: usize,
-    /// The node that was asked last, and the correlation id of that request.
+    /// The node that was queried last, and the correlation id of that request.
     pub awaited: Option<(NodeId, CorrelationId)>,
-    /// When to ask the next.
+    /// When to query the next node.
     pub ask_at: MonotonicTime,
 }
 
 /// A leader, and the state of replication from it.
 #[derive(Clone, Debug)]
 pub struct FollowedLeader {
-    /// The leader.
     pub leader: NodeId,
     /// The leader's endpoints if they are not in the voter set.
     pub endpoints: Vec<QuorumEndpoint>,
     /// The request or installation in progress.
     pub exchange: ReplicationPhase,
-    /// The leader's high watermark, from the last answer that accepted the fetch offset.
+    /// The leader's high watermark, from the last response that accepted the fetch offset.
     pub high_watermark: Option<Offset>,
 }
 
 /// The request or installation in progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplicationPhase {
-    /// Nothing; the next fetch may go out from this instant on.
+    /// No request is in flight. The next fetch may be sent from this instant on.
     Idle(MonotonicTime),
     /// A fetch is in flight.
     Fetching(InFlightRequest),
     /// A snapshot is being downloaded.
     Downloading {
-        /// The snapshot.
         snapshot: SnapshotId,
         /// The number of bytes received.
         position: u64,
@@ -82,10 +80,10 @@ pub enum ReplicationPhase {
     Installing(SnapshotId),
 }
 
-/// A request that has no answer yet.
+/// A request that is awaiting its response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct InFlightRequest {
-    /// The correlation id of its answer.
+    /// The correlation id that its response will carry.
     pub correlation: CorrelationId,
     /// When it times out.
     pub give_up_at: MonotonicTime,
@@ -110,7 +108,7 @@ impl FollowedLeader {
         }
     }
 
-    /// Gives up a request that has timed out.
+    /// Abandons a request that has timed out.
     pub fn give_up(&mut self, now: MonotonicTime) {
         match &mut self.exchange {
             ReplicationPhase::Fetching(pending) if pending.give_up_at <= now => {
@@ -125,7 +123,7 @@ impl FollowedLeader {
         }
     }
 
-    /// Delays the next request, after one was refused or failed.
+    /// Delays the next request after one was rejected or failed.
     pub fn back_off(&mut self, until: MonotonicTime) {
         match &mut self.exchange {
             ReplicationPhase::Downloading { pending, .. } => *pending = Err(until),
@@ -158,7 +156,6 @@ impl LeaderSearch {
 }
 
 impl QuorumFollower {
-    /// A follower of this leader.
     #[must_use]
     pub fn new(following: FollowedLeader, fetch_deadline: MonotonicTime) -> Self {
         Self { following, fetch_deadline, has_fetched: false }

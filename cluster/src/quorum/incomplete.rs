@@ -11,7 +11,7 @@ use super::rules::LogEnd;
 pub(super) struct IncompleteVoter {
     /// The voters before the loss, which the log may no longer name; empty if unknown.
     pub(super) former_voters: Vec<NodeId>,
-    /// The best log that each of the other voters has shown.
+    /// The most up-to-date log end that each of the other voters has reported.
     pub(super) log_ends: BTreeMap<NodeId, LogEnd>,
     /// The highest epoch in which it may have voted before the loss.
     pub(super) voted_up_to: LeaderEpoch,

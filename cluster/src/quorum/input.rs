@@ -15,10 +15,9 @@ pub struct QuorumEnvelope {
     /// The sender or receiver. Bootstrap servers are −2 and below; −1 is a client that is not a
     /// member.
     pub peer: NodeId,
-    /// On a request from a peer: an id of the driver's that the answer repeats. On a request to a
-    /// peer and its answer: an id that the machine assigned.
+    /// For a request from a peer, an id from the driver that the response echoes. For a request to
+    /// a peer and its response, an id that the machine assigned.
     pub correlation: CorrelationId,
-    /// The message.
     pub message: QuorumMessage,
 }
 
@@ -36,7 +35,6 @@ pub enum QuorumInput {
     Flushed(LogGeneration, Offset),
     /// A snapshot of committed records is on stable storage.
     SnapshotTaken {
-        /// The snapshot.
         newest: SnapshotId,
         /// The snapshot from which the log may start now: this or an older one. If there is none,
         /// the log keeps its start.
@@ -52,14 +50,14 @@ pub enum QuorumInput {
     UpgradeKraftVersion(i16),
     /// The node is about to stop: a leader resigns and hands over.
     Resign,
-    /// The connection broke before the answer to this request. Without this input the request would
-    /// time out.
+    /// The connection broke before this request got its response. Without this input the request
+    /// would time out.
     Unanswered(NodeId, CorrelationId),
-    /// The process of a node has ended, or is [unresponsive](crate::liveness). Its followers then
-    /// need not wait for the fetch timeout.
+    /// A node's process has exited or is [unresponsive](crate::liveness), so its followers need not
+    /// wait for the fetch timeout.
     Gone(NodeId),
-    /// This member took no input for a while, because its process was paused or its disk slow. The
-    /// silence of the others during that time does not count.
+    /// This member processed no input for a while, because its process was paused or its disk was
+    /// slow. The silence of other members during that time is ignored.
     Stalled,
     /// A voter responded at these endpoints, with this cluster's id and its directory id.
     Located(ReplicaKey, Vec<QuorumEndpoint>),
@@ -72,7 +70,6 @@ pub enum QuorumOutput {
     PersistQuorumState(QuorumState),
     /// This member leads the epoch, which begins at the offset.
     BecomeLeader {
-        /// The epoch.
         epoch: LeaderEpoch,
         /// The offset of its first record.
         start_offset: Offset,
@@ -81,7 +78,6 @@ pub enum QuorumOutput {
     ResignLeader,
     /// The epoch or its leader changed, and this member does not lead.
     BecomeFollower {
-        /// The epoch.
         epoch: LeaderEpoch,
         /// The leader, if it is known.
         leader: Option<NodeId>,
@@ -97,21 +93,20 @@ pub enum QuorumOutput {
     Commit(Offset),
     /// Send a message.
     Send(QuorumEnvelope),
-    /// Read the log from the first offset up to the second, at least one batch and at most this
-    /// many bytes, into the answer; then send it.
+    /// Read the log from the first offset up to the second into the response, then send it. Read at
+    /// least one batch, and otherwise at most this many bytes.
     SendBatches(QuorumEnvelope, Offset, Offset, usize),
-    /// Read at most this many bytes of the snapshot, from the position in the answer on, into the
-    /// answer, with the snapshot's size; then send it. Answer SNAPSHOT_NOT_FOUND if there is no
-    /// such snapshot.
+    /// Read at most this many bytes of the snapshot, starting at the response's position, into the
+    /// response and set the snapshot's size; then send it. Respond with SNAPSHOT_NOT_FOUND if there
+    /// is no such snapshot.
     SendPiece(QuorumEnvelope, usize),
-    /// Write a chunk of a snapshot at its position into a temporary file; position 0 starts the
-    /// file anew.
+    /// Write a snapshot chunk at its position in a temporary file. Position 0 recreates the file.
     WriteSnapshot(SnapshotId, u64, Bytes),
     /// The snapshot is complete: sync it and replace the log with it. The next input is
     /// [`QuorumInput::SnapshotInstalled`] or [`QuorumInput::SnapshotDamaged`].
     InstallSnapshot(SnapshotId),
     /// Delete records below the offset: a snapshot covers them.
     TrimLog(Offset),
-    /// A proposal was refused, because this member does not lead.
+    /// A proposal was rejected because this member is not the leader.
     Reject,
 }

@@ -23,7 +23,7 @@ pub struct QuorumLeader {
     me: ReplicaKey,
     /// The offset of the first record of its epoch.
     pub epoch_start_offset: Offset,
-    /// Since when the silence of voters counts.
+    /// The time from which the silence of voters is measured.
     listening_since: MonotonicTime,
     voters: BTreeMap<NodeId, ReplicaProgress>,
     observers: BTreeMap<ReplicaKey, ReplicaProgress>,
@@ -45,22 +45,22 @@ struct ReplicaProgress {
     /// The leader's log end offset at the last fetch.
     leader_end: Offset,
     caught_up: Option<ClockReading>,
-    /// The high watermark that it knew at its last fetch, if it said so.
+    /// The high watermark that it reported in its last fetch, if any.
     high_watermark: Option<Offset>,
 }
 
 /// A fetch that waits for new records or a new high watermark.
 #[derive(Clone, Debug)]
 pub struct DelayedFetch {
-    /// The answer, complete except for the batches.
+    /// The response, complete except for the batches.
     pub answer: QuorumEnvelope,
     /// The first offset that the replica wants.
     pub fetch_offset: Offset,
     /// The high watermark that the replica knows.
     pub high_watermark: Option<Offset>,
-    /// When it is answered even without news.
+    /// When it completes even without new data.
     pub deadline: MonotonicTime,
-    /// Upper bound on the bytes of the answer.
+    /// The maximum size of the response.
     pub max_bytes: usize,
 }
 
@@ -69,7 +69,7 @@ pub struct DelayedFetch {
 pub struct PendingVoterChange {
     /// The offset of its record.
     pub offset: Offset,
-    /// The answer to the request, if it waits for the commit.
+    /// The response to the request, if it is waiting for the commit.
     pub answer: Option<QuorumEnvelope>,
 }
 
@@ -203,7 +203,7 @@ impl QuorumLeader {
         contacts.get(place).map(|at| at.plus(span))
     }
 
-    /// Lets the span of [`Self::quorum_deadline`] start now.
+    /// Restarts the timeout of [`Self::quorum_deadline`].
     pub fn restart_quorum_timeout(&mut self, now: MonotonicTime) {
         self.listening_since = now;
     }
@@ -248,8 +248,8 @@ impl QuorumLeader {
         voters.ids().filter(is_there).count() >= R::majority(voters.len())
     }
 
-    /// The lowest high watermark that a replica knew at its last fetch, of those that have fetched
-    /// within the last `span` and say what they know. None if there is no such replica.
+    /// Returns the lowest high watermark reported by the replicas that have fetched within the last
+    /// `span`, or `None` if none of them reported one.
     #[must_use]
     pub fn known_high_watermark(&self, now: MonotonicTime, span: Duration) -> Option<Offset> {
         let replicas = self.voters.values().chain(self.observers.values());
@@ -275,7 +275,7 @@ impl QuorumLeader {
         self.waiting.insert(key, waiting)
     }
 
-    /// Takes the delayed fetches that have news or have timed out.
+    /// Removes and returns the delayed fetches that have new data or have timed out.
     pub fn take_ready_fetches(
         &mut self,
         log_end: Offset,
@@ -292,7 +292,7 @@ impl QuorumLeader {
         keys.iter().filter_map(|key| self.waiting.remove(key)).collect()
     }
 
-    /// The answers to all delayed requests, when this leader stops leading.
+    /// Returns the responses to all delayed requests when this leader steps down.
     #[must_use]
     pub fn into_delayed_responses(self) -> Vec<QuorumEnvelope> {
         let fetches = self.waiting.into_values().map(|waiting| waiting.answer);
@@ -314,8 +314,8 @@ impl QuorumLeader {
         waiting.into_iter().chain(tell).min()
     }
 
-    /// The progress of the voters and of the observers. Of a voter that never fetched only the key
-    /// is known.
+    /// Returns the progress of the voters and observers. For a voter that has never fetched, only
+    /// the key is known.
     #[must_use]
     pub fn describe(
         &self,

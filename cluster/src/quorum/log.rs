@@ -15,7 +15,6 @@ use super::rules::{LogEnd, QuorumRules};
 /// An epoch and its first offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochStart {
-    /// The epoch.
     pub epoch: LeaderEpoch,
     /// The offset of its first record.
     pub start_offset: Offset,
@@ -34,14 +33,13 @@ pub enum LogComparison {
     Diverging(EpochEnd),
     /// It ends before the leader's log begins, so the replica needs this snapshot.
     Snapshot(SnapshotId),
-    /// The fetch offset and epoch fit no log.
+    /// The fetch offset and epoch are not valid for any log.
     Invalid,
 }
 
 /// An epoch and its end offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochEnd {
-    /// The epoch.
     pub epoch: LeaderEpoch,
     /// The offset after its last record.
     pub end_offset: Offset,
@@ -312,7 +310,7 @@ mod tests {
         LogComparison::Diverging(EpochEnd { epoch: LeaderEpoch(epoch), end_offset: Offset(end) })
     }
 
-    /// A replica with diverging records would count towards the majority.
+    /// A replica with diverging records must not count towards the majority.
     #[test]
     fn a_position_counts_only_on_the_leaders_branch() {
         let log = outline();
@@ -326,7 +324,6 @@ mod tests {
         assert_eq!(position(&log, -4, 0), LogComparison::Invalid);
     }
 
-    /// A follower would keep records that the leader does not have, or never agree with it.
     #[test]
     fn a_follower_cuts_to_where_the_epochs_agree() {
         let log = outline();
@@ -340,7 +337,7 @@ mod tests {
         assert_eq!(cut(4, 12), None);
     }
 
-    /// A sync from before a truncation would count for records appended after it.
+    /// A sync that started before a truncation must not count for records appended after it.
     #[test]
     fn a_sync_names_its_generation() {
         let mut log = outline();
@@ -354,7 +351,7 @@ mod tests {
         log.check_invariants();
     }
 
-    /// A replica would be sent records that a snapshot has replaced.
+    /// A replica must not be sent records that a snapshot has replaced.
     #[test]
     fn a_snapshot_covers_the_log_below_it() {
         let mut log = outline();
@@ -372,7 +369,8 @@ mod tests {
         assert_eq!(log.log_end(), (LeaderEpoch(3), Offset(7)));
     }
 
-    /// A replica that lags a little would fetch all metadata each time a snapshot is written.
+    /// A slightly lagging replica must not have to fetch all metadata each time a snapshot is
+    /// written.
     #[test]
     fn the_log_goes_on_from_an_older_snapshot_than_the_newest() {
         let mut log = outline();

@@ -1,10 +1,10 @@
 //! A voter whose log may have lost records. A majority that includes it need not hold every
 //! committed record, and it may have forgotten its vote.
 //!
-//! It votes, for itself too, only after every other voter has shown the end of its log in a Vote or
-//! Fetch request, and only for a log that is as up to date as all of these. Complete voters that
-//! are a majority elect a leader without it. The state ends when it has caught up with a leader, or
-//! is elected. A node that finds an empty disk cannot know that it had a log: see `catch_up.rs`.
+//! It votes, even for itself, only after every other voter has reported its log end in a Vote or
+//! Fetch request, and only for a log that is as up to date as all of these. A majority of complete
+//! voters can elect a leader without it. It leaves this state when it has caught up with a leader
+//! or is elected. A node that finds an empty disk cannot know that it had a log: see `catch_up.rs`.
 
 use milena_protocol::ids::{LeaderEpoch, NodeId};
 
@@ -45,8 +45,8 @@ impl<R: QuorumRules> QuorumParticipant<R> {
             if known.is_none() {
                 incomplete.voted_up_to = incomplete.voted_up_to.max(epoch);
             }
-            // Requests may be reordered, and only truncation makes a log go back: to one that the
-            // leader who caused it exceeds.
+            // Requests may be reordered, so keep the maximum. A log only shrinks by truncation, and
+            // the leader that caused it has a more recent log.
             incomplete.log_ends.insert(id, known.map_or(log_end, |known| known.max(log_end)));
         }
     }
@@ -63,8 +63,8 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         epoch > incomplete.voted_up_to && self.other_voters(incomplete).iter().all(is_covered)
     }
 
-    /// Ends the state once the log has everything that is committed: up to a high watermark of the
-    /// current leader's own epoch.
+    /// Clears the incomplete state once the log has all committed records, up to a high watermark
+    /// in the current leader's own epoch.
     pub(super) fn conclude_incomplete(&mut self) {
         if self.incomplete.is_none() {
             return;

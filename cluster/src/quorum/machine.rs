@@ -38,11 +38,9 @@ use crate::time::{ClockReading, MonotonicTime};
 pub struct RestoredMember {
     /// The member itself.
     pub me: Voter,
-    /// The cluster id.
     pub cluster_id: String,
     /// The seed of its random numbers: unique to this member and this start.
     pub seed: u64,
-    /// The timeouts.
     pub timing: QuorumTimeouts,
     /// The persisted quorum state.
     pub state: QuorumState,
@@ -52,11 +50,11 @@ pub struct RestoredMember {
     pub base: QuorumMembership,
     /// The control records in the log, each with its offset, in order.
     pub control: Vec<(Offset, MembershipRecord)>,
-    /// The number of bootstrap servers that can be asked for the leader.
+    /// The number of bootstrap servers that can be queried for the leader.
     pub bootstrap_count: usize,
 }
 
-/// A member under the rules of KRaft; tests plant bugs by other rules.
+/// A member that follows the KRaft rules. Tests inject bugs by using other rules.
 pub type KraftMember = QuorumParticipant<KraftRules>;
 
 /// A member of the quorum: voter or observer.
@@ -127,8 +125,8 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         machine
     }
 
-    /// Says that the restored log may lack records that it had; to be called before the first step.
-    /// `former_voters` are the voters before the loss, or empty if they are unknown.
+    /// Marks the restored log as possibly missing records. Must be called before the first step.
+    /// `former_voters` are the voters before the loss, or empty if unknown.
     pub fn mark_incomplete(&mut self, former_voters: Vec<NodeId>, now: ClockReading) {
         self.incomplete = Some(IncompleteVoter::new(former_voters));
         self.role = self.first_role(now);
@@ -236,7 +234,6 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         &self.log
     }
 
-    /// The log end offset.
     #[must_use]
     pub fn log_end_offset(&self) -> Offset {
         self.log.end()
@@ -248,7 +245,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         self.high_watermark
     }
 
-    /// The high watermark that every live replica knows; only the leader can tell.
+    /// Returns the high watermark that every live replica knows. Only available on the leader.
     #[must_use]
     pub fn known_high_watermark(&self, now: MonotonicTime) -> Option<Offset> {
         let QuorumRole::Leader(leader) = &self.role else {
@@ -324,7 +321,8 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         self.ranked(now, base)
     }
 
-    /// When a voter tries again after a lost election, or after its leader's process has ended.
+    /// Returns when a voter retries after a lost election, or after its leader's process has
+    /// exited.
     pub(super) fn retry_deadline(&mut self, now: ClockReading) -> MonotonicTime {
         let turn = self.ranked(now, Duration::ZERO);
         let latest = self.timing.election_backoff_max;
@@ -346,7 +344,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         now.instant.plus(base + slot * certain + self.dice.random_below(slot * chance))
     }
 
-    /// When a follower gives up its leader.
+    /// Returns when a follower abandons its leader.
     pub(super) fn fetch_deadline(&mut self, now: ClockReading) -> MonotonicTime {
         let base = self.timing.fetch_timeout;
         self.ranked(now, base)
@@ -366,7 +364,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         outputs.push(QuorumOutput::PersistQuorumState(state));
     }
 
-    /// Sends a request and returns the correlation id that the answer will carry.
+    /// Sends a request and returns the correlation id that the response will carry.
     pub(super) fn send(
         &mut self,
         peer: NodeId,
@@ -380,7 +378,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         correlation
     }
 
-    /// An answer with this member's epoch and leader.
+    /// Builds a response with this member's epoch and leader.
     pub(super) fn response(&self, error: ErrorCode, body: ResponseBody) -> QuorumResponse {
         let leader = self.leader().unwrap_or(NodeId::NONE);
         QuorumResponse {
@@ -392,7 +390,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         }
     }
 
-    /// Answers a request.
+    /// Responds to a request.
     pub(super) fn answer(
         &self,
         caller: RequestOrigin,
@@ -451,7 +449,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         outputs.push(QuorumOutput::BecomeFollower { epoch, leader: leader_id });
     }
 
-    /// Ends a role. A leader answers its delayed requests with an error.
+    /// Leaves a role. A leader fails its delayed requests.
     pub(super) fn leave_role(&self, role: QuorumRole, outputs: &mut Vec<QuorumOutput>) {
         let QuorumRole::Leader(leader) = role else {
             return;
@@ -595,7 +593,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
     }
 }
 
-/// The sender of a request, and the correlation id that its answer repeats.
+/// The sender of a request, and the correlation id that its response echoes.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RequestOrigin {
     pub(super) peer: NodeId,
@@ -603,7 +601,7 @@ pub(super) struct RequestOrigin {
 }
 
 impl RequestOrigin {
-    /// Addresses an answer to the sender.
+    /// Addresses a response to the sender.
     pub(super) fn envelope(self, response: QuorumResponse) -> QuorumEnvelope {
         let message = QuorumMessage::Response(response);
         QuorumEnvelope { peer: self.peer, correlation: self.correlation, message }

@@ -20,7 +20,7 @@ use super::voters::{DYNAMIC_VOTERS, QuorumMembership, ReplicaKey, Voter, VoterSe
 use crate::time::ClockReading;
 
 impl<R: QuorumRules> QuorumParticipant<R> {
-    /// Answers AddRaftVoter.
+    /// Handles AddRaftVoter.
     pub(super) fn on_add_voter(
         &mut self,
         now: ClockReading,
@@ -57,7 +57,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         if is_caught_up { Ok(()) } else { Err(ErrorCode::REQUEST_TIMED_OUT) }
     }
 
-    /// Answers RemoveRaftVoter.
+    /// Handles RemoveRaftVoter.
     pub(super) fn on_remove_voter(
         &mut self,
         now: ClockReading,
@@ -96,7 +96,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         if is_backed { Ok(()) } else { Err(ErrorCode::REQUEST_TIMED_OUT) }
     }
 
-    /// Answers UpdateRaftVoter, which changes a voter's endpoints or supported versions.
+    /// Handles UpdateRaftVoter, which changes a voter's endpoints or supported versions.
     pub(super) fn on_update_voter(
         &mut self,
         now: ClockReading,
@@ -104,7 +104,8 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         request: UpdateVoterRequest,
         outputs: &mut Vec<QuorumOutput>,
     ) {
-        // Also without a leader, which voters that have moved elect only once they meet.
+        // Do this even without a leader, because voters that have changed addresses must find each
+        // other to elect one.
         self.locate(now, request.voter.key, request.voter.endpoints.clone());
         let body = ResponseBody::UpdateVoter;
         let wanted = self
@@ -203,7 +204,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         }
     }
 
-    /// Answers a change of voters once it is committed. A leader that was removed then resigns.
+    /// Responds to a voter change once it is committed. A leader that was removed then resigns.
     pub(super) fn conclude_change(&mut self, now: ClockReading, outputs: &mut Vec<QuorumOutput>) {
         let changed_at = self.voters.changed_at();
         let is_voter = self.is_voter();

@@ -24,7 +24,7 @@ use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, Timestamp};
 use super::batch::ReplicatedBatch;
 use super::voters::{QuorumEndpoint, ReplicaKey, Voter};
 
-/// Matches an answer to its request. A member uses each id once.
+/// Matches a response to its request. A member uses each id once.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CorrelationId(pub u64);
 
@@ -40,13 +40,11 @@ pub struct SnapshotId {
 /// A request or a response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum QuorumMessage {
-    /// A request.
     Request(QuorumRequest),
-    /// A response.
     Response(QuorumResponse),
 }
 
-/// A request.
+/// A request to a quorum member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum QuorumRequest {
     /// Requests a vote or a pre-vote.
@@ -65,7 +63,7 @@ pub enum QuorumRequest {
     RemoveVoter(RemoveVoterRequest),
     /// Changes a voter's endpoints or versions.
     UpdateVoter(UpdateVoterRequest),
-    /// Asks for the progress of all replicas.
+    /// Requests the progress of all replicas.
     DescribeQuorum,
 }
 
@@ -87,7 +85,7 @@ impl QuorumRequest {
     }
 }
 
-/// A response.
+/// A response from a quorum member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QuorumResponse {
     /// The error, or NONE.
@@ -105,35 +103,34 @@ pub struct QuorumResponse {
 /// The fields of a response other than error, epoch and leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ResponseBody {
-    /// Answers [`QuorumRequest::Vote`].
+    /// The response to [`QuorumRequest::Vote`].
     Vote {
         /// Whether the vote was granted.
         granted: bool,
     },
-    /// Answers [`QuorumRequest::BeginQuorumEpoch`].
+    /// The response to [`QuorumRequest::BeginQuorumEpoch`].
     BeginQuorumEpoch,
-    /// Answers [`QuorumRequest::EndQuorumEpoch`].
+    /// The response to [`QuorumRequest::EndQuorumEpoch`].
     EndQuorumEpoch,
-    /// Answers [`QuorumRequest::Fetch`].
+    /// The response to [`QuorumRequest::Fetch`].
     Fetch(QuorumFetchResult),
-    /// Answers [`QuorumRequest::FetchSnapshot`].
+    /// The response to [`QuorumRequest::FetchSnapshot`].
     FetchSnapshot(SnapshotChunk),
-    /// Answers [`QuorumRequest::AddVoter`].
+    /// The response to [`QuorumRequest::AddVoter`].
     AddVoter,
-    /// Answers [`QuorumRequest::RemoveVoter`].
+    /// The response to [`QuorumRequest::RemoveVoter`].
     RemoveVoter,
-    /// Answers [`QuorumRequest::UpdateVoter`].
+    /// The response to [`QuorumRequest::UpdateVoter`].
     UpdateVoter,
-    /// Answers [`QuorumRequest::DescribeQuorum`].
+    /// The response to [`QuorumRequest::DescribeQuorum`].
     DescribeQuorum(QuorumDescription),
 }
 
-/// A candidate requests a vote.
+/// A candidate's request for a vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VoteRequest {
-    /// The voter that is asked.
+    /// The voter that is addressed.
     pub voter: ReplicaKey,
-    /// The candidate.
     pub candidate: ReplicaKey,
     /// The candidate's epoch.
     pub epoch: LeaderEpoch,
@@ -141,16 +138,14 @@ pub struct VoteRequest {
     pub last_epoch: LeaderEpoch,
     /// The end offset of the candidate's log.
     pub end_offset: Offset,
-    /// Whether this is a pre-vote.
     pub pre_vote: bool,
 }
 
-/// A new leader announces itself.
+/// A new leader's announcement of its epoch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BeginQuorumEpochRequest {
     /// The voter that is addressed.
     pub voter: ReplicaKey,
-    /// The leader.
     pub leader: NodeId,
     /// The leader's epoch.
     pub epoch: LeaderEpoch,
@@ -158,7 +153,7 @@ pub struct BeginQuorumEpochRequest {
     pub endpoints: Vec<QuorumEndpoint>,
 }
 
-/// A leader announces that it resigned.
+/// A leader's announcement that it resigned.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EndQuorumEpochRequest {
     /// The leader that resigned.
@@ -169,10 +164,9 @@ pub struct EndQuorumEpochRequest {
     pub preferred: Vec<ReplicaKey>,
 }
 
-/// A replica fetches. The fetch offset tells the leader what the replica has on stable storage.
+/// A replica's fetch. The fetch offset shows the leader what the replica has on stable storage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FetchRequest {
-    /// The replica.
     pub replica: ReplicaKey,
     /// The replica's epoch.
     pub epoch: LeaderEpoch,
@@ -182,13 +176,13 @@ pub struct FetchRequest {
     pub last_epoch: LeaderEpoch,
     /// The replica's high watermark (KIP-1166).
     pub high_watermark: Option<Offset>,
-    /// How long the leader may delay the answer when it has nothing new.
+    /// How long the leader may delay the response when it has nothing new.
     pub max_wait: Duration,
-    /// Upper bound on the bytes of the answer.
+    /// The maximum size of the response.
     pub max_bytes: usize,
 }
 
-/// A leader's answer to a fetch.
+/// A leader's response to a fetch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum QuorumFetchResult {
     /// Nothing, as with an error.
@@ -203,7 +197,6 @@ pub enum QuorumFetchResult {
     /// The replica's log diverges from the leader's. Names the end of the leader's highest epoch
     /// that is not above the replica's last one.
     Diverging {
-        /// The epoch.
         epoch: LeaderEpoch,
         /// Its end offset in the leader's log.
         end_offset: Offset,
@@ -212,14 +205,12 @@ pub enum QuorumFetchResult {
     Snapshot(SnapshotId),
 }
 
-/// A replica fetches a chunk of a snapshot.
+/// A replica's request for a chunk of a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FetchSnapshotRequest {
-    /// The replica.
     pub replica: ReplicaKey,
     /// The replica's epoch.
     pub epoch: LeaderEpoch,
-    /// The snapshot.
     pub snapshot: SnapshotId,
     /// The position of the first byte.
     pub position: u64,
@@ -230,13 +221,11 @@ pub struct FetchSnapshotRequest {
 /// A chunk of a snapshot. The driver fills in size and bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SnapshotChunk {
-    /// The snapshot.
     pub snapshot: SnapshotId,
     /// The size of the whole snapshot in bytes.
     pub size: u64,
     /// The position of the first byte.
     pub position: u64,
-    /// The bytes.
     pub bytes: Bytes,
 }
 
@@ -245,7 +234,7 @@ pub struct SnapshotChunk {
 pub struct AddVoterRequest {
     /// The new voter.
     pub voter: Voter,
-    /// Whether the answer waits until the change is committed (KIP-1186).
+    /// Whether the response is delayed until the change is committed (KIP-1186).
     pub ack_when_committed: bool,
 }
 
@@ -270,7 +259,6 @@ pub struct UpdateVoterRequest {
 pub struct QuorumDescription {
     /// The high watermark; −1 unknown.
     pub high_watermark: Offset,
-    /// The voters.
     pub voters: Vec<ReplicaDescription>,
     /// The observers: replicas that fetch and do not vote.
     pub observers: Vec<ReplicaDescription>,
@@ -279,7 +267,6 @@ pub struct QuorumDescription {
 /// The progress of one replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReplicaDescription {
-    /// The replica.
     pub key: ReplicaKey,
     /// Its log end offset; −1 unknown.
     pub log_end_offset: Offset,

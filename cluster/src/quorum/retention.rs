@@ -22,7 +22,6 @@ pub struct SnapshotRetention {
 /// A snapshot on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StoredSnapshot {
-    /// Its id.
     pub id: SnapshotId,
     /// When it was written.
     pub written_at: Timestamp,
@@ -77,8 +76,8 @@ mod tests {
         kept.iter().map(|snapshot| snapshot.id.end_offset.0).collect()
     }
 
-    /// The metadata log would fill the disk, or replicas that lag a little would download every new
-    /// snapshot.
+    /// Retention bounds disk usage, but keeps two snapshots so that slightly lagging replicas need
+    /// not download each new one.
     #[test]
     fn old_snapshots_go_and_two_stay() {
         let bytes = |most| SnapshotRetention { max_bytes: Some(most), max_age: None };
@@ -92,8 +91,8 @@ mod tests {
         assert_eq!(kept(seconds(0), 0), [30, 40]);
     }
 
-    /// The log of a node that installed a snapshot starts at its end, and would seem to continue an
-    /// older snapshot.
+    /// After a node installs a snapshot, its log starts at that snapshot's end and must not appear
+    /// to continue an older one.
     #[test]
     fn a_snapshot_that_the_log_does_not_go_on_from_is_dropped() {
         assert_eq!(kept(SnapshotRetention::default(), 20), [20, 30, 40]);

@@ -122,14 +122,14 @@ impl UnattachedVoter {
 /// A voter that sends pre-votes.
 #[derive(Clone, Debug)]
 pub struct ProspectiveVoter {
-    /// The answers so far.
+    /// The responses so far.
     pub tally: VoteTally,
 }
 
 /// A voter that requests votes.
 #[derive(Clone, Debug)]
 pub struct ElectionCandidate {
-    /// The answers so far.
+    /// The responses so far.
     pub tally: VoteTally,
 }
 
@@ -181,7 +181,8 @@ struct VoterPoll {
 }
 
 impl VoteTally {
-    /// A tally that counts the own vote if there is one; requests to the other voters are due now.
+    /// Creates a tally that includes this member's own vote, if any. Requests to the other voters
+    /// are due immediately.
     #[must_use]
     pub fn new(
         own: Option<NodeId>,
@@ -204,14 +205,14 @@ impl VoteTally {
         self.granted.len()
     }
 
-    /// The number of votes refused.
+    /// Returns the number of rejections.
     #[must_use]
     pub fn refused_count(&self) -> usize {
         self.refused.len()
     }
 
-    /// The most votes that the candidate can still get. Unreachable voters do not count; the next
-    /// election asks them again.
+    /// Returns the maximum number of votes that the candidate can still get. Unreachable voters do
+    /// not count; the next election tries them again.
     #[must_use]
     pub fn attainable_count(&self) -> usize {
         let may_grant =
@@ -232,7 +233,7 @@ impl VoteTally {
         self.asked.insert(voter, VoterPoll { awaited: Some(correlation), repeat_at, is_away });
     }
 
-    /// Schedules another request, because this one got no answer.
+    /// Schedules a retry, because this request got no response.
     pub fn repeat(&mut self, voter: NodeId, correlation: CorrelationId, repeat_at: MonotonicTime) {
         if let Some(ask) = self.asked.get_mut(&voter)
             && ask.awaited == Some(correlation)
@@ -248,8 +249,8 @@ impl VoteTally {
         self.asked.get(&voter)?.awaited
     }
 
-    /// Records a voter's answer, which replaces its earlier one. With `again_at` the voter is asked
-    /// again then.
+    /// Records a voter's response, replacing its earlier one. If `again_at` is set, the request is
+    /// repeated at that time.
     pub fn answer(&mut self, voter: NodeId, is_granted: bool, again_at: Option<MonotonicTime>) {
         self.asked.remove(&voter);
         self.granted.retain(|granting| *granting != voter);

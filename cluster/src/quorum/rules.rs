@@ -60,7 +60,7 @@ pub trait QuorumRules {
         changed_at.is_none_or(|offset| high_watermark > Some(offset))
     }
 
-    /// Whether an answer matches the request in flight.
+    /// Returns whether a response matches the request in flight.
     #[must_use]
     fn is_answer(awaited: CorrelationId, received: CorrelationId) -> bool {
         awaited == received
@@ -73,8 +73,8 @@ pub trait QuorumRules {
         replica.0 == leader.0 && replica.1 <= leader.1
     }
 
-    /// Whether a voter whose log may have lost records knows all other logs before it votes. Its
-    /// own log no longer proves that a candidate has every committed record.
+    /// Returns whether a voter whose log may have lost records must know all other logs before it
+    /// votes. Its own log no longer proves that a candidate has every committed record.
     #[must_use]
     fn distrusts_incomplete_log() -> bool {
         true

@@ -1,5 +1,4 @@
-//! Snapshots: replacing the log below them, and downloads by replicas that are too far behind
-//! (KIP-630).
+//! Snapshots: trimming the log below them, and downloads by replicas that lag too far (KIP-630).
 
 use std::mem;
 
@@ -18,8 +17,8 @@ use super::voters::QuorumMembership;
 use crate::time::{ClockReading, MonotonicTime};
 
 impl<R: QuorumRules> QuorumParticipant<R> {
-    /// A snapshot of committed records was written here. The log may start at its end, or at that
-    /// of an older one, so that replicas that lag a little need no snapshot.
+    /// Handles a locally written snapshot of committed records. The log may now start at its end,
+    /// or at the end of an older one so that slightly lagging replicas need no snapshot.
     pub(super) fn snapshot_taken(
         &mut self,
         newest: SnapshotId,
@@ -43,7 +42,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         outputs.push(QuorumOutput::TrimLog(base.end_offset));
     }
 
-    /// Answers FetchSnapshot.
+    /// Handles FetchSnapshot.
     pub(super) fn on_fetch_snapshot(
         &mut self,
         now: ClockReading,
@@ -155,7 +154,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         }
     }
 
-    /// Abandons the download. The answer to the next fetch names the snapshot to download.
+    /// Abandons the download. The response to the next fetch names the snapshot to download.
     pub(super) fn abandon_snapshot_download(&mut self, until: MonotonicTime) {
         if let Some(following) = self.following_mut() {
             following.exchange = ReplicationPhase::Idle(until);

@@ -17,7 +17,7 @@
 use milena_protocol::ids::{LeaderEpoch, NodeId, Uuid};
 use serde::{Deserialize, Serialize};
 
-/// The state that a member must keep over restarts.
+/// The state that a member must keep across restarts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QuorumState {
     /// The leader of the epoch; −1 unknown.
@@ -44,8 +44,8 @@ impl Default for QuorumState {
     }
 }
 
-/// The quorum state file is unreadable. Without its vote a member could vote twice, so it refuses
-/// to start.
+/// The quorum state file is unreadable. Without its recorded vote a member could vote twice, so it
+/// fails to start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the quorum state file is damaged")]
 pub struct BadQuorumState;
@@ -101,7 +101,7 @@ impl QuorumState {
     /// Parses the text of the file.
     ///
     /// # Errors
-    /// [`BadQuorumState`] if it is damaged.
+    /// [`BadQuorumState`] if it is corrupt.
     ///
     /// # Errors
     /// [`BadQuorumState`].
@@ -131,7 +131,7 @@ impl QuorumState {
 mod tests {
     use super::*;
 
-    /// A member would forget its vote over a restart.
+    /// The vote must survive a restart.
     #[test]
     fn text_and_back() {
         let state = QuorumState {
@@ -151,7 +151,7 @@ mod tests {
         assert_eq!(text.replace(r#","catchingUp":true"#, ""), QuorumState::default().to_text());
     }
 
-    /// A damaged vote would be accepted, and the member could vote twice.
+    /// A member that accepted a corrupt vote could vote twice.
     #[test]
     fn a_damaged_vote_is_refused() {
         let text = QuorumState { voted_id: NodeId(3), ..Default::default() }.to_text();
@@ -161,7 +161,6 @@ mod tests {
         assert_eq!(QuorumState::parse(&text[..text.len() - 1]), Err(BadQuorumState));
     }
 
-    /// A log directory written by Kafka would not open.
     #[test]
     fn kafkas_files_are_read() {
         let text = r#"{"leaderId":1,"leaderEpoch":4,"votedId":-1,

@@ -1,5 +1,4 @@
-//! Dispatch of an input: by its kind, then by the role, and at the end the consequences that any
-//! input can have.
+//! Dispatches an input by kind and then by role, and finally runs the steps common to all inputs.
 
 use bytes::Bytes;
 use milena_protocol::error_code::ErrorCode;
@@ -64,12 +63,13 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         }
     }
 
-    /// Gives the other members a whole timeout again: their messages may be waiting unread.
+    /// Restarts the timeouts for the other members, because their messages may be waiting unread.
     fn restart_timeouts(&mut self, now: ClockReading) {
         let fetch_deadline = self.fetch_deadline(now);
         match &mut self.role {
             QuorumRole::Leader(leader) => leader.restart_quorum_timeout(now.instant),
-            // One that has not heard from its leader, or knows that it is gone, keeps its deadline.
+            // A follower that has had no response from its leader, or knows that it is gone, keeps
+            // its deadline.
             QuorumRole::Follower(follower) if follower.has_fetched => {
                 follower.fetch_deadline = fetch_deadline;
             }
@@ -121,7 +121,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         }
     }
 
-    /// Handles an answer. Answers that match no request in flight are ignored.
+    /// Handles a response, ignoring it if it matches no request in flight.
     fn respond(
         &mut self,
         now: ClockReading,
@@ -142,8 +142,8 @@ impl<R: QuorumRules> QuorumParticipant<R> {
             ResponseBody::Fetch(_) | ResponseBody::FetchSnapshot(_) => {
                 self.on_fetch_response(now, caller, response, outputs);
             }
-            // Answers to the driver's callers. Of these requests this member itself only sends
-            // UpdateVoter, and it repeats that until the log shows the update.
+            // These responses are for the driver's callers. Of these requests, this member itself
+            // sends only UpdateVoter, which it repeats until the log shows the update.
             ResponseBody::AddVoter
             | ResponseBody::RemoveVoter
             | ResponseBody::UpdateVoter
@@ -174,8 +174,8 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         self.update_voter(now, outputs);
     }
 
-    /// Adopts the epoch and leader that an answer names. Returns true if that changed this member's
-    /// role, so that the rest of the answer is obsolete.
+    /// Adopts the epoch and leader in a response. Returns true if that changed this member's role,
+    /// which makes the rest of the response obsolete.
     pub(super) fn update_epoch_and_leader(
         &mut self,
         now: ClockReading,
@@ -188,7 +188,8 @@ impl<R: QuorumRules> QuorumParticipant<R> {
             self.enter_epoch(now, response.epoch, leader, outputs);
             return true;
         }
-        // A voter that has given up its leader does not return to it because others still name it.
+        // A voter that has abandoned its leader does not return to it just because others still
+        // name it.
         let is_news = match &self.role {
             QuorumRole::Observer(observer) => observer.following().is_none(),
             _ => self.state.leader_id.0 < 0,
@@ -200,7 +201,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         false
     }
 
-    /// Checks that this member leads the epoch of a request; else returns the error to answer.
+    /// Checks that this member leads the epoch of a request, or returns the error to respond with.
     pub(super) fn check_leader(
         &self,
         epoch: milena_protocol::ids::LeaderEpoch,

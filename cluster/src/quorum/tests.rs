@@ -33,7 +33,7 @@ fn flushed(quorum: &mut KraftMember, end_offset: i64) -> Vec<QuorumOutput> {
     step(quorum, QuorumInput::Flushed(LogGeneration(0), Offset(end_offset)))
 }
 
-/// A vote would count before it is durable, or an epoch begin without its first record.
+/// A vote must be durable before it counts, and an epoch must start with its first record.
 #[test]
 fn the_only_voter_persists_its_vote_then_leads() {
     let mut quorum = restored(10, 3);
@@ -52,7 +52,6 @@ fn the_only_voter_persists_its_vote_then_leads() {
     assert_eq!(quorum.deadline(), None, "no other voter to wait for");
 }
 
-/// Records would be acknowledged before they are on stable storage.
 #[test]
 fn nothing_commits_before_it_is_flushed_in_the_own_epoch() {
     let mut quorum = restored(10, 3);

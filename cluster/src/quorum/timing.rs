@@ -17,15 +17,15 @@ pub struct QuorumTimeouts {
     /// How long a candidate waits for votes, and roughly how long a voter without a leader waits
     /// before it starts an election.
     pub election_timeout: Duration,
-    /// A follower that got no answer from its leader for this long starts an election.
+    /// A follower starts an election after this long without a response from its leader.
     pub fetch_timeout: Duration,
-    /// A request without an answer times out after this long.
+    /// A request times out after this long without a response.
     pub request_timeout: Duration,
-    /// Delay before a refused request is repeated.
+    /// The backoff before a rejected request is retried.
     pub retry_backoff: Duration,
     /// How long a leader delays a fetch when it has nothing new.
     pub fetch_max_wait: Duration,
-    /// Upper bound on the bytes of a fetch answer.
+    /// The maximum size of a fetch response.
     pub fetch_max_bytes: usize,
     /// Upper bound on the bytes of a snapshot chunk.
     pub snapshot_max_bytes: usize,
@@ -78,7 +78,7 @@ pub struct ElectionJitter {
 }
 
 impl ElectionJitter {
-    /// A generator. Each member needs its own seed.
+    /// Creates a seeded generator. Each member needs its own seed.
     #[must_use]
     pub fn new(seed: u64, cluster_id: &str) -> Self {
         let cluster = cluster_id.bytes().fold(0, |hash, byte| mix(hash ^ u64::from(byte)));
@@ -130,7 +130,7 @@ mod tests {
 
     const NO_KEY: ReplicaKey = ReplicaKey { id: NodeId::NONE, directory_id: Uuid::ZERO };
 
-    /// Two voters would share the first rank, or none have it, and elections would be split.
+    /// Exactly one voter must have the first rank, or elections would be split.
     #[test]
     fn the_coin_ranks_all_voters_and_favours_none() {
         let set = voters(3);

@@ -3,9 +3,10 @@
 //! The member visits every address that it knows: those that the operator gave, those of the
 //! voters, and those that visited nodes reported.
 //!
-//! A voter counts as found only at the address that it advertises. Any other name may lead to it
-//! just for the moment, as another voter's does until name resolution follows a swap. A voter that
-//! does not say what it advertises is found at any address that is not in use for another node.
+//! A voter counts as found only at the address that it advertises. Any other name may resolve to it
+//! only temporarily, as another voter's name does until DNS catches up with a swap. A voter that
+//! does not report its advertised address is accepted at any address that is not in use for another
+//! node.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,13 +15,13 @@ use super::voters::ReplicaKey;
 /// Upper bound on the addresses that one search learns from other nodes.
 const MAX_REPORTED_ADDRESSES: usize = 64;
 
-/// What a visit to an address found.
+/// The result of probing an address.
 #[derive(Clone, Debug)]
 pub struct AddressVisit<A> {
     /// The voter of this cluster that listens there, with its directory; none for any other node,
     /// or if nothing responded.
     pub voter: Option<ReplicaKey>,
-    /// The address that this voter advertises, if it says so.
+    /// The address that this voter advertises, if it reports one.
     pub advertised: Option<A>,
     /// The addresses that the node there has for the voters.
     pub reported: Vec<A>,

@@ -11,7 +11,6 @@ use milena_protocol::ids::{NodeId, Offset, Uuid};
 /// A replica of the metadata log: a node and its log directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ReplicaKey {
-    /// The node id.
     pub id: NodeId,
     /// The directory id; zero if unknown.
     pub directory_id: Uuid,
@@ -33,7 +32,6 @@ pub struct QuorumEndpoint {
     pub name: String,
     /// The host name or address.
     pub host: String,
-    /// The port.
     pub port: u16,
 }
 
@@ -42,7 +40,6 @@ pub struct QuorumEndpoint {
 pub struct Voter {
     /// The node and directory.
     pub key: ReplicaKey,
-    /// Its endpoints.
     pub endpoints: Vec<QuorumEndpoint>,
     /// The lowest and highest supported level of `kraft.version`.
     pub kraft_versions: (i16, i16),
@@ -80,7 +77,6 @@ impl FromIterator<Voter> for VoterSet {
 }
 
 impl VoterSet {
-    /// The number of voters.
     #[must_use]
     pub fn len(&self) -> usize {
         self.0.len()
@@ -148,7 +144,6 @@ impl VoterSet {
 pub struct QuorumMembership {
     /// The level of `kraft.version`.
     pub kraft_version: i16,
-    /// The voters.
     pub voters: VoterSet,
 }
 
@@ -231,7 +226,6 @@ mod tests {
         ids.iter().map(|id| Voter::bare(key(id))).collect()
     }
 
-    /// A truncated voter set would still count votes.
     #[test]
     fn a_truncation_takes_a_set_back() {
         let mut history =
@@ -248,7 +242,7 @@ mod tests {
         assert_eq!(*history.voters(), set(&[1, 2]));
     }
 
-    /// A voter with a replaced disk would vote in place of the lost one.
+    /// A voter with a replaced disk must not vote in place of the lost one.
     #[test]
     fn another_directory_is_another_voter() {
         let voters = set(&[1]);

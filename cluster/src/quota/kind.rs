@@ -3,25 +3,26 @@
 use super::meter::QuotaRule;
 use crate::replica::quota::QuotaWindows;
 
-/// What a quota limits for users and client ids. Addresses have one for new connections.
+/// The resource that a user or client id quota limits. IP addresses have a separate quota for new
+/// connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum QuotaKind {
     /// Bytes of produce requests per second.
     Produce,
     /// Bytes of fetched records per second.
     Fetch,
-    /// The time for which requests keep a processor busy: 100 is one core.
+    /// The processor time of requests, in percent of one core.
     Request,
     /// Partitions that are created and deleted per second.
     ControllerMutation,
 }
 
 impl QuotaKind {
-    /// All of them.
+    /// All kinds.
     pub const ALL: [Self; 4] =
         [Self::Produce, Self::Fetch, Self::Request, Self::ControllerMutation];
 
-    /// The key under which the metadata has the quota.
+    /// Returns the key under which the metadata stores the quota.
     #[must_use]
     pub const fn key(self) -> &'static str {
         match self {

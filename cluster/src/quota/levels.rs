@@ -8,13 +8,13 @@ use milena_protocol::codec::Text;
 use super::kind::QuotaKind;
 use crate::metadata::image::{MetadataImage, QuotaEntity};
 
-/// The type of users in entities.
+/// The entity type of users.
 pub const USER: &str = "user";
-/// The type of client ids in entities.
+/// The entity type of client ids.
 pub const CLIENT_ID: &str = "client-id";
-/// The type of addresses in entities.
+/// The entity type of IP addresses.
 pub const IP: &str = "ip";
-/// The key of the quota that addresses have.
+/// The key of the quota for IP addresses.
 pub const CONNECTION_CREATION_RATE: &str = "connection_creation_rate";
 
 /// A quota that applies to a client.
@@ -61,7 +61,7 @@ struct UserQuotas {
     all_clients: Option<f64>,
 }
 
-/// Something for each name, and for all other names.
+/// A value for each name, with a default for all other names.
 #[derive(Clone, Debug, PartialEq)]
 struct ByName<T> {
     named: BTreeMap<Text, T>,
@@ -69,8 +69,8 @@ struct ByName<T> {
 }
 
 impl ClientQuotas {
-    /// The quotas in an image. Entities that Milena does not know are left out, such as host names
-    /// where an address belongs.
+    /// Reads the quotas from an image. Unsupported entities are skipped, such as a host name in
+    /// place of an IP address.
     #[must_use]
     pub fn of(image: &MetadataImage) -> Self {
         let mut quotas = Self::default();
@@ -169,7 +169,7 @@ impl<T> ByName<T> {
 }
 
 impl<T: Default> ByName<T> {
-    /// The place of a name; none is the default.
+    /// Returns the entry for a name, or the default entry for `None`.
     fn entry(&mut self, name: &Option<Text>) -> &mut T {
         match name {
             Some(name) => self.named.entry(name.clone()).or_default(),

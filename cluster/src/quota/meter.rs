@@ -1,12 +1,12 @@
 //! How much of its quota a client has used.
 //!
-//! What a client does costs time: its amount divided by the quota. A meter is the instant at which
-//! all of it is paid for. A client may be ahead of the clock by the burst of the rule, ten seconds
-//! unless configured otherwise; what exceeds that is its wait.
+//! Each use costs time: its amount divided by the quota. A meter is the instant at which all usage
+//! so far is paid off. It may run ahead of the clock by the rule's burst, ten seconds by default;
+//! any excess is the client's throttle time.
 //!
-//! A client that was idle gets the burst and the wait that Apache Kafka gives it. From then on
-//! Kafka, which sums up samples, lets a busy client send for ten seconds and stops it for ten; here
-//! it goes on evenly, at the rate of the quota.
+//! An idle client gets the same burst and throttle time as in Apache Kafka. After that, Kafka,
+//! which sums samples, lets a busy client send for ten seconds and then blocks it for ten; here it
+//! continues evenly at the rate of the quota.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::replica::quota::QuotaWindows;
 use crate::time::MonotonicTime;
 
 const NANOS_PER_MS: u64 = 1_000_000;
-/// The longest wait: answers have it in milliseconds, as an `i32`.
+/// The maximum throttle time. Responses carry it in milliseconds, as an `i32`.
 const LONGEST_WAIT: Duration = Duration::from_millis(i32::MAX as u64);
 
 /// The shortest time for which a client may use its quota in advance.
@@ -25,9 +25,9 @@ const PORTION: Duration = Duration::from_secs(1);
 pub struct QuotaRule {
     /// The amount that is allowed per second.
     pub per_second: f64,
-    /// A client that was idle may use the amount of so long a time at once.
+    /// An idle client may use this much time's worth of its quota at once.
     pub burst: Duration,
-    /// The longest wait. What would take longer is forgiven.
+    /// The maximum throttle time. Any excess is forgiven.
     pub longest_wait: Duration,
 }
 
@@ -39,14 +39,14 @@ impl QuotaRule {
         Self { per_second, burst, longest_wait: LONGEST_WAIT }
     }
 
-    /// A bucket that is filled in the time of all windows.
+    /// A token bucket that refills over the total length of all windows.
     #[must_use]
     pub fn bucket(per_second: f64, windows: QuotaWindows) -> Self {
         let burst = windows.size.saturating_mul(windows.count.max(1));
         Self { per_second, burst, longest_wait: LONGEST_WAIT }
     }
 
-    /// The same with waits of one window at most.
+    /// Caps the throttle time at one window.
     #[must_use]
     pub fn with_short_waits(self, windows: QuotaWindows) -> Self {
         Self { longest_wait: windows.size.min(LONGEST_WAIT), ..self }
@@ -59,8 +59,8 @@ impl QuotaRule {
     }
 }
 
-/// The instant at which everything is paid for that a client has done, in nanoseconds on the clock
-/// of [`MonotonicTime`]. The default is a client that was always idle.
+/// The instant at which all of a client's usage is paid off, in nanoseconds on the clock of
+/// [`MonotonicTime`]. The default represents a client that has always been idle.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct QuotaMeter(pub u64);
 
@@ -82,8 +82,8 @@ impl QuotaMeter {
         Duration::from_millis(excess / NANOS_PER_MS)
     }
 
-    /// The amount that the client may use at once: what is left of the burst, and at least the
-    /// amount of `PORTION`, so that it is not served for every byte.
+    /// Returns the amount that the client may use at once: the remaining burst, but at least
+    /// `PORTION`'s worth, to avoid tiny responses.
     #[must_use]
     pub fn allowance(self, now: MonotonicTime, rule: &QuotaRule) -> f64 {
         let allowed = nanos(now).saturating_add(whole_nanos(rule.burst));
@@ -91,7 +91,7 @@ impl QuotaMeter {
         rule.per_second * left.max(PORTION).as_secs_f64()
     }
 
-    /// Whether the client has as much room as one that was always idle.
+    /// Returns whether the client has its full burst available.
     #[must_use]
     pub fn is_idle(self, now: MonotonicTime) -> bool {
         self.0 <= nanos(now)

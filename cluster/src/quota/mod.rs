@@ -1,5 +1,5 @@
-//! Quotas of clients (KIP-13, KIP-124, KIP-599, KIP-612): which of them applies to a client, and
-//! how long a client waits that has exceeded it.
+//! Client quotas (KIP-13, KIP-124, KIP-599, KIP-612): which quota applies to a client, and how long
+//! a client that exceeds it is throttled.
 
 mod kind;
 mod levels;

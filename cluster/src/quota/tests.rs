@@ -16,7 +16,7 @@ const DEFAULT: Option<&str> = None;
 /// Entity types with names.
 type Entity<'a> = &'a [(&'a str, Option<&'a str>)];
 
-/// The quotas after these were set: entity types with names, key and limit.
+/// Builds quotas from entries of entity, key and limit.
 fn quotas(set: &[(Entity<'_>, &str, f64)]) -> ClientQuotas {
     let mut delta = MetadataDelta::new(&MetadataImage::default());
     for (entity, key, value) in set {
@@ -43,7 +43,7 @@ fn wait_ms(meter: QuotaMeter, now: u64, rule: &QuotaRule) -> u128 {
     meter.wait(at(now), rule).as_millis()
 }
 
-/// A client would get the limit that was meant for others, or share it with them.
+/// Also checks which clients share the quota at each level.
 #[test]
 fn the_most_specific_level_applies() {
     use QuotaScope::{ClientId, User, UserAndClientId};
@@ -73,7 +73,8 @@ fn the_most_specific_level_applies() {
     }
 }
 
-/// One user's quota would hold for another, or a client escape the defaults by having no id.
+/// A user's quota must not apply to others, and a client without an id must not escape the
+/// defaults.
 #[test]
 fn other_names_get_the_defaults() {
     let quotas = quotas(&[
@@ -87,8 +88,7 @@ fn other_names_get_the_defaults() {
     assert_eq!(limit("bob", ""), Some(2.0));
 }
 
-/// An address would get the connections of another one, or the same client two limits over IPv4 and
-/// IPv6.
+/// Each address has its own limit, which is the same over IPv4 and IPv6.
 #[test]
 fn addresses_have_quotas_for_connections() {
     let key = "connection_creation_rate";
@@ -103,8 +103,7 @@ fn addresses_have_quotas_for_connections() {
     assert_eq!(limit("10.0.0.2"), Some(7.0));
 }
 
-/// A client would be stopped before it has used its quota, or wait for another time than Apache
-/// Kafka says.
+/// Throttling starts only after the burst, with the same throttle time as in Apache Kafka.
 #[test]
 fn what_exceeds_the_burst_is_the_wait() {
     // 1000 bytes per second over 10 windows: 10,000 bytes are free.
@@ -119,7 +118,8 @@ fn what_exceeds_the_burst_is_the_wait() {
     assert!(!meter.is_idle(at(17_499)) && meter.is_idle(at(17_500)));
 }
 
-/// A consumer would read for ten seconds and then get nothing for ten, or get every byte alone.
+/// A consumer must neither alternate between ten seconds of reading and ten of nothing, nor get
+/// tiny responses.
 #[test]
 fn a_busy_client_is_served_in_small_portions() {
     let rule = QuotaKind::Fetch.rule(1_000.0, QuotaWindows::default());
@@ -131,7 +131,7 @@ fn a_busy_client_is_served_in_small_portions() {
     assert_eq!(meter.allowance(at(5_000), &rule), 1_000.0);
 }
 
-/// A slow request would stop its client for minutes.
+/// A slow request must not block its client for minutes.
 #[test]
 fn waits_for_handling_time_are_short() {
     let rule = QuotaKind::Request.rule(10.0, QuotaWindows::default());
@@ -144,7 +144,7 @@ fn waits_for_handling_time_are_short() {
 }
 
 proptest! {
-    /// A client would get more than its quota, or less although it always wants more.
+    /// A client that always wants more gets its quota, no more and no less.
     #[test]
     fn a_busy_client_gets_its_quota(
         per_second in 1.0e2..1.0e9,
@@ -163,7 +163,6 @@ proptest! {
         }
     }
 
-    /// A client that keeps its quota would be held back.
     #[test]
     fn a_modest_client_never_waits(gaps in prop::collection::vec(1u64..5_000, 1..200)) {
         let rule = QuotaKind::Fetch.rule(1e6, QuotaWindows::default());

@@ -1,11 +1,11 @@
 //! A partition's follower as a stepped machine: it fetches from its leader, truncates diverging
 //! records and appends new ones.
 //!
-//! | invariant | |
+//! | Invariant | Detail |
 //! | --- | --- |
 //! | it truncates by epoch and end offset | truncating to its high watermark, which lags, would lose acknowledged records (KIP-101, KIP-279) |
 //! | it appends batches only at its log end | and only of epochs up to its leader's |
-//! | it ignores answers of other leader epochs | they describe another leader's log |
+//! | it ignores responses from other leader epochs | they describe another leader's log |
 //! | its high watermark follows the leader's up to its own log end | and never decreases |
 
 use milena_protocol::error_code::ErrorCode;
@@ -23,16 +23,13 @@ pub struct EpochEnd {
 /// The leader that a follower fetches from, with its epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaderAndEpoch {
-    /// The leader.
     pub leader: NodeId,
-    /// The leader epoch.
     pub epoch: LeaderEpoch,
 }
 
 /// The offsets of a follower's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogPosition {
-    /// The log start offset.
     pub start_offset: Offset,
     /// The log end offset.
     pub end_offset: Offset,
@@ -47,16 +44,15 @@ pub struct LogPosition {
 pub enum FollowerInput {
     /// The controller assigned a leader or a new leader epoch.
     Follow(LeaderAndEpoch),
-    /// The leader answered a fetch.
+    /// The leader responded to a fetch.
     Fetched {
         /// The leader epoch of the fetch.
         epoch: LeaderEpoch,
-        /// The answer.
         answer: ReplicaFetchResult,
     },
     /// The log was truncated or emptied; its new offsets.
     Truncated(LogPosition),
-    /// The driver's answer to [`FollowerOutput::FindEpoch`].
+    /// The result of [`FollowerOutput::FindEpoch`].
     FoundEpoch {
         /// The epoch end that the leader named.
         leader: EpochEnd,
@@ -65,7 +61,7 @@ pub enum FollowerInput {
     },
 }
 
-/// A leader's answer to a fetch.
+/// A leader's response to a fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplicaFetchResult {
     /// Records from the fetch offset on.
@@ -86,14 +82,13 @@ pub enum ReplicaFetchResult {
     Diverging(EpochEnd),
     /// The fetch failed.
     Error {
-        /// The error.
         code: ErrorCode,
         /// The leader's log start offset, with OFFSET_OUT_OF_RANGE.
         log_start_offset: Offset,
     },
 }
 
-/// What the driver has to do, in this order.
+/// An action for the driver. Actions are executed in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FollowerOutput {
     /// Fetch from the leader.
@@ -118,7 +113,7 @@ pub enum FollowerOutput {
     AdvanceHighWatermark(Offset),
     /// The log start offset increased.
     AdvanceLogStart(Offset),
-    /// Fetch again after a pause, because the leader cannot answer now.
+    /// Fetch again after a backoff, because the leader cannot serve the fetch now.
     BackOff,
     /// This replica cannot continue and needs an operator.
     Fail(ErrorCode),
@@ -152,7 +147,6 @@ impl PartitionFollower {
         self.leadership
     }
 
-    /// The high watermark.
     #[must_use]
     pub fn high_watermark(&self) -> Offset {
         self.position.high_watermark
@@ -163,7 +157,7 @@ impl PartitionFollower {
         match input {
             FollowerInput::Follow(leadership) => self.follow(leadership, outputs),
             FollowerInput::Fetched { epoch, answer } => {
-                // An answer of another epoch describes another leader's log.
+                // A response from another epoch describes another leader's log.
                 if epoch == self.leadership.epoch && !self.is_truncating {
                     self.fetched(answer, outputs);
                 }
@@ -217,7 +211,7 @@ impl PartitionFollower {
                 self.out_of_range(log_start_offset, outputs);
             }
             ReplicaFetchResult::Error { code, .. } => {
-                // A new leader, or the same one after a pause, will answer.
+                // A new leader, or the same one after a backoff, will serve the fetch.
                 outputs.push(if is_retriable(code) {
                     FollowerOutput::BackOff
                 } else {
@@ -276,9 +270,9 @@ impl PartitionFollower {
         self.fetch(outputs);
     }
 
-    /// Truncates to the offset where both logs agree, by epochs alone. If this log's epoch is lower
-    /// than the one that the leader named, everything after it is truncated and fetched again; the
-    /// next answer tells whether more must go.
+    /// Truncates to the offset where both logs agree, using epochs alone. If this log's epoch is
+    /// lower than the one that the leader named, everything after it is truncated and fetched
+    /// again; the next response shows whether more must be truncated.
     fn truncate_to_common_epoch(
         &mut self,
         leader: EpochEnd,
@@ -297,7 +291,7 @@ impl PartitionFollower {
             return;
         }
         if common >= self.position.end_offset {
-            // The logs differ, but this log cannot tell where.
+            // The logs differ, but this log cannot determine where.
             outputs.push(FollowerOutput::BackOff);
             return;
         }
@@ -305,10 +299,10 @@ impl PartitionFollower {
         outputs.push(FollowerOutput::Truncate(common));
     }
 
-    /// The fetch offset is outside the leader's log. If the leader has deleted everything up to
-    /// there, the log starts anew. If this log is longer, the follower waits: truncation follows
-    /// from an epoch, not from this error. Only an empty log that knows no epoch starts anew in
-    /// that case.
+    /// Handles a fetch offset outside the leader's log. If the leader has deleted everything up to
+    /// there, this log is reset. If this log is longer, the follower waits, because truncation is
+    /// driven by epochs and not by this error; only an empty log without an epoch is reset in that
+    /// case.
     fn out_of_range(&mut self, log_start_offset: Offset, outputs: &mut Vec<FollowerOutput>) {
         let end = self.position.end_offset;
         if log_start_offset > end || (self.is_blank() && log_start_offset < end) {

@@ -1,15 +1,15 @@
-//! A replica that found less at its start than it had: it does not lead until it has caught up, or
+//! A replica that found records missing at startup. It does not lead until it has caught up, or
 //! until it is known that no replica has more.
 //!
-//! | the metadata has it | it |
+//! | State in the metadata | Action |
 //! | --- | --- |
 //! | outside the ISR and the ELR | follows, and joins the ISR like any other replica |
-//! | in one of them, beside other replicas | withdraws: reports its log as lost, and the controller removes it |
-//! | as the leader, and the only replica in them | rejects clients, and compares all logs by the fetches of its followers |
+//! | in one of them, with other replicas | withdraws: reports its log as lost, and the controller removes it |
+//! | the leader, and the only replica in them | rejects clients, and compares all logs using its followers' fetches |
 //!
-//! If another log is better, the leader proposes that replica for the ISR. It is then no longer the
-//! only one, withdraws, and the controller elects the other. Only requests of Kafka's protocol are
-//! used, so controllers and followers need not know of this.
+//! If another log is more complete, the leader proposes that replica for the ISR. It is then no
+//! longer the only member, so it withdraws and the controller elects the other. This uses only
+//! standard Kafka requests, so controllers and followers need no special support.
 //!
 //! After a power cut no replica is known to be complete, and the controller elects the last known
 //! leader. That one compares the logs in the same way, but waits only for a limited time, and hands
@@ -29,8 +29,8 @@ use crate::time::MonotonicTime;
 
 /// How long the last known leader waits for the other logs after a power cut.
 pub const POWER_LOSS_WAIT: Duration = Duration::from_secs(30);
-/// How often a replica with a gap withdraws. A gap that no replica can fill would otherwise move
-/// the leadership back and forth for ever.
+/// The maximum number of times that a replica with a gap withdraws. A gap that no replica can fill
+/// would otherwise move the leadership back and forth forever.
 const MAX_WITHDRAWALS_FOR_GAP: u32 = 3;
 
 /// The end of a log. Logs compare by the epoch of their last record, then by their end offset.
@@ -49,7 +49,7 @@ impl LogExtent {
     }
 }
 
-/// What a follower's fetch says about its log.
+/// A follower's log, as reported by its fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FollowerLog {
     /// The follower's broker epoch; brokers before KIP-903 send none.
@@ -71,7 +71,7 @@ pub struct OwnLog {
     pub has_gap: bool,
 }
 
-/// What an incomplete replica has to do.
+/// The next action of an incomplete replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum IncompleteAction {
     /// Follow the leader, if there is one.
@@ -107,8 +107,8 @@ enum AwaitedLogs {
 #[derive(Clone, Debug)]
 pub struct IncompleteReplica<R = KafkaReplicaRules> {
     node: NodeId,
-    /// Whether it was outside the ISR and the ELR since its broker registered. Until then its place
-    /// in them was earned by the log that it had.
+    /// Whether it has been outside the ISR and the ELR since its broker registered. Until then, its
+    /// membership reflects the log that it had before the loss.
     was_excluded: bool,
     is_withdrawing: bool,
     withdrawals: u32,
@@ -152,7 +152,7 @@ impl<R: ReplicaRules> IncompleteReplica<R> {
         self.elected_at.is_some()
     }
 
-    /// Notes a fetch that was rejected because this replica does not serve as the leader.
+    /// Records a fetch that was rejected because this replica does not serve as the leader.
     pub fn note_fetch(&mut self, partition: &PartitionImage, follower: NodeId, log: FollowerLog) {
         let epochs = |log: &FollowerLog| (log.leader_epoch, log.broker_epoch);
         let is_late = self.followers.get(&follower).is_some_and(|it| epochs(it) > epochs(&log));
@@ -200,7 +200,7 @@ impl<R: ReplicaRules> IncompleteReplica<R> {
         let is_lost = partition.directory_of(self.node) == Some(Uuid::LOST_DIRECTORY);
         if has_others && is_lost && !partition.isr.contains(&self.node) {
             // Apache Kafka's controller leaves a lost replica in the ELR, but does not elect it.
-            // Its next place in the ISR is earned by the log that it has now.
+            // When it next joins the ISR, that reflects its current log.
             self.was_excluded = true;
             return IncompleteAction::Withdraw;
         }
@@ -210,7 +210,7 @@ impl<R: ReplicaRules> IncompleteReplica<R> {
         }
         let is_leader = partition.leader == self.node;
         if image.metadata_version() < DIRECTORIES {
-            // The controller cannot be told of a lost log.
+            // A lost log cannot be reported to the controller.
             return if is_leader { IncompleteAction::Lead } else { IncompleteAction::Follow };
         }
         if has_others && (is_leader || !self.was_excluded) {
@@ -270,7 +270,8 @@ impl<R: ReplicaRules> IncompleteReplica<R> {
         }
         let own_epoch = image.broker(self.node).map(|broker| broker.epoch);
         let proposal = IsrProposal {
-            // No leader of this epoch takes the response for that to one of its own proposals.
+            // Ensures that no leader of this epoch mistakes the response for one to its own
+            // proposal.
             id: ProposalId { leader_epoch: partition.leader_epoch, attempt: u64::MAX },
             partition_epoch: partition.partition_epoch,
             isr: vec![(self.node, own_epoch), (successor, Some(broker_epoch))],

@@ -57,16 +57,15 @@ pub enum LeaderInput {
     /// The leader's log starts here, after DeleteRecords or when the leadership begins.
     LogStart(Offset),
     /// A follower fetched, and its log is a prefix of the leader's up to the fetch offset. Fetches
-    /// that [`PartitionLeader::check_fetch`] refuses are ignored.
+    /// that [`PartitionLeader::check_fetch`] rejects are ignored.
     Fetched(FollowerFetch),
     /// The metadata of the partition or its brokers changed.
     Learned(PartitionEpochState),
     /// The settings changed.
     Configured(LeaderSettings),
-    /// The controller answered a proposal, or no answer will come; then an error such as
-    /// REQUEST_TIMED_OUT or NETWORK_EXCEPTION.
+    /// The controller responded to a proposal. If no response will come, the result is an error
+    /// such as REQUEST_TIMED_OUT or NETWORK_EXCEPTION.
     Answered {
-        /// The proposal.
         proposal: ProposalId,
         /// The committed ISR, or the error.
         answer: Result<CommittedIsr, ErrorCode>,
@@ -75,10 +74,10 @@ pub enum LeaderInput {
     Tick,
 }
 
-/// What the driver has to do.
+/// An action for the driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LeaderOutput {
-    /// Send AlterPartition to the controller once, and report the answer or its loss.
+    /// Send AlterPartition to the controller once, and report the response or its loss.
     Propose(IsrProposal),
     /// The high watermark increased.
     AdvanceHighWatermark(Offset),
@@ -88,7 +87,7 @@ pub enum LeaderOutput {
 #[derive(Clone, Debug)]
 pub struct PartitionLeader<R = KafkaReplicaRules> {
     node: NodeId,
-    /// The partition's committed state, from the metadata or from an answer of the controller.
+    /// The partition's committed state, from the metadata or from a controller response.
     standing: PartitionEpochState,
     settings: LeaderSettings,
     epoch_start: Offset,
@@ -204,7 +203,7 @@ impl<R: ReplicaRules> PartitionLeader<R> {
         })
     }
 
-    /// Checks whether a follower's fetch may be answered with records and counted.
+    /// Checks whether a follower's fetch may be served and counted.
     ///
     /// # Errors
     /// FENCED_LEADER_EPOCH or UNKNOWN_LEADER_EPOCH if it names another leader epoch (KIP-320);
@@ -237,8 +236,8 @@ impl<R: ReplicaRules> PartitionLeader<R> {
         }
     }
 
-    /// Adopts newer metadata. A state of another leader epoch concerns another leader, and one of
-    /// an earlier partition epoch is older than the controller's last answer.
+    /// Adopts newer metadata. A state with a different leader epoch belongs to another leader, and
+    /// one with an earlier partition epoch is older than the controller's last response.
     fn learn(&mut self, learned: PartitionEpochState) {
         if learned.leader_epoch != self.standing.leader_epoch {
             return;
@@ -286,7 +285,7 @@ impl<R: ReplicaRules> PartitionLeader<R> {
                 self.proposals.end();
             }
             // Apache Kafka's controller keeps the partition epoch if a proposal changes nothing, so
-            // such an answer ends the proposal too.
+            // such a response also completes the proposal.
             Ok(decided) if decided.partition_epoch == self.standing.partition_epoch => {
                 if is_awaited {
                     self.proposals.end();
@@ -297,9 +296,9 @@ impl<R: ReplicaRules> PartitionLeader<R> {
         }
     }
 
-    /// Requires a new fetch from a replica that left the ISR before it can join again. Else a
-    /// stopped follower that holds enough records would leave and join as fast as the controller
-    /// answers.
+    /// Requires a new fetch from a replica that left the ISR before it can rejoin. Otherwise a
+    /// stopped follower that holds enough records would leave and rejoin as fast as the controller
+    /// responds.
     fn note_removed_from_isr(&mut self, before: &[NodeId]) {
         for id in before.iter().filter(|id| !self.standing.isr.contains(id)) {
             if let Some(progress) = self.followers.get_mut(id) {
@@ -448,7 +447,6 @@ impl<R: ReplicaRules> PartitionLeader<R> {
     }
 }
 
-/// Accessors.
 impl<R: ReplicaRules> PartitionLeader<R> {
     /// The leader's node id.
     #[must_use]
@@ -456,21 +454,19 @@ impl<R: ReplicaRules> PartitionLeader<R> {
         self.node
     }
 
-    /// The leader epoch.
     #[must_use]
     pub fn leader_epoch(&self) -> LeaderEpoch {
         self.standing.leader_epoch
     }
 
-    /// The high watermark.
     #[must_use]
     pub fn high_watermark(&self) -> Offset {
         self.high_watermark
     }
 
-    /// The start offset of this leader epoch. While the high watermark is below it, some
+    /// Returns the start offset of this leader epoch. While the high watermark is below it, some
     /// acknowledged records may be above the high watermark, so requests for the latest offset are
-    /// refused (KIP-207).
+    /// rejected (KIP-207).
     #[must_use]
     pub fn epoch_start(&self) -> Offset {
         self.epoch_start

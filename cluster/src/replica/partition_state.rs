@@ -14,14 +14,12 @@ pub struct ReplicaBroker {
     pub epoch: BrokerEpoch,
     /// Whether it may join an ISR: it is neither fenced nor shutting down (KIP-841).
     pub is_active: bool,
-    /// Its rack.
     pub rack: Option<Text>,
 }
 
 /// A partition at one partition epoch, with the brokers of its replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionEpochState {
-    /// The leader epoch.
     pub leader_epoch: LeaderEpoch,
     /// The partition epoch, which increases with every change.
     pub partition_epoch: i32,

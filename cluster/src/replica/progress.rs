@@ -11,7 +11,6 @@ use crate::time::MonotonicTime;
 /// diverging log are not counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FollowerFetch {
-    /// The follower.
     pub follower: NodeId,
     /// Its broker epoch; brokers before KIP-903 send none.
     pub broker_epoch: Option<BrokerEpoch>,
@@ -21,11 +20,11 @@ pub struct FollowerFetch {
     pub fetch_offset: Offset,
     /// The follower's log start offset.
     pub log_start_offset: Offset,
-    /// The leader's log end offset when it answered.
+    /// The leader's log end offset when it responded.
     pub leader_end_offset: Offset,
 }
 
-/// The error that refuses a fetch, which is then not counted.
+/// The error that rejects a fetch, which is then not counted.
 pub type FetchRefused = ErrorCode;
 
 /// A follower's progress in one leader epoch and one broker epoch.
@@ -76,7 +75,7 @@ impl FollowerProgress {
         self.has_fetched_since = true;
     }
 
-    /// Its next fetch must show that it still runs before it can join the ISR again.
+    /// Requires another fetch, as proof that it is still running, before it can rejoin the ISR.
     pub fn leave_isr(&mut self) {
         self.has_fetched_since = false;
     }

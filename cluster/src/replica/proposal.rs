@@ -1,7 +1,7 @@
 //! The ISR changes that a leader proposes to the controller (KIP-497).
 //!
-//! One proposal is in flight at a time. Replicas that it adds count as in sync from then on until
-//! the partition has a higher epoch: neither a timeout nor a refusal proves that no copy of the
+//! One proposal is in flight at a time. Replicas that it adds count as in sync until the partition
+//! epoch increases, because neither a timeout nor a rejection proves that no duplicate of the
 //! proposal will be accepted.
 
 use std::collections::BTreeSet;
@@ -14,8 +14,8 @@ use crate::time::MonotonicTime;
 
 /// Delay before a failed proposal is repeated.
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
-/// After a refusal no replica joins for this long, unless the metadata changes: the leader's
-/// metadata is probably older than the controller's.
+/// After a rejection, no replica joins for this long unless the metadata changes, because the
+/// leader's metadata is probably older than the controller's.
 const REFUSED_PAUSE: Duration = Duration::from_millis(500);
 
 /// Identifies a proposal.
@@ -30,7 +30,7 @@ pub struct ProposalId {
 /// An AlterPartition request. The driver sends it once; the leader itself repeats it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IsrProposal {
-    /// Returned with the answer.
+    /// Returned with the response.
     pub id: ProposalId,
     /// The partition epoch that it is based on.
     pub partition_epoch: i32,
@@ -43,9 +43,7 @@ pub struct IsrProposal {
 /// The partition's state after the controller's decision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommittedIsr {
-    /// The leader epoch.
     pub leader_epoch: LeaderEpoch,
-    /// The partition epoch.
     pub partition_epoch: i32,
     /// The in-sync replicas.
     pub isr: Vec<NodeId>,
@@ -71,7 +69,7 @@ enum ProposalStatus {
     /// None is in flight.
     #[default]
     Idle,
-    /// Waits for the controller's answer.
+    /// It is waiting for the controller's response.
     Sent,
     /// It failed; the next attempt may start at this instant.
     WaitingToRetry(MonotonicTime),
@@ -124,7 +122,8 @@ impl ProposalTracker {
         self.attempts
     }
 
-    /// The partition epoch increased, so no copy of an earlier proposal can be accepted.
+    /// Resets the tracker because the partition epoch increased, so no duplicate of an earlier
+    /// proposal can be accepted.
     pub(super) fn end(&mut self) {
         *self = Self {
             attempts: self.attempts,
@@ -138,10 +137,11 @@ impl ProposalTracker {
         self.status == ProposalStatus::Sent && self.attempts == attempt
     }
 
-    /// The controller refused the proposal, or its answer is lost.
+    /// Records that the controller rejected the proposal, or that its response was lost.
     pub(super) fn fail(&mut self, code: ErrorCode, now: MonotonicTime) {
         let is_refused = is_refusal(code);
-        // After the first refusal the leader sends at once a proposal without the refused replicas.
+        // After the first rejection, the leader immediately sends a proposal without the rejected
+        // replicas.
         let is_first = is_refused && self.may_join(now);
         self.status = if is_first {
             ProposalStatus::Idle
@@ -153,13 +153,14 @@ impl ProposalTracker {
         }
     }
 
-    /// The metadata of the brokers changed, so replicas may join again.
+    /// Allows replicas to join again, because the brokers' metadata has changed.
     pub(super) fn learn(&mut self) {
         self.no_joins_before = None;
     }
 }
 
-/// Whether the controller refused the proposed replicas, rather than an outdated partition epoch.
+/// Returns whether the controller rejected the proposed replicas, rather than a stale partition
+/// epoch.
 pub(super) fn is_refusal(code: ErrorCode) -> bool {
     matches!(code, ErrorCode::INELIGIBLE_REPLICA | ErrorCode::OPERATION_NOT_ATTEMPTED)
 }

@@ -35,7 +35,7 @@ impl QuotaWindows {
         u64::try_from(self.size.as_millis()).unwrap_or(u64::MAX).max(1)
     }
 
-    /// How long bytes count.
+    /// Returns how long recorded bytes count towards the rate.
     fn memory(self) -> Duration {
         self.size.max(Duration::from_millis(1)).saturating_mul(self.count.max(1))
     }

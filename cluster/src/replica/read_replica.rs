@@ -8,7 +8,6 @@ use crate::time::MonotonicTime;
 /// A replica that a consumer could read from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReadReplica {
-    /// Its node id.
     pub node: NodeId,
     /// The rack of its broker.
     pub rack: Option<Text>,
@@ -48,7 +47,6 @@ mod tests {
         }
     }
 
-    /// Consumers would read from another rack, or from a replica that lags.
     #[test]
     fn a_consumer_reads_from_the_most_caught_up_replica_in_its_rack() {
         let all = [replica(2, "a", 7, 9), replica(3, "b", 9, 1), replica(4, "b", 9, 2)];

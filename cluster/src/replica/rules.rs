@@ -48,15 +48,15 @@ pub trait ReplicaRules {
         fetch.is_none() || fetch >= known
     }
 
-    /// Whether a replica of a refused proposal keeps counting until the partition epoch increases,
-    /// because a copy of the proposal may still be accepted.
+    /// Returns whether a replica in a rejected proposal keeps counting until the partition epoch
+    /// increases, because a duplicate of the proposal may still be accepted.
     #[must_use]
     fn keeps_refused() -> bool {
         true
     }
 
-    /// Whether a leader that has lost records may choose the best log while so many logs are still
-    /// unknown. Any of them may be the only one with the last committed records.
+    /// Returns whether a leader that has lost records may choose the best log while `unknown` logs
+    /// have not been reported. Any of them may be the only one with the last committed records.
     #[must_use]
     fn has_compared_enough(unknown: usize, _knows_any: bool) -> bool {
         unknown == 0

@@ -19,7 +19,7 @@ pub enum ThrottledPartitions {
 impl ThrottledPartitions {
     /// Parses `leader.replication.throttled.replicas` or `follower.replication.throttled.replicas`
     /// for one broker: `*`, or comma-separated pairs `partition:broker`. Malformed parts are
-    /// ignored; the controller refuses such values.
+    /// ignored; the controller rejects such values.
     #[must_use]
     pub fn from_config(node: NodeId, list: &str) -> Self {
         if list.trim() == "*" {
@@ -49,7 +49,6 @@ impl ThrottledPartitions {
 mod tests {
     use super::*;
 
-    /// Replicas of another broker would be throttled, or this broker's would not.
     #[test]
     fn a_list_throttles_the_named_replicas_of_this_broker() {
         let named = |list: &str| {

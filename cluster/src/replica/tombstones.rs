@@ -1,4 +1,4 @@
-//! Keeping compaction from bringing records back on another replica.
+//! Prevents compaction from resurrecting records on another replica.
 //!
 //! A replica that has a value but never gets its tombstone serves a deleted key. One that has the
 //! records of a transaction but never gets its marker serves them as committed, or stalls. Two
@@ -21,7 +21,7 @@ pub trait TombstoneRules {
         reported.filter(|_| is_in_sync)
     }
 
-    /// Whether a copy starts again before it takes records with gaps from this leader.
+    /// Returns whether a copy must restart before it accepts records with gaps from this leader.
     #[must_use]
     fn restarts_copy(source: Option<NodeId>, leader: NodeId) -> bool {
         source != Some(leader)
@@ -34,7 +34,7 @@ pub trait TombstoneRules {
     }
 }
 
-/// The rules of the product.
+/// The production rules.
 #[derive(Clone, Copy, Debug)]
 pub enum SafeTombstoneRules {}
 
@@ -43,7 +43,6 @@ impl TombstoneRules for SafeTombstoneRules {}
 /// What a cleaner knows of another replica, including one that a reassignment adds or removes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReplicaReport {
-    /// The replica.
     pub node: NodeId,
     /// Whether it is in the ISR, as far as this broker knows.
     pub is_in_sync: bool,
@@ -51,16 +50,16 @@ pub struct ReplicaReport {
     pub end_offset: Option<Offset>,
 }
 
-/// How far all replicas have a log.
+/// The offset up to which all replicas have the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicatedEnd {
     /// Tombstones and markers stay from this offset on.
     pub offset: Offset,
-    /// The replicas of which nothing is known. All tombstones and markers stay for them.
+    /// The replicas whose progress is unknown. All tombstones and markers are retained for them.
     pub unconfirmed: Vec<NodeId>,
 }
 
-/// How far the other replicas of a partition have its log.
+/// Computes the offset up to which the other replicas of a partition have its log.
 #[must_use]
 pub fn replicated_end<R: TombstoneRules>(others: &[ReplicaReport]) -> ReplicatedEnd {
     let mut end = ReplicatedEnd { offset: Offset(i64::MAX), unconfirmed: Vec::new() };
@@ -72,7 +71,8 @@ pub fn replicated_end<R: TombstoneRules>(others: &[ReplicaReport]) -> Replicated
     end
 }
 
-/// A follower that is copying records of which other replicas may have removed the tombstones.
+/// The state of a follower that is copying records whose tombstones other replicas may have
+/// removed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct InitialCopy {
     /// The leader that all its records came from; `None` if there were several, or it is unknown.

@@ -1,4 +1,4 @@
-//! Where the dead letters of a share group go (KIP-1191).
+//! Resolves the dead-letter topic of a share group (KIP-1191).
 
 use std::fmt;
 
@@ -8,17 +8,16 @@ use crate::configs::{ConfigResolver, broker_keys, group_keys, topic_keys};
 use crate::controller::features::SHARE_VERSION;
 use crate::metadata::topic_names::is_valid_name;
 
-/// The level of `share.version` from which on there are dead letters.
+/// The first level of `share.version` that supports dead letters.
 const MIN_SHARE_VERSION: i16 = 2;
 
-/// Where the dead letters of a group go.
+/// The destination of a group's dead letters.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LetterRoute {
-    /// The topic.
     pub topic: Text,
     /// The number of its partitions; none if it has yet to be created.
     pub partitions: Option<usize>,
-    /// Whether letters have the key and the value of their records.
+    /// Whether dead letters include the key and value of the original record.
     pub has_copies: bool,
 }
 
@@ -27,15 +26,14 @@ pub struct LetterRoute {
 pub enum LetterFault {
     /// The topic does not exist, and may not be created.
     Missing(Text),
-    /// Topics cannot have this name.
+    /// The topic name is invalid.
     BadName(Text),
-    /// The topic does not say that it takes dead letters.
+    /// The topic is not enabled as a dead-letter topic.
     NotEnabled(Text),
-    /// The topic's name does not begin as the brokers want it.
+    /// The topic name lacks the prefix that the brokers require.
     WrongPrefix {
-        /// The topic.
         topic: Text,
-        /// The beginning.
+        /// The required prefix.
         prefix: String,
     },
 }
@@ -57,7 +55,7 @@ impl fmt::Display for LetterFault {
     }
 }
 
-/// The topic that a group names for its dead letters; none if it has no dead letters.
+/// Returns a group's dead-letter topic, or `None` if dead letters are disabled.
 #[must_use]
 pub fn letter_topic(resolver: &ConfigResolver<'_>, group: &str) -> Option<Text> {
     if resolver.image.feature(SHARE_VERSION) < MIN_SHARE_VERSION {
@@ -68,10 +66,10 @@ pub fn letter_topic(resolver: &ConfigResolver<'_>, group: &str) -> Option<Text> 
     named.filter(|name| !name.is_empty()).map(Into::into)
 }
 
-/// Where the dead letters of a group go; none if it has no dead letters.
+/// Resolves the destination of a group's dead letters, or `None` if they are disabled.
 ///
 /// # Errors
-/// If the topic is not meant for them.
+/// If the topic cannot be used for dead letters.
 pub fn letter_route(
     resolver: &ConfigResolver<'_>,
     group: &str,

@@ -1,7 +1,7 @@
 //! Share groups (KIP-932): consumers that take single records from a queue.
 //!
-//! The leader of a topic partition keeps a share partition for each group that reads it. What has
-//! been delivered is stored by the share coordinator, in `__share_group_state`.
+//! The leader of a topic partition keeps a share partition for each group that reads it. The share
+//! coordinator stores the delivery state in `__share_group_state`.
 
 pub mod coordinator;
 pub mod letter_route;

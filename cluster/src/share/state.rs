@@ -9,11 +9,8 @@ use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Uuid};
 /// Identifies a share partition: a topic partition as one share group sees it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SharePartitionKey {
-    /// The group.
     pub group: Text,
-    /// The topic's id.
     pub topic_id: Uuid,
-    /// The partition.
     pub partition: PartitionIndex,
 }
 
@@ -37,7 +34,7 @@ impl SharePartitionKey {
     }
 }
 
-/// What is stored of the delivery of a record. Numbered as on the wire and in the log.
+/// The stored delivery state of a record, numbered as on the wire and in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DeliveryState {
     /// May be delivered (again).
@@ -101,13 +98,13 @@ pub struct ShareState {
     pub start: Option<Offset>,
     /// The number of records at or after `start` whose delivery is complete; none if unknown.
     pub delivery_complete_count: Option<i32>,
-    /// The state of what follows `start`: sorted, not overlapping. Offsets between the batches have
-    /// not been delivered.
+    /// The state of the offsets from `start` on, sorted and non-overlapping. Offsets between the
+    /// batches have not been delivered.
     pub batches: Vec<StateBatch>,
 }
 
 impl ShareState {
-    /// What administrators ask for.
+    /// Returns the summary that administrators can request.
     #[must_use]
     pub fn summary(&self) -> ShareStateSummary {
         ShareStateSummary {
@@ -119,7 +116,7 @@ impl ShareState {
     }
 }
 
-/// What administrators ask for of a share partition's state.
+/// A summary of a share partition's state, for administrators.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ShareStateSummary {
     /// As in [`ShareState`].
@@ -132,7 +129,7 @@ pub struct ShareStateSummary {
     pub delivery_complete_count: Option<i32>,
 }
 
-/// What a leader writes: only what changed.
+/// An incremental change that a leader writes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShareStateChange {
     /// As in the state that the leader has read.

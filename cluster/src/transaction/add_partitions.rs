@@ -91,7 +91,7 @@ pub(super) fn decide(
     }
 }
 
-/// Answers which partitions are in the transaction, without a change. The broker that asks
+/// Reports which partitions are in the transaction, without changing it. The requesting broker
 /// translates the error for its client.
 fn verify(
     case: &TransactionContext<'_>,

@@ -21,9 +21,9 @@ pub(super) struct TransactionContext<'a> {
 
 /// The result of a decision.
 pub(super) enum TransactionDecision {
-    /// The answer, without a change.
+    /// A response, without a change.
     Answer(TransactionResponse),
-    /// The new state of the transaction, and the answer.
+    /// The new state of the transaction, and the response.
     Become(TransactionMetadata, TransactionResponse),
     /// The state of the aborted transaction. The request is decided again after the abort.
     AbortAndWait(TransactionMetadata),

@@ -58,7 +58,8 @@ fn topics(partitions: &BTreeSet<TopicPartition>) -> Vec<DescribeTransactionsTopi
     topics
 }
 
-/// The response before any coordinator is asked: it names unknown states.
+/// Returns the response before any coordinator is queried, which lists only the unknown state
+/// filters.
 #[must_use]
 pub fn empty_list_response(request: &ListTransactionsRequest) -> ListTransactionsResponse {
     list(request, Timestamp::NONE, std::iter::empty())

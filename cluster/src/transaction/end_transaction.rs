@@ -1,17 +1,17 @@
 //! EndTxn, with which a producer commits or aborts its transaction (KIP-890).
 //!
-//! The decision is final when its record is in the log. The producer gets its answer then, and the
-//! markers follow. Up to version 4 the epoch stays the same, so a retry cannot be told from the end
-//! of the next transaction. From version 5 on each end increases the epoch:
+//! The decision is final when its record is in the log. The producer gets its response then, and
+//! the markers follow. Up to version 4 the epoch stays the same, so a retry cannot be distinguished
+//! from the end of the next transaction. From version 5 on, each end bumps the epoch:
 //!
 //! | state | abort, old epoch | abort, current epoch | commit, old epoch | commit, current epoch |
 //! | --- | --- | --- | --- | --- |
 //! | Empty | fenced | an empty abort | fenced | INVALID_TXN_STATE |
-//! | CompleteAbort | repeats the answer | an empty abort | INVALID_TXN_STATE | INVALID_TXN_STATE |
-//! | CompleteCommit | INVALID_TXN_STATE | an empty abort | repeats the answer | INVALID_TXN_STATE |
+//! | CompleteAbort | repeats the response | an empty abort | INVALID_TXN_STATE | INVALID_TXN_STATE |
+//! | CompleteCommit | INVALID_TXN_STATE | an empty abort | repeats the response | INVALID_TXN_STATE |
 //!
-//! While the markers are written, a retry gets the answer again, and the end of the next
-//! transaction waits. Kafka refuses both with CONCURRENT_TRANSACTIONS.
+//! While the markers are being written, a retry gets the same response again, and the end of the
+//! next transaction waits. Kafka rejects both with CONCURRENT_TRANSACTIONS.
 
 use milena_protocol::api::end_txn::{EndTxnRequest, EndTxnResponse};
 use milena_protocol::error_code::ErrorCode;
@@ -73,7 +73,7 @@ fn is_retry(known: &TransactionMetadata, producer: ProducerIdentity) -> bool {
     is_ended && (is_raised || is_rotated)
 }
 
-/// Repeats the answer to the previous decision; a retry cannot change it.
+/// Repeats the response to the previous decision, which a retry cannot change.
 fn repeat_answer(
     case: &TransactionContext<'_>,
     known: &TransactionMetadata,

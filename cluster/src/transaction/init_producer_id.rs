@@ -1,7 +1,7 @@
 //! InitProducerId with a transactional id: the caller becomes its producer, and the previous one is
 //! fenced (KIP-360).
 //!
-//! An open transaction is aborted first. Kafka then answers CONCURRENT_TRANSACTIONS; here the
+//! An open transaction is aborted first. Kafka then returns CONCURRENT_TRANSACTIONS; here the
 //! request waits for the markers.
 
 use milena_protocol::api::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
@@ -95,7 +95,7 @@ fn next_epoch<R: TransactionRules>(
         Some(epoch) if epoch != current.epoch && epoch != known.last_epoch => {
             TransactionDecision::Answer(refused(case.version, ErrorCode::PRODUCER_FENCED))
         }
-        // The request repeats one whose answer was lost; no other producer has received this epoch.
+        // This is a retry after a lost response; no other producer has received this epoch.
         Some(epoch) if epoch != current.epoch && current.epoch != LAST_EPOCH => {
             becomes(current, known.last_epoch)
         }

@@ -1,12 +1,12 @@
 //! The coordinator of the transactional ids in one partition of `__transaction_state`.
 //!
-//! A request is decided in a file of its own, based on the state of its transactional id. This file
-//! turns the decision into records, answers and markers. Requests that arrive while markers are
-//! being written wait, instead of being refused.
+//! Each request type is handled in its own file, based on the state of its transactional id. This
+//! file turns the decision into records, responses and markers. Requests that arrive while markers
+//! are being written wait instead of being rejected.
 //!
-//! A step appends at most once, before its answers and effects. The append can have several
-//! records, when a transaction completes and waiting requests continue at once. If it is refused,
-//! the driver answers those requests with the error and drops the effects. The state is then
+//! A step appends at most once, before its responses and effects. The append can have several
+//! records, when a transaction completes and waiting requests continue immediately. If it fails,
+//! the driver returns the error to those requests and drops the effects. The state is then
 //! unchanged, and tasks that were due are retried soon.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -39,11 +39,12 @@ use crate::time::{ClockReading, MonotonicTime};
 
 /// The feature whose level determines how transactions end.
 const FEATURE: &str = "transaction.version";
-/// Upper bound on the requests that wait for the markers of one transaction; more are refused.
+/// The maximum number of requests that wait for the markers of one transaction. Further ones are
+/// rejected.
 const MAX_WAITING: usize = 100;
 /// Upper bound on the transactional ids that one tick handles; the next tick follows at once.
 const MAX_DUE_PER_TICK: usize = 500;
-/// Delay before a due task is retried whose record was refused.
+/// The backoff before retrying a due task whose record could not be appended.
 const REFUSED_RETRY: Duration = Duration::from_secs(1);
 
 /// A coordinator with Kafka's rules.
@@ -56,7 +57,7 @@ pub struct TransactionMachine<R> {
     /// The coordinator epoch, which is the leader epoch of the partition.
     coordinator_epoch: LeaderEpoch,
     entries: BTreeMap<Text, TransactionEntry>,
-    /// When each entry needs attention next.
+    /// The next deadline of each entry.
     timers: BTreeSet<(MonotonicTime, Text)>,
     /// When each waiting request times out.
     waits: BTreeSet<(MonotonicTime, Text, RequestTicket)>,
@@ -370,7 +371,7 @@ impl<R: TransactionRules> TransactionMachine<R> {
         self.set_timer(id, at);
     }
 
-    /// Refuses requests that have waited too long.
+    /// Fails requests that have waited too long.
     fn refuse_late(&mut self, step: &mut StepOutputs) {
         while let Some((deadline, id, ticket)) = self.waits.first().cloned()
             && deadline <= self.now.instant

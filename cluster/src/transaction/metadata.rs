@@ -19,7 +19,6 @@ pub(super) const RAISES_EPOCH: i16 = 2;
 pub struct TopicPartition {
     /// The topic name.
     pub topic: Text,
-    /// The partition.
     pub partition: PartitionIndex,
 }
 
@@ -28,8 +27,8 @@ pub struct TopicPartition {
 pub struct TransactionMetadata {
     /// The producer id and epoch that hold it.
     pub producer: ProducerIdentity,
-    /// The previous epoch, while its holder may repeat the request that ended it. It is in no
-    /// record, so a retry after a change of the coordinator is refused, as in Kafka.
+    /// The previous epoch, while its holder may retry the request that ended it. It is not
+    /// persisted, so a retry after a coordinator change is rejected, as in Kafka.
     pub last_epoch: ProducerEpoch,
     /// The producer id in the previous record.
     pub previous_producer_id: ProducerId,

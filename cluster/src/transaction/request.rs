@@ -1,4 +1,4 @@
-//! Requests, answers and effects of the transaction coordinator.
+//! Requests, responses and effects of the transaction coordinator.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -38,7 +38,7 @@ pub struct DeferrableRequest {
     /// The version of the API request.
     pub version: i16,
     /// How long the request may wait for the markers of the previous transaction before it is
-    /// refused with CONCURRENT_TRANSACTIONS.
+    /// rejected with CONCURRENT_TRANSACTIONS.
     pub max_wait: Duration,
     /// An unused producer id. Few requests need one and allocation takes time, so a request first
     /// comes without it, and again with one after [`TransactionResponse::NeedsProducerId`].
@@ -57,7 +57,6 @@ pub enum ProducerRequest {
     AddPartitions(AddPartitionsToTxnTransaction),
     /// AddOffsetsToTxn.
     AddOffsets {
-        /// The request.
         request: AddOffsetsToTxnRequest,
         /// The partition of `__consumer_offsets` that holds the group's offsets.
         offsets_partition: PartitionIndex,
@@ -66,20 +65,20 @@ pub enum ProducerRequest {
     EndTransaction(EndTxnRequest),
 }
 
-/// An answer of the coordinator.
+/// A response from the coordinator.
 #[derive(Clone, Debug, PartialEq)]
 pub enum TransactionResponse {
-    /// Answers InitProducerId.
+    /// The response to InitProducerId.
     InitProducerId(InitProducerIdResponse),
-    /// Answers AddPartitionsToTxn.
+    /// The response to AddPartitionsToTxn.
     AddPartitions(AddPartitionsToTxnResult),
-    /// Answers AddOffsetsToTxn.
+    /// The response to AddOffsetsToTxn.
     AddOffsets(AddOffsetsToTxnResponse),
-    /// Answers EndTxn.
+    /// The response to EndTxn.
     EndTransaction(EndTxnResponse),
-    /// Answers DescribeTransactions.
+    /// The response to DescribeTransactions.
     Describe(DescribeTransactionsTransaction),
-    /// Answers ListTransactions.
+    /// The response to ListTransactions.
     List(ListTransactionsResponse),
     /// Nothing has changed: repeat the request with an unused producer id.
     NeedsProducerId,
@@ -100,7 +99,6 @@ pub enum TransactionEffect {
 /// Markers for one decision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransactionMarkers {
-    /// The transactional id.
     pub transactional_id: Text,
     /// The attempt, which the report repeats. Its coordinator epoch goes into the markers.
     pub attempt: MarkerAttempt,
@@ -118,9 +116,7 @@ pub struct TransactionMarkers {
 /// The results of some or all markers of an attempt.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MarkerReport {
-    /// The transactional id.
     pub transactional_id: Text,
-    /// The attempt.
     pub attempt: MarkerAttempt,
     /// The result for each partition.
     pub outcomes: Vec<(TopicPartition, MarkerOutcome)>,
@@ -133,6 +129,6 @@ pub enum MarkerOutcome {
     Written,
     /// The partition has been deleted, according to the metadata.
     Gone,
-    /// The marker was refused, or its leader could not be reached.
+    /// The marker was rejected, or its leader could not be reached.
     Failed(ErrorCode),
 }

@@ -23,8 +23,8 @@ pub trait TransactionRules: 'static {
         ProducerEpoch(epoch.0.saturating_add(1))
     }
 
-    /// Whether the holder of the previous epoch may repeat its request: only if it asked for the
-    /// new epoch itself, because otherwise another producer has that epoch (KIP-360).
+    /// Returns whether the holder of the previous epoch may retry its request: only if it requested
+    /// the new epoch itself, because otherwise another producer has that epoch (KIP-360).
     #[must_use]
     fn may_ask_again(names_its_epoch: bool) -> bool {
         names_its_epoch

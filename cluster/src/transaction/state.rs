@@ -28,7 +28,7 @@ const TABLE: [(TransactionState, i8, &str); 6] = [
     (TransactionState::CompleteAbort, 5, "CompleteAbort"),
 ];
 
-/// States that Kafka accepts by name although no transaction is ever shown in them.
+/// State names that Kafka accepts although no transaction is ever reported in them.
 const UNSEEN: [&str; 2] = ["Dead", "PrepareEpochFence"];
 
 impl TransactionState {
@@ -53,7 +53,7 @@ impl TransactionState {
         TABLE.iter().find(|row| row.0 == self).map_or("", |row| row.2)
     }
 
-    /// The state with this name; none if no transaction is ever shown in it.
+    /// Returns the state with this name, or `None` if no transaction is ever reported in it.
     ///
     /// # Errors
     /// If there is no state with this name.
@@ -119,7 +119,7 @@ impl TransactionState {
     }
 }
 
-/// The name of no state.
+/// The error for an unknown state name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UnknownState;
 
@@ -127,7 +127,7 @@ pub struct UnknownState;
 mod tests {
     use super::*;
 
-    /// A transaction could be decided twice, or a log of Kafka's be read with wrong states.
+    /// A transaction must not be decided twice, and the state numbers must match Kafka's logs.
     #[test]
     fn states_follow_each_other_as_in_kafka() {
         use TransactionState::{

@@ -1,11 +1,11 @@
-//! Verifies that a producer may start a transaction in a partition. The coordinator is asked
-//! without the partition's lock, and its answer is valid until the producer's next marker
+//! Verifies that a producer may start a transaction in a partition. The coordinator is queried
+//! without holding the partition's lock, and its response is valid until the producer's next marker
 //! (KIP-890).
 //!
-//! Without this check, a batch that was delayed until after the end of its transaction would open
-//! it again, and no marker would ever end it. A marker with an increased epoch does not invalidate
-//! answers for that epoch: the coordinator may have been asked about the next transaction while the
-//! marker was on its way.
+//! Without this check, a batch that was delayed until after the end of its transaction would reopen
+//! it, and no marker would ever end it. A marker with a bumped epoch does not invalidate responses
+//! for that epoch: the coordinator may have been queried about the next transaction while the
+//! marker was in flight.
 
 use std::collections::BTreeMap;
 
@@ -13,12 +13,12 @@ use milena_protocol::ids::{ProducerEpoch, ProducerId};
 
 use crate::coordinator::ProducerIdentity;
 
-/// Upper bound on the producers that wait for a coordinator's answer; beyond it the one that has
-/// waited longest has to ask again.
+/// The maximum number of producers awaiting a coordinator's response. Beyond it, the one that has
+/// waited longest must verify again.
 const MAX_PRODUCERS: usize = 10_000;
 
-/// The number of a question to the coordinator. A later marker can make it invalid, and the
-/// coordinator's answer with it.
+/// Identifies a verification request to the coordinator. A later marker can invalidate it, and with
+/// it the coordinator's response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VerificationGuard(u64);
 
@@ -69,7 +69,7 @@ impl VerificationGuards {
         }
     }
 
-    /// Whether the answer to a verification is still valid.
+    /// Returns whether the result of a verification is still valid.
     #[must_use]
     pub fn holds(&self, producer: ProducerIdentity, guard: Option<VerificationGuard>) -> bool {
         let known = self.by_producer.get(&producer.id);
@@ -101,7 +101,7 @@ mod tests {
         ProducerIdentity { id: ProducerId(1), epoch: ProducerEpoch(epoch) }
     }
 
-    /// A delayed batch could open a transaction again after its end.
+    /// A delayed batch must not reopen a transaction after its end.
     #[test]
     fn a_verification_before_a_marker_is_invalid_after_it() {
         let mut verifications = VerificationGuards::default();
@@ -118,7 +118,8 @@ mod tests {
         assert!(!verifications.holds(producer(3), next));
     }
 
-    /// The first batch of a transaction would be refused because the previous one has just ended.
+    /// The first batch of a transaction must not be rejected because the previous one has just
+    /// ended.
     #[test]
     fn a_marker_with_a_raised_epoch_keeps_the_next_verification() {
         let mut verifications = VerificationGuards::default();

@@ -149,7 +149,7 @@ impl BrokerHeartbeat {
 }
 
 impl HeartbeatAnswer {
-    /// The answer in a response.
+    /// Decodes a heartbeat response.
     ///
     /// # Errors
     /// The controller's error.
@@ -166,7 +166,7 @@ impl HeartbeatAnswer {
 impl ControllerApi for BrokerHeartbeatRequest {
     type Answer = HeartbeatAnswer;
 
-    /// Records the heartbeat first: a broker whose request is refused is alive too.
+    /// Records the heartbeat first, because even a rejected request shows that the broker is alive.
     fn decide_answer(
         &self,
         now: ClockReading,

@@ -10,10 +10,10 @@ use milena_protocol::error_code::ErrorCode;
 use crate::controller::{BrokerSessions, Controller, ControllerDecision, ControllerError};
 use crate::time::ClockReading;
 
-/// An API that the active controller answers, in all versions. The driver has checked authorization
-/// and cluster id.
+/// An API that the active controller serves, in all versions. The driver has checked authorization
+/// and the cluster id.
 pub trait ControllerApi: Request {
-    /// The controller's answer.
+    /// The result of the controller's decision.
     type Answer;
 
     /// Decides a request.
@@ -24,10 +24,10 @@ pub trait ControllerApi: Request {
         sessions: &mut BrokerSessions,
     ) -> ControllerDecision<Result<Self::Answer, ControllerError>>;
 
-    /// The response for an answer.
+    /// Converts a result to a response.
     fn to_response(&self, answer: Self::Answer) -> Self::Response;
 
-    /// The response that refuses the request as a whole.
+    /// Builds the response that rejects the whole request.
     fn error_response(refused: ControllerError) -> Self::Response;
 
     /// The records that follow from a request, and the response to send once they are committed.
@@ -45,7 +45,7 @@ pub trait ControllerApi: Request {
         ControllerDecision { records, answer }
     }
 
-    /// The response that refuses the request before the controller sees it.
+    /// Builds the response that rejects the request before it reaches the controller.
     fn refuse(&self, code: ErrorCode) -> Self::Response {
         Self::fail(code)
     }
@@ -64,12 +64,12 @@ pub(super) fn outcome<T>(result: &Result<T, ControllerError>) -> (ErrorCode, Opt
     }
 }
 
-/// The message of a refusal, for people.
+/// Returns the human-readable message of an error, if it has one.
 pub(super) fn sentence(refused: &ControllerError) -> Option<Text> {
     (!refused.message.is_empty()).then(|| refused.message.as_str().into())
 }
 
-/// An answer, or the error that a response carries in its place.
+/// Returns `answer`, or the response's error code if it has one.
 pub(super) fn checked<T>(code: ErrorCode, answer: T) -> Result<T, ErrorCode> {
     if code.is_none() { Ok(answer) } else { Err(code) }
 }

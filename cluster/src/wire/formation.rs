@@ -1,5 +1,5 @@
-//! DescribeQuorum answered by a node without a cluster: its candidate is the only voter, and the
-//! node itself the only observer. Members of a cluster never answer with this error.
+//! The DescribeQuorum response of a node without a cluster: its candidate is the only voter, and
+//! the node itself is the only observer. Members of a cluster never return this error.
 
 use milena_protocol::api::describe_quorum::{
     DescribeQuorumPartitionResponse, DescribeQuorumReplicaState, DescribeQuorumResponse,
@@ -11,10 +11,10 @@ use milena_protocol::ids::NodeId;
 use super::{PARTITION, TOPIC};
 use crate::formation::FormationVote;
 
-/// The error that marks a new node's answer.
+/// The error that marks a new node's response.
 const HAS_NO_CLUSTER: ErrorCode = ErrorCode::ELIGIBLE_LEADERS_NOT_AVAILABLE;
 
-/// The answer of a new node, with its node id if one is configured.
+/// Builds the response of a new node, with its node id if one is configured.
 #[must_use]
 pub fn vote_answer(node_id: NodeId, vote: FormationVote) -> DescribeQuorumResponse {
     let replica = |replica_id, replica_directory_id| DescribeQuorumReplicaState {
@@ -36,8 +36,8 @@ pub fn vote_answer(node_id: NodeId, vote: FormationVote) -> DescribeQuorumRespon
     DescribeQuorumResponse { topics: vec![topic], ..Default::default() }
 }
 
-/// The node id, if configured, and the vote in a new node's answer; none if the answer comes from a
-/// member of a cluster.
+/// Extracts the node id, if configured, and the vote from a new node's response. Returns `None` if
+/// the response comes from a member of a cluster.
 #[must_use]
 pub fn vote_of(answer: &DescribeQuorumResponse) -> Option<(NodeId, FormationVote)> {
     let partition = answer.topics.first()?.partitions.first()?;
@@ -55,7 +55,8 @@ mod tests {
 
     use super::*;
 
-    /// New nodes would take each other for members of a cluster and never form one.
+    /// New nodes must not mistake each other for members of a cluster, or they would never form
+    /// one.
     #[test]
     fn a_vote_comes_back_as_it_was_sent() {
         let vote = FormationVote { voter: Uuid::from_u128(7), candidate: Uuid::from_u128(3) };

@@ -3,9 +3,9 @@
 //!
 //! ## The quorum
 //!
-//! The APIs have room for many topics and partitions. As there is one metadata log, messages name
-//! exactly `__cluster_metadata-0`, and others are refused. The machine's errors are sent in the
-//! partition, errors of the request as a whole at the top level.
+//! The APIs allow many topics and partitions. As there is only one metadata log, messages must name
+//! exactly `__cluster_metadata-0`, and others are rejected. The machine's errors are sent in the
+//! partition, and errors of the whole request at the top level.
 //!
 //! | API | version sent |
 //! | --- | --- |
@@ -53,7 +53,6 @@ const PARTITION: PartitionIndex = PartitionIndex(0);
 /// What the sender and the receiver of a message both know.
 #[derive(Clone, Debug)]
 pub struct WireContext {
-    /// The cluster id.
     pub cluster_id: Text,
     /// The name of the controllers' listener, which some messages omit.
     pub listener: String,
@@ -74,16 +73,16 @@ pub trait WireMessage: Sized {
     /// name exactly the metadata log.
     fn from_api_request(carrier: Self::Carrier, link: &WireContext) -> Result<Self, ErrorCode>;
 
-    /// Converts the machine's answer to a response.
+    /// Converts the machine's response to the API's response.
     fn to_api_response(
         response: &QuorumResponse,
         link: &WireContext,
     ) -> <Self::Carrier as Request>::Response;
 
-    /// The response to a request that is refused before it reaches the machine.
+    /// Builds the response to a request that is rejected before it reaches the machine.
     fn error_response(why: ErrorCode) -> <Self::Carrier as Request>::Response;
 
-    /// Converts another member's response to an answer.
+    /// Converts another member's API response for the machine.
     ///
     /// # Errors
     /// If it does not name exactly the metadata log or is malformed.
@@ -98,7 +97,7 @@ pub trait WireMessage: Sized {
 #[error("{0}")]
 pub struct BadAnswer(String);
 
-/// The last epoch as sent: Apache Kafka uses 0 for an empty log and refuses lower values.
+/// Returns the last epoch to send. Apache Kafka uses 0 for an empty log and rejects lower values.
 fn sent_epoch(last: LeaderEpoch) -> LeaderEpoch {
     last.max(LeaderEpoch(0))
 }
@@ -130,7 +129,7 @@ fn other_topic() -> BadAnswer {
     BadAnswer(format!("the answer is not about {TOPIC} alone"))
 }
 
-/// An answer that consists of an error for the whole request.
+/// Builds a response that carries only an error for the whole request.
 fn refused(error: ErrorCode, body: ResponseBody) -> QuorumResponse {
     QuorumResponse {
         error,

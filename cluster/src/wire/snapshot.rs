@@ -99,7 +99,7 @@ impl WireMessage for FetchSnapshotRequest {
         link: &WireContext,
     ) -> Result<QuorumResponse, BadAnswer> {
         if !answer.error_code.is_none() {
-            // Refusals of both kinds of fetch are handled alike.
+            // Errors from both kinds of fetch are handled alike.
             return Ok(refused(answer.error_code, ResponseBody::Fetch(QuorumFetchResult::Nothing)));
         }
         let topic = only(answer.topics).ok_or_else(other_topic)?;

@@ -69,7 +69,6 @@ where
     assert!(refused.leader_endpoints.is_empty() && refused.leader == NodeId::NONE);
 }
 
-/// A vote would be requested from, or granted by, the wrong voter.
 #[test]
 fn votes_travel() {
     let request = VoteRequest {
@@ -87,7 +86,6 @@ fn votes_travel() {
     travels(&request, &[answer(ResponseBody::Vote { granted: true }), refused]);
 }
 
-/// A new leader would stay unknown, or a resigned one keep its followers.
 #[test]
 fn the_beginning_and_the_end_of_an_epoch_travel() {
     let begin = BeginQuorumEpochRequest {
@@ -133,7 +131,7 @@ fn fetch() -> FetchRequest {
     }
 }
 
-/// Apache Kafka would refuse votes and fetches of a member with an empty log.
+/// Otherwise Apache Kafka would reject the votes and fetches of a member with an empty log.
 #[test]
 fn an_empty_log_is_encoded_as_in_apache_kafka() {
     let empty =
@@ -154,7 +152,8 @@ fn an_empty_log_is_encoded_as_in_apache_kafka() {
     travels(&request, &[]);
 }
 
-/// A member whose log has no epoch in common with the leader's would keep it and fetch for ever.
+/// A member whose log shares no epoch with the leader's must truncate it instead of fetching
+/// forever.
 #[test]
 fn logs_without_a_common_epoch_diverge() {
     let diverging = |epoch| {
@@ -166,7 +165,6 @@ fn logs_without_a_common_epoch_diverge() {
     assert_eq!(arrived, Ok(diverging(LeaderEpoch(0))));
 }
 
-/// The log would differ between members.
 #[test]
 fn the_log_travels_byte_for_byte() {
     let voters = [voter(1), voter(2), voter(3)].into_iter().collect();
@@ -193,7 +191,7 @@ fn the_log_travels_byte_for_byte() {
     travels(&fetch(), &answers);
     travels(&FetchRequest { high_watermark: None, ..fetch() }, &[]);
 
-    // A batch cut off at the end comes with the next fetch; a damaged one is refused.
+    // A batch truncated at the end arrives with the next fetch; a corrupt one is rejected.
     let mut sent = FetchRequest::to_api_response(&answers[0], &link());
     let records = &mut sent.responses[0].partitions[0].records.as_mut().unwrap().0;
     let whole = records.clone();
@@ -207,7 +205,6 @@ fn the_log_travels_byte_for_byte() {
     assert!(FetchRequest::from_api_response(sent, &link()).is_err());
 }
 
-/// A member that is far behind would never catch up.
 #[test]
 fn chunks_of_snapshots_travel() {
     let snapshot = SnapshotId { end_offset: Offset(9), epoch: LeaderEpoch(2) };
@@ -223,14 +220,13 @@ fn chunks_of_snapshots_travel() {
     travels(&request, &[answer(ResponseBody::FetchSnapshot(piece))]);
 }
 
-/// Other members would use a voter's old address.
 #[test]
 fn a_voters_endpoint_travels() {
     let request = UpdateVoterRequest { epoch: LeaderEpoch(7), voter: voter(3) };
     travels(&request, &[answer(ResponseBody::UpdateVoter)]);
 }
 
-/// The wrong replica would become a voter, or an administrator not learn why none did.
+/// Also checks that an administrator gets the reason for a rejected change.
 #[test]
 fn changes_of_voters_travel() {
     let done = |body| super::refused(ErrorCode::NONE, body);
@@ -253,7 +249,6 @@ fn changes_of_voters_travel() {
     }
 }
 
-/// A request about another topic would be applied to the metadata log.
 #[test]
 fn only_the_metadata_log_is_accepted() {
     let carrier = fetch().to_api_request(&link());

@@ -70,7 +70,8 @@ impl AssignedGroup {
         self.assignment.iter().map(|(id, partitions)| (id, load(partitions))).collect()
     }
 
-    /// Each partition of a subscribed topic has exactly one owner, which subscribes to it.
+    /// Checks that each partition of a subscribed topic has exactly one owner, which subscribes to
+    /// it.
     fn check(&self) {
         assert!(self.assignment.keys().eq(self.members.keys()), "every member has an assignment");
         let mut count = 0;
@@ -88,7 +89,8 @@ impl AssignedGroup {
         assert_eq!(count, wanted as usize, "a partition has no owner");
     }
 
-    /// No member has at least two partitions more than another one that could take one of them.
+    /// Checks that no member has at least two partitions more than another one that could take one
+    /// of them.
     fn check_balance(&self) {
         let loads = self.loads();
         for (id, partitions) in &self.assignment {
@@ -109,7 +111,6 @@ impl AssignedGroup {
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// A member would have two partitions more than another, or partitions would move without need.
     #[test]
     fn uniform_is_even_and_moves_as_little_as_can_be(
         counts in prop::collection::vec(1..12i32, 1..6),
@@ -149,7 +150,7 @@ proptest! {
         prop_assert_eq!(group.assign(AssignorKind::Uniform), 0, "nothing changes, nothing moves");
     }
 
-    /// With different subscriptions a member would be idle, or a partition have no owner.
+    /// No member is left idle, and every partition has an owner.
     #[test]
     fn uniform_is_fair_where_subscriptions_differ(
         counts in prop::collection::vec(1..12i32, 1..6),
@@ -168,8 +169,8 @@ proptest! {
         }
     }
 
-    /// A member could not join the records of similar topics, or its partitions of a topic would
-    /// have gaps.
+    /// Members must be able to join co-partitioned topics, and each gets a contiguous range of a
+    /// topic.
     #[test]
     fn range_splits_similar_topics_alike(
         counts in prop::collection::vec(1..12i32, 1..6),
@@ -207,8 +208,8 @@ proptest! {
     }
 }
 
-/// A restart of a static member, which gets a new member id, would change the partitions of all
-/// members.
+/// A static member gets a new member id on restart, which must not change every member's
+/// partitions.
 #[test]
 fn range_orders_static_members_by_instance_id() {
     let mut group = AssignedGroup::new(&[4]);
@@ -221,7 +222,6 @@ fn range_orders_static_members_by_instance_id() {
     assert_eq!(group.assignment["z"][&topic(0)], first);
 }
 
-/// Without partitions the members would get no answer.
 #[test]
 fn members_get_empty_assignments_without_partitions() {
     for kind in [AssignorKind::Uniform, AssignorKind::Range] {
@@ -233,8 +233,7 @@ fn members_get_empty_assignments_without_partitions() {
     }
 }
 
-/// A large group would block its coordinator. The assignor must not take quadratic time, which
-/// would be minutes here.
+/// A quadratic assignor would take minutes here and block the coordinator.
 #[test]
 fn a_thousand_members_share_ten_thousand_partitions() {
     let counts = [100; 100];
@@ -264,7 +263,7 @@ struct SharingGroup {
 }
 
 impl SharingGroup {
-    /// Computes an assignment, and checks that everyone reads what it shall.
+    /// Computes an assignment, and checks that every member reads what it should.
     fn assign(&mut self) {
         let partitions = self.topics.iter().map(|(topic, count)| {
             (*topic, (0..*count).map(PartitionIndex).collect::<BTreeSet<PartitionIndex>>())
@@ -292,7 +291,7 @@ impl SharingGroup {
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// A partition would have no reader, or a member more to do than the others.
+    /// Every partition has a reader, and the load is balanced.
     #[test]
     fn share_groups_are_even(
         counts in prop::collection::vec(1..9i32, 1..4),
@@ -318,7 +317,7 @@ proptest! {
         }
     }
 
-    /// With different subscriptions a partition would have no reader, or a member nothing to read.
+    /// Every partition has a reader, and every member has something to read.
     #[test]
     fn share_groups_are_complete_where_subscriptions_differ(
         counts in prop::collection::vec(1..9i32, 5..6),

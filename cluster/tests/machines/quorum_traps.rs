@@ -44,7 +44,7 @@ fn restored(id: i32, of: &[i32]) -> RestoredMember {
     }
 }
 
-/// A log of one epoch, as found at start.
+/// Builds a log of one epoch, as found on startup.
 fn log(epoch: i32, end_offset: i64) -> RestoredLog {
     let epochs = vec![EpochStart { epoch: LeaderEpoch(epoch), start_offset: Offset::ZERO }];
     RestoredLog { snapshot: None, epochs, end_offset: Offset(end_offset) }
@@ -156,7 +156,7 @@ impl MemberFixture {
         outputs
     }
 
-    /// A replica fetches from this leader.
+    /// Delivers a replica's fetch to this leader.
     fn fetched(&mut self, from: i32, end: i64, last_epoch: i32) -> Vec<QuorumOutput> {
         let request = FetchRequest {
             replica: key(from),
@@ -209,7 +209,8 @@ fn errors(outputs: &[QuorumOutput]) -> Vec<ErrorCode> {
         .collect()
 }
 
-/// A follower of node 1 in epoch 5 with offsets 0–9 of that epoch, and its fetch in flight.
+/// Builds a follower of node 1 in epoch 5, with offsets 0–9 of that epoch, and returns its
+/// in-flight fetch too.
 fn follower() -> (MemberFixture, (NodeId, CorrelationId)) {
     let found = RestoredMember { state: state(5, 1), log: log(5, 10), ..restored(2, &[1, 2, 3]) };
     let mut member = MemberFixture::new(found);
@@ -241,7 +242,7 @@ fn a_leader_does_not_count_its_own_stall_as_silence_of_the_voters() {
     assert_ne!(member.role(), "leader", "later silence counts");
 }
 
-/// A duplicate of an old answer would truncate committed records.
+/// A duplicate of an old response must not truncate committed records.
 #[test]
 fn a_stale_answer_truncates_nothing() {
     let (mut member, first) = follower();
@@ -264,7 +265,7 @@ fn a_stale_answer_truncates_nothing() {
     assert!(member.answer(&other_peer, 5, 1, ErrorCode::NONE, diverging).is_empty());
 }
 
-/// A follower that has given up a dead leader would return to it as long as another voter still
+/// A follower that has given up on a dead leader must not return to it because another voter still
 /// names it.
 #[test]
 fn votes_of_others_do_not_lead_back_to_a_dead_leader() {
@@ -278,8 +279,8 @@ fn votes_of_others_do_not_lead_back_to_a_dead_leader() {
     assert_eq!(member.role(), "prospective", "one of three refusals decides nothing");
 }
 
-/// If the first voter that misses the leader is refused by one that has not noticed yet, and whose
-/// log is shorter, no leader would be elected before the pre-vote times out.
+/// The first voter to lose the leader may be rejected by one that has not noticed yet and has a
+/// shorter log. Without a retry, no leader would be elected until the pre-vote times out.
 #[test]
 fn a_refused_pre_vote_is_repeated_before_the_next_ranks_election() {
     let (mut member, fetch) = follower();
@@ -304,7 +305,7 @@ fn a_refused_pre_vote_is_repeated_before_the_next_ranks_election() {
     assert!(again.is_empty(), "a vote is final and not requested again");
 }
 
-/// Node 2 of five has lost its leader and has sent its pre-votes.
+/// Builds node 2 of five after it has lost its leader and sent its pre-votes.
 fn pre_vote_of_five() -> (MemberFixture, Vec<(NodeId, CorrelationId)>) {
     let found =
         RestoredMember { state: state(5, 1), log: log(5, 10), ..restored(2, &[1, 2, 3, 4, 5]) };
@@ -315,8 +316,8 @@ fn pre_vote_of_five() -> (MemberFixture, Vec<(NodeId, CorrelationId)>) {
     (member, asked)
 }
 
-/// Voters that lose the leader briefly, one after the other, would depose a leader that a majority
-/// always hears.
+/// Voters that lose the leader briefly, one after another, must not depose a leader that a majority
+/// can always reach.
 #[test]
 fn a_pre_vote_needs_a_majority_that_misses_the_leader_at_the_same_time() {
     let (mut member, mut asked) = pre_vote_of_five();
@@ -331,7 +332,7 @@ fn a_pre_vote_needs_a_majority_that_misses_the_leader_at_the_same_time() {
     }
 }
 
-/// If answers take longer than the interval between two pre-votes, no leader would be elected.
+/// An election must succeed even if responses take longer than the interval between two pre-votes.
 #[test]
 fn a_pre_vote_succeeds_on_a_slow_network() {
     let (mut member, asked) = pre_vote_of_five();
@@ -346,8 +347,8 @@ fn a_pre_vote_succeeds_on_a_slow_network() {
     assert_eq!(member.role(), "candidate");
 }
 
-/// If the two remaining voters of three start elections at the same moment, there would be no
-/// leader until their elections time out.
+/// If the two remaining voters of three start elections at the same moment, they must not have to
+/// wait for the election timeout.
 #[test]
 fn a_split_vote_beside_a_dead_voter_is_over_at_once() {
     let (mut member, _) = follower();
@@ -369,8 +370,8 @@ fn a_split_vote_beside_a_dead_voter_is_over_at_once() {
     assert_eq!(member.role(), "prospective", "it starts another election");
 }
 
-/// A new cluster would have no leader for an election timeout; or each voter that starts would
-/// disturb the leader of an existing one.
+/// A new cluster need not wait an election timeout for its first leader, but a starting voter must
+/// not disturb an existing leader.
 #[test]
 fn only_voters_of_a_new_cluster_start_elections_at_once() {
     let slots = QuorumTimeouts::default().slot() * 3;
@@ -383,7 +384,7 @@ fn only_voters_of_a_new_cluster_start_elections_at_once() {
     assert_eq!(later.role(), "unattached");
 }
 
-/// A broker would get no metadata after its leader died.
+/// Otherwise, a broker would get no metadata after its leader died.
 #[test]
 fn an_observer_looks_for_a_new_leader() {
     let found = RestoredMember { state: state(5, 1), log: log(5, 10), ..restored(9, &[1, 2, 3]) };
@@ -393,7 +394,7 @@ fn an_observer_looks_for_a_new_leader() {
     let not_leader = ErrorCode::NOT_LEADER_OR_FOLLOWER;
     let outputs = member.answer(&asked, 5, 1, not_leader, refused.clone());
     assert_eq!(fetches(&outputs)[0].0, NodeId(1), "it follows the leader that it was told of");
-    // The leader never answers.
+    // The leader never responds.
     let asked: Vec<i32> =
         fetches(&member.wait(Duration::from_secs(6))).iter().map(|(to, _)| to.0).collect();
     assert!(asked.contains(&2) && asked.contains(&3), "asked {asked:?}");
@@ -404,8 +405,8 @@ fn an_observer_looks_for_a_new_leader() {
     assert_eq!(fetches(&outputs)[0].0, NodeId(3));
 }
 
-/// A new leader that could not reach a stopped voter retries only after a while. Until then the
-/// restarted voter would not know the leader, and its broker no controller.
+/// A new leader that could not reach a stopped voter retries only after a while. The restarted
+/// voter must not wait for that, because its broker has no controller until then.
 #[test]
 fn a_restarted_leader_looks_for_the_new_one() {
     let found = RestoredMember { state: state(5, 1), log: log(5, 10), ..restored(1, &[1, 2, 3]) };
@@ -418,7 +419,8 @@ fn a_restarted_leader_looks_for_the_new_one() {
     assert_eq!(fetches(&outputs)[0].0, NodeId(3));
 }
 
-/// A fetch that looks for a leader would count as replicated records, which a power cut can remove.
+/// A fetch that probes for a leader must not count unsynced records as replicated, since a power
+/// cut can remove them.
 #[test]
 fn a_fetch_never_claims_unsynced_records() {
     let found = RestoredMember { state: state(5, 1), log: log(5, 10), ..restored(9, &[1, 2, 3]) };
@@ -442,7 +444,7 @@ fn a_fetch_never_claims_unsynced_records() {
     }
 }
 
-/// A voter that was removed while it was down would request votes for ever.
+/// A voter that was removed while it was down must not request votes for ever.
 #[test]
 fn a_removed_voter_becomes_an_observer() {
     let (mut member, _) = follower();
@@ -481,8 +483,8 @@ fn a_restarted_follower_still_reaches_a_leader_that_removes_itself() {
     assert_eq!(member.machine.endpoints(NodeId(1)), [endpoint]);
 }
 
-/// If a leader removes itself and crashes, the others may need the end of its log, and could never
-/// elect a leader.
+/// If a leader removes itself and crashes, the others may need the end of its log to elect any
+/// leader.
 #[test]
 fn a_removed_leader_can_be_elected_until_its_removal_is_committed() {
     let removal = (Offset(9), MembershipRecord::Voters(voters(&[2])));
@@ -502,7 +504,7 @@ fn a_removed_leader_can_be_elected_until_its_removal_is_committed() {
     assert_eq!(member.role(), "observer", "its removal is committed");
 }
 
-/// A snapshot would contain records that a power cut removes from the log.
+/// A snapshot must not contain records that a power cut can remove from the log.
 #[test]
 #[should_panic(expected = "a snapshot above the high watermark")]
 fn no_snapshot_ends_above_the_high_watermark() {
@@ -513,7 +515,7 @@ fn no_snapshot_ends_above_the_high_watermark() {
     member.step(QuorumInput::SnapshotTaken { newest: snapshot, base: Some(snapshot) });
 }
 
-/// Replicas that lag a little would fetch all metadata each time the leader writes a snapshot.
+/// Otherwise, such replicas would fetch all metadata each time the leader writes a snapshot.
 #[test]
 fn a_replica_that_lags_a_little_is_served_from_the_log() {
     let mut member = MemberFixture::new(RestoredMember { log: log(5, 10), ..restored(1, &[1]) });
@@ -531,7 +533,6 @@ fn a_replica_that_lags_a_little_is_served_from_the_log() {
     assert!(sent.contains("Snapshot("), "the log begins behind that: {sent}");
 }
 
-/// A sync that began before a truncation would count for records written after it.
 #[test]
 fn a_sync_from_before_a_truncation_does_not_count_after_it() {
     let (mut member, fetch) = follower();
@@ -559,7 +560,7 @@ fn a_sync_from_before_a_truncation_does_not_count_after_it() {
     assert_eq!(fetches(&member.flush()).len(), 1);
 }
 
-/// A voter could vote twice in an epoch after a restart.
+/// Otherwise, a voter could vote twice in an epoch after a restart.
 #[test]
 fn a_vote_is_durable_before_the_answer() {
     let mut member =
@@ -597,7 +598,7 @@ fn a_vote_is_durable_before_the_answer() {
     assert!(is_granted(&member.request(3, ask(3, 10))), "the answer may have been lost");
 }
 
-/// A pre-vote would raise the epoch of all voters and depose a healthy leader.
+/// A pre-vote must not raise the voters' epoch and depose a healthy leader.
 #[test]
 fn a_pre_vote_changes_nothing() {
     let (mut member, fetch) = follower();
@@ -625,7 +626,8 @@ fn a_pre_vote_changes_nothing() {
     assert_eq!(member.machine.epoch(), LeaderEpoch(5));
 }
 
-/// Records of an earlier leader would count as committed and then be overwritten by the next one.
+/// Otherwise, an earlier leader's records could count as committed and then be overwritten by the
+/// next leader.
 #[test]
 fn records_of_an_older_epoch_commit_with_one_of_the_current_epoch() {
     let mut member =
@@ -639,7 +641,7 @@ fn records_of_an_older_epoch_commit_with_one_of_the_current_epoch() {
     assert!(outputs.contains(&QuorumOutput::Commit(Offset(11))));
 }
 
-/// Two leaders could have majorities without a common member.
+/// Otherwise, two leaders could have disjoint majorities.
 #[test]
 fn voters_change_one_at_a_time_after_a_commit_in_the_epoch() {
     let mut member =
@@ -684,7 +686,7 @@ fn voters_change_one_at_a_time_after_a_commit_in_the_epoch() {
     assert_eq!(errors(&unknown), [ErrorCode::VOTER_NOT_FOUND]);
 }
 
-/// A leader that is cut off would continue to accept proposals.
+/// A leader that is cut off must stop accepting proposals.
 #[test]
 fn a_leader_without_a_majority_resigns() {
     let mut member =
@@ -696,7 +698,7 @@ fn a_leader_without_a_majority_resigns() {
     assert_eq!(member.step(QuorumInput::Propose(vec![Bytes::new()])), [QuorumOutput::Reject]);
 }
 
-/// An orderly stop of the leader would cost a whole fetch timeout.
+/// A graceful shutdown of the leader must not cost a whole fetch timeout.
 #[test]
 fn a_resigning_leader_lets_its_successor_start_at_once() {
     let (mut member, _) = follower();
@@ -710,7 +712,7 @@ fn a_resigning_leader_lets_its_successor_start_at_once() {
     assert_eq!(votes(&member.step(QuorumInput::Tick)).len(), 2);
 }
 
-/// A replica that is too far behind would fetch deleted records for ever.
+/// A replica that is too far behind must not keep fetching deleted records.
 #[test]
 fn a_snapshot_replaces_a_log_that_is_too_short() {
     let (mut member, fetch) = follower();
@@ -736,7 +738,7 @@ fn a_snapshot_replaces_a_log_that_is_too_short() {
     assert_eq!((member.machine.log_end_offset(), member.machine.voters().len()), (Offset(50), 2));
 }
 
-/// A cluster with voters from the configuration could never change them.
+/// This lets a cluster with statically configured voters change them later.
 #[test]
 fn configured_voters_move_into_the_log() {
     let bare = |id| Voter::bare(ReplicaKey { directory_id: Uuid::ZERO, ..key(id) });
@@ -770,7 +772,6 @@ fn configured_voters_move_into_the_log() {
     );
 }
 
-/// Other members could not find a voter with a new address.
 #[test]
 fn a_voter_reports_its_new_endpoint() {
     let (mut member, fetch) = follower();

@@ -196,7 +196,7 @@ proptest! {
         ..Default::default()
     })]
 
-    /// After a restart a node would have another state than the one that clients saw.
+    /// After a restart, a node has the same state that clients saw.
     #[test]
     fn any_history_survives_restarts_and_snapshots(asks in prop::collection::vec(ask(), 1..80)) {
         let mut node = Node::new(StaticValues::new());
@@ -248,7 +248,6 @@ fn quota(key: &str, remove: bool) -> MetadataRecord {
     ClientQuotaRecord { entity, key: key.into(), value: 5.5, remove }.into()
 }
 
-/// The first snapshot would lose credentials, ACLs and quotas.
 #[test]
 fn snapshots_keep_credentials_acls_and_quotas() {
     let image = replayed(&[
@@ -271,7 +270,7 @@ fn snapshots_keep_credentials_acls_and_quotas() {
     assert!(replayed(&[quota("k", false), quota("k", true)]).quotas().next().is_none());
 }
 
-/// Half of a metadata transaction would be visible (KIP-868).
+/// A partial metadata transaction is never visible (KIP-868).
 #[test]
 fn a_metadata_transaction_is_atomic() {
     let begin = || MetadataRecord::from(BeginTransactionRecord::default());
@@ -287,7 +286,7 @@ fn a_metadata_transaction_is_atomic() {
     assert!(image.replay(Offset(0), LeaderEpoch(1), &end()).is_err());
 }
 
-/// A damaged log would be accepted.
+/// A damaged log must be rejected.
 #[test]
 fn contradictions_are_refused() {
     let topic = |name: &str, id| {
@@ -312,7 +311,7 @@ fn contradictions_are_refused() {
     assert!(!refuses(ClearElrRecord { topic_name: "gone".into() }.into()));
 }
 
-/// A truncated or corrupted snapshot would be loaded, and the cluster lose topics.
+/// Loading a truncated or corrupted snapshot could lose topics.
 #[test]
 fn only_complete_snapshots_are_read() {
     let topic = TopicRecord { name: "a".into(), topic_id: Uuid::from_u128(200) };
@@ -338,7 +337,7 @@ fn only_complete_snapshots_are_read() {
     assert_eq!(snapshot::parse_file_name(&format!("{name}.part")), None);
 }
 
-/// Older members of the cluster could not read the records of newer ones.
+/// Older members of the cluster must be able to read the records of newer ones.
 #[test]
 fn records_are_written_in_the_version_of_the_level() {
     use milena_protocol::metadata_record::{PartitionRecord, RegisterBrokerRecord};
@@ -352,7 +351,7 @@ fn records_are_written_in_the_version_of_the_level() {
     );
 }
 
-/// Each image would cost as much memory as all topics.
+/// An image must not cost as much memory as all topics.
 #[test]
 fn ten_thousand_partitions_are_shared_between_images() {
     let mut node = Node::new(StaticValues::new());
@@ -398,7 +397,6 @@ fn two_voters() -> VoterSet {
     [voter(1), voter(2)].into_iter().collect()
 }
 
-/// A member would count votes of removed voters, or not find the others.
 #[test]
 fn voters_are_in_the_log_and_in_snapshots() {
     let membership = QuorumMembership { kraft_version: 1, voters: two_voters() };

@@ -24,7 +24,7 @@ use milena_protocol::codec::Text;
 use milena_protocol::ids::{BrokerEpoch, NodeId, Offset, PartitionIndex, Uuid};
 use milena_protocol::metadata_record::MetadataRecord;
 
-/// A rule of the controller could change unnoticed.
+/// Detects unintended changes to the controller's rules.
 #[test]
 fn transcripts_are_as_written() {
     let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/scenarios");
@@ -68,12 +68,12 @@ struct ScenarioRunner {
     next_topic: u128,
 }
 
-/// The value of `key=value` in a command.
+/// Returns the value of `key=value` in a command.
 fn option<'a>(words: &[&'a str], key: &str) -> Option<&'a str> {
     words.iter().find_map(|word| word.strip_prefix(key)?.strip_prefix('='))
 }
 
-/// The directory ids of `key=N,M`; an empty value means none.
+/// Parses the directory ids of `key=N,M`. An empty value means none.
 fn directories(words: &[&str], key: &str) -> Option<Vec<Uuid>> {
     let numbers = option(words, key)?.split(',').filter(|number| !number.is_empty());
     Some(numbers.map(|number| Uuid::from_u128(number.parse().unwrap())).collect())
@@ -468,7 +468,7 @@ fn list(nodes: &[NodeId]) -> String {
     format!("[{}]", ids.join(","))
 }
 
-/// Ids as the numbers from which they were created.
+/// Formats ids as the numbers from which they were created.
 fn numbers(ids: &[Uuid]) -> String {
     let numbers: Vec<String> = ids.iter().map(|id| u128::from_be_bytes(id.0).to_string()).collect();
     format!("[{}]", numbers.join(","))

@@ -14,12 +14,12 @@ use crate::request_context::HttpRequestContext;
 use milena_broker::handlers::incremental_alter_configs;
 use milena_broker::security::AclOperation;
 
-/// Configuration changes. All of them are made, or none.
+/// Configuration changes, which are applied atomically.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Alterations {
     data: Vec<Alteration>,
-    /// Only check whether the changes are possible.
+    /// Validate the changes without applying them.
     #[serde(default)]
     validate_only: bool,
 }
@@ -62,12 +62,12 @@ pub struct NewValue {
 }
 
 impl Alteration {
-    /// A change that sets a value.
+    /// Creates a change that sets a value.
     pub fn set(name: &str, new: NewValue) -> Self {
         Self { name: name.to_owned(), value: new.value, operation: Some(Verb::Set) }
     }
 
-    /// A change that removes the value.
+    /// Creates a change that removes the value.
     #[must_use]
     pub fn delete(name: &str) -> Self {
         Self { name: name.to_owned(), value: None, operation: Some(Verb::Delete) }
@@ -83,7 +83,7 @@ impl Alteration {
 }
 
 impl HttpRequestContext {
-    /// Makes one change.
+    /// Applies one change.
     ///
     /// # Errors
     /// As [`HttpRequestContext::alter`].
@@ -95,10 +95,10 @@ impl HttpRequestContext {
         self.alter(owner, Alterations { data: vec![change], validate_only: false }).await
     }
 
-    /// Makes several changes.
+    /// Applies several changes.
     ///
-    /// A configuration that the resource does not have is answered with 404, as Confluent does. A
-    /// cluster-wide broker configuration exists only while it is set.
+    /// An unknown configuration returns 404, as in Confluent's API. A cluster-wide broker
+    /// configuration exists only while it is set.
     pub(super) async fn alter(
         &self,
         owner: &ConfigTarget,

@@ -1,4 +1,4 @@
-//! Configurations of single brokers.
+//! Configurations of individual brokers.
 
 use axum::Json;
 use axum::http::StatusCode;

@@ -1,4 +1,4 @@
-//! Configurations in answers.
+//! Configurations in responses.
 
 use milena_cluster::configs::ConfigValueSource;
 use milena_protocol::api::describe_configs::{
@@ -54,7 +54,7 @@ pub struct Synonym {
     source: &'static str,
 }
 
-/// The name of a source in answers.
+/// Returns the name of a source, as used in responses.
 #[must_use]
 pub fn source_name(number: i8) -> &'static str {
     const NAMES: [(ConfigValueSource, &str); 6] = [
@@ -114,7 +114,7 @@ impl HttpRequestContext {
     /// Describes the configurations of a resource with Kafka's DescribeConfigs: all, or one.
     ///
     /// # Errors
-    /// If the caller lacks the right, or the broker does not answer.
+    /// If the caller is not authorized, or the broker does not respond.
     pub async fn describe(
         &self,
         owner: &ConfigTarget,
@@ -149,19 +149,19 @@ impl HttpRequestContext {
         Ok(result.configs)
     }
 
-    /// All configurations of a resource.
+    /// Returns all configurations of a resource.
     pub(super) async fn configs(&self, owner: &ConfigTarget) -> Result<Vec<Config>, Failure> {
         let described = self.describe(owner, None).await?;
         Ok(described.into_iter().map(|config| Config::of(self, owner, config)).collect())
     }
 
-    /// All configurations of a resource, as a list resource.
+    /// Returns all configurations of a resource as a list resource.
     pub(super) async fn config_list(&self, owner: &ConfigTarget) -> Result<List<Config>, Failure> {
         let data = self.configs(owner).await?;
         Ok(self.list(owner.list_kind(), &owner.path(), data))
     }
 
-    /// One configuration of a resource.
+    /// Returns one configuration of a resource.
     pub(super) async fn config(&self, owner: &ConfigTarget, name: &str) -> Result<Config, Failure> {
         // Another broker would return its observations as this node may see them.
         if is_observation(name) {
@@ -173,7 +173,7 @@ impl HttpRequestContext {
     }
 }
 
-/// The failure for a configuration that does not exist.
+/// Returns the failure for a configuration that does not exist.
 pub(super) fn config_not_found(owner: &ConfigTarget, name: &str) -> Failure {
     Failure::not_found(format!("there is no configuration {name} of {}", owner.in_words()))
 }

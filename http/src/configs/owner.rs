@@ -9,16 +9,14 @@ const BROKER: i8 = 4;
 /// A resource that has configurations.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ConfigTarget {
-    /// A topic.
     Topic(String),
-    /// One broker.
     Broker(i32),
     /// The cluster-wide defaults of all brokers.
     AllBrokers,
 }
 
 impl ConfigTarget {
-    /// The resource type in Kafka's protocol.
+    /// Returns the resource type in the Kafka protocol.
     #[must_use]
     pub fn resource_type(&self) -> i8 {
         match self {
@@ -27,7 +25,7 @@ impl ConfigTarget {
         }
     }
 
-    /// The resource name in Kafka's protocol.
+    /// Returns the resource name in the Kafka protocol.
     #[must_use]
     pub fn resource_name(&self) -> String {
         match self {
@@ -37,7 +35,7 @@ impl ConfigTarget {
         }
     }
 
-    /// The resource of the rights to its configurations.
+    /// Returns the ACL resource that controls access to these configurations.
     #[must_use]
     pub fn acl_resource(&self) -> AclResource<'_> {
         match self {
@@ -46,7 +44,7 @@ impl ConfigTarget {
         }
     }
 
-    /// Its path below the cluster.
+    /// Returns the path relative to the cluster.
     #[must_use]
     pub fn path(&self) -> String {
         match self {
@@ -56,7 +54,7 @@ impl ConfigTarget {
         }
     }
 
-    /// Confluent's name of one configuration, below the cluster.
+    /// Returns Confluent's resource name for one configuration, relative to the cluster.
     #[must_use]
     pub fn config_name(&self, config: &str) -> String {
         match self {
@@ -86,7 +84,7 @@ impl ConfigTarget {
         }
     }
 
-    /// The resource as part of a sentence.
+    /// Describes the resource for use in a message.
     #[must_use]
     pub fn in_words(&self) -> String {
         match self {

@@ -85,7 +85,7 @@ pub async fn list_all(at: ClusterRequest<ClusterPath>) -> Response {
     let list = at.list::<Config>("KafkaTopicConfigList", "/topics/-/configs", Vec::new());
     let parts = stream::iter(names).then(move |name| {
         let call = at.clone();
-        // A topic that is deleted by now, or that the caller may not describe, is left out.
+        // Omit topics that have since been deleted or that the caller may not describe.
         async move { call.configs(&topic(&name)).await.unwrap_or_default() }
     });
     list.into_streaming_response(parts)
@@ -98,7 +98,7 @@ pub async fn list_all(at: ClusterRequest<ClusterPath>) -> Response {
 pub async fn list_defaults(at: ClusterRequest<TopicPath>) -> Result<Json<List<Config>>, Failure> {
     let owner = topic(&at.path.topic_name);
     let exists = at.topic(&at.path.topic_name).await.is_ok();
-    // The defaults do not depend on the name, and validation refuses the name of an existing topic.
+    // The defaults do not depend on the name, and validation rejects the name of an existing topic.
     let name = if exists { new_uuid().to_string() } else { at.path.topic_name.clone() };
     let described = default_configs(&at, &name).await?;
     let data = described.into_iter().map(|config| Config::of(&at, &owner, config)).collect();
@@ -106,7 +106,8 @@ pub async fn list_defaults(at: ClusterRequest<TopicPath>) -> Result<Json<List<Co
     Ok(Json(at.list("KafkaTopicConfigList", &path, data)))
 }
 
-/// The configurations that a new topic would get, from a validation-only CreateTopics request.
+/// Returns the configurations that a new topic would get, using a validate-only CreateTopics
+/// request.
 async fn default_configs(
     call: &HttpRequestContext,
     name: &str,

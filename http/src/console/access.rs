@@ -1,4 +1,4 @@
-//! Who may do what: access control entries, users and quotas.
+//! The access page: ACLs, users and quotas.
 
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -26,27 +26,27 @@ use super::frame::{PageFrame, PageResult, cell, choice, number, text_field};
 use crate::request_context::HttpRequestContext;
 use milena_broker::security::{self, AclResource};
 
-/// The most rows of a table.
+/// The maximum number of rows in a table.
 const ROWS: usize = 300;
 
-/// Which entries to show.
+/// Which ACLs to show.
 #[derive(Debug, Default, Deserialize)]
 pub struct AccessQuery {
-    /// A part of the principal or of the resource's name.
+    /// A substring of the principal or the resource name.
     #[serde(default)]
     search: String,
-    /// A user whose rights are explained.
+    /// The user whose permissions to explain.
     #[serde(default)]
     user: String,
-    /// The type of the resource that they are for.
+    /// The type of the resource to check.
     #[serde(default)]
     kind: String,
-    /// Its name.
+    /// The name of the resource to check.
     #[serde(default)]
     name: String,
 }
 
-/// Shows entries, users and quotas.
+/// Shows ACLs, users and quotas.
 pub async fn show(
     at: HttpRequestContext,
     ConsoleQuery(query): ConsoleQuery<AccessQuery>,
@@ -148,7 +148,7 @@ fn question(query: &AccessQuery) -> Markup {
     }
 }
 
-/// The command that asks the same question.
+/// Returns the equivalent `milena acl check` command.
 fn check_command(query: &AccessQuery) -> String {
     let name = query.name.trim();
     let (option, name) = match query.kind.as_str() {
@@ -160,12 +160,12 @@ fn check_command(query: &AccessQuery) -> String {
     command::line("milena acl check", query.user.trim(), &[(option, name)])
 }
 
-/// Decides each operation as this broker would, and names the entry that decides.
+/// Authorizes each operation as this broker would, and names the deciding ACL.
 fn decisions(at: &HttpRequestContext, query: &AccessQuery) -> Markup {
     let rules = at.broker.config.authorizer_rules().unwrap_or_default();
     let image = at.broker.metadata.image_owned();
     let (kind, name) = query.user.trim().split_once(':').unwrap_or(("User", query.user.trim()));
-    // An address that no client has, so that only entries for all addresses apply.
+    // An address that no client has, so that only ACLs for all addresses match.
     let address = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
     let subject = AclSubject { kind, name, address };
     let resource_type = AclResourceType::from_name(&query.kind).unwrap_or(AclResourceType::Topic);

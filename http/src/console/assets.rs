@@ -1,5 +1,5 @@
-//! The style sheet and the script of the console. They are part of the program, so that the console
-//! works without the internet.
+//! The console's style sheet and script. They are embedded in the binary, so that the console works
+//! without internet access.
 
 use axum::extract::Path;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
@@ -14,7 +14,7 @@ const FILES: [(&str, &str, &str); 2] = [
     ("console.js", "text/javascript; charset=utf-8", include_str!("assets/console.js")),
 ];
 
-/// Sends a file. Its address changes with each release, so browsers may keep it.
+/// Serves a file. Its URL changes with each release, so browsers may cache it.
 pub async fn serve(Path(name): Path<String>) -> Result<Response, PageFailure> {
     let found = FILES.iter().find(|(known, ..)| *known == name);
     let missing = || Failure::not_found(format!("the console has no file {name}"));

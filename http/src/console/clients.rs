@@ -1,4 +1,4 @@
-//! The clients of the cluster: who waits, who is slowed down, and which brokers are slow for them.
+//! The clients page: wait times, throttled clients, and the brokers that clients find slow.
 
 use std::collections::BTreeMap;
 
@@ -13,13 +13,13 @@ use super::fields::ConsoleQuery;
 use super::frame::{PageFrame, PageResult, cell, number, text_field};
 use crate::request_context::HttpRequestContext;
 
-/// The most clients on the page.
+/// The maximum number of clients on the page.
 const ROWS: usize = 300;
 
 /// Which clients to show.
 #[derive(Debug, Default, Deserialize)]
 pub struct ClientQuery {
-    /// A part of the client id, the group, the library or the address.
+    /// A substring of the client id, group, library or address.
     #[serde(default)]
     search: String,
 }
@@ -61,8 +61,8 @@ pub async fn show(
     }))
 }
 
-/// The time that each broker takes to answer producers: the mean over them, the longest first, with
-/// their number.
+/// Returns each broker's produce latency averaged over its producers, with the number of producers,
+/// slowest first.
 fn slowest_brokers(clients: &[ClientSummary]) -> Vec<(i32, f64, usize)> {
     let mut sums: BTreeMap<i32, (f64, usize)> = BTreeMap::new();
     for broker in clients.iter().flat_map(|one| &one.figures.brokers) {
@@ -146,7 +146,7 @@ fn clients(clients: &[ClientSummary]) -> Markup {
     }
 }
 
-/// A time that a client reports; nothing if it does not.
+/// Formats a time reported by a client; empty if there is none.
 fn millis(time: Option<f64>) -> String {
     time.map(|time| format!("{time:.1} ms")).unwrap_or_default()
 }

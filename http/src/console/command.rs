@@ -1,8 +1,8 @@
-//! Commands that do the same as a page or a form, with a button that copies them.
+//! The command-line equivalents of pages and forms, with a copy button.
 
 use maud::{Markup, html};
 
-/// A word for a shell.
+/// Quotes a word for the shell, if necessary.
 pub fn quoted(word: &str) -> String {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.,:=@/".contains(&byte);
     if !word.is_empty() && word.bytes().all(is_plain) {
@@ -11,18 +11,18 @@ pub fn quoted(word: &str) -> String {
     format!("'{}'", word.replace('\'', r"'\''"))
 }
 
-/// A command line from its words. What is empty after an option is left out with it.
+/// Builds a command line. Options with an empty value are omitted.
 pub fn line(command: &str, name: &str, options: &[(&str, &str)]) -> String {
     let mut line = command.to_owned();
     for (option, value) in options.iter().filter(|(_, value)| !value.is_empty()) {
-        // A value that begins with a dash would be taken for an option.
+        // Use `=`, or a value that starts with a dash would be parsed as an option.
         line.push_str(&format!(" {option}={}", quoted(value)));
     }
     let dashes = if name.starts_with('-') { " --" } else { "" };
     if name.is_empty() { line } else { format!("{line}{dashes} {}", quoted(name)) }
 }
 
-/// A command with its button. The button needs the script of the console, which shows it.
+/// Renders a command with its copy button. The button appears only if the console's script runs.
 pub fn shown(command: &str) -> Markup {
     html! {
         span.command {
@@ -33,9 +33,9 @@ pub fn shown(command: &str) -> Markup {
     }
 }
 
-/// The command of a form, for the end of the form. Each part may name fields in braces. Options
-/// after the first part are left out while one of their fields is empty. The script fills it in as
-/// people type; without the script it shows the names of the fields.
+/// Renders the equivalent command at the end of a form. Each part may reference fields in braces.
+/// Parts after the first are omitted while any of their fields is empty. The script fills in the
+/// values as the user types; without it, the field names are shown.
 pub fn of_form(parts: &[&str]) -> Markup {
     let template = parts.join("\n");
     html! {
@@ -49,7 +49,7 @@ pub fn of_form(parts: &[&str]) -> Markup {
 mod tests {
     use super::*;
 
-    /// A command that someone copies would run a part of a name.
+    /// Pasting a copied command must not execute part of a name.
     #[test]
     fn names_in_commands_are_quoted() {
         assert_eq!(quoted("orders-1"), "orders-1");

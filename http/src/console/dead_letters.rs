@@ -1,4 +1,5 @@
-//! Records that programs could not process: which ones wait, and a button that sends them back.
+//! The dead-letter page: lists records that applications could not process, with a button to send
+//! them back.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -25,9 +26,9 @@ use crate::error::Failure;
 use crate::request_context::HttpRequestContext;
 use crate::request_limits;
 
-/// The most records on the page.
+/// The maximum number of records on the page.
 const ROWS: usize = 100;
-/// How long the page reads.
+/// The time limit for reading the records.
 const TIME_LIMIT: Duration = Duration::from_secs(2);
 /// What one request may hold and send back.
 const LIMITS: DeadLetterLimits = DeadLetterLimits {
@@ -48,7 +49,7 @@ static READERS: Semaphore = Semaphore::const_new(2);
 /// Which records to show or to send back.
 #[derive(Clone, Debug, Default, Deserialize)]
 pub struct DeadLetterQuery {
-    /// The topic that they came from; empty for all.
+    /// The original topic; empty for all.
     #[serde(default)]
     origin: String,
     /// Text in the key, the value or the reason.
@@ -76,7 +77,7 @@ async fn open(at: &HttpRequestContext, topic: &str) -> Result<DeadLetterTopic, F
     Ok(DeadLetterTopic::new(&client, topic).with_limits(LIMITS))
 }
 
-/// The command that shows the same records, or sends them back.
+/// Returns the command that shows the same records, or sends them back.
 fn command(name: &str, query: &DeadLetterQuery, options: &str) -> String {
     let chosen = [("--origin", query.origin.trim()), ("--search", query.search.as_str())];
     command::line(&format!("milena topic dead-letters{options}"), name, &chosen)
@@ -95,7 +96,7 @@ fn page(name: &str, query: &DeadLetterQuery, content: &Markup) -> axum::response
     })
 }
 
-/// Shows the records that wait.
+/// Shows the pending dead-letter records.
 pub async fn show(
     at: HttpRequestContext,
     NameInPath(name): NameInPath,

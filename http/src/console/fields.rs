@@ -1,4 +1,4 @@
-//! What people type into the fields of the console.
+//! Parsing of the console's input fields.
 
 use axum::extract::{FromRequestParts, Path, Query};
 use axum::http::request::Parts;
@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use super::frame::{PageFailure, is_folder};
 use crate::error::Failure;
 
-/// The query of a page. A mistake in it is shown on a page.
+/// The query string of a page. Parse errors are rendered as an error page.
 pub struct ConsoleQuery<T>(pub T);
 
 impl<S: Send + Sync, T: DeserializeOwned> FromRequestParts<S> for ConsoleQuery<T> {
@@ -22,7 +22,7 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequestParts<S> for ConsoleQuery<T
     }
 }
 
-/// The name at the end of a path that [`path_of`](super::frame::path_of) has made.
+/// The name at the end of a path built by [`path_of`](super::frame::path_of).
 pub struct NameInPath(pub String);
 
 impl<S: Send + Sync> FromRequestParts<S> for NameInPath {
@@ -42,19 +42,19 @@ fn name_of(segment: &str) -> &str {
     }
 }
 
-/// An offset.
+/// Parses an offset.
 ///
 /// # Errors
-/// If the text is none.
+/// If the text is not an offset.
 pub fn read_offset(text: &str) -> Result<i64, Failure> {
     let parsed = text.trim().replace(',', "").parse().ok().filter(|offset| *offset >= 0);
     parsed.ok_or_else(|| Failure::bad_request(format!("{text:?} is not an offset")))
 }
 
-/// A time in RFC 3339. Seconds and the zone may be missing; without a zone it is UTC.
+/// Parses an RFC 3339 time. Seconds and the time zone are optional; the default zone is UTC.
 ///
 /// # Errors
-/// If the text is none.
+/// If the text is not a time.
 pub fn read_time(text: &str) -> Result<Timestamp, Failure> {
     let full = text.trim().replace(' ', "T");
     let candidates = [full.clone(), format!("{full}Z"), format!("{full}:00Z")];
@@ -64,7 +64,8 @@ pub fn read_time(text: &str) -> Result<Timestamp, Failure> {
     })
 }
 
-/// A number of partitions or replicas; none for the default.
+/// Parses a number of partitions or replicas. Returns `None`, meaning the default, if the text is
+/// empty.
 ///
 /// # Errors
 /// If the text is not a number from 1 to `most`.
@@ -83,7 +84,7 @@ mod tests {
     use super::super::frame::path_of;
     use super::*;
 
-    /// A group with such a name would have no page.
+    /// Even names such as `..` need a page.
     #[test]
     fn every_name_has_a_path() {
         for (name, expected) in [
@@ -105,7 +106,7 @@ mod tests {
         }
     }
 
-    /// A time would be refused on one page that another page takes.
+    /// All pages accept the same time formats.
     #[test]
     fn what_people_type_is_understood() {
         for text in ["2026-05-04T13:30", "2026-05-04 13:30:00", "2026-05-04T15:30:00+02:00"] {

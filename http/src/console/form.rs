@@ -1,4 +1,4 @@
-//! Forms of the console, which only its own pages may send.
+//! Console forms, which only the console's own pages may submit.
 
 use std::sync::Arc;
 
@@ -15,10 +15,10 @@ use super::frame::PageFailure;
 use crate::body;
 use crate::error::Failure;
 
-/// The largest form, in bytes.
+/// The maximum size of a form, in bytes.
 pub const MAX_FORM_BYTES: usize = 2 << 20;
 
-/// The fields of a form that a page of this console has sent.
+/// The fields of a form submitted by one of the console's pages.
 pub struct ConsoleForm<T>(pub T);
 
 impl<T: DeserializeOwned> FromRequest<Arc<Broker>> for ConsoleForm<T> {
@@ -41,8 +41,8 @@ impl<T: DeserializeOwned> FromRequest<Arc<Broker>> for ConsoleForm<T> {
     }
 }
 
-/// Whether a browser sends a request for a page of this console. Another site could have the
-/// browser send a form here, with the password that it remembers.
+/// Returns whether a request comes from one of the console's own pages. This prevents cross-site
+/// request forgery with the password that the browser has cached.
 fn is_from_own_page(headers: &HeaderMap) -> bool {
     let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
     if let Some(site) = text("sec-fetch-site") {
@@ -56,7 +56,8 @@ fn is_from_own_page(headers: &HeaderMap) -> bool {
 mod tests {
     use super::*;
 
-    /// Another site could delete topics with the password that the browser remembers.
+    /// Another site must not be able to delete topics with the password that the browser has
+    /// cached.
     #[test]
     fn only_own_pages_may_send_forms() {
         for (expected, headers) in [

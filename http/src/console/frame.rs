@@ -1,4 +1,4 @@
-//! What all pages have in common: head, navigation, the command that does the same, and errors.
+//! The layout shared by all pages: head, navigation, equivalent command and errors.
 
 use std::time::Duration;
 
@@ -16,17 +16,17 @@ use crate::error::Failure;
 use crate::last_answers;
 use crate::resource::encode_path_segment;
 
-/// What a browser may load for a page, and where its forms may go.
+/// The Content Security Policy: what a page may load, and where its forms may be submitted.
 const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; \
                       img-src data:; form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
 /// Makes the browser load the files of a new release.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// How long a page waits for other nodes.
 pub const PATIENCE: Duration = last_answers::PATIENCE;
-/// The most characters of a user's text in one cell of a table.
+/// The maximum number of characters of user text in a table cell.
 const CELL_CHARACTERS: usize = 300;
 
-/// The parts of the console, in the order of the navigation.
+/// The sections of the console, in navigation order.
 const SECTIONS: [(&str, &str); 7] = [
     ("/console", "Overview"),
     ("/console/topics", "Topics"),
@@ -45,22 +45,21 @@ pub type PageResult = Result<Response, PageFailure>;
 pub struct PageFrame {
     /// The path of its section.
     pub section: &'static str,
-    /// Its title.
     pub title: String,
-    /// The command that does the same.
+    /// The equivalent command line.
     pub command: String,
-    /// Whether the browser loads it again every few seconds.
+    /// Whether the browser reloads the page every few seconds.
     pub is_live: bool,
 }
 
 impl PageFrame {
-    /// The whole page.
+    /// Renders the full page around `content`.
     pub fn with(&self, content: &Markup) -> Response {
         respond(StatusCode::OK, self, content)
     }
 }
 
-/// A request for a page that failed.
+/// A failed request, rendered as an error page.
 #[derive(Debug)]
 pub struct PageFailure(Failure);
 
@@ -125,27 +124,28 @@ fn respond(status: StatusCode, frame: &PageFrame, content: &Markup) -> Response 
     (status, headers, page.into_string()).into_response()
 }
 
-/// The path of the page of a topic or a group, which [`NameInPath`](super::fields::NameInPath)
-/// reads.
+/// Returns the path of a topic's or group's page, which [`NameInPath`](super::fields::NameInPath)
+/// parses.
 ///
-/// Browsers take `.` and `..` in a path for folders, also when they are encoded, and an empty name
-/// is no part of a path. Such names get a tilde, as do the names that look like that.
+/// Browsers treat `.` and `..` in a path as directories even when they are encoded, and an empty
+/// name is not a path segment. Such names are prefixed with a tilde, as are names that already look
+/// prefixed that way.
 pub fn path_of(section: &str, name: &str) -> String {
     let tilde = if is_folder(name.trim_start_matches('~')) { "~" } else { "" };
     format!("{section}/{tilde}{}", encode_path_segment(name))
 }
 
-/// Whether a browser would leave a part out of a path.
+/// Returns whether a browser would drop this segment from a path.
 pub fn is_folder(segment: &str) -> bool {
     matches!(segment, "" | "." | "..")
 }
 
-/// A number of things.
+/// Formats a count.
 pub fn number(count: impl TryInto<i64>) -> String {
     shown_count(count.try_into().unwrap_or(i64::MAX))
 }
 
-/// A number of bytes, with three digits.
+/// Formats a size in bytes with three significant digits.
 pub fn size(bytes: u64) -> String {
     const UNITS: [&str; 5] = ["kB", "MB", "GB", "TB", "PB"];
     if bytes < 1000 {
@@ -161,7 +161,7 @@ pub fn size(bytes: u64) -> String {
     format!("{value:.digits$} {}", UNITS[unit])
 }
 
-/// Text of a user in a cell. What is too long for it can be opened.
+/// Renders user text in a table cell. Text that is too long can be expanded.
 pub fn cell(text: &str) -> Markup {
     let text = &*escape_controls(text, "\n\r\t");
     match text.char_indices().nth(CELL_CHARACTERS) {
@@ -179,12 +179,12 @@ pub fn cell(text: &str) -> Markup {
     }
 }
 
-/// The number of the last page of a list, from 0 on.
+/// Returns the zero-based index of a list's last page.
 pub fn last_page(page_size: usize, count: usize) -> usize {
     count.saturating_sub(1) / page_size
 }
 
-/// Links to the pages before and after this one, where a list has several.
+/// Renders links to the previous and next page, if a list has several pages.
 pub fn pages(path: &str, page: usize, page_size: usize, count: usize) -> Markup {
     let last = last_page(page_size, count);
     let link = |to: usize, text: &str| html! { a href={ (path) "page=" (to) } { (text) } };
@@ -199,7 +199,7 @@ pub fn pages(path: &str, page: usize, page_size: usize, count: usize) -> Markup 
     }
 }
 
-/// A line through samples, from zero to the largest; `name` says what it shows.
+/// Renders a line chart of the samples, scaled from zero to the maximum and labelled `name`.
 pub fn chart(name: &str, samples: &[f64]) -> Markup {
     const HEIGHT: f64 = 36.0;
     let largest = samples.iter().copied().fold(0.0, f64::max);
@@ -217,12 +217,12 @@ pub fn chart(name: &str, samples: &[f64]) -> Markup {
     }
 }
 
-/// A field of a form, with its name above it.
+/// Renders a form field with its label above it.
 pub fn field(label: &str, input: &Markup) -> Markup {
     html! { label { span { (label) } (input) } }
 }
 
-/// A field for one line of text.
+/// Renders a single-line text field.
 pub fn text_field(label: &str, name: &str, value: &str, hint: &str) -> Markup {
     let input = html! {
         input type="text" name=(name) value=(value) placeholder=(hint) spellcheck="false";
@@ -230,7 +230,7 @@ pub fn text_field(label: &str, name: &str, value: &str, hint: &str) -> Markup {
     field(label, &input)
 }
 
-/// The choices of a field; the chosen one is selected.
+/// Renders a drop-down list with `chosen` selected.
 pub fn choice(label: &str, name: &str, chosen: &str, options: &[(&str, &str)]) -> Markup {
     let input = html! {
         select name=(name) {
@@ -246,7 +246,6 @@ pub fn choice(label: &str, name: &str, chosen: &str, options: &[(&str, &str)]) -
 mod tests {
     use super::*;
 
-    /// A size would be off by a factor of a thousand, or too long for its column.
     #[test]
     fn sizes_have_three_digits() {
         let cases = [
@@ -263,7 +262,7 @@ mod tests {
         }
     }
 
-    /// A key or a group with markup in it would run as a part of the page.
+    /// Markup in a key or a group name must be escaped.
     #[test]
     fn text_of_users_stays_text() {
         let text = "<script>alert(1)</script>\"'&";

@@ -1,5 +1,5 @@
-//! One group: its members, how far it is behind, and a reset of its offsets
-//! with a preview of what will be read again or skipped.
+//! The page of a group: members, consumer lag, and an offset reset with a preview of what will be
+//! reprocessed or skipped.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,24 +26,24 @@ use crate::groups::share::ShareProgress;
 use crate::history::History;
 use crate::request_context::HttpRequestContext;
 
-/// The most partitions in a table, those that are furthest behind.
+/// The maximum number of partitions in a table. Those with the highest lag are shown.
 const PARTITIONS: usize = 200;
 /// How long the page waits for the coordinators and the leaders of partitions.
 const TIME_LIMIT: Duration = Duration::from_secs(2);
 
-/// What a group is for.
+/// The type of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum GroupKind {
-    /// Each partition has one reader.
+    /// Each partition has one consumer.
     Consumer,
     /// Each record goes to one member, as from a queue.
     Share,
-    /// The members run an application of Kafka Streams.
+    /// The members run a Kafka Streams application.
     Streams,
 }
 
 impl GroupKind {
-    /// Its name, as Kafka's tools write it.
+    /// Returns the name that Kafka's tools use.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -54,22 +54,21 @@ impl GroupKind {
     }
 }
 
-/// A group's members, and how far it is in each partition.
+/// A group's members and its progress in each partition.
 pub struct GroupProgress {
-    /// The members.
     pub members: Vec<GroupMember>,
     state: String,
     kind: GroupKind,
     partitions: Vec<PartitionProgress>,
 }
 
-/// How far a group is in a partition, as far as it is known.
+/// A group's progress in a partition, as far as it is known.
 struct PartitionProgress {
     place: TopicPartition,
     next: Option<i64>,
     end: Option<i64>,
     behind: Option<i64>,
-    /// The age of the oldest record that is left, in seconds.
+    /// The age of the oldest unconsumed record, in seconds.
     seconds: Option<f64>,
 }
 
@@ -93,14 +92,14 @@ impl From<ShareProgress> for PartitionProgress {
 }
 
 impl GroupProgress {
-    /// Looks a group up.
+    /// Looks up a group.
     ///
     /// # Errors
-    /// If it does not exist, or its coordinator does not answer.
+    /// If it does not exist, or its coordinator does not respond.
     pub async fn of(at: &HttpRequestContext, id: &str) -> Result<Self, Failure> {
         let (group, lags) = match at.lags(id, IsolationLevel::ReadUncommitted, |_| true).await {
             Ok(found) => found,
-            // It has committed no offset yet, or is a share group.
+            // The group has not committed an offset yet, or is a share group.
             Err(_) => match at.group(id).await {
                 Ok(group) => (group, Vec::new()),
                 Err(missing) => return Self::of_share(at, id).await?.ok_or(missing),
@@ -111,10 +110,10 @@ impl GroupProgress {
         Ok(Self { members: group.members, state: group.state, kind, partitions })
     }
 
-    /// Looks a share group up; none if there is no such group.
+    /// Looks up a share group; `None` if it does not exist.
     ///
     /// # Errors
-    /// If its coordinator does not answer.
+    /// If its coordinator does not respond.
     pub async fn of_share(at: &HttpRequestContext, id: &str) -> Result<Option<Self>, Failure> {
         let Some(group) = at.find_share_group(id).await? else { return Ok(None) };
         let mut partitions: Vec<PartitionProgress> =
@@ -124,7 +123,7 @@ impl GroupProgress {
         Ok(Some(Self { members, state, kind: GroupKind::Share, partitions }))
     }
 
-    /// The records that are left to read; unknown before the group has committed an offset.
+    /// Formats the total lag, which is unknown until the group has committed an offset.
     pub fn total(&self) -> String {
         match self.partitions.iter().filter_map(|one| one.behind).reduce(i64::saturating_add) {
             Some(total) => number(total),
@@ -132,13 +131,13 @@ impl GroupProgress {
         }
     }
 
-    /// The age of the oldest record that is left, in seconds, if it is known.
+    /// Returns the age of the oldest unconsumed record in seconds, if it is known.
     pub fn oldest(&self) -> Option<f64> {
         self.partitions.iter().filter_map(|one| one.seconds).reduce(f64::max)
     }
 }
 
-/// A duration in seconds, for people.
+/// Formats a duration given in seconds.
 pub fn age(seconds: Option<f64>) -> String {
     match seconds {
         None => "–".to_owned(),
@@ -251,14 +250,14 @@ fn members(members: &[GroupMember]) -> Markup {
     }
 }
 
-/// Where a group is to go on.
+/// The fields of the offset reset form.
 #[derive(Clone, Debug, Default, Deserialize)]
 pub struct ResetFields {
     topic: String,
     to: String,
     #[serde(default)]
     at: String,
-    /// Present if the user has seen what will happen.
+    /// Present if the user has seen the preview.
     confirmed: Option<String>,
 }
 
@@ -279,7 +278,7 @@ fn reset_form(id: &str, fields: &ResetFields) -> Markup {
     }
 }
 
-/// Shows what a reset would do, or does it once the user has confirmed it.
+/// Previews an offset reset, or applies it once the user has confirmed.
 pub async fn reset_offsets(
     at: HttpRequestContext,
     NameInPath(id): NameInPath,

@@ -1,4 +1,4 @@
-//! The list of groups of all kinds, with how far each is behind.
+//! The list of groups of all types, with their consumer lag.
 
 use futures_util::future::join_all;
 use maud::html;
@@ -12,13 +12,13 @@ use super::frame::{
 use super::group::{GroupKind, GroupProgress, age};
 use crate::request_context::HttpRequestContext;
 
-/// Groups on a page.
+/// Groups per page.
 const PAGE_SIZE: usize = 50;
 
 /// Which groups to show.
 #[derive(Debug, Default, Deserialize)]
 pub struct GroupListQuery {
-    /// A part of the name.
+    /// A substring of the group id.
     #[serde(default)]
     search: String,
     #[serde(default)]

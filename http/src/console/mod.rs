@@ -1,5 +1,5 @@
-//! The console: pages about the cluster for a browser, written by the server from the same data as
-//! the REST resources. Every page names the command that does the same.
+//! The web console: server-rendered pages about the cluster, built from the same data as the REST
+//! resources. Every page shows its equivalent command.
 
 mod access;
 mod assets;
@@ -32,7 +32,7 @@ use milena_broker::broker::Broker;
 use self::form::MAX_FORM_BYTES;
 use crate::erased_handler::erased;
 
-/// The pages, at `/console`; `/` leads there.
+/// Returns the routes under `/console`. `/` redirects there.
 pub fn router() -> Router<Arc<Broker>> {
     Router::new()
         .route("/", get(|| async { Redirect::to("/console") }))

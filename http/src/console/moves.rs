@@ -1,4 +1,5 @@
-//! Replicas that move: how far each is, the limit for all, and forms that start and cancel moves.
+//! The partition reassignments page: progress, the throttle, and forms to start and cancel
+//! reassignments.
 
 use std::sync::Arc;
 
@@ -26,24 +27,24 @@ use crate::migrations::{Migration, MigrationProgress, NewMigration, limits};
 use crate::move_progress::{CopiedBytes, MovingPartition};
 use crate::request_context::HttpRequestContext;
 
-/// Moves on a page.
+/// Reassignments per page.
 const PAGE_SIZE: usize = 100;
-/// The partitions that a cancelled request names at once.
+/// The maximum number of partitions in one cancellation request.
 const CANCELLED_AT_ONCE: usize = 500;
 /// The most brokers in the form that starts a move.
 const MAX_BROKERS: usize = 1000;
 
-/// A position in the list, and what to put into the form.
+/// The page number, and the values with which to prefill the form.
 #[derive(Debug, Default, Deserialize)]
 pub struct MoveQuery {
     #[serde(default)]
     page: usize,
-    /// The topic to move.
+    /// The topic to reassign.
     #[serde(default)]
     topic: String,
 }
 
-/// Shows the moves.
+/// Shows the reassignments in progress.
 pub async fn show(
     at: HttpRequestContext,
     Extension(history): Extension<Arc<History>>,
@@ -142,7 +143,7 @@ fn copied_text(copied: &CopiedBytes) -> Markup {
     }
 }
 
-/// What a migration that a page has started is doing, and how to end it or take it back.
+/// Renders the status of a reassignment started from the console, with controls to stop or undo it.
 pub fn migration_box(at: &HttpRequestContext, migration: &Migration) -> Markup {
     let mut view = at.visibility();
     let MigrationProgress { line, warnings, outcome, .. } = &migration.progress();
@@ -183,7 +184,7 @@ pub fn migration_box(at: &HttpRequestContext, migration: &Migration) -> Markup {
     }
 }
 
-/// The limits that brokers have, and a form that changes them.
+/// Renders the brokers' throttle rates and a form to change them.
 fn limit_form(at: &HttpRequestContext, is_moving: bool) -> Markup {
     let limits = limits(&at.broker.metadata.image());
     let mut rates: Vec<i64> = limits.values().copied().collect();
@@ -237,16 +238,16 @@ fn start_form(topic: &str) -> Markup {
     }
 }
 
-/// The failure of a request that this node made for a page.
+/// Converts the error of a request that this node made for a page.
 pub fn failed(at: &HttpRequestContext, error: &ClientError) -> Failure {
     let code = error.code().unwrap_or(ErrorCode::BROKER_NOT_AVAILABLE);
     Failure::from_error_code(code, Some(&at.visibility().redact(&error.to_string()).into()))
 }
 
-/// A limit in bytes per second; none if the field is empty.
+/// Parses a rate in bytes per second; `None` if the field is empty.
 ///
 /// # Errors
-/// If the text is not a number from 1 on.
+/// If the text is not a positive integer.
 fn read_rate(text: &str) -> Result<Option<i64>, Failure> {
     let text = text.trim().replace(',', "");
     if text.is_empty() {
@@ -257,10 +258,10 @@ fn read_rate(text: &str) -> Result<Option<i64>, Failure> {
     rate.map(Some).ok_or_else(|| Failure::bad_request(message()))
 }
 
-/// As [`read_rate`], for a caller who may limit brokers.
+/// Like [`read_rate`], but also checks that the caller may throttle brokers.
 ///
 /// # Errors
-/// Also if the caller lacks the right.
+/// Also if the caller is not authorized.
 pub fn read_limit(at: &HttpRequestContext, text: &str) -> Result<Option<i64>, Failure> {
     let rate = read_rate(text)?;
     if rate.is_some() {
@@ -273,7 +274,7 @@ fn back() -> Response {
     Redirect::to("/console/moves").into_response()
 }
 
-/// A move to start.
+/// The fields of the form that starts a reassignment.
 #[derive(Debug, Deserialize)]
 pub struct MoveFields {
     topic: String,
@@ -282,7 +283,7 @@ pub struct MoveFields {
     rate: String,
 }
 
-/// Starts a move.
+/// Starts a reassignment.
 pub async fn start(
     at: HttpRequestContext,
     Extension(history): Extension<Arc<History>>,
@@ -312,7 +313,7 @@ pub async fn start(
     Ok(back())
 }
 
-/// The brokers in a list like `1, 2, 3`.
+/// Parses a list of broker ids such as `1, 2, 3`.
 fn read_nodes(text: &str) -> Result<Vec<NodeId>, Failure> {
     let words = text.split([',', ' ']).filter(|word| !word.is_empty());
     let mut nodes: Vec<NodeId> = Vec::new();
@@ -329,10 +330,10 @@ fn read_nodes(text: &str) -> Result<Vec<NodeId>, Failure> {
     Ok(nodes)
 }
 
-/// The moves to cancel.
+/// The reassignments to cancel.
 #[derive(Debug, Deserialize)]
 pub struct CancelFields {
-    /// Present for all moves.
+    /// Present to cancel all reassignments.
     all: Option<String>,
     #[serde(default)]
     topic: String,
@@ -340,7 +341,7 @@ pub struct CancelFields {
     partition: i32,
 }
 
-/// Cancels a move, or all.
+/// Cancels one reassignment, or all.
 pub async fn cancel(
     at: HttpRequestContext,
     Extension(history): Extension<Arc<History>>,
@@ -366,15 +367,15 @@ pub async fn cancel(
     Ok(back())
 }
 
-/// A limit for moves.
+/// The fields of the throttle form.
 #[derive(Debug, Deserialize)]
 pub struct LimitFields {
     rate: String,
-    /// Present to remove the limit.
+    /// Present to remove the throttle.
     remove: Option<String>,
 }
 
-/// Changes or removes the limit.
+/// Changes or removes the throttle.
 pub async fn change_limit(
     at: HttpRequestContext,
     Extension(history): Extension<Arc<History>>,
@@ -391,13 +392,13 @@ pub async fn change_limit(
     Ok(back())
 }
 
-/// A migration that a page has started.
+/// The number of a reassignment started from the console.
 #[derive(Debug, Deserialize)]
 pub struct MigrationFields {
     number: u64,
 }
 
-/// Stops a migration.
+/// Stops a reassignment.
 pub async fn stop(
     at: HttpRequestContext,
     Extension(history): Extension<Arc<History>>,
@@ -411,7 +412,7 @@ pub async fn stop(
     Ok(back())
 }
 
-/// Moves the partitions of a migration back to where they were.
+/// Moves the partitions of a reassignment back to their previous replicas.
 pub async fn undo(
     at: HttpRequestContext,
     Extension(history): Extension<Arc<History>>,

@@ -1,4 +1,4 @@
-//! The newest records of a topic over all its partitions.
+//! Finds the newest records of a topic across all its partitions.
 
 use std::time::Instant;
 
@@ -9,11 +9,11 @@ use crate::records::search::{RecordFilter, SearchGoal, SearchRange, SearchResult
 use crate::records::shown_record::ShownRecord;
 use crate::request_context::HttpRequestContext;
 
-/// Records that are first read with a filter, over all partitions.
+/// The number of records read in the first pass of a filtered search, across all partitions.
 const FILTERED: usize = 20_000;
 
 /// Searches backwards until no partition can have newer records than those found. Returns whether
-/// there was time for that.
+/// the search finished in time.
 ///
 /// # Errors
 /// If there is no such topic.
@@ -44,7 +44,7 @@ pub async fn search(
         for (range, searched) in left.iter_mut().zip(&ranges) {
             range.until = searched.from;
         }
-        // What a partition has before its first record that was read is taken to be older.
+        // Assume that records before the first one read from a partition are older than it.
         left.retain(|range| {
             let first = result.began_at.get(&range.partition).copied().unwrap_or(Timestamp::NONE);
             range.from < range.until && oldest.is_none_or(|oldest| first > oldest)

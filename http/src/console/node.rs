@@ -1,4 +1,5 @@
-//! One node: its state and disks, and how to empty it before it leaves or is repaired.
+//! The page of a node: its state and disks, and draining it before it is decommissioned or
+//! repaired.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,7 +29,7 @@ use crate::last_answers::PATIENCE;
 use crate::migrations::NewMigration;
 use crate::request_context::HttpRequestContext;
 
-/// The most moves in a preview.
+/// The maximum number of reassignments in a preview.
 const ROWS: usize = 50;
 
 /// Shows a node.
@@ -73,10 +74,10 @@ pub async fn show(
     }))
 }
 
-/// How to empty a node.
+/// The fields of the drain form.
 #[derive(Debug, Default, Deserialize)]
 pub struct DrainFields {
-    /// The limit in bytes per second; empty for none.
+    /// The throttle in bytes per second; empty for none.
     #[serde(default)]
     rate: String,
     /// Present if partitions may have fewer replicas where no other broker can take one.
@@ -90,7 +91,7 @@ impl DrainFields {
     }
 }
 
-/// Shows what would move where.
+/// Previews the reassignments of a drain.
 pub async fn preview(
     at: HttpRequestContext,
     Path(id): Path<i32>,
@@ -177,7 +178,7 @@ fn planned<'a>(steps: impl Iterator<Item = &'a PlannedMove>) -> Markup {
     }
 }
 
-/// Starts to empty a node.
+/// Starts draining a node.
 pub async fn drain(
     at: HttpRequestContext,
     Path(id): Path<i32>,

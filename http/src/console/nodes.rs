@@ -1,4 +1,4 @@
-//! The nodes: brokers, disks, the metadata quorum, and who leads.
+//! The nodes page: brokers, disks, the metadata quorum and leadership.
 
 use std::collections::BTreeMap;
 
@@ -22,29 +22,30 @@ use super::frame::{PageFrame, PageResult, number, size};
 use crate::last_answers::PATIENCE;
 use crate::request_context::HttpRequestContext;
 
-/// The right to see the nodes.
+/// The permission to view the nodes.
 pub const DESCRIBE: (AclOperation, AclResource<'static>) =
     (AclOperation::Describe, AclResource::Cluster);
-/// The right to move replicas and leaderships.
+/// The permission to reassign replicas and move leadership.
 pub const ALTER: (AclOperation, AclResource<'static>) = (AclOperation::Alter, AclResource::Cluster);
-/// The right to limit what brokers send and receive for moves.
+/// The permission to throttle reassignments.
 pub const ALTER_CONFIGS: (AclOperation, AclResource<'static>) =
     (AclOperation::AlterConfigs, AclResource::Cluster);
 /// How long the controller may take to elect leaders, in milliseconds.
 const ELECTION_TIMEOUT_MS: i32 = 10_000;
 
-/// What a node has to do with partitions.
+/// The partition counts of a node.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct NodeLoad {
     /// Partitions that it leads.
     pub leads: usize,
     /// Partitions of which it has a replica.
     pub replicas: usize,
-    /// Partitions that it should lead and could, while another node does.
+    /// Partitions that another node leads although this node is their preferred leader and could
+    /// lead them.
     pub led_by_others: usize,
 }
 
-/// The load of each node.
+/// Counts the partitions of each node.
 pub fn loads(image: &MetadataImage) -> BTreeMap<NodeId, NodeLoad> {
     let mut loads: BTreeMap<NodeId, NodeLoad> = BTreeMap::new();
     for (_, one) in image.topics().flat_map(|topic| topic.partitions()) {
@@ -59,14 +60,14 @@ pub fn loads(image: &MetadataImage) -> BTreeMap<NodeId, NodeLoad> {
     loads
 }
 
-/// The preferred leader of a partition, if it could lead and another node does.
+/// Returns the preferred leader of a partition, if it could lead but another node does.
 fn waiting_leader(one: &PartitionImage) -> Option<NodeId> {
     let preferred = *one.replicas.first()?;
     let is_waiting = preferred != one.leader && one.leader != NodeId::NONE;
     (is_waiting && one.isr.contains(&preferred) && !one.is_reassigning()).then_some(preferred)
 }
 
-/// The path of the page of a node.
+/// Returns the path of a node's page.
 pub fn node_path(node: NodeId) -> String {
     format!("/console/nodes/{node}")
 }
@@ -124,12 +125,12 @@ pub async fn show(at: HttpRequestContext) -> PageResult {
     }))
 }
 
-/// Whether a broker answers, and if not, for how long.
+/// Returns a broker's entry in the list of unresponsive brokers, if it has one.
 pub fn silent(silent: &[UnavailableBroker], id: NodeId) -> Option<&UnavailableBroker> {
     silent.iter().find(|one| one.node_id == id)
 }
 
-/// The state of a broker in words.
+/// Renders the state of a broker.
 pub fn state(is_fenced: bool, silent: Option<&UnavailableBroker>) -> Markup {
     html! {
         @if is_fenced { strong.problem { "fenced: it does not serve" } }
@@ -142,7 +143,8 @@ pub fn state(is_fenced: bool, silent: Option<&UnavailableBroker>) -> Markup {
     }
 }
 
-/// The partitions that their preferred leaders could lead, and a button that gives them back.
+/// Renders the number of partitions that their preferred leaders could lead, with a button to elect
+/// them.
 pub fn leadership(waiting: usize, node: Option<NodeId>) -> Markup {
     let whose = node.map_or_else(String::new, |node| node.to_string());
     html! {
@@ -160,7 +162,7 @@ pub fn leadership(waiting: usize, node: Option<NodeId>) -> Markup {
     }
 }
 
-/// Whose leaderships to bring back.
+/// The fields of the preferred leader election form.
 #[derive(Debug, Deserialize)]
 pub struct LeadershipFields {
     /// A node; empty for all.
@@ -200,7 +202,7 @@ pub async fn take_leadership_back(
     Ok(Redirect::to(&node.map_or_else(|| "/console/nodes".to_owned(), node_path)).into_response())
 }
 
-/// The disks of brokers.
+/// Renders the brokers' disks.
 pub fn disks<'a>(directories: impl Iterator<Item = (NodeId, &'a DescribeLogDirsResult)>) -> Markup {
     let bytes = |count: i64| u64::try_from(count).map_or_else(|_| "–".to_owned(), size);
     let used = |one: &DescribeLogDirsResult| {

@@ -1,4 +1,4 @@
-//! The first page: what is wrong, and what to do about it.
+//! The overview page: current problems and how to fix them.
 
 use std::sync::Arc;
 
@@ -13,10 +13,10 @@ use crate::history::{History, NodeFigure};
 use crate::last_answers::PATIENCE;
 use crate::request_context::HttpRequestContext;
 
-/// The most names in a finding.
+/// The maximum number of names listed for a finding.
 const NAMES: usize = 12;
 
-/// Shows the findings of `milena cluster health`, and how large the cluster is.
+/// Shows the findings of `milena cluster health` and the size of the cluster.
 pub async fn show(
     at: HttpRequestContext,
     Extension(history): Extension<Arc<History>>,
@@ -68,7 +68,7 @@ pub async fn show(
     }))
 }
 
-/// What is far from its own past, each in a sentence.
+/// Renders a sentence for each anomaly: a value that is far from its own history.
 fn unusual(at: &HttpRequestContext, history: &History) -> Markup {
     let said = |now: f64, usual: f64| {
         format!("{} now, usually {}", number(now.round() as i64), number(usual.round() as i64))
@@ -93,7 +93,7 @@ fn unusual(at: &HttpRequestContext, history: &History) -> Markup {
     }
 }
 
-/// The figures of the last hour as lines.
+/// Renders the metrics of the last hour as line charts.
 fn last_hour(history: &History) -> Markup {
     let charts = NodeFigure::ALL.map(|figure| (figure.name(), history.of(figure)));
     html! {

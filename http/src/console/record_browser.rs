@@ -1,5 +1,5 @@
-//! The records of a topic: the newest, or those from an offset or a time on, with a filter that the
-//! broker applies; live records; and a form for new ones.
+//! The record browser: a topic's newest records, or those from an offset or time, filtered by the
+//! broker. Also has a live view and a form to produce records.
 
 use std::time::{Duration, Instant};
 
@@ -28,19 +28,19 @@ use crate::records::shown_record::{ShownData, ShownRecord, ShownSchema};
 use crate::request_context::HttpRequestContext;
 use crate::resource::encode_path_segment;
 
-/// Records on a page.
+/// Records per page.
 const PAGE_SIZE: usize = 50;
 /// How long a search reads before it shows what it has found.
 const TIME_LIMIT: Duration = Duration::from_secs(1);
-/// The most failures on a page.
+/// The maximum number of failures shown on a page.
 const FAILURES: usize = 5;
-/// The most partitions in the command of a search.
+/// The maximum number of partitions in the equivalent command of a search.
 const COMMAND_PARTITIONS: usize = 10;
 /// How many partitions are asked for the offset at a time in parallel.
 const PARALLEL_LOOKUPS: usize = 16;
 /// The longest offset or time, which is parsed for each partition.
 const MAX_START_BYTES: usize = 64;
-/// The characters of a new record's key and value.
+/// The maximum number of characters of a key or value in the live view.
 const LIVE_CHARACTERS: usize = 1_000;
 
 /// Which records to show.
@@ -56,12 +56,12 @@ pub struct BrowserQuery {
     at: String,
     #[serde(flatten)]
     filter: RecordFilter,
-    /// Where the page before has ended, as `PARTITION-OFFSET`.
+    /// Where the previous page ended, as `PARTITION-OFFSET`.
     #[serde(default)]
     next: String,
 }
 
-/// Where to begin.
+/// Where to start reading.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum StartChoice {
@@ -84,14 +84,14 @@ impl StartChoice {
 }
 
 impl BrowserQuery {
-    /// The chosen partition; none for all.
+    /// Returns the selected partition; `None` for all.
     fn partition(&self) -> Result<Option<i32>, Failure> {
         let text = self.partition.trim();
         let parsed = (!text.is_empty()).then(|| text.parse()).transpose();
         parsed.map_err(|_| Failure::bad_request(format!("{text:?} is not a partition")))
     }
 
-    /// The part of a partition with the records from the chosen offset or time on.
+    /// Returns the range of a partition that starts at the selected offset or time.
     async fn range(
         &self,
         at: &HttpRequestContext,
@@ -110,7 +110,7 @@ impl BrowserQuery {
         Ok(SearchRange { partition, from, until: end.0 })
     }
 
-    /// Leaves out what the pages before have shown.
+    /// Removes from `ranges` the records that previous pages have shown.
     fn skip_shown(&self, ranges: &mut Vec<SearchRange>) -> Result<(), Failure> {
         let Some((partition, offset)) = self.next.split_once('-') else { return Ok(()) };
         let wrong =
@@ -124,7 +124,7 @@ impl BrowserQuery {
         Ok(())
     }
 
-    /// The query of another page with the same conditions.
+    /// Builds the query string of another page with the same filter.
     fn query(&self, from: StartChoice, next: &str) -> String {
         let fields = [
             ("partition", self.partition.as_str()),
@@ -182,7 +182,7 @@ pub async fn show(
             .await?;
         found.next.is_none()
     };
-    // Without the right to read, all partitions fail for the same reason.
+    // Without READ permission, all partitions fail for the same reason.
     if let Some((_, failure)) = found.failures.first()
         && failure.status() == StatusCode::FORBIDDEN
     {
@@ -234,8 +234,8 @@ pub async fn show(
     }))
 }
 
-/// The command that prints the same records. Only the broker applies a filter, so a search is a
-/// request over HTTP, from the same offsets on; it goes on with new records.
+/// Returns the command that prints the same records. Only the broker can apply a filter, so a
+/// search becomes an HTTP request that starts at the same offsets and continues with new records.
 fn command(
     call: &HttpRequestContext,
     topic: &str,
@@ -323,7 +323,7 @@ fn table(records: &[ShownRecord]) -> Markup {
     }
 }
 
-/// A key or a value, and its schema.
+/// Renders a key or a value, with its schema.
 fn data(data: Option<&ShownData>) -> Markup {
     let Some(data) = data else { return html! { span.quiet { "none" } } };
     html! {
@@ -347,7 +347,7 @@ fn headers(record: &ShownRecord) -> String {
     shown.collect::<Vec<_>>().join("\n")
 }
 
-/// The path of a partition's new records. More conditions may follow.
+/// Returns the path of a partition's record stream. More query parameters can be appended.
 fn stream_path(topic: &str, index: i32, filter: &RecordFilter) -> String {
     let topic = encode_path_segment(topic);
     let mut path = format!("/topics/{topic}/partitions/{index}/records:stream?decode=true");
@@ -357,7 +357,7 @@ fn stream_path(topic: &str, index: i32, filter: &RecordFilter) -> String {
     path
 }
 
-/// A button that adds new records to the table as they are written.
+/// Renders a button that adds new records to the table as they are produced.
 fn live(call: &HttpRequestContext, topic: &str, index: i32, filter: &RecordFilter) -> Markup {
     let path = stream_path(topic, index, filter);
     let path =
@@ -386,7 +386,7 @@ fn new_record(topic: &str) -> Markup {
     }
 }
 
-/// A record to write.
+/// The fields of the form that produces a record.
 #[derive(Debug, Deserialize)]
 pub struct NewRecordFields {
     partition: String,
@@ -394,7 +394,7 @@ pub struct NewRecordFields {
     value: String,
 }
 
-/// Writes a record, and shows the newest ones.
+/// Produces a record, then shows the newest records.
 pub async fn produce(
     call: HttpRequestContext,
     NameInPath(topic): NameInPath,

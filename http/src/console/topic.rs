@@ -1,4 +1,4 @@
-//! One topic: its partitions and settings, and forms that change it.
+//! The page of a topic: its partitions and settings, and forms to change it.
 
 use axum::response::{IntoResponse, Redirect, Response};
 use maud::{Markup, html};
@@ -26,10 +26,10 @@ use crate::request_context::HttpRequestContext;
 use crate::resource::encode_path_segment;
 use crate::topics::Growth;
 
-/// Partitions on a page.
+/// Partitions per page.
 const PAGE_SIZE: usize = 100;
 
-/// A position in a list.
+/// A page number in the query string.
 #[derive(Debug, Default, Deserialize)]
 pub struct PageNumber {
     #[serde(default)]
@@ -91,10 +91,10 @@ pub async fn show(
     }))
 }
 
-/// A figure: its name, where it stands, and how it is written.
+/// A traffic metric: its label, its accessor and its formatter.
 type TrafficFigure = (&'static str, fn(&TopicRate) -> f32, fn(f32) -> String);
 
-/// What was written and read in the last minutes.
+/// Renders the produce and fetch rates of the last few minutes.
 fn traffic(history: &[TopicRate]) -> Markup {
     let figures: [TrafficFigure; 4] = [
         ("Records written per second", |rate| rate.records_in, |now| number(now.round() as i64)),
@@ -175,7 +175,7 @@ async fn partitions(
     }
 }
 
-/// The command of a form that changes a topic.
+/// Renders the equivalent command of a form that changes a topic.
 fn of_form(verb: &str, topic: &str) -> Markup {
     command::of_form(&[&format!("milena topic {verb} {}", quoted(topic))])
 }
@@ -231,13 +231,13 @@ fn back_to(topic: &str) -> Response {
     Redirect::to(&path_of("/console/topics", topic)).into_response()
 }
 
-/// A change of a setting.
+/// The fields of the form that changes a setting.
 #[derive(Debug, Deserialize)]
 pub struct SettingFields {
     name: String,
     #[serde(default)]
     value: String,
-    /// Present if the default is to apply again.
+    /// Present to restore the default.
     reset: Option<String>,
 }
 
@@ -255,7 +255,7 @@ pub async fn change_setting(
     Ok(back_to(&topic))
 }
 
-/// A larger number of partitions.
+/// The fields of the form that increases the number of partitions.
 #[derive(Debug, Deserialize)]
 pub struct GrowthFields {
     count: String,
@@ -273,13 +273,13 @@ pub async fn add_partitions(
     Ok(back_to(&topic))
 }
 
-/// The name of the topic, typed by the user.
+/// The topic name that the user typed to confirm a deletion.
 #[derive(Debug, Deserialize)]
 pub struct DeletionFields {
     name: String,
 }
 
-/// Deletes a topic whose name the user has typed.
+/// Deletes a topic, if the user has typed its name.
 pub async fn delete(
     at: HttpRequestContext,
     NameInPath(topic): NameInPath,

@@ -1,4 +1,4 @@
-//! The list of topics, and a form for new ones.
+//! The list of topics, and a form to create one.
 
 use std::collections::HashMap;
 
@@ -24,13 +24,13 @@ use crate::body;
 use crate::request_context::HttpRequestContext;
 use crate::topic_traffic::ClusterRates;
 
-/// Topics on a page.
+/// Topics per page.
 const PAGE_SIZE: usize = 100;
 
 /// Which topics to show.
 #[derive(Debug, Default, Deserialize)]
 pub struct TopicListQuery {
-    /// A part of the name.
+    /// A substring of the topic name.
     #[serde(default)]
     search: String,
     #[serde(default)]
@@ -39,7 +39,7 @@ pub struct TopicListQuery {
     page: usize,
 }
 
-/// The order of the topics.
+/// The sort order of the topics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum TopicOrder {
@@ -69,9 +69,9 @@ struct TopicRow {
     name: String,
     partitions: usize,
     replicas: usize,
-    /// Partitions with fewer replicas in sync than they have, or without a leader.
+    /// The number of under-replicated or leaderless partitions.
     missing: usize,
-    /// Partitions without a leader.
+    /// The number of partitions without a leader.
     without_leader: usize,
     bytes: u64,
     rate: TopicRate,
@@ -200,7 +200,8 @@ pub async fn show(
     }))
 }
 
-/// Whether fewer replicas are in sync than should be. Those that a move adds need not be yet.
+/// Returns whether a partition is under-replicated. Replicas that a reassignment is adding need not
+/// be in sync yet.
 pub fn lacks_replicas(image: &MetadataImage, topic_id: Uuid, one: &MetadataPartition) -> bool {
     match image.partition(topic_id, one.partition_index) {
         Some(known) => PartitionHealth::of(known, 1).is_under_replicated(),
@@ -208,7 +209,7 @@ pub fn lacks_replicas(image: &MetadataImage, topic_id: Uuid, one: &MetadataParti
     }
 }
 
-/// Records and bytes per second.
+/// Formats rates of records and bytes per second.
 pub fn traffic(records: f32, bytes: f32) -> String {
     if bytes <= 0.0 {
         return "–".to_owned();

@@ -1,4 +1,4 @@
-//! The transactions that the cluster knows, the oldest open ones first.
+//! The transactions page, which lists the oldest open transactions first.
 
 use std::sync::Arc;
 
@@ -29,11 +29,11 @@ use crate::known_nodes::CoordinatedTransactions;
 use crate::last_answers::{LastAnswer, PATIENCE};
 use crate::request_context::HttpRequestContext;
 
-/// The time limit of the transactions that the new producer will never begin, in milliseconds.
+/// The transaction timeout of the fencing producer, in milliseconds. It never starts a transaction.
 const TIMEOUT_MS: i32 = 60_000;
 /// The highest version of InitProducerId that every broker serves.
 const LAST_STABLE_VERSION: i16 = 5;
-/// The most transactions of a coordinator on the page.
+/// The maximum number of transactions shown per coordinator.
 const SHOWN: usize = 100;
 
 fn is_open(state: &str) -> bool {
@@ -69,7 +69,8 @@ pub struct AbortFields {
     id: String,
 }
 
-/// Aborts an open transaction as a new producer with its id would: the old one is fenced.
+/// Aborts an open transaction by fencing its producer, as a new producer with the same
+/// transactional id would.
 pub async fn abort(
     at: HttpRequestContext,
     ConsoleForm(AbortFields { id }): ConsoleForm<AbortFields>,
@@ -84,7 +85,7 @@ pub async fn abort(
     let node = coordinator.unwrap_or(at.broker.node_id);
     let asked = VersionedRequest { request, version: LAST_STABLE_VERSION };
     let answer = at.send_to_broker(node, right, asked, init_producer_id::handle).await?;
-    // While the transaction is being aborted, the coordinator asks to try again.
+    // While the transaction is being aborted, the coordinator responds with a retriable error.
     if answer.error_code != ErrorCode::CONCURRENT_TRANSACTIONS {
         at.check_answer(answer.error_code, None, right)?;
     }
@@ -101,7 +102,7 @@ pub async fn show(at: HttpRequestContext) -> PageResult {
         let known = at.nodes.transactions.clone();
         async move {
             if node == at.broker.node_id {
-                // What this node answers depends on the rights of the caller.
+                // This node's response depends on the caller's permissions, so it is not cached.
                 let answer = of_coordinator(at, node).await.map(Arc::new);
                 return LastAnswer { answer, silent_for: None };
             }

@@ -25,26 +25,26 @@ use milena_broker::security::{AclOperation, AclResource};
 use milena_broker::text::counts::counted;
 use milena_broker::text::timestamp;
 
-/// The highest version of OffsetCommit that names topics.
+/// The highest version of OffsetCommit that identifies topics by name.
 const LAST_VERSION_WITH_NAMES: i16 = 9;
 
 /// A reset of a group's offsets.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct OffsetAlteration {
-    /// The topic.
+    /// The topic whose offsets to reset.
     #[schema(example = "orders")]
     topic_name: String,
     /// The partition; all partitions of the topic by default.
     partition_id: Option<i32>,
-    /// Where the group continues.
+    /// The position at which the group continues.
     to: OffsetTarget,
-    /// Only report the new offsets.
+    /// Return the new offsets without committing them.
     #[serde(default)]
     validate_only: bool,
 }
 
-/// A position in a partition, limited to the range of its log.
+/// A position in a partition. It is clamped to the range of the log.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(tag = "type", rename_all = "UPPERCASE", deny_unknown_fields)]
 enum OffsetTarget {
@@ -52,9 +52,9 @@ enum OffsetTarget {
     Earliest {},
     /// The end of the log, so the next record to be written.
     Latest {},
-    /// An offset.
+    /// A specific offset.
     Offset {
-        /// The offset.
+        /// The offset of the next record to read.
         offset: i64,
     },
     /// The first record with this timestamp or a later one; the end of the log if there is none.
@@ -122,7 +122,7 @@ impl OffsetTarget {
     }
 }
 
-/// What a group becomes that does not exist yet.
+/// The type of group to create if the group does not exist yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NewGroup {
     /// A consumer group.
@@ -134,7 +134,7 @@ pub enum NewGroup {
 /// A new offset of a group in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OffsetReset {
-    /// The partition.
+    /// The partition index.
     pub index: i32,
     /// The previously committed offset, if there was one.
     pub previous: Option<i64>,
@@ -143,11 +143,11 @@ pub struct OffsetReset {
 }
 
 impl HttpRequestContext {
-    /// Resets the offsets of a consumer group or a share group in a topic, or only finds out what
-    /// they would be. A group that does not exist begins as `new` says.
+    /// Resets the offsets of a consumer group or share group in a topic, or only computes them. A
+    /// group that does not exist is created with the type `new`.
     ///
     /// # Errors
-    /// Why they cannot be reset.
+    /// If the offsets cannot be reset.
     pub async fn reset_offsets(
         &self,
         id: &str,
@@ -197,7 +197,7 @@ impl HttpRequestContext {
         Ok(resets)
     }
 
-    /// Where the group is in each partition of a topic.
+    /// Returns the group's current offset in each partition of a topic.
     async fn offsets_before(
         &self,
         id: &str,
@@ -214,7 +214,7 @@ impl HttpRequestContext {
         Ok(of_topic.map(|one| (one.partition.0, one.offset.0)).collect())
     }
 
-    /// The new offset of the group in a partition.
+    /// Resolves the group's new offset in a partition.
     async fn target(
         &self,
         (topic, index): (&str, i32),
@@ -280,7 +280,7 @@ impl HttpRequestContext {
 
 /// Resets the committed offsets of a group in a topic.
 ///
-/// Refused while the group has members, also with `validate_only`. Creates the group if it does not
+/// Fails while the group has members, even with `validate_only`. Creates the group if it does not
 /// exist.
 #[utoipa::path(post,
     path = "/v3/clusters/{cluster_id}/consumer-groups/{consumer_group_id}/offsets:alter",
@@ -315,7 +315,7 @@ pub async fn alter(
     Ok(Json(at.list("KafkaConsumerGroupOffsetList", &list, data.collect())))
 }
 
-/// Where a share group goes on in a partition.
+/// The result of resetting a share group's start offset in one partition.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct AlteredShareOffset {
     kind: &'static str,
@@ -324,15 +324,15 @@ pub struct AlteredShareOffset {
     share_group_id: String,
     topic_name: String,
     partition_id: i32,
-    /// The first record that was not done; null if the group had not begun.
+    /// The previous start offset, that of the first unprocessed record; null if the group had none.
     previous_offset: Option<i64>,
     /// The new start offset.
     current_offset: i64,
 }
 
-/// Sets from where a share group reads a topic.
+/// Resets the start offsets of a share group in a topic.
 ///
-/// Refused while the group has members, also with `validate_only`. Creates the group if it does not
+/// Fails while the group has members, even with `validate_only`. Creates the group if it does not
 /// exist.
 #[utoipa::path(post,
     path = "/v3/clusters/{cluster_id}/share-groups/{share_group_id}/offsets:alter",

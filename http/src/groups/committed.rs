@@ -11,15 +11,16 @@ use crate::request_context::HttpRequestContext;
 use milena_broker::handlers::offset_fetch;
 use milena_broker::security::{AclOperation, AclResource};
 
-/// The highest version that names topics; later ones use topic ids and leave out deleted topics.
+/// The highest version that identifies topics by name. Later ones use topic ids and omit deleted
+/// topics.
 const LAST_VERSION_WITH_NAMES: i16 = 9;
 
 impl HttpRequestContext {
-    /// The committed offsets of a group, by topic and partition, in the topics that the caller may
-    /// describe. Empty for a group that does not exist.
+    /// Returns the committed offsets of a group, by topic and partition, in the topics that the
+    /// caller may describe. Empty for a group that does not exist.
     ///
     /// # Errors
-    /// If its coordinator refuses or does not answer.
+    /// If the coordinator rejects the request or does not respond.
     pub(super) async fn committed(&self, group: &str) -> Result<Vec<GroupOffset>, Failure> {
         self.check(ApiKey::OffsetFetch, (AclOperation::Describe, AclResource::Group(group)))?;
         if !self.keeps_groups() {

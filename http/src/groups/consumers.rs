@@ -20,9 +20,9 @@ pub struct Consumer {
     cluster_id: String,
     consumer_group_id: String,
     consumer_id: String,
-    /// Its instance id, if it is a static member.
+    /// The group instance id, if this is a static member.
     instance_id: Option<String>,
-    /// Its client id.
+    /// The member's client id.
     client_id: String,
     assignments: Relationship,
 }

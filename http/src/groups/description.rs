@@ -29,40 +29,38 @@ const CLASSIC_MEMBER: i8 = 0;
 /// A topic's name and a partition.
 pub type TopicPartition = (Text, i32);
 
-/// A group.
+/// The description of a group of any type.
 #[derive(Debug)]
 pub struct GroupDescription {
-    /// Its name.
+    /// The group id.
     pub id: String,
     /// `CLASSIC`, `CONSUMER`, `SHARE` or `STREAMS`.
     pub kind: &'static str,
-    /// Its state, by Kafka's name.
+    /// The group state, as Kafka names it.
     pub state: String,
-    /// The assignor that shares its partitions.
+    /// The name of the partition assignor.
     pub assignor: String,
     /// Whether it only stores offsets, and its consumers assign partitions themselves.
     pub is_simple: bool,
     /// Whether it has members of both protocols.
     pub is_mixed: bool,
-    /// Its members.
     pub members: Vec<GroupMember>,
 }
 
 /// A member of a group.
 #[derive(Debug)]
 pub struct GroupMember {
-    /// Its id.
+    /// The member id.
     pub id: String,
-    /// Its instance id, if it is a static member.
+    /// The group instance id, if this is a static member.
     pub instance_id: Option<String>,
-    /// Its client id.
     pub client_id: String,
-    /// The partitions that it reads now, as far as its assignment can be decoded.
+    /// The currently assigned partitions, as far as the assignment can be decoded.
     pub assigned: BTreeSet<TopicPartition>,
 }
 
 impl GroupMember {
-    /// The size of its member, instance and client ids, in bytes.
+    /// Returns the total size of the member, instance and client ids, in bytes.
     #[must_use]
     pub fn id_bytes(&self) -> usize {
         self.id.len() + self.instance_id.as_ref().map_or(0, String::len) + self.client_id.len()
@@ -70,14 +68,14 @@ impl GroupMember {
 }
 
 impl GroupDescription {
-    /// The reader of each partition.
+    /// Maps each assigned partition to its member.
     #[must_use]
     pub fn readers(&self) -> BTreeMap<&TopicPartition, &GroupMember> {
         let members = self.members.iter();
         members.flat_map(|one| one.assigned.iter().map(move |place| (place, one))).collect()
     }
 
-    /// A member of the group.
+    /// Looks up a member by id.
     ///
     /// # Errors
     /// 404 if there is no such member.
@@ -92,8 +90,8 @@ impl HttpRequestContext {
     /// the classic one, as Kafka's own clients do.
     ///
     /// # Errors
-    /// 404 if there is no such group or it is not a consumer group; otherwise why its coordinator
-    /// does not answer.
+    /// 404 if there is no such group or it is not a consumer group; otherwise the coordinator's
+    /// failure.
     pub async fn group(&self, id: &str) -> Result<GroupDescription, Failure> {
         match self.look_up_group(id).await? {
             GroupLookup::Consumers(found) => Ok(found),
@@ -106,7 +104,7 @@ impl HttpRequestContext {
     /// coordinator checks this too; this check serves `validate_only`.
     ///
     /// # Errors
-    /// Why the offsets cannot be reset. A group that does not exist is fine: the commit creates it.
+    /// If the offsets cannot be reset. A group that does not exist is fine: the commit creates it.
     pub(super) async fn check_inactive(&self, id: &str) -> Result<(), Failure> {
         match self.look_up_group(id).await? {
             GroupLookup::Consumers(group) if !group.members.is_empty() => Err(group_not_empty(id)),
@@ -153,7 +151,7 @@ impl HttpRequestContext {
         }
     }
 
-    /// Whether the internal topic for groups exists. Without it there are no groups.
+    /// Returns whether the internal topic for groups exists. Without it there are no groups.
     pub(super) fn keeps_groups(&self) -> bool {
         self.broker.metadata.image().topic(self.broker.groups.topic()).is_some()
     }
@@ -222,8 +220,8 @@ fn from_classic_group(group: DescribeGroupsGroup) -> GroupDescription {
     }
 }
 
-/// The partitions that the leader of a classic group assigned to a member; `None` if they cannot be
-/// decoded.
+/// Decodes the partitions that the leader of a classic group assigned to a member; `None` if they
+/// cannot be decoded.
 fn assignment(bytes: &Bytes) -> Option<BTreeSet<TopicPartition>> {
     let version = i16::from_be_bytes(*bytes.first_chunk::<2>()?);
     let version = version.clamp(0, ConsumerProtocolAssignment::VERSIONS.max);

@@ -45,13 +45,13 @@ pub struct ConsumerGroup {
     consumer_group_id: String,
     /// Whether it only stores offsets, and its consumers assign partitions themselves.
     is_simple: bool,
-    /// The assignor that shares its partitions; empty if it has no members.
+    /// The partition assignor; empty if the group has no members.
     partition_assignor: String,
     /// `EMPTY`, `PREPARING_REBALANCE`, `COMPLETING_REBALANCE`, `ASSIGNING`, `RECONCILING`, `STABLE`
     /// or `DEAD`.
     #[schema(example = "STABLE")]
     state: String,
-    /// `CLASSIC`, `CONSUMER` or, for an application of Kafka Streams, `STREAMS`.
+    /// `CLASSIC`, `CONSUMER` or, for a Kafka Streams application, `STREAMS`.
     #[schema(example = "CLASSIC")]
     r#type: &'static str,
     /// Whether it has members of both protocols.
@@ -109,7 +109,7 @@ pub struct GroupListing {
 
 impl HttpRequestContext {
     /// Lists the consumer groups, streams groups and share groups that the caller may describe.
-    /// Coordinators that do not answer in time are missing.
+    /// Coordinators that do not respond in time are reported as missing.
     pub async fn list_all_groups(&self, limit: Duration) -> GroupListing {
         let mut listed = GroupListing::default();
         let is_of_consumers = |kind: &str| kind.is_empty() || kind == CONSUMERS;
@@ -128,7 +128,7 @@ impl HttpRequestContext {
             if !response.error_code.is_none() {
                 listed.missing.push(coordinator);
             }
-            // Another broker has listed all groups, because this node asked.
+            // A remote broker lists all groups, because it sees this node as the caller.
             let groups = response.groups.into_iter();
             let groups = groups
                 .filter(|group| may_see_all || self.may_see(AclResource::Group(&group.group_id)));
@@ -149,8 +149,8 @@ impl HttpRequestContext {
 
 /// Lists the consumer groups of all coordinators.
 ///
-/// If a coordinator does not answer, the list has the groups of the others, and the header
-/// `Missing-Coordinators` names it.
+/// If a coordinator does not respond, the list contains the groups of the others, and the
+/// `Missing-Coordinators` header names it.
 #[utoipa::path(get, path = "/v3/clusters/{cluster_id}/consumer-groups",
     operation_id = "listConsumerGroups", tag = "Consumer groups", params(ClusterPath),
     responses(
@@ -165,7 +165,7 @@ pub async fn list(at: ClusterRequest<ClusterPath>) -> Result<Response, Failure> 
     let list = at.list::<ConsumerGroup>("KafkaConsumerGroupList", "/consumer-groups", Vec::new());
     let parts = stream::iter(states.into_keys()).then(move |id| {
         let call = at.clone();
-        // A group that is deleted by now, or that the caller may not describe, is left out.
+        // Omit groups that have since been deleted or that the caller may not describe.
         async move {
             call.group(&id).await.map(|group| ConsumerGroup::of(&call, group)).into_iter().collect()
         }
@@ -192,7 +192,7 @@ pub async fn one(at: ClusterRequest<GroupPath>) -> Result<Json<ConsumerGroup>, F
 
 /// Deletes a group and its committed offsets.
 ///
-/// Refused while the group has members.
+/// Fails while the group has members.
 #[utoipa::path(delete, path = "/v3/clusters/{cluster_id}/consumer-groups/{consumer_group_id}",
     operation_id = "deleteConsumerGroup", tag = "Consumer groups", params(GroupPath),
     responses((status = 204, description = "Deleted."), Failure))]
@@ -202,7 +202,7 @@ pub async fn delete(at: ClusterRequest<GroupPath>) -> Result<StatusCode, Failure
     let request = DeleteGroupsRequest { groups_names: vec![id.into()] };
     let (right, asked) = ((AclOperation::Delete, id), VersionedRequest::newest(request));
     let response = at.send_to_coordinator(right, asked, delete_groups::handle).await?;
-    // Another coordinator has told that this node did it.
+    // A remote coordinator logged this node as the caller, so log the real caller here.
     if at.coordinator(id) != at.broker.node_id {
         delete_groups::tell(&at.broker, &at.context::<DeleteGroupsRequest>(), &response);
     }

@@ -1,4 +1,4 @@
-//! The lag of groups.
+//! Consumer lag resources.
 
 use std::sync::Arc;
 
@@ -24,8 +24,8 @@ use crate::resource::{
 use milena_broker::broker::Broker;
 use milena_broker::system::blocking;
 
-/// Groups whose lag may be measured at the same time: each partition needs a batch of its log in
-/// memory.
+/// Limits how many groups have their lag measured at the same time, since each partition needs a
+/// batch of its log in memory.
 static MEASURE_PERMITS: Semaphore = Semaphore::const_new(4);
 
 /// The lag of a group in a partition.
@@ -75,7 +75,7 @@ pub struct ConsumerGroupLagSummary {
     total_lag: i64,
     /// The age of the oldest record left to read in any partition, in seconds.
     max_lag_seconds: Option<f64>,
-    /// A link to that member, or to all members if none reads the partition.
+    /// A link to that member, or to all members if the partition is unassigned.
     max_lag_consumer: Relationship,
     max_lag_partition: Relationship,
 }
@@ -116,7 +116,7 @@ pub struct PartitionLag {
     pub place: TopicPartition,
     /// The committed offset.
     pub current: i64,
-    /// How far it is behind the end.
+    /// The lag relative to the end of the log.
     pub lag: GroupLag,
     /// The age of the oldest record left to read, in seconds, if it is known.
     pub seconds: Option<f64>,
@@ -167,8 +167,8 @@ impl PartitionLag {
 }
 
 impl HttpRequestContext {
-    /// The lag in partitions without a local replica, from their leaders. Without the age of the
-    /// oldest record left.
+    /// Fetches the lag of partitions without a local replica from their leaders. The age of the
+    /// oldest unread record is not available for them.
     async fn remote_lags(
         &self,
         committed: Vec<GroupOffset>,
@@ -189,12 +189,12 @@ impl HttpRequestContext {
         measured.collect()
     }
 
-    /// A group and its lag in each partition that has a committed offset and still exists, the
+    /// Returns a group and its lag in each partition that has a committed offset and still exists,
     /// largest first.
     ///
     /// # Errors
-    /// 404 if there is no such group or it has no such offset, as in Confluent's API; otherwise why
-    /// its coordinator does not answer.
+    /// 404 if there is no such group or it has no such offset, as in Confluent's API; otherwise the
+    /// coordinator's failure.
     pub async fn lags(
         &self,
         id: &str,
@@ -209,7 +209,7 @@ impl HttpRequestContext {
         let turn = MEASURE_PERMITS.acquire().await.map_err(|_| shutting_down())?;
         let broker = Arc::clone(&self.broker);
         let measured = blocking::spawn(move || {
-            // Continues after the client has gone, so the permit moves in here.
+            // This task keeps running if the client disconnects, so it must own the permit.
             let _turn = turn;
             let measure = |committed| PartitionLag::of(&broker, committed, isolation);
             here.into_iter().filter_map(measure).collect::<Vec<_>>()

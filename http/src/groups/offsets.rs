@@ -16,10 +16,10 @@ use milena_broker::handlers::offset_delete;
 use milena_broker::security::{AclOperation, AclResource};
 
 impl HttpRequestContext {
-    /// Deletes the committed offsets of a topic for which `is_asked` holds.
+    /// Deletes a group's committed offsets in those partitions of a topic that `is_asked` selects.
     ///
     /// # Errors
-    /// 404 if there is no such offset; refused while a member of the group reads the topic.
+    /// 404 if there is no such offset. Also fails while a member of the group consumes the topic.
     async fn forget(
         &self,
         group: &str,
@@ -45,7 +45,7 @@ impl HttpRequestContext {
         self.check(ApiKey::OffsetDelete, (AclOperation::Read, AclResource::Topic(topic)))?;
         let (right, asked) = ((AclOperation::Delete, group), VersionedRequest::newest(request));
         let response = self.send_to_coordinator(right, asked, offset_delete::handle).await?;
-        // Another coordinator has told that this node did it.
+        // A remote coordinator logged this node as the caller, so log the real caller here.
         if self.coordinator(group) != self.broker.node_id {
             let context = self.context::<OffsetDeleteRequest>();
             offset_delete::tell(&self.broker, &context, group, &response);
@@ -61,7 +61,7 @@ impl HttpRequestContext {
 
 /// Deletes the committed offsets of a group in a topic.
 ///
-/// Refused while a member of the group reads the topic.
+/// Fails while a member of the group consumes the topic.
 #[utoipa::path(delete,
     path = "/v3/clusters/{cluster_id}/consumer-groups/{consumer_group_id}/offsets/{topic_name}",
     operation_id = "deleteConsumerGroupTopicOffsets", tag = "Consumer groups",
@@ -73,7 +73,7 @@ pub async fn delete_topic(at: ClusterRequest<GroupTopicPath>) -> Result<StatusCo
 
 /// Deletes the committed offset of a group in a partition.
 ///
-/// Refused while a member of the group reads the topic.
+/// Fails while a member of the group consumes the topic.
 #[utoipa::path(delete,
     path = "/v3/clusters/{cluster_id}/consumer-groups/{consumer_group_id}\
         /offsets/{topic_name}/partitions/{partition_id}",

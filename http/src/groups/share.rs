@@ -1,4 +1,4 @@
-//! Share groups: list, describe, delete, and where they are in their partitions.
+//! Share groups: list, describe, delete, and their lag per partition.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -51,13 +51,13 @@ pub struct ShareGroup {
     state: String,
     /// The number of members.
     consumer_count: usize,
-    /// The number of partitions that they read.
+    /// The number of partitions assigned to the members.
     partition_count: usize,
     coordinator: Relationship,
     lags: Relationship,
 }
 
-/// Where a share group is in a partition.
+/// The start offset and lag of a share group in a partition.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct ShareLag {
     kind: &'static str,
@@ -66,20 +66,20 @@ pub struct ShareLag {
     share_group_id: String,
     topic_name: String,
     partition_id: i32,
-    /// The first record that is not done; null if the group has not begun.
+    /// The offset of the first unprocessed record; null if the group has not started.
     start_offset: Option<i64>,
-    /// The number of records that are not done; null if it is not known.
+    /// The number of unprocessed records; null if unknown.
     lag: Option<i64>,
 }
 
-/// Where a share group is in a partition.
+/// The progress of a share group in a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShareProgress {
     /// The partition.
     pub place: TopicPartition,
-    /// The first record that is not done.
+    /// The offset of the first unprocessed record.
     pub start: Option<i64>,
-    /// The number of records that are not done.
+    /// The number of unprocessed records.
     pub lag: Option<i64>,
 }
 
@@ -104,10 +104,10 @@ impl ShareGroup {
 }
 
 impl HttpRequestContext {
-    /// Describes a share group; none if there is no such group.
+    /// Describes a share group; `None` if it does not exist.
     ///
     /// # Errors
-    /// Why its coordinator does not answer.
+    /// If the request to the coordinator fails.
     pub async fn find_share_group(&self, id: &str) -> Result<Option<GroupDescription>, Failure> {
         let of_group = (AclOperation::Describe, AclResource::Group(id));
         self.check(ApiKey::ShareGroupDescribe, of_group)?;
@@ -135,11 +135,11 @@ impl HttpRequestContext {
         self.find_share_group(id).await?.ok_or_else(missing)
     }
 
-    /// Where a share group is in the partitions that it knows, in the topics that the caller may
+    /// Returns a share group's progress in its partitions, for the topics that the caller may
     /// describe.
     ///
     /// # Errors
-    /// Why its coordinator does not answer.
+    /// If the request to the coordinator fails.
     pub async fn share_progress(&self, id: &str) -> Result<Vec<ShareProgress>, Failure> {
         let asked = DescribeShareGroupOffsetsRequestGroup { group_id: id.into(), topics: None };
         let request = DescribeShareGroupOffsetsRequest { groups: vec![asked] };
@@ -163,10 +163,10 @@ impl HttpRequestContext {
         Ok(progress)
     }
 
-    /// Sets from where a share group without members reads a topic.
+    /// Sets the start offsets of an empty share group in a topic.
     ///
     /// # Errors
-    /// Why that is refused.
+    /// If the request is rejected.
     pub(super) async fn set_share_offsets(
         &self,
         id: &str,
@@ -187,7 +187,7 @@ impl HttpRequestContext {
         let (right, asked) = ((AclOperation::Read, id), VersionedRequest::newest(request));
         let handle = alter_share_group_offsets::handle;
         let response = self.send_to_coordinator(right, asked, handle).await?;
-        // Another coordinator has told that this node did it.
+        // A remote coordinator logged this node as the caller, so log the real caller here.
         if self.coordinator(id) != self.broker.node_id {
             let context = self.context::<AlterShareGroupOffsetsRequest>();
             alter_share_group_offsets::tell(&self.broker, &context, id, &response);
@@ -228,7 +228,7 @@ fn described(group: ShareGroupDescribeGroup) -> GroupDescription {
     }
 }
 
-/// Lists the share groups of all coordinators that answer.
+/// Lists the share groups of all coordinators that respond.
 #[utoipa::path(get, path = "/v3/clusters/{cluster_id}/share-groups",
     operation_id = "listShareGroups", tag = "Share groups", params(ClusterPath),
     responses((status = 200, description = "The groups.", body = List<ShareGroup>), Failure))]
@@ -236,7 +236,8 @@ pub async fn list(at: ClusterRequest<ClusterPath>) -> Result<Json<List<ShareGrou
     let listing = at.list_all_groups(COORDINATOR_TIMEOUT).await;
     let mut groups = Vec::with_capacity(listing.share_states.len());
     for id in listing.share_states.keys() {
-        // A group that is deleted by now, or that reads a hidden topic, is left out.
+        // Omit groups that have since been deleted or that consume a topic that the caller may not
+        // see.
         if let Ok(Some(group)) = at.find_share_group(id).await {
             groups.push(ShareGroup::of(&at, &group));
         }
@@ -255,7 +256,7 @@ pub async fn one(at: ClusterRequest<ShareGroupPath>) -> Result<Json<ShareGroup>,
 
 /// Deletes a share group and its offsets.
 ///
-/// Refused while the group has members.
+/// Fails while the group has members.
 #[utoipa::path(delete, path = "/v3/clusters/{cluster_id}/share-groups/{share_group_id}",
     operation_id = "deleteShareGroup", tag = "Share groups", params(ShareGroupPath),
     responses((status = 204, description = "Deleted."), Failure))]
@@ -265,7 +266,7 @@ pub async fn delete(at: ClusterRequest<ShareGroupPath>) -> Result<StatusCode, Fa
     let request = DeleteGroupsRequest { groups_names: vec![id.into()] };
     let (right, asked) = ((AclOperation::Delete, id), VersionedRequest::newest(request));
     let response = at.send_to_coordinator(right, asked, delete_groups::handle).await?;
-    // Another coordinator has told that this node did it.
+    // A remote coordinator logged this node as the caller, so log the real caller here.
     if at.coordinator(id) != at.broker.node_id {
         delete_groups::tell(&at.broker, &at.context::<DeleteGroupsRequest>(), &response);
     }
@@ -276,7 +277,7 @@ pub async fn delete(at: ClusterRequest<ShareGroupPath>) -> Result<StatusCode, Fa
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Lists where a share group is in its partitions.
+/// Lists the start offset and lag of a share group in each partition.
 #[utoipa::path(get, path = "/v3/clusters/{cluster_id}/share-groups/{share_group_id}/lags",
     operation_id = "listShareGroupLags", tag = "Share groups", params(ShareGroupPath),
     responses((status = 200, description = "The lags.", body = List<ShareLag>), Failure))]

@@ -1,4 +1,4 @@
-//! Streams groups, as far as they are read like consumer groups: by the partitions of their tasks.
+//! Presents streams groups like consumer groups, using the partitions of their tasks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,10 +20,10 @@ use milena_broker::security::{AclOperation, AclResource};
 type Sources = BTreeMap<Text, Vec<Text>>;
 
 impl HttpRequestContext {
-    /// Describes a streams group; none if there is no such group.
+    /// Describes a streams group; `None` if it does not exist.
     ///
     /// # Errors
-    /// Why its coordinator does not answer, or the caller may not see the group's topics.
+    /// If the request to the coordinator fails, or the caller may not see the group's topics.
     pub(super) async fn find_streams_group(
         &self,
         id: &str,
@@ -73,7 +73,8 @@ fn described(group: StreamsGroupDescribeGroup, image: &MetadataImage) -> GroupDe
     }
 }
 
-/// The partitions that a member's active tasks read. The topics of a task may have different sizes.
+/// Returns the partitions that a member's active tasks read. The topics of a task may have
+/// different partition counts.
 fn partitions(
     member: &StreamsGroupDescribeMember,
     sources: &Sources,

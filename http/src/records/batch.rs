@@ -15,9 +15,9 @@ use crate::body::{JsonBody, MAX_RECORD_BODY_BYTES};
 use crate::error::{ErrorBody, Failure};
 use crate::path::{ClusterRequest, TopicPath};
 
-/// The most records in a batch.
+/// The maximum number of records in a batch.
 const MAX_ENTRIES: usize = 1000;
-/// The longest id of an entry, in characters.
+/// The maximum length of an entry's id, in characters.
 const MAX_ID_LENGTH: usize = 80;
 
 /// A batch of records to produce.
@@ -33,18 +33,18 @@ pub struct NewBatch {
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Entry {
-    /// 1 to 80 letters, digits, `-` and `_`. Identifies the record in the answer.
+    /// 1 to 80 letters, digits, `-` and `_`. Identifies the record in the response.
     #[schema(value_type = String, min_length = 1, max_length = 80)]
     id: Box<RawValue>,
-    /// As in a single record.
+    /// The partition, as for a single record.
     partition_id: Option<i32>,
-    /// As in a single record.
+    /// The headers, as for a single record.
     headers: Option<Vec<NewHeader>>,
-    /// As in a single record.
+    /// The key, as for a single record.
     key: Option<Data>,
-    /// As in a single record.
+    /// The value, as for a single record.
     value: Option<Data>,
-    /// As in a single record.
+    /// The timestamp, as for a single record.
     #[schema(format = DateTime)]
     timestamp: Option<String>,
 }

@@ -13,7 +13,7 @@ use milena_protocol::record::{Batch, Compression};
 
 /// How much is decompressed at a time, in bytes.
 const WINDOW_BYTES: usize = 64 << 10;
-/// The longest attributes, timestamp delta and offset delta of a record, in bytes.
+/// The maximum combined size of a record's attributes, timestamp delta and offset delta, in bytes.
 const FRONT_BYTES: usize = 1 + 10 + 5;
 
 /// Reads records from a batch.
@@ -21,7 +21,7 @@ pub struct BatchRecordReader<'a> {
     input: BufReader<Decoder<'a>>,
     codec: Compression,
     remaining: i32,
-    /// The current record, with its length in front.
+    /// The current record, including its length prefix.
     record: Vec<u8>,
 }
 
@@ -46,8 +46,8 @@ impl<'a> BatchRecordReader<'a> {
         Ok(Self { input, codec, remaining: batch.record_count(), record: Vec::new() })
     }
 
-    /// The next record with an offset delta of at least `from`, or its size if it has more than
-    /// `room` bytes.
+    /// Returns the next record with an offset delta of at least `from`, or its size if it is larger
+    /// than `room` bytes.
     ///
     /// # Errors
     /// If the next bytes are not a record.
@@ -77,7 +77,7 @@ impl<'a> BatchRecordReader<'a> {
         Ok(None)
     }
 
-    /// Reads the length in front of a record.
+    /// Reads the length prefix of a record.
     fn length(&mut self) -> Result<usize, String> {
         let mut bits = 0_u64;
         for shift in (0..35).step_by(7) {
@@ -127,8 +127,7 @@ mod tests {
 
     use super::*;
 
-    /// A record would be skipped or mixed up with another, or an unwanted large one would be kept
-    /// in memory.
+    /// Records come out in order, and an unwanted large one is not kept in memory.
     #[test]
     fn records_come_out_one_by_one() {
         for compression in [Compression::None, Compression::Gzip, Compression::Zstd] {

@@ -1,5 +1,5 @@
-//! Keys and values that were written with a schema, as JSON. The schemas come from the topic
-//! `_schemas` of this cluster, where registries keep them, with the rights of the caller.
+//! Decodes keys and values that were written with a schema into JSON. Schemas are read with the
+//! caller's permissions from this cluster's `_schemas` topic, where schema registries store them.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
@@ -15,9 +15,9 @@ use super::shown_record::{ShownData, ShownRecord, ShownSchema};
 use crate::error::Failure;
 use crate::request_context::HttpRequestContext;
 
-/// The most bytes of JSON for a key or a value.
+/// The maximum size of the JSON for a key or value, in bytes.
 const MAX_JSON_BYTES: usize = 1 << 20;
-/// How long a request may read schemas. The next one goes on from there.
+/// How long a request may spend reading schemas. The next request continues where it stopped.
 const TIME_LIMIT: Duration = Duration::from_secs(2);
 
 /// The topic `_schemas`, read for a request.
@@ -52,17 +52,18 @@ impl SchemaLog for SchemaTopic<'_> {
 
 /// Decodes records for one request.
 pub struct RecordDecoder {
-    /// Reads `_schemas`; none if there is no such topic, or the caller may not read it.
+    /// The request that reads `_schemas`; `None` if the topic does not exist or the caller may not
+    /// read it.
     schemas: Option<ReadRequest>,
-    /// Schemas that this request has looked for, for keys or values.
+    /// The schemas that this request has looked up, for keys or values.
     tried: BTreeSet<(SchemaId, bool)>,
-    /// Whether it has read what is new in `_schemas`.
+    /// Whether the decoder has read `_schemas` to its end.
     is_current: bool,
     deadline: Instant,
 }
 
 impl HttpRequestContext {
-    /// A decoder with the schemas that the caller may read.
+    /// Creates a decoder with the schemas that the caller may read.
     pub async fn decoder(&self) -> RecordDecoder {
         let right = (AclOperation::Read, AclResource::Topic(registry::TOPIC));
         let schemas = match self.check(ApiKey::Fetch, right) {
@@ -74,14 +75,14 @@ impl HttpRequestContext {
 }
 
 impl RecordDecoder {
-    /// A decoder that leaves every record as it is.
+    /// Creates a decoder that leaves every record unchanged.
     pub fn idle() -> Self {
         let deadline = Instant::now() + TIME_LIMIT;
         Self { schemas: None, tried: BTreeSet::new(), is_current: false, deadline }
     }
 
-    /// Decodes records one after the other, and gives each to `take`, until that returns false.
-    /// Returns the records that are left.
+    /// Decodes records in order and passes each to `take`, until that returns false. Returns the
+    /// remaining records.
     pub async fn each(
         &mut self,
         call: &HttpRequestContext,
@@ -89,7 +90,8 @@ impl RecordDecoder {
         mut take: impl FnMut(ShownRecord) -> bool + Send,
     ) -> VecDeque<ShownRecord> {
         loop {
-            // Large documents take milliseconds, which other requests of this thread would wait.
+            // Large documents take milliseconds to decode, which would stall other requests on this
+            // thread.
             let missing = blocking::run_blocking_in_place(|| {
                 while let Some(mut record) = records.pop_front() {
                     if let Some(missing) = self.decode(&call.schemas, &mut record) {
@@ -124,7 +126,7 @@ impl RecordDecoder {
         call.schemas.load(schema, origin, &mut log).await
     }
 
-    /// Decodes key and value. Returns the schema that has to be looked for first.
+    /// Decodes the key and the value. Returns the schema that must be loaded first, if any.
     fn decode(
         &mut self,
         schemas: &SchemaRegistry,
@@ -137,7 +139,7 @@ impl RecordDecoder {
             let header = header.and_then(|header| header.bytes());
             let data = if is_key { &record.key } else { &record.value };
             let Some(data) = data.as_ref().filter(|data| data.schema.is_none()) else { continue };
-            // Only bytes begin with an id.
+            // Only binary data can start with a schema id.
             if header.is_none() && !data.is_binary() {
                 continue;
             }

@@ -19,7 +19,7 @@ pub struct JsonObjectSplitter {
 }
 
 impl JsonObjectSplitter {
-    /// Splits bytes that are complete.
+    /// Creates a splitter for input that has been received completely.
     pub fn of(buffer: BytesMut) -> Self {
         Self { buffer, ..Self::default() }
     }
@@ -29,12 +29,12 @@ impl JsonObjectSplitter {
         self.buffer.extend_from_slice(bytes);
     }
 
-    /// The number of buffered bytes.
+    /// Returns the number of buffered bytes.
     pub fn held_bytes(&self) -> usize {
         self.buffer.len()
     }
 
-    /// The next complete object. Only its braces are checked; the caller parses the JSON.
+    /// Returns the next complete object. Only its braces are checked; the caller parses the JSON.
     ///
     /// # Errors
     /// If the next bytes are not an object, or it is too large. Nothing can be read after that.
@@ -92,7 +92,7 @@ mod tests {
         found
     }
 
-    /// Records would be lost, joined or cut at the boundaries of chunks.
+    /// Chunk boundaries must not lose, join or split records.
     #[test]
     fn objects_are_whole_wherever_the_pieces_end() {
         let text = r#" {"a":"}{\"\\"}
@@ -105,7 +105,7 @@ mod tests {
         assert_eq!(cut(&["{\"never\": "]), Vec::<String>::new());
     }
 
-    /// A stream that is not JSON would be waited on for ever.
+    /// Input that is not a JSON object fails instead of being waited on forever.
     #[test]
     fn what_is_no_object_is_refused() {
         for text in ["[{}]", "1", "}", "{} x"] {
@@ -116,7 +116,7 @@ mod tests {
         }
     }
 
-    /// One client could fill the memory with an object that never ends.
+    /// A client must not be able to exhaust memory with an object that never ends.
     #[test]
     fn an_object_has_a_largest_size() {
         let mut objects = JsonObjectSplitter::default();

@@ -25,14 +25,15 @@ pub enum Format {
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewRecord {
-    /// The partition. By default the hash of the key decides; records without a key are
-    /// distributed.
+    /// The partition. By default it is chosen by the hash of the key, and records without a key are
+    /// distributed round-robin.
     pub partition_id: Option<i32>,
     /// The headers, in order.
     pub headers: Option<Vec<NewHeader>>,
     /// The key; none by default.
     pub key: Option<Data>,
-    /// The value. Without one, a compacted topic deletes the key.
+    /// The value. A record without one is a tombstone, which deletes the key from a compacted
+    /// topic.
     pub value: Option<Data>,
     /// The timestamp in RFC 3339; the current time by default.
     #[schema(format = DateTime)]
@@ -43,9 +44,9 @@ pub struct NewRecord {
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewHeader {
-    /// Its name.
+    /// The header name.
     pub name: String,
-    /// Its value, as base64.
+    /// The header value, as base64.
     #[schema(format = Byte)]
     value: Option<String>,
 }
@@ -83,7 +84,7 @@ pub struct RecordPayload {
 }
 
 impl NewHeader {
-    /// The value of the header.
+    /// Decodes the value of the header.
     ///
     /// # Errors
     /// 400 if it is not base64.

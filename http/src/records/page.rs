@@ -24,7 +24,8 @@ const DEFAULT_LIMIT: usize = 100;
 pub struct PageQuery {
     /// The first offset; by default the first available one.
     offset: Option<i64>,
-    /// The most records to return: 100 by default, at most 1000. A page also ends at about 1 MiB.
+    /// The maximum number of records to return: 100 by default, at most 1000. A page also ends at
+    /// about 1 MiB.
     limit: Option<usize>,
 }
 
@@ -45,10 +46,10 @@ pub struct RecordList {
 /// The links of a page.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct PageMetadata {
-    /// The address of this page.
+    /// The URL of this page.
     #[serde(rename = "self")]
     itself: String,
-    /// The address of the next page, even if it has no records yet.
+    /// The URL of the next page, even if it has no records yet.
     next: String,
 }
 

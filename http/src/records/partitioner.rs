@@ -1,5 +1,5 @@
-//! Chooses the partition of a record that does not name one. The hash of the key decides, as in
-//! every Kafka client; records without a key are distributed in turn.
+//! Chooses the partition of a record that does not specify one: by the hash of the key, as in every
+//! Kafka client, or round-robin for records without a key.
 
 use milena_client::producer::partition_of_key;
 
@@ -19,12 +19,12 @@ impl Partitioner {
         Self { count, next }
     }
 
-    /// The number of partitions.
+    /// Returns the number of partitions.
     pub fn count(&self) -> u32 {
         self.count
     }
 
-    /// The partition for a record with this key.
+    /// Returns the partition for a record with this key.
     pub fn choose(&mut self, key: Option<&[u8]>) -> i32 {
         if let Some(key) = key {
             return partition_of_key(key, self.count as usize).0;
@@ -40,7 +40,6 @@ impl Partitioner {
 mod tests {
     use super::*;
 
-    /// Records with a key would go to another partition than those of the Java client.
     #[test]
     fn keys_hash_as_in_java() {
         let mut partitioner = Partitioner::new(1000, 0);
@@ -49,7 +48,6 @@ mod tests {
         }
     }
 
-    /// Records without a key would all go to one partition.
     #[test]
     fn records_without_a_key_go_round() {
         let mut partitioner = Partitioner::new(3, 1_000_000_000_001);

@@ -36,9 +36,9 @@ pub struct Delivery {
     cluster_id: String,
     topic_name: String,
     partition_id: i32,
-    /// Its offset in the partition.
+    /// The record's offset in the partition.
     offset: i64,
-    /// Its timestamp.
+    /// The record's timestamp.
     #[schema(format = DateTime)]
     timestamp: Option<String>,
     /// The size of the key, if there is one.
@@ -81,9 +81,9 @@ pub struct PendingDelivery {
 
 /// Where a record is appended.
 enum AppendRoute {
-    /// In this broker, which leads the partition.
+    /// On this broker, which leads the partition.
     Local(Box<ProduceOutcome>),
-    /// In another broker.
+    /// On another broker.
     Forwarded(NodeId, producer::Delivery),
 }
 
@@ -122,8 +122,8 @@ impl TopicProducer {
     /// Appends a record. Records of one partition are stored in the order of these calls.
     ///
     /// # Errors
-    /// If the record is invalid, the caller lacks the right to write, or the partition has no
-    /// leader. Errors of the log are in the acknowledgement.
+    /// If the record is invalid, the caller is not authorized to write, or the partition has no
+    /// leader. Log errors are reported in the acknowledgement.
     pub async fn append(&mut self, record: &NewRecord) -> Result<PendingDelivery, Failure> {
         let key = record.key.as_ref().map(|key| key.payload()).transpose()?;
         let value = record.value.as_ref().map(|value| value.payload()).transpose()?;
@@ -150,7 +150,8 @@ impl TopicProducer {
         };
         let write = (AclOperation::Write, AclResource::Topic(&self.topic));
         let node = self.call.as_node(ApiKey::Produce, write)?;
-        // Counted before it is written: a caller that gives up waiting has written nothing.
+        // Apply the quota before writing, so that a caller that gives up waiting has written
+        // nothing.
         if let Some(quota) = self.call.within_quota(QuotaKind::Produce).await {
             quota.charge_ahead(content.size_bytes() as f64);
         }
@@ -218,7 +219,7 @@ impl PendingDelivery {
     /// Waits until all in-sync replicas have the record.
     ///
     /// # Errors
-    /// If the log refused it, or a broker did not answer.
+    /// If the log rejected the record, or a broker did not respond.
     pub async fn acknowledged(self) -> Result<Delivery, Failure> {
         let Self { way, mut delivery } = self;
         let (offset, log_append_time) = match way {
@@ -245,7 +246,7 @@ impl PendingDelivery {
     }
 }
 
-/// The result of a record that was appended in this broker.
+/// Waits for the result of a record that was appended on this broker.
 async fn answer_of(outcome: ProduceOutcome) -> Option<ProducePartitionResponse> {
     let response = match outcome {
         ProduceOutcome::Done(response) => response,
@@ -255,7 +256,7 @@ async fn answer_of(outcome: ProduceOutcome) -> Option<ProducePartitionResponse> 
     response.responses.into_iter().next()?.partition_responses.into_iter().next()
 }
 
-/// The failure for a record that another broker did not acknowledge.
+/// Returns the failure for a record that another broker did not acknowledge.
 fn delivery_failure(leader: NodeId, topic: &str, index: i32, error: &ClientError) -> Failure {
     if let ClientError::Refused { refused, .. } = error {
         return Failure::from_error_code(

@@ -1,8 +1,8 @@
 //! Reads a page of records of a partition. The request goes to the partition's leader, wherever it
 //! is, because only the leader has all acknowledged records.
 //!
-//! A page has about one megabyte, unless its first record alone is larger. Such a page reserves
-//! memory from a budget that all pages share, and keeps it until the answer is sent.
+//! A page holds about one megabyte, unless its first record alone is larger. Such a page reserves
+//! memory from a budget that all pages share, and holds it until the response is sent.
 
 use std::time::Duration;
 
@@ -31,29 +31,30 @@ use milena_broker::limits::memory_budget::WAIT_FOR_ROOM;
 use milena_broker::security::{AclOperation, AclResource};
 use milena_broker::system::blocking;
 
-/// The most bytes to read for a page and to return in it, apart from its first record.
+/// The maximum bytes read for and returned in a page, apart from its first record.
 const PAGE_BYTES: usize = 1 << 20;
-/// The most records in a page.
+/// The maximum number of records in a page.
 pub const MAX_LIMIT: usize = 1000;
 /// The largest record that is returned, in bytes.
 const MAX_RECORD_BYTES: usize = 16 << 20;
-/// The most headers of a record that is shown. An empty one has two bytes in the log.
+/// The maximum number of headers in a returned record. An empty header takes only two bytes in the
+/// log.
 const MAX_HEADERS: usize = 100_000;
 /// The memory budget for the large records of all pages, in units of `ROOM_UNIT_BYTES`.
 static LARGE_RECORD_BUDGET: Semaphore = Semaphore::const_new(MAX_RECORD_BYTES / ROOM_UNIT_BYTES);
-/// Pages that may be filled at the same time: each may need a decompression window of up to 8 MiB.
+/// Limits how many pages are filled at the same time, since each may need a decompression window of
+/// up to 8 MiB.
 static PAGE_PERMITS: Semaphore = Semaphore::const_new(4);
 /// The unit of the memory budget, in bytes.
 const ROOM_UNIT_BYTES: usize = 1 << 10;
 /// How long to wait for a partition to get a new leader, or for the leader to know a new topic.
 const LEADER_CHANGE_TIMEOUT: Duration = Duration::from_secs(2);
-/// The longest wait before another attempt.
+/// The maximum delay before a retry.
 const MAX_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// A page of records.
 #[derive(Debug)]
 pub struct RecordPage {
-    /// The records.
     pub records: Vec<ShownRecord>,
     /// The offset of the next page.
     pub next_offset: i64,
@@ -73,7 +74,7 @@ pub struct ReadRequest {
     index: i32,
     /// The first offset.
     pub offset: i64,
-    /// The most records to return.
+    /// The maximum number of records to return.
     pub limit: usize,
     /// How long to wait if there are none, in milliseconds.
     pub max_wait_ms: i32,
@@ -82,7 +83,7 @@ pub struct ReadRequest {
 }
 
 impl ReadRequest {
-    /// The same request for another partition of the topic, which must exist.
+    /// Returns the same request for another partition of the topic, which must exist.
     #[must_use]
     pub fn in_partition(&self, index: i32) -> Self {
         Self { index, ..self.clone() }
@@ -108,7 +109,7 @@ impl ReadRequest {
         }
     }
 
-    /// The partition's part of a fetch response.
+    /// Extracts the partition's part of a fetch response.
     fn found(&self, answer: FetchResponse) -> Result<FetchPartitionResponse, Failure> {
         let topic = answer.responses.into_iter().next();
         let partition = topic.and_then(|topic| topic.partitions.into_iter().next());
@@ -116,14 +117,14 @@ impl ReadRequest {
     }
 }
 
-/// How long to wait before another fetch, if this one got no records because of a quota.
+/// Returns how long to wait before the next fetch, if this one was throttled and got no records.
 fn throttled(answer: &FetchResponse) -> Option<Duration> {
     let wait_ms = u64::try_from(answer.throttle_time_ms).ok().filter(|wait_ms| *wait_ms > 0)?;
     answer.responses.is_empty().then(|| Duration::from_millis(wait_ms))
 }
 
 impl HttpRequestContext {
-    /// A request for the records of an existing partition, from offset 0 on, without waiting.
+    /// Creates a request for an existing partition that starts at offset 0 and does not wait.
     ///
     /// # Errors
     /// If the partition does not exist, or the caller may not describe it.
@@ -143,7 +144,7 @@ impl HttpRequestContext {
         })
     }
 
-    /// Fetches records from the partition's leader. If it does not answer, tries a local replica,
+    /// Fetches records from the partition's leader. If it does not respond, tries a local replica
     /// and waits for a new leader.
     async fn fetch(&self, wanted: &ReadRequest) -> Result<FetchPartitionResponse, Failure> {
         let read = (AclOperation::Read, AclResource::Topic(&wanted.topic));
@@ -200,7 +201,7 @@ impl HttpRequestContext {
     /// Reads a page.
     ///
     /// # Errors
-    /// If the partition cannot be read at that offset, or its leader does not answer.
+    /// If the partition cannot be read at that offset, or its leader does not respond.
     pub async fn read(&self, wanted: &ReadRequest) -> Result<RecordPage, Failure> {
         let security_version = self.broker.metadata.security_version();
         let partition = self.fetch(wanted).await?;
@@ -292,11 +293,11 @@ async fn reserve_memory(bytes: usize) -> Result<SemaphorePermit<'static>, Failur
 struct PageBuilder {
     topic: String,
     index: i32,
-    /// The most records in the page.
+    /// The maximum number of records in the page.
     limit: usize,
     shown: RecordPage,
     bytes: usize,
-    /// The largest size of the first record, in bytes; later records must fit into a page.
+    /// The maximum size of the first record, in bytes; later records must fit into a page.
     large: usize,
 }
 
@@ -443,7 +444,7 @@ mod tests {
         Ok((offsets, shown.next_offset))
     }
 
-    /// Pages would repeat records, or skip those after the end of a page.
+    /// Consecutive pages neither repeat nor skip records.
     #[test]
     fn pages_begin_and_end_within_batches() {
         let zstd = || BatchOptions { compression: Compression::Zstd, ..Default::default() };
@@ -457,7 +458,6 @@ mod tests {
         assert_eq!(fill(&log, 0, 9), Ok((vec![1], 2)));
     }
 
-    /// A reader would be stuck before an unreadable batch, without the reason.
     #[test]
     fn an_unreadable_batch_says_where_to_go_on() {
         let zstd = BatchOptions { compression: Compression::Zstd, ..Default::default() };
@@ -470,8 +470,8 @@ mod tests {
         assert!(said.ends_with("; continue at 5"), "{said}");
     }
 
-    /// A large record would use memory outside of the budget, hide the records before it, or leave
-    /// a reader without an offset to continue at.
+    /// A large record stays within the memory budget, does not hide the records before it, and
+    /// leaves the reader an offset to continue at.
     #[test]
     fn a_large_record_needs_room() {
         let sized = |base_offset: i64, value_bytes: usize| {

@@ -1,5 +1,5 @@
-//! Finds records by their content. The broker reads and compares them, so that only what was found
-//! goes over the network.
+//! Searches records by content. The broker does the filtering, so that only matches are sent over
+//! the network.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -15,10 +15,10 @@ use crate::error::Failure;
 use crate::last_answers::RECORDS_PATIENCE;
 use crate::request_context::HttpRequestContext;
 
-/// The characters that are kept of a key, a value and the headers.
+/// The number of characters kept of a key, a value and the headers.
 const SHOWN_CHARACTERS: usize = 1_000;
 
-/// Which records to show. All conditions have to hold.
+/// A filter for records. All conditions must hold.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 pub struct RecordFilter {
     /// Text in the key.
@@ -37,19 +37,19 @@ pub struct RecordFilter {
 }
 
 impl RecordFilter {
-    /// The conditions, by their names in a query.
+    /// Returns the conditions with their query parameter names.
     #[must_use]
     pub fn fields(&self) -> [(&'static str, &str); 4] {
         [("key", &self.key), ("value", &self.value), ("header", &self.header), ("json", &self.json)]
     }
 
-    /// Whether it selects every record.
+    /// Returns whether the filter has no conditions, so that it matches every record.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 
-    /// Whether it selects a record.
+    /// Returns whether a record matches.
     #[must_use]
     pub fn selects(&self, record: &ShownRecord) -> bool {
         let has = |data: Option<&super::shown_record::ShownData>, text: &str| {
@@ -83,45 +83,44 @@ fn name_and_value(condition: &str) -> (&str, Option<&str>) {
     condition.split_once('=').map_or((condition, None), |(name, value)| (name, Some(value)))
 }
 
-/// Offsets of a partition that are searched.
+/// An offset range of a partition to search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SearchRange {
-    /// The partition.
     pub partition: i32,
     /// The first offset.
     pub from: i64,
-    /// The offset behind the last one.
+    /// The end offset, exclusive.
     pub until: i64,
 }
 
-/// Which of the selected records a search keeps.
+/// Which of the matching records a search keeps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SearchGoal {
-    /// So many, and then it ends.
+    /// The first matches, up to this number. The search then stops.
     First(usize),
-    /// The newest of all that it reads.
+    /// The newest matches among all records read, up to this number.
     Newest(usize),
 }
 
-/// What a search has found, and what it cost.
+/// The matches of a search, and how much it read.
 #[derive(Debug, Default)]
 pub struct SearchResult {
-    /// The records, shortened.
+    /// The matching records, truncated.
     pub records: Vec<ShownRecord>,
     /// How many records were read.
     pub read: usize,
-    /// The partition and offset at which the search can go on; none at the end.
+    /// The partition and offset at which the search can resume; `None` if it is complete.
     pub next: Option<(i32, i64)>,
     /// Partitions that could not be read.
     pub failures: Vec<(i32, Failure)>,
-    /// The time of the first record that was read in each partition.
+    /// The timestamp of the first record read in each partition.
     pub began_at: BTreeMap<i32, Timestamp>,
-    /// Leaders that did not answer in time, and are not asked again.
+    /// Leaders that did not respond in time, and are not queried again.
     silent: BTreeSet<NodeId>,
 }
 
 impl SearchResult {
-    /// Keeps the newest records, the last one first.
+    /// Keeps only the `count` newest records, newest first.
     pub fn keep_newest(&mut self, count: usize) {
         self.records.sort_by_cached_key(|record| Reverse((record.time(), record.offset)));
         self.records.truncate(count);
@@ -129,8 +128,8 @@ impl SearchResult {
 }
 
 impl HttpRequestContext {
-    /// Searches ranges of a topic one after the other, and adds to `result`. Ends when the goal is
-    /// reached, or at the deadline.
+    /// Searches ranges of a topic in order and adds the matches to `result`. Stops when the goal is
+    /// reached or at the deadline.
     ///
     /// # Errors
     /// If there is no such topic.
@@ -193,13 +192,13 @@ impl HttpRequestContext {
         Ok(())
     }
 
-    /// The leader of a partition, if it is another node.
+    /// Returns the leader of a partition, if it is another node.
     fn other_leader(&self, topic: &str, index: PartitionIndex) -> Option<NodeId> {
         let leader = self.broker.metadata.image().topic(topic)?.partition(index)?.leader;
         (![self.broker.node_id, NodeId::NONE].contains(&leader)).then_some(leader)
     }
 
-    /// Reads a page, and gives up if it is asked of another node that does not answer.
+    /// Reads a page, giving up if the remote leader does not respond.
     async fn read_unless_silent(
         &self,
         wanted: &ReadRequest,
@@ -239,7 +238,6 @@ mod tests {
         ShownRecord::of("topic", 0, &batch, &record, 0)
     }
 
-    /// A search would leave out records that match, or show others.
     #[test]
     fn all_conditions_have_to_hold() {
         let filter = |key: &str, value: &str, header: &str, json: &str| {

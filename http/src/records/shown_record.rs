@@ -1,4 +1,4 @@
-//! Records in answers. The encoding of keys and values depends on their content.
+//! Records in responses. The encoding of keys and values depends on their content.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -23,22 +23,22 @@ use milena_broker::text::timestamp;
 const MAX_NESTING: usize = 100;
 /// The largest JSON text that is parsed into a tree, which can take 100 times its size.
 const MAX_TREE_BYTES: usize = 256 << 10;
-/// The memory and the JSON that a header takes beside its name and value.
+/// The overhead of a header in memory and in JSON, beyond its name and value, in bytes.
 const HEADER_BYTES: usize = 64;
 
-/// A record.
+/// A record read from a partition.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct ShownRecord {
-    /// Its topic.
+    /// The topic name.
     pub topic_name: String,
-    /// Its partition.
+    /// The partition number.
     pub partition_id: i32,
-    /// Its offset in the partition.
+    /// The offset in the partition.
     pub offset: i64,
-    /// When it was created or appended, depending on the topic's configuration.
+    /// The create time or the log append time, depending on the topic's configuration.
     #[schema(format = DateTime)]
     pub timestamp: Option<String>,
-    /// Its headers, in order.
+    /// The headers, in order.
     pub headers: Vec<ShownHeader>,
     /// The key; null if there is none.
     pub key: Option<ShownData>,
@@ -78,14 +78,14 @@ impl ShownRecord {
         }
     }
 
-    /// Its timestamp; [`Timestamp::NONE`] if it has none.
+    /// Returns the timestamp, or [`Timestamp::NONE`] if there is none.
     #[must_use]
     pub fn time(&self) -> Timestamp {
         self.timestamp.as_deref().and_then(timestamp::read).unwrap_or(Timestamp::NONE)
     }
 
-    /// The same record in short: key and value as people read them, up to so many characters, and
-    /// the headers up to about as many.
+    /// Converts the key and value to readable text of at most `characters` characters, and
+    /// truncates the headers to about the same length.
     #[must_use]
     pub fn into_text(mut self, characters: usize) -> Self {
         for data in [&mut self.key, &mut self.value].into_iter().flatten() {
@@ -98,7 +98,7 @@ impl ShownRecord {
             let has_room = left > 0;
             let mut length = header.name.len();
             if let Some(value) = &mut header.value {
-                // Base64 can be cut after each four characters.
+                // Base64 can be cut at any multiple of four characters.
                 value.truncate(left / 4 * 4);
                 length += value.len();
             }
@@ -109,7 +109,7 @@ impl ShownRecord {
         self
     }
 
-    /// Its approximate size in the answer, in bytes.
+    /// Returns the approximate size in the response, in bytes.
     pub fn bytes(&self) -> usize {
         let data = self.key.iter().chain(&self.value).map(|data| data.data.get().len());
         let of_header = |header: &ShownHeader| {
@@ -122,9 +122,9 @@ impl ShownRecord {
 /// A header of a record.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct ShownHeader {
-    /// Its name.
+    /// The header name.
     pub name: String,
-    /// Its value, as base64.
+    /// The header value, as base64.
     #[schema(format = Byte)]
     value: Option<String>,
 }
@@ -138,7 +138,7 @@ pub struct ShownData {
     format: Format,
     #[schema(value_type = Value)]
     data: Box<RawValue>,
-    /// The schema that it names, if it was to be decoded.
+    /// The schema that the data references, if decoding was requested.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub schema: Option<ShownSchema>,
 }
@@ -147,7 +147,7 @@ pub struct ShownData {
 #[derive(Clone, Debug, Serialize, ToSchema)]
 #[serde(untagged)]
 pub enum ShownSchema {
-    /// With this schema it was decoded.
+    /// The schema with which the data was decoded.
     Known {
         /// The subject in the registry.
         subject: String,
@@ -157,15 +157,15 @@ pub enum ShownSchema {
         #[serde(rename = "type")]
         kind: &'static str,
     },
-    /// It could not be decoded.
+    /// The data could not be decoded.
     Problem {
-        /// The reason, in a sentence.
+        /// A description of the problem.
         problem: String,
     },
 }
 
 impl ShownSchema {
-    /// Names a schema.
+    /// Describes a schema version.
     pub fn of(version: &SchemaVersion) -> Self {
         Self::Known {
             subject: version.subject.to_string(),
@@ -176,13 +176,13 @@ impl ShownSchema {
 }
 
 impl ShownHeader {
-    /// The value.
+    /// Returns the decoded value.
     #[must_use]
     pub fn bytes(&self) -> Option<Vec<u8>> {
         BASE64.decode(self.value.as_ref()?).ok()
     }
 
-    /// The value as text, with U+FFFD for what is not UTF-8; empty if there is none.
+    /// Returns the value as text, with U+FFFD for invalid UTF-8. Empty if there is no value.
     #[must_use]
     pub fn text(&self) -> String {
         String::from_utf8_lossy(&self.bytes().unwrap_or_default()).into_owned()
@@ -190,8 +190,8 @@ impl ShownHeader {
 }
 
 impl ShownData {
-    /// What people read: a string without quotes and with control characters like `\u{1b}`, a JSON
-    /// document, or bytes in hexadecimal.
+    /// Returns the data as readable text: a string without quotes and with control characters
+    /// escaped like `\u{1b}`, a JSON document, or bytes in hexadecimal.
     #[must_use]
     pub fn text(&self) -> Cow<'_, str> {
         match self.format {
@@ -213,7 +213,7 @@ impl ShownData {
         Self { format: Format::String, data, schema: None }
     }
 
-    /// A JSON document that was decoded with a schema.
+    /// Wraps a JSON document that was decoded with a schema.
     pub fn of_json(json: String, schema: ShownSchema) -> Self {
         match RawValue::from_string(json) {
             Ok(data) => Self { format: Format::Json, data, schema: Some(schema) },
@@ -221,19 +221,19 @@ impl ShownData {
         }
     }
 
-    /// The same bytes, with the reason why they are not decoded.
+    /// Returns the same data, with the reason why it could not be decoded.
     #[must_use]
     pub fn with_problem(&self, problem: String) -> Self {
         Self { schema: Some(ShownSchema::Problem { problem }), ..self.clone() }
     }
 
-    /// Whether it is neither text nor JSON.
+    /// Returns whether the data is neither text nor JSON.
     #[must_use]
     pub fn is_binary(&self) -> bool {
         self.format == Format::Binary
     }
 
-    /// The bytes in the record.
+    /// Returns the raw bytes.
     #[must_use]
     pub fn bytes(&self) -> Cow<'_, [u8]> {
         match self.format {
@@ -247,8 +247,9 @@ impl ShownData {
         serde_json::from_str(self.data.get()).unwrap_or_default()
     }
 
-    /// The text of the field at a path such as `order.items.0`; `None` if there is none, or if this
-    /// is no JSON. Parses one level at a time, because a tree of the whole could be huge.
+    /// Returns the text of the field at a path such as `order.items.0`, or `None` if it is missing
+    /// or the data is not JSON. Parses one level at a time, because a tree of the whole document
+    /// could be huge.
     #[must_use]
     pub fn field(&self, path: &str) -> Option<String> {
         let document = (self.format == Format::Json).then_some(&*self.data)?;
@@ -276,7 +277,7 @@ impl ShownData {
     }
 }
 
-/// The element of an array or the field of an object.
+/// Returns an element of an array or a field of an object.
 fn child<'a>(parent: &'a RawValue, name: &str) -> Option<&'a RawValue> {
     let text = parent.get();
     if text.trim_start().starts_with('[') {
@@ -286,7 +287,7 @@ fn child<'a>(parent: &'a RawValue, name: &str) -> Option<&'a RawValue> {
     serde_json::from_str::<BTreeMap<String, &RawValue>>(text).ok()?.remove(name)
 }
 
-/// The beginning of a text, with an ellipsis if that is not all.
+/// Truncates a text, appending an ellipsis if anything was cut.
 fn shortened(text: &str, characters: usize) -> Cow<'_, str> {
     match text.char_indices().nth(characters) {
         None => Cow::Borrowed(text),
@@ -294,16 +295,16 @@ fn shortened(text: &str, characters: usize) -> Cow<'_, str> {
     }
 }
 
-/// The JSON object or array in a text. `None` if the text is neither, or is nested too deeply for
-/// common JSON parsers.
+/// Parses a text as a JSON object or array. Returns `None` if it is neither, or is nested too
+/// deeply for common JSON parsers.
 fn document(text: &str) -> Option<Box<RawValue>> {
     if !text.trim_start().starts_with(['{', '[']) || nesting(text) > MAX_NESTING {
         return None;
     }
-    // Line breaks would end an event of a stream.
+    // A line break would terminate a server-sent event.
     if text.contains(['\n', '\r']) {
         if text.len() > MAX_TREE_BYTES {
-            // In valid JSON, line breaks stand only between tokens.
+            // In valid JSON, line breaks occur only between tokens.
             serde_json::from_str::<&RawValue>(text).ok()?;
             return RawValue::from_string(text.replace(['\n', '\r'], "")).ok();
         }
@@ -313,7 +314,7 @@ fn document(text: &str) -> Option<Box<RawValue>> {
     serde_json::from_str(text).ok()
 }
 
-/// An upper bound on the nesting depth: counts brackets inside strings too.
+/// Returns an upper bound on the nesting depth, counting brackets inside strings too.
 fn nesting(text: &str) -> usize {
     let (mut open, mut deepest) = (0_usize, 0);
     for byte in text.bytes() {
@@ -338,7 +339,8 @@ mod tests {
         (data.format, data.data.get().to_owned())
     }
 
-    /// A value would be shown as other bytes than stored, or break the lines of a stream.
+    /// The encoding preserves the stored value and contains no line breaks, which would break a
+    /// stream.
     #[test]
     fn bytes_are_shown_as_what_they_look_like() {
         assert_eq!(shown(br#"{"b":1.50,"a":2}"#), (Format::Json, r#"{"b":1.50,"a":2}"#.into()));
@@ -353,7 +355,7 @@ mod tests {
         assert_eq!(shown(&[0]), (Format::Binary, r#""AA==""#.into()));
     }
 
-    /// A log line with a colour code could be neither read nor found.
+    /// A log line with a colour code stays readable and searchable.
     #[test]
     fn people_read_text() {
         let text = |bytes: &[u8]| ShownData::of(bytes).text().into_owned();

@@ -5,8 +5,8 @@
 //! one. Invalid JSON ends the stream, because the start of the next record is unknown.
 //!
 //! A body of known length is read completely before the first report, because the client may read
-//! nothing until it has sent everything. A chunked body is answered as it arrives, and is read only
-//! as fast as the client reads its reports.
+//! nothing until it has sent everything. A chunked body is processed as it arrives, and is read
+//! only as fast as the client reads its reports.
 
 use axum::body::{Body, BodyDataStream, Bytes};
 use axum::extract::Request;
@@ -28,7 +28,7 @@ use crate::request_context::HttpRequestContext;
 use milena_broker::broker::Broker;
 use milena_broker::limits::memory_budget::MemoryReservation;
 
-/// The most records that are appended before the first acknowledgement is awaited.
+/// The maximum number of records appended before the first acknowledgement is awaited.
 const MAX_IN_FLIGHT: usize = 256;
 
 /// The report on an acknowledged record.
@@ -40,7 +40,7 @@ pub struct Report {
     delivery: Delivery,
 }
 
-/// A line of the answer.
+/// A line of the response.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(untagged)]
 pub enum Line {
@@ -61,9 +61,9 @@ impl From<Result<Delivery, Failure>> for Line {
 
 /// Produces one record or a stream of records.
 ///
-/// The body has one or more JSON objects in sequence; it may be chunked and last as long as the
-/// connection. The answer has one report per record, in order, each on its own line. The status is
-/// always 200; the `error_code` of a report has the record's own status.
+/// The body contains one or more JSON objects in sequence; it may be chunked and last as long as
+/// the connection. The response has one report per record, in order, each on its own line. The
+/// status is always 200; each report's `error_code` holds the status of its record.
 #[utoipa::path(post, path = "/v3/clusters/{cluster_id}/topics/{topic_name}/records",
     operation_id = "produceRecord", tag = "Records", params(TopicPath),
     request_body = NewRecord,
@@ -74,7 +74,7 @@ pub async fn produce(at: ClusterRequest<TopicPath>, request: Request) -> Result<
     let length = request.headers().get(CONTENT_LENGTH).and_then(|length| length.to_str().ok());
     let length = length.and_then(|length| length.parse::<usize>().ok());
     // A client that sends `Expect: 100-continue` gets the go-ahead when its body is first read, and
-    // never after the answer has begun.
+    // never after the response has started.
     let asks_first = request.headers().contains_key(EXPECT);
     let mut objects = JsonObjectSplitter::default();
     let mut chunks = request.into_body();
@@ -136,7 +136,7 @@ enum StreamState {
 }
 
 impl ProduceStream {
-    /// The reports on the next records; `None` after the last.
+    /// Returns the reports for the next records; `None` after the last.
     async fn next_reports(&mut self) -> Option<Bytes> {
         let broker = self.broker.clone();
         let mut share = MemoryReservation::new(&broker.request_budget);

@@ -30,7 +30,7 @@ use crate::request_context::HttpRequestContext;
 /// How long one fetch waits for records, in milliseconds.
 const WAIT_MS: i32 = 2_000;
 
-/// Where a stream begins.
+/// The start offset and filter of a stream.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
@@ -50,12 +50,12 @@ pub struct StreamQuery {
     /// path are separated by dots.
     #[serde(default)]
     json: String,
-    /// Whether to show keys and values as JSON that name an Avro or Protobuf schema. The schemas
-    /// are read from the topic `_schemas`.
+    /// Whether to decode keys and values that reference an Avro or Protobuf schema into JSON. The
+    /// schemas are read from the topic `_schemas`.
     #[serde(default)]
     decode: bool,
-    /// Keys and values as strings of at most so many characters: as they are if they are text, else
-    /// in hexadecimal.
+    /// Return keys and values as strings of at most this many characters: text as it is, other
+    /// bytes in hexadecimal.
     characters: Option<usize>,
 }
 
@@ -106,7 +106,7 @@ pub async fn watch(
         Some(offset) => offset,
         None => at.latest_offset(topic, *index).await?,
     };
-    // If the first read fails, the request can still be refused with a status.
+    // If the first read fails, the request can still be rejected with an error status.
     let first = at.read(&wanted).await?;
     wanted.offset = first.next_offset;
     wanted.max_wait_ms = WAIT_MS;
@@ -131,7 +131,7 @@ pub async fn watch(
 }
 
 impl RecordSubscription {
-    /// Takes the next of the records that were read, if the filter selects one.
+    /// Returns the next buffered record that matches the filter, if there is one.
     async fn next_selected(&mut self) -> Option<ShownRecord> {
         if self.ready.is_empty() {
             return None;

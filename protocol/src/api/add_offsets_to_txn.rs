@@ -9,13 +9,9 @@ use crate::message;
 message! {
     /// Adds the committed offsets of a group to a transaction.
     pub struct AddOffsetsToTxnRequest: 0..=4, flexible 3 {
-        /// The transactional id.
         transactional_id: Text [0..],
-        /// The producer's id.
         producer_id: ProducerId [0..],
-        /// The producer's epoch.
         producer_epoch: ProducerEpoch [0..],
-        /// The group.
         group_id: Text [0..],
     }
 

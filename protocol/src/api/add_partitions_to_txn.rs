@@ -1,6 +1,6 @@
 //! AddPartitionsToTxn (24), versions 0–5: adds partitions to a transaction.
 //!
-//! Version 4 lets a broker ask for many transactions at once (KIP-890).
+//! Version 4 lets a broker batch multiple transactions in one request (KIP-890).
 
 use super::request;
 use crate::codec::Text;
@@ -11,7 +11,6 @@ use crate::message;
 message! {
     /// Partitions that a transaction will write to.
     pub struct AddPartitionsToTxnRequest: 0..=5, flexible 3 {
-        /// The transactions.
         transactions: Vec<AddPartitionsToTxnTransaction> [4..],
         /// The transactional id, up to version 3.
         v3_and_below_transactional_id: Text [0..=3],
@@ -25,23 +24,18 @@ message! {
 
     /// A transaction.
     pub struct AddPartitionsToTxnTransaction {
-        /// The transactional id.
         transactional_id: Text [4..],
-        /// The producer's id.
         producer_id: ProducerId [4..],
-        /// The producer's epoch.
         producer_epoch: ProducerEpoch [4..],
         /// Whether to only verify that the partitions are in the transaction.
         verify_only: bool [4..],
-        /// The topics.
         topics: Vec<AddPartitionsToTxnTopic> [4..],
     }
 
-    /// A topic.
+    /// The entries of one topic.
     pub struct AddPartitionsToTxnTopic {
-        /// The name.
+        /// The topic name.
         name: Text [0..],
-        /// The partitions.
         partitions: Vec<PartitionIndex> [0..],
     }
 
@@ -57,25 +51,23 @@ message! {
         results_by_topic_v3_and_below: Vec<AddPartitionsToTxnTopicResult> [0..=3],
     }
 
-    /// One result.
+    /// The result for one transaction.
     pub struct AddPartitionsToTxnResult {
-        /// The transactional id.
         transactional_id: Text [4..],
-        /// The topics.
+        /// The result for each topic.
         topic_results: Vec<AddPartitionsToTxnTopicResult> [4..],
     }
 
-    /// A topic in the answer.
+    /// The response for one topic.
     pub struct AddPartitionsToTxnTopicResult {
-        /// The name.
+        /// The topic name.
         name: Text [0..],
-        /// The partitions.
+        /// The result for each partition.
         results_by_partition: Vec<AddPartitionsToTxnPartitionResult> [0..],
     }
 
-    /// A partition in the answer.
+    /// The response for one partition.
     pub struct AddPartitionsToTxnPartitionResult {
-        /// The partition.
         partition_index: PartitionIndex [0..],
         /// The error of the partition, or NONE.
         partition_error_code: ErrorCode [0..],

@@ -1,6 +1,6 @@
 //! AddRaftVoter (80), versions 0–1: adds a voter to the quorum (KIP-853).
 //!
-//! Version 1 can answer before the change is committed.
+//! Version 1 can respond before the change is committed.
 
 use super::request;
 use crate::codec::Text;
@@ -11,27 +11,23 @@ use crate::message;
 message! {
     /// The new voter.
     pub struct AddRaftVoterRequest: 0..=1, flexible 0 {
-        /// The cluster's id.
         cluster_id: Option<Text> [0.., nullable 0..],
-        /// Milliseconds to wait for the change.
+        /// How long to wait for the change to complete, in milliseconds.
         timeout_ms: i32 [0..],
-        /// The voter.
         voter_id: NodeId [0..],
-        /// The voter's directory.
+        /// The directory id of the voter.
         voter_directory_id: Uuid [0..],
-        /// Its listeners.
+        /// The node's listeners.
         listeners: Vec<AddRaftVoterListener> [0..],
-        /// Whether to answer only when the change is committed.
+        /// Whether to respond only after the change is committed.
         ack_when_committed: bool [1.., default true],
     }
 
-    /// An address to connect to.
+    /// A named listener and its address.
     pub struct AddRaftVoterListener {
-        /// The name.
+        /// The listener name.
         name: Text [0..],
-        /// The host.
         host: Text [0..],
-        /// The port.
         port: u16 [0..],
     }
 

@@ -1,4 +1,4 @@
-//! AllocateProducerIds (67), version 0: a broker asks for a block of producer ids (KIP-730).
+//! AllocateProducerIds (67), version 0: a broker requests a block of producer ids (KIP-730).
 
 use super::request;
 use crate::error_code::ErrorCode;
@@ -8,9 +8,7 @@ use crate::message;
 message! {
     /// The broker.
     pub struct AllocateProducerIdsRequest: 0..=0, flexible 0 {
-        /// The broker.
         broker_id: NodeId [0..],
-        /// The broker's epoch.
         broker_epoch: BrokerEpoch [0.., default BrokerEpoch(-1)],
     }
 

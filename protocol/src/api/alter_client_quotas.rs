@@ -8,7 +8,6 @@ use crate::message;
 message! {
     /// The changes.
     pub struct AlterClientQuotasRequest: 0..=1, flexible 1 {
-        /// The entries.
         entries: Vec<AlterClientQuotasEntry> [0..],
         /// Whether to validate without making changes.
         validate_only: bool [0..],
@@ -32,11 +31,10 @@ message! {
 
     /// A change of one quota.
     pub struct AlterClientQuotasOp {
-        /// The key.
+        /// The quota key, such as `producer_byte_rate`.
         key: Text [0..],
-        /// The value.
         value: f64 [0..],
-        /// Whether to remove it; else it is set.
+        /// Whether to remove the quota instead of setting it.
         remove: bool [0..],
     }
 
@@ -44,11 +42,10 @@ message! {
     pub struct AlterClientQuotasResponse: 0..=1, flexible 1 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
-        /// The entries.
         entries: Vec<AlterClientQuotasEntryResponse> [0..],
     }
 
-    /// An entity in the answer.
+    /// The response for one entity.
     pub struct AlterClientQuotasEntryResponse {
         /// The error, or NONE.
         error_code: ErrorCode [0..],

@@ -8,7 +8,6 @@ use crate::message;
 message! {
     /// The new configurations.
     pub struct AlterConfigsRequest: 0..=2, flexible 2 {
-        /// The resources.
         resources: Vec<AlterConfigsResource> [0..],
         /// Whether to validate without making changes.
         validate_only: bool [0..],
@@ -16,9 +15,8 @@ message! {
 
     /// A resource.
     pub struct AlterConfigsResource {
-        /// The resource's type.
+        /// The resource type: 2 topic, 4 broker, 8 broker logger, 16 client metrics, 32 group.
         resource_type: i8 [0..],
-        /// The resource's name.
         resource_name: Text [0..],
         /// The configuration entries.
         configs: Vec<AlterConfigsConfig> [0..],
@@ -26,9 +24,8 @@ message! {
 
     /// A configuration entry.
     pub struct AlterConfigsConfig {
-        /// The name.
+        /// The configuration key.
         name: Text [0..],
-        /// The value.
         value: Option<Text> [0.., nullable 0..],
     }
 
@@ -36,19 +33,18 @@ message! {
     pub struct AlterConfigsResponse: 0..=2, flexible 2 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
-        /// The topics.
+        /// The result for each resource.
         responses: Vec<AlterConfigsResourceResponse> [0..],
     }
 
-    /// A resource in the answer.
+    /// The response for one resource.
     pub struct AlterConfigsResourceResponse {
         /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],
-        /// The resource's type.
+        /// The resource type: 2 topic, 4 broker, 8 broker logger, 16 client metrics, 32 group.
         resource_type: i8 [0..],
-        /// The resource's name.
         resource_name: Text [0..],
     }
 }

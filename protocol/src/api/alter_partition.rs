@@ -1,7 +1,7 @@
-//! AlterPartition (56), versions 2–3: a leader asks the controller to change the ISR of its
+//! AlterPartition (56), versions 2–3: a leader requests an ISR change from the controller for its
 //! partitions (KIP-497).
 //!
-//! Version 3 gives each replica with its broker epoch.
+//! Version 3 adds the broker epoch of each replica.
 
 use super::request;
 use crate::error_code::ErrorCode;
@@ -11,27 +11,20 @@ use crate::message;
 message! {
     /// The changes.
     pub struct AlterPartitionRequest: 2..=3, flexible 0 {
-        /// The broker.
         broker_id: NodeId [0..],
-        /// The broker's epoch.
         broker_epoch: BrokerEpoch [0.., default BrokerEpoch(-1)],
-        /// The topics.
         topics: Vec<AlterPartitionTopic> [0..],
     }
 
-    /// A topic.
+    /// The entries of one topic.
     pub struct AlterPartitionTopic {
-        /// The topic's id.
         topic_id: Uuid [2..],
-        /// The partitions.
         partitions: Vec<AlterPartitionPartition> [0..],
     }
 
-    /// A partition.
+    /// The entry of one partition.
     pub struct AlterPartitionPartition {
-        /// The partition.
         partition_index: PartitionIndex [0..],
-        /// The leader's epoch.
         leader_epoch: LeaderEpoch [0..],
         /// The new in-sync replicas.
         new_isr: Vec<NodeId> [0..=2],
@@ -39,15 +32,13 @@ message! {
         new_isr_with_epochs: Vec<AlterPartitionBrokerState> [3..],
         /// 0 recovered, 1 recovering from an unclean election.
         leader_recovery_state: i8 [1..],
-        /// Grows with every change to the partition.
+        /// Incremented on every change to the partition.
         partition_epoch: i32 [0..],
     }
 
     /// A replica and its broker epoch.
     pub struct AlterPartitionBrokerState {
-        /// The broker.
         broker_id: NodeId [3..],
-        /// The broker's epoch.
         broker_epoch: BrokerEpoch [3.., default BrokerEpoch(-1)],
     }
 
@@ -57,33 +48,28 @@ message! {
         throttle_time_ms: i32 [0..],
         /// The error, or NONE.
         error_code: ErrorCode [0..],
-        /// The topics.
         topics: Vec<AlterPartitionTopicResponse> [0..],
     }
 
-    /// A topic in the answer.
+    /// The response for one topic.
     pub struct AlterPartitionTopicResponse {
-        /// The topic's id.
         topic_id: Uuid [2..],
-        /// The partitions.
         partitions: Vec<AlterPartitionPartitionResponse> [0..],
     }
 
-    /// A partition in the answer.
+    /// The response for one partition.
     pub struct AlterPartitionPartitionResponse {
-        /// The partition.
         partition_index: PartitionIndex [0..],
         /// The error, or NONE.
         error_code: ErrorCode [0..],
-        /// The leader, −1 none.
+        /// The node id of the leader, or −1 if there is none.
         leader_id: NodeId [0..],
-        /// The leader's epoch.
         leader_epoch: LeaderEpoch [0..],
-        /// Replicas in sync.
+        /// The in-sync replicas.
         isr: Vec<NodeId> [0..],
         /// 0 recovered, 1 recovering from an unclean election.
         leader_recovery_state: i8 [1..],
-        /// Grows with every change to the partition.
+        /// Incremented on every change to the partition.
         partition_epoch: i32 [0..],
     }
 }

@@ -1,4 +1,4 @@
-//! AlterPartitionReassignments (45), versions 0–1: starts or cancels reassignments of replicas
+//! AlterPartitionReassignments (45), versions 0–1: starts or cancels partition reassignments
 //! (KIP-455).
 //!
 //! Version 1 can forbid a change of the replication factor.
@@ -12,25 +12,22 @@ use crate::message;
 message! {
     /// The new replicas.
     pub struct AlterPartitionReassignmentsRequest: 0..=1, flexible 0 {
-        /// Milliseconds to wait for the change.
+        /// How long to wait for the change to complete, in milliseconds.
         timeout_ms: i32 [0.., default 60_000],
-        /// Whether the number of replicas may change.
+        /// Whether the replication factor may change.
         allow_replication_factor_change: bool [1.., default true],
-        /// The topics.
         topics: Vec<AlterPartitionReassignmentsTopic> [0..],
     }
 
-    /// A topic.
+    /// The entries of one topic.
     pub struct AlterPartitionReassignmentsTopic {
-        /// The name.
+        /// The topic name.
         name: Text [0..],
-        /// The partitions.
         partitions: Vec<AlterPartitionReassignmentsPartition> [0..],
     }
 
-    /// A partition.
+    /// The entry of one partition.
     pub struct AlterPartitionReassignmentsPartition {
-        /// The partition.
         partition_index: PartitionIndex [0..],
         /// The new replicas; null cancels.
         replicas: Option<Vec<NodeId>> [0.., nullable 0..],
@@ -40,27 +37,25 @@ message! {
     pub struct AlterPartitionReassignmentsResponse: 0..=1, flexible 0 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
-        /// Whether the number of replicas may change.
+        /// Whether the replication factor may change.
         allow_replication_factor_change: bool [1.., default true],
         /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],
-        /// The topics.
+        /// The result for each topic.
         responses: Vec<AlterPartitionReassignmentsTopicResponse> [0..],
     }
 
-    /// A topic in the answer.
+    /// The response for one topic.
     pub struct AlterPartitionReassignmentsTopicResponse {
-        /// The name.
+        /// The topic name.
         name: Text [0..],
-        /// The partitions.
         partitions: Vec<AlterPartitionReassignmentsPartitionResponse> [0..],
     }
 
-    /// A partition in the answer.
+    /// The response for one partition.
     pub struct AlterPartitionReassignmentsPartitionResponse {
-        /// The partition.
         partition_index: PartitionIndex [0..],
         /// The error, or NONE.
         error_code: ErrorCode [0..],

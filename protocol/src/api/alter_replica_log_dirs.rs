@@ -18,15 +18,13 @@ message! {
     pub struct AlterReplicaLogDirsDirectory {
         /// The directory's absolute path.
         path: Text [0..],
-        /// The topics.
         topics: Vec<AlterReplicaLogDirsTopic> [0..],
     }
 
-    /// A topic.
+    /// The entries of one topic.
     pub struct AlterReplicaLogDirsTopic {
-        /// The name.
+        /// The topic name.
         name: Text [0..],
-        /// The partitions.
         partitions: Vec<PartitionIndex> [0..],
     }
 
@@ -34,21 +32,17 @@ message! {
     pub struct AlterReplicaLogDirsResponse: 1..=2, flexible 2 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
-        /// The results.
         results: Vec<AlterReplicaLogDirsTopicResult> [0..],
     }
 
-    /// A topic in the answer.
+    /// The response for one topic.
     pub struct AlterReplicaLogDirsTopicResult {
-        /// The topic's name.
         topic_name: Text [0..],
-        /// The partitions.
         partitions: Vec<AlterReplicaLogDirsPartitionResult> [0..],
     }
 
-    /// A partition in the answer.
+    /// The response for one partition.
     pub struct AlterReplicaLogDirsPartitionResult {
-        /// The partition.
         partition_index: PartitionIndex [0..],
         /// The error, or NONE.
         error_code: ErrorCode [0..],

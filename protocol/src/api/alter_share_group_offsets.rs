@@ -10,23 +10,18 @@ use crate::message;
 message! {
     /// The new start offsets.
     pub struct AlterShareGroupOffsetsRequest: 0..=0, flexible 0 {
-        /// The group.
         group_id: Text [0..],
-        /// The topics.
         topics: Vec<AlterShareGroupOffsetsRequestTopic> [0..],
     }
 
     /// A requested topic.
     pub struct AlterShareGroupOffsetsRequestTopic {
-        /// The topic's name.
         topic_name: Text [0..],
-        /// The partitions.
         partitions: Vec<AlterShareGroupOffsetsRequestPartition> [0..],
     }
 
     /// A requested partition.
     pub struct AlterShareGroupOffsetsRequestPartition {
-        /// The partition.
         partition_index: PartitionIndex [0..],
         /// The first offset whose delivery is not complete; −1 if not initialised.
         start_offset: Offset [0..],
@@ -40,23 +35,19 @@ message! {
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],
-        /// The topics.
+        /// The result for each topic.
         responses: Vec<AlterShareGroupOffsetsResponseTopic> [0..],
     }
 
-    /// A topic in the answer.
+    /// The response for one topic.
     pub struct AlterShareGroupOffsetsResponseTopic {
-        /// The topic's name.
         topic_name: Text [0..],
-        /// The topic's id.
         topic_id: Uuid [0..],
-        /// The partitions.
         partitions: Vec<AlterShareGroupOffsetsResponsePartition> [0..],
     }
 
-    /// A partition in the answer.
+    /// The response for one partition.
     pub struct AlterShareGroupOffsetsResponsePartition {
-        /// The partition.
         partition_index: PartitionIndex [0..],
         /// The error, or NONE.
         error_code: ErrorCode [0..],

@@ -16,21 +16,20 @@ message! {
 
     /// A credential to remove.
     pub struct AlterUserScramCredentialsDeletion {
-        /// The name.
+        /// The user name.
         name: Text [0..],
-        /// The mechanism.
+        /// The SCRAM mechanism: 1 SCRAM-SHA-256, 2 SCRAM-SHA-512.
         mechanism: i8 [0..],
     }
 
     /// A credential to set.
     pub struct AlterUserScramCredentialsUpsertion {
-        /// The name.
+        /// The user name.
         name: Text [0..],
-        /// The mechanism.
+        /// The SCRAM mechanism: 1 SCRAM-SHA-256, 2 SCRAM-SHA-512.
         mechanism: i8 [0..],
         /// The number of hash iterations.
         iterations: i32 [0..],
-        /// The salt.
         salt: SecretBytes [0..],
         /// The password, salted and hashed.
         salted_password: SecretBytes [0..],
@@ -44,9 +43,8 @@ message! {
         results: Vec<AlterUserScramCredentialsResult> [0..],
     }
 
-    /// One result.
+    /// The result for one user.
     pub struct AlterUserScramCredentialsResult {
-        /// The user.
         user: Text [0..],
         /// The error, or NONE.
         error_code: ErrorCode [0..],

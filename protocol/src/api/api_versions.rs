@@ -2,7 +2,7 @@
 //! client.
 //!
 //! Version 3 adds the client's name and the features; version 4 lets a feature's minimum be 0;
-//! version 5 says which node the client means to reach (KIP-1242).
+//! version 5 identifies the node that the client expects to reach (KIP-1242).
 
 use super::request;
 use crate::codec::Text;
@@ -15,11 +15,11 @@ message! {
     pub struct ApiVersionsRequest: 0..=5, flexible 3 {
         /// The client's software, such as `apache-kafka-java`.
         client_software_name: Text [3..],
-        /// Its version.
+        /// The version of the client software.
         client_software_version: Text [3..],
-        /// The id of the cluster that the client means to reach; null if it does not know.
+        /// The cluster id that the client expects, or null if unknown.
         cluster_id: Option<Text> [5.., nullable 5..],
-        /// The id of the node that the client means to reach; −1 if it does not know.
+        /// The node id that the client expects, or −1 if unknown.
         node_id: NodeId [5.., default NodeId::NONE],
     }
 
@@ -31,9 +31,9 @@ message! {
         api_keys: Vec<ApiVersion> [0..],
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [1..],
-        /// Features that the broker could run at some level.
+        /// The features that the broker supports.
         supported_features: Vec<SupportedFeature> [3.., tag 0],
-        /// The metadata offset at which the finalized features were read; −1 unknown.
+        /// The metadata offset at which the finalized features were read, or −1 if unknown.
         finalized_features_epoch: i64 [3.., tag 1, default -1],
         /// Features in use in the whole cluster.
         finalized_features: Vec<FinalizedFeature> [3.., tag 2],
@@ -43,7 +43,6 @@ message! {
 
     /// The versions of one API.
     pub struct ApiVersion {
-        /// Its key.
         api_key: i16 [0..],
         /// The lowest version.
         min_version: i16 [0..],
@@ -63,7 +62,7 @@ message! {
 
     /// The level of one feature in the cluster.
     pub struct FinalizedFeature {
-        /// Its name.
+        /// The feature name.
         name: Text [3..],
         /// The highest level in use.
         max_version_level: i16 [3..],

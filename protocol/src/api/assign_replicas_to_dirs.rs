@@ -9,33 +9,26 @@ use crate::message;
 message! {
     /// The assignments.
     pub struct AssignReplicasToDirsRequest: 0..=0, flexible 0 {
-        /// The broker.
         broker_id: NodeId [0..],
-        /// The broker's epoch.
         broker_epoch: BrokerEpoch [0.., default BrokerEpoch(-1)],
-        /// The directories.
         directories: Vec<AssignReplicasToDirsDirectory> [0..],
     }
 
     /// A log directory.
     pub struct AssignReplicasToDirsDirectory {
-        /// The id.
+        /// The directory id.
         id: Uuid [0..],
-        /// The topics.
         topics: Vec<AssignReplicasToDirsTopic> [0..],
     }
 
-    /// A topic.
+    /// The entries of one topic.
     pub struct AssignReplicasToDirsTopic {
-        /// The topic's id.
         topic_id: Uuid [0..],
-        /// The partitions.
         partitions: Vec<AssignReplicasToDirsPartition> [0..],
     }
 
-    /// A partition.
+    /// The entry of one partition.
     pub struct AssignReplicasToDirsPartition {
-        /// The partition.
         partition_index: PartitionIndex [0..],
     }
 
@@ -45,29 +38,24 @@ message! {
         throttle_time_ms: i32 [0..],
         /// The error, or NONE.
         error_code: ErrorCode [0..],
-        /// The directories.
         directories: Vec<AssignReplicasToDirsDirectoryResponse> [0..],
     }
 
-    /// A directory in the answer.
+    /// The response for one directory.
     pub struct AssignReplicasToDirsDirectoryResponse {
-        /// The id.
+        /// The directory id.
         id: Uuid [0..],
-        /// The topics.
         topics: Vec<AssignReplicasToDirsTopicResponse> [0..],
     }
 
-    /// A topic in the answer.
+    /// The response for one topic.
     pub struct AssignReplicasToDirsTopicResponse {
-        /// The topic's id.
         topic_id: Uuid [0..],
-        /// The partitions.
         partitions: Vec<AssignReplicasToDirsPartitionResponse> [0..],
     }
 
-    /// A partition in the answer.
+    /// The response for one partition.
     pub struct AssignReplicasToDirsPartitionResponse {
-        /// The partition.
         partition_index: PartitionIndex [0..],
         /// The error, or NONE.
         error_code: ErrorCode [0..],

@@ -1,7 +1,7 @@
 //! BrokerHeartbeat (63), versions 0–2: a broker reports to the controller that it is alive
 //! (KIP-631).
 //!
-//! Version 1 brought offline log directories, 2 cordoned ones.
+//! Version 1 added offline log directories, 2 cordoned ones.
 
 use super::request;
 use crate::error_code::ErrorCode;
@@ -11,15 +11,13 @@ use crate::message;
 message! {
     /// A heartbeat.
     pub struct BrokerHeartbeatRequest: 0..=2, flexible 0 {
-        /// The broker.
         broker_id: NodeId [0..],
-        /// The broker's epoch.
         broker_epoch: BrokerEpoch [0.., default BrokerEpoch(-1)],
         /// The metadata offset up to which the broker has applied the log.
         current_metadata_offset: Offset [0..],
-        /// Whether the broker asks to be fenced.
+        /// Whether the broker requests to be fenced.
         want_fence: bool [0..],
-        /// Whether the broker asks to stop.
+        /// Whether the broker requests a controlled shutdown.
         want_shut_down: bool [0..],
         /// Directories that failed.
         offline_log_dirs: Vec<Uuid> [1.., tag 0],
@@ -37,7 +35,7 @@ message! {
         is_caught_up: bool [0..],
         /// Whether the broker is fenced.
         is_fenced: bool [0.., default true],
-        /// Whether the broker may stop now.
+        /// Whether the broker may shut down now.
         should_shut_down: bool [0..],
     }
 }

@@ -1,6 +1,6 @@
 //! BrokerRegistration (62), versions 0–4: a broker registers with the controller (KIP-631).
 //!
-//! Version 2 brought log directories, 3 the previous broker epoch, 4 features with a minimum of 0.
+//! Version 2 added log directories, 3 the previous broker epoch, 4 features with a minimum of 0.
 
 use super::request;
 use crate::codec::Text;
@@ -11,33 +11,27 @@ use crate::message;
 message! {
     /// Registers a broker with its capabilities.
     pub struct BrokerRegistrationRequest: 0..=4, flexible 0 {
-        /// The broker.
         broker_id: NodeId [0..],
-        /// The cluster's id.
         cluster_id: Text [0..],
-        /// A random id for each start of the process.
+        /// A random id that changes on every start of the process.
         incarnation_id: Uuid [0..],
-        /// Its listeners.
+        /// The node's listeners.
         listeners: Vec<BrokerRegistrationListener> [0..],
-        /// The features.
+        /// The supported features and their level ranges.
         features: Vec<BrokerRegistrationFeature> [0..],
-        /// The rack.
         rack: Option<Text> [0.., nullable 0..],
         /// Whether it is migrating from ZooKeeper; always false.
         is_migrating_zk_broker: bool [1..],
-        /// The directories.
+        /// The ids of the broker's log directories.
         log_dirs: Vec<Uuid> [2..],
-        /// The broker epoch before the last clean stop; −1 none.
+        /// The broker epoch before the last clean shutdown, or −1 if there is none.
         previous_broker_epoch: BrokerEpoch [3.., default BrokerEpoch(-1)],
     }
 
-    /// An address to connect to.
+    /// A named listener and its address.
     pub struct BrokerRegistrationListener {
-        /// The name.
         name: Text [0..],
-        /// The host.
         host: Text [0..],
-        /// The port.
         port: u16 [0..],
         /// 0 PLAINTEXT, 1 SSL, 2 SASL_PLAINTEXT, 3 SASL_SSL.
         security_protocol: i16 [0..],
@@ -45,7 +39,6 @@ message! {
 
     /// A feature and its supported levels.
     pub struct BrokerRegistrationFeature {
-        /// The name.
         name: Text [0..],
         /// The lowest supported level.
         min_supported_version: i16 [0..],
@@ -59,7 +52,6 @@ message! {
         throttle_time_ms: i32 [0..],
         /// The error, or NONE.
         error_code: ErrorCode [0..],
-        /// The broker's epoch.
         broker_epoch: BrokerEpoch [0.., default BrokerEpoch(-1)],
     }
 }

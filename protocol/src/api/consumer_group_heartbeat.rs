@@ -1,4 +1,4 @@
-//! ConsumerGroupHeartbeat (68), versions 0–1: a member of a consumer group joins, reports and
+//! ConsumerGroupHeartbeat (68), versions 0–1: a member of a consumer group joins, heartbeats and
 //! leaves (KIP-848).
 //!
 //! Version 1 subscribes by regular expression.
@@ -12,33 +12,27 @@ use crate::message;
 message! {
     /// The member's heartbeat. Fields that have not changed are null.
     pub struct ConsumerGroupHeartbeatRequest: 0..=1, flexible 0 {
-        /// The group.
         group_id: Text [0..],
-        /// The member.
         member_id: Text [0..],
-        /// The member's epoch.
         member_epoch: i32 [0..],
         /// The instance id of a static member; null for a dynamic one.
         instance_id: Option<Text> [0.., nullable 0..],
-        /// The rack.
         rack_id: Option<Text> [0.., nullable 0..],
-        /// Milliseconds that a member may take to give up its partitions.
+        /// How long a member may take to revoke its partitions, in milliseconds.
         rebalance_timeout_ms: i32 [0.., default -1],
-        /// The topics subscribed to.
+        /// The names of the subscribed topics.
         subscribed_topic_names: Option<Vec<Text>> [0.., nullable 0..],
-        /// The pattern of the topics subscribed to.
+        /// The regular expression that the member subscribes to.
         subscribed_topic_regex: Option<Text> [1.., nullable 1..],
-        /// The assignor that the member wants; null leaves it to the broker.
+        /// The member's preferred server-side assignor, or null to let the broker choose.
         server_assignor: Option<Text> [0.., nullable 0..],
-        /// The topics and partitions.
+        /// The partitions that the member owns.
         topic_partitions: Option<Vec<ConsumerGroupHeartbeatTopicPartitions>> [0.., nullable 0..],
     }
 
-    /// A topic and partitions of it.
+    /// A topic and a set of its partitions.
     pub struct ConsumerGroupHeartbeatTopicPartitions {
-        /// The topic's id.
         topic_id: Uuid [0..],
-        /// The partitions.
         partitions: Vec<PartitionIndex> [0..],
     }
 
@@ -50,27 +44,23 @@ message! {
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],
-        /// The member.
         member_id: Option<Text> [0.., nullable 0..],
-        /// The member's epoch.
         member_epoch: i32 [0..],
         /// Milliseconds until the next heartbeat.
         heartbeat_interval_ms: i32 [0..],
-        /// The assignment.
+        /// The member's new assignment, or null if it is unchanged.
         assignment: Option<ConsumerGroupHeartbeatAssignment> [0.., nullable 0..],
     }
 
-    /// Partitions or tasks of a member.
+    /// The partitions assigned to a member.
     pub struct ConsumerGroupHeartbeatAssignment {
-        /// The topics and partitions.
+        /// The assigned partitions, by topic.
         topic_partitions: Vec<ConsumerGroupHeartbeatResponseTopicPartitions> [0..],
     }
 
-    /// A topic and partitions of it.
+    /// A topic and a set of its partitions.
     pub struct ConsumerGroupHeartbeatResponseTopicPartitions {
-        /// The topic's id.
         topic_id: Uuid [0..],
-        /// The partitions.
         partitions: Vec<PartitionIndex> [0..],
     }
 }

@@ -9,25 +9,22 @@ use crate::message;
 message! {
     /// Registers a controller with its capabilities.
     pub struct ControllerRegistrationRequest: 0..=0, flexible 0 {
-        /// The controller, −1 none.
+        /// The node id of the controller.
         controller_id: NodeId [0..],
-        /// A random id for each start of the process.
+        /// A random id that changes on every start of the process.
         incarnation_id: Uuid [0..],
         /// Whether a migration from ZooKeeper may continue; always false.
         zk_migration_ready: bool [0..],
-        /// Its listeners.
+        /// The node's listeners.
         listeners: Vec<ControllerRegistrationListener> [0..],
-        /// The features.
+        /// The supported features and their level ranges.
         features: Vec<ControllerRegistrationFeature> [0..],
     }
 
-    /// An address to connect to.
+    /// A named listener and its address.
     pub struct ControllerRegistrationListener {
-        /// The name.
         name: Text [0..],
-        /// The host.
         host: Text [0..],
-        /// The port.
         port: u16 [0..],
         /// 0 PLAINTEXT, 1 SSL, 2 SASL_PLAINTEXT, 3 SASL_SSL.
         security_protocol: i16 [0..],
@@ -35,7 +32,6 @@ message! {
 
     /// A feature and its supported levels.
     pub struct ControllerRegistrationFeature {
-        /// The name.
         name: Text [0..],
         /// The lowest supported level.
         min_supported_version: i16 [0..],

@@ -1,6 +1,6 @@
 //! CreateAcls (30), versions 1–3: creates access control entries.
 //!
-//! Version 1 brought pattern types.
+//! Version 1 added pattern types.
 
 use super::request;
 use crate::codec::Text;
@@ -16,17 +16,16 @@ message! {
 
     /// An access control entry.
     pub struct CreateAclsCreation {
-        /// The resource's type.
+        /// The `AclResourceType` code.
         resource_type: i8 [0..],
-        /// The resource's name.
         resource_name: Text [0..],
         /// The pattern's type: 3 literal, 4 prefixed.
         resource_pattern_type: i8 [1.., default 3],
         /// The principal, such as `User:alice`.
         principal: Text [0..],
-        /// The host.
+        /// The client host that the ACL applies to, or `*` for all hosts.
         host: Text [0..],
-        /// The operation.
+        /// The `AclOperation` code.
         operation: i8 [0..],
         /// 2 deny, 3 allow; in filters 1 any.
         permission_type: i8 [0..],
@@ -36,11 +35,10 @@ message! {
     pub struct CreateAclsResponse: 1..=3, flexible 2 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
-        /// The results.
         results: Vec<CreateAclsResult> [0..],
     }
 
-    /// One result.
+    /// The result for one ACL.
     pub struct CreateAclsResult {
         /// The error, or NONE.
         error_code: ErrorCode [0..],

@@ -17,7 +17,7 @@ message! {
         owner_principal_name: Option<Text> [3.., nullable 3..],
         /// The principals that may renew it, in addition to the owner.
         renewers: Vec<CreateDelegationTokenRenewer> [0..],
-        /// Milliseconds the token may live at most; −1 the broker's limit.
+        /// The maximum lifetime of the token in milliseconds, or −1 for the broker's limit.
         max_lifetime_ms: i64 [0..],
     }
 
@@ -25,7 +25,6 @@ message! {
     pub struct CreateDelegationTokenRenewer {
         /// The principal's type, such as `User`.
         principal_type: Text [0..],
-        /// The principal's name.
         principal_name: Text [0..],
     }
 
@@ -35,7 +34,6 @@ message! {
         error_code: ErrorCode [0..],
         /// The principal's type, such as `User`.
         principal_type: Text [0..],
-        /// The principal's name.
         principal_name: Text [0..],
         /// The type of the principal that requested the token.
         token_requester_principal_type: Text [3..],
@@ -45,9 +43,8 @@ message! {
         issue_timestamp_ms: Timestamp [0..],
         /// When it expires unless renewed.
         expiry_timestamp_ms: Timestamp [0..],
-        /// When it expires at the latest.
+        /// The time beyond which the token cannot be renewed.
         max_timestamp_ms: Timestamp [0..],
-        /// The id of the token.
         token_id: Text [0..],
         /// The secret of the token.
         hmac: SecretBytes [0..],

@@ -1,4 +1,4 @@
-//! CreatePartitions (37), versions 0–3: gives topics more partitions.
+//! CreatePartitions (37), versions 0–3: adds partitions to topics.
 
 use super::request;
 use crate::codec::Text;
@@ -9,17 +9,16 @@ use crate::message;
 message! {
     /// Topics and their new partition counts.
     pub struct CreatePartitionsRequest: 0..=3, flexible 2 {
-        /// The topics.
         topics: Vec<CreatePartitionsTopic> [0..],
-        /// Milliseconds to wait for the change.
+        /// How long to wait for the change to complete, in milliseconds.
         timeout_ms: i32 [0..],
         /// Whether to validate without making changes.
         validate_only: bool [0..],
     }
 
-    /// A topic.
+    /// The entries of one topic.
     pub struct CreatePartitionsTopic {
-        /// The name.
+        /// The topic name.
         name: Text [0..],
         /// The new total number of partitions.
         count: i32 [0..],
@@ -37,13 +36,12 @@ message! {
     pub struct CreatePartitionsResponse: 0..=3, flexible 2 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
-        /// The results.
         results: Vec<CreatePartitionsTopicResult> [0..],
     }
 
-    /// A topic in the answer.
+    /// The response for one topic.
     pub struct CreatePartitionsTopicResult {
-        /// The name.
+        /// The topic name.
         name: Text [0..],
         /// The error, or NONE.
         error_code: ErrorCode [0..],

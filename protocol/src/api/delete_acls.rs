@@ -1,6 +1,6 @@
 //! DeleteAcls (31), versions 1–3: deletes the access control entries that match filters.
 //!
-//! Version 1 brought pattern types.
+//! Version 1 added pattern types.
 
 use super::request;
 use crate::codec::Text;
@@ -10,13 +10,12 @@ use crate::message;
 message! {
     /// The filters.
     pub struct DeleteAclsRequest: 1..=3, flexible 2 {
-        /// The filters.
         filters: Vec<DeleteAclsFilter> [0..],
     }
 
     /// A filter for access control entries.
     pub struct DeleteAclsFilter {
-        /// The resource's type: 1 any.
+        /// The `AclResourceType` code to match, or 1 for any.
         resource_type_filter: i8 [0..],
         /// The resource's name; null matches any.
         resource_name_filter: Option<Text> [0.., nullable 0..],
@@ -26,7 +25,7 @@ message! {
         principal_filter: Option<Text> [0.., nullable 0..],
         /// The host; null matches any.
         host_filter: Option<Text> [0.., nullable 0..],
-        /// The operation.
+        /// The `AclOperation` code.
         operation: i8 [0..],
         /// 2 deny, 3 allow; in filters 1 any.
         permission_type: i8 [0..],
@@ -56,17 +55,16 @@ message! {
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],
-        /// The resource's type.
+        /// The `AclResourceType` code.
         resource_type: i8 [0..],
-        /// The resource's name.
         resource_name: Text [0..],
         /// The pattern's type: 3 literal, 4 prefixed.
         pattern_type: i8 [1.., default 3],
         /// The principal, such as `User:alice`.
         principal: Text [0..],
-        /// The host.
+        /// The client host that the ACL applies to, or `*` for all hosts.
         host: Text [0..],
-        /// The operation.
+        /// The `AclOperation` code.
         operation: i8 [0..],
         /// 2 deny, 3 allow; in filters 1 any.
         permission_type: i8 [0..],

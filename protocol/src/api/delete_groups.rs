@@ -1,6 +1,6 @@
 //! DeleteGroups (42), versions 0–3: deletes groups and their offsets.
 //!
-//! Version 3 says in words why a group could not be deleted (KIP-1331).
+//! Version 3 adds an error message for each group (KIP-1331).
 
 use super::request;
 use crate::codec::Text;
@@ -10,7 +10,6 @@ use crate::message;
 message! {
     /// Groups to delete.
     pub struct DeleteGroupsRequest: 0..=3, flexible 2 {
-        /// The groups.
         groups_names: Vec<Text> [0..],
     }
 
@@ -18,13 +17,11 @@ message! {
     pub struct DeleteGroupsResponse: 0..=3, flexible 2 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
-        /// The results.
         results: Vec<DeleteGroupsResult> [0..],
     }
 
-    /// One result.
+    /// The result for one group.
     pub struct DeleteGroupsResult {
-        /// The group.
         group_id: Text [0..],
         /// The error, or NONE.
         error_code: ErrorCode [0..],

@@ -1,4 +1,4 @@
-//! DeleteRecords (21), versions 0–2: moves the start of logs forward (KIP-107).
+//! DeleteRecords (21), versions 0–2: advances the log start offset of partitions (KIP-107).
 
 use super::request;
 use crate::codec::Text;
@@ -9,23 +9,20 @@ use crate::message;
 message! {
     /// Partitions and their new start offsets.
     pub struct DeleteRecordsRequest: 0..=2, flexible 2 {
-        /// The topics.
         topics: Vec<DeleteRecordsTopic> [0..],
-        /// Milliseconds to wait for the change.
+        /// How long to wait for the change to complete, in milliseconds.
         timeout_ms: i32 [0..],
     }
 
-    /// A topic.
+    /// The entries of one topic.
     pub struct DeleteRecordsTopic {
-        /// The name.
+        /// The topic name.
         name: Text [0..],
-        /// The partitions.
         partitions: Vec<DeleteRecordsPartition> [0..],
     }
 
-    /// A partition.
+    /// The entry of one partition.
     pub struct DeleteRecordsPartition {
-        /// The partition.
         partition_index: PartitionIndex [0..],
         /// Records before this offset are deleted; −1 for all up to the high watermark.
         offset: Offset [0..],
@@ -35,21 +32,18 @@ message! {
     pub struct DeleteRecordsResponse: 0..=2, flexible 2 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
-        /// The topics.
         topics: Vec<DeleteRecordsTopicResult> [0..],
     }
 
-    /// A topic in the answer.
+    /// The response for one topic.
     pub struct DeleteRecordsTopicResult {
-        /// The name.
+        /// The topic name.
         name: Text [0..],
-        /// The partitions.
         partitions: Vec<DeleteRecordsPartitionResult> [0..],
     }
 
-    /// A partition in the answer.
+    /// The response for one partition.
     pub struct DeleteRecordsPartitionResult {
-        /// The partition.
         partition_index: PartitionIndex [0..],
         /// The smallest log start offset of the replicas.
         low_watermark: Offset [0..],

@@ -10,15 +10,12 @@ use crate::message;
 message! {
     /// The topics.
     pub struct DeleteShareGroupOffsetsRequest: 0..=0, flexible 0 {
-        /// The group.
         group_id: Text [0..],
-        /// The topics.
         topics: Vec<DeleteShareGroupOffsetsRequestTopic> [0..],
     }
 
     /// A requested topic.
     pub struct DeleteShareGroupOffsetsRequestTopic {
-        /// The topic's name.
         topic_name: Text [0..],
     }
 
@@ -30,15 +27,13 @@ message! {
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],
-        /// The topics.
+        /// The result for each topic.
         responses: Vec<DeleteShareGroupOffsetsResponseTopic> [0..],
     }
 
-    /// A topic in the answer.
+    /// The response for one topic.
     pub struct DeleteShareGroupOffsetsResponseTopic {
-        /// The topic's name.
         topic_name: Text [0..],
-        /// The topic's id.
         topic_id: Uuid [0..],
         /// The error, or NONE.
         error_code: ErrorCode [0..],

@@ -9,43 +9,34 @@ use crate::message;
 message! {
     /// The share partitions.
     pub struct DeleteShareGroupStateRequest: 0..=0, flexible 0 {
-        /// The group.
         group_id: Text [0..],
-        /// The topics.
         topics: Vec<DeleteShareGroupStateTopic> [0..],
     }
 
-    /// A topic.
+    /// The entries of one topic.
     pub struct DeleteShareGroupStateTopic {
-        /// The topic's id.
         topic_id: Uuid [0..],
-        /// The partitions.
         partitions: Vec<DeleteShareGroupStatePartition> [0..],
     }
 
-    /// A partition.
+    /// The entry of one partition.
     pub struct DeleteShareGroupStatePartition {
-        /// The partition.
         partition: PartitionIndex [0..],
     }
 
     /// The result for each item of the request.
     pub struct DeleteShareGroupStateResponse: 0..=0, flexible 0 {
-        /// The results.
         results: Vec<DeleteShareGroupStateTopicResult> [0..],
     }
 
-    /// A topic in the answer.
+    /// The response for one topic.
     pub struct DeleteShareGroupStateTopicResult {
-        /// The topic's id.
         topic_id: Uuid [0..],
-        /// The partitions.
         partitions: Vec<DeleteShareGroupStatePartitionResult> [0..],
     }
 
-    /// A partition in the answer.
+    /// The response for one partition.
     pub struct DeleteShareGroupStatePartitionResult {
-        /// The partition.
         partition: PartitionIndex [0..],
         /// The error, or NONE.
         error_code: ErrorCode [0..],

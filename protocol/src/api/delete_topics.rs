@@ -1,6 +1,6 @@
 //! DeleteTopics (20), versions 1–6: deletes topics.
 //!
-//! Version 5 brought error messages, 6 topic ids.
+//! Version 5 added error messages, 6 topic ids.
 
 use super::request;
 use crate::codec::Text;
@@ -11,19 +11,16 @@ use crate::message;
 message! {
     /// Topics to delete.
     pub struct DeleteTopicsRequest: 1..=6, flexible 4 {
-        /// The topics.
         topics: Vec<DeleteTopicsTopic> [6..],
-        /// The topics' names.
         topic_names: Vec<Text> [0..=5],
-        /// Milliseconds to wait for the change.
+        /// How long to wait for the change to complete, in milliseconds.
         timeout_ms: i32 [0..],
     }
 
-    /// A topic.
+    /// The entries of one topic.
     pub struct DeleteTopicsTopic {
-        /// The name.
+        /// The topic name.
         name: Option<Text> [6.., nullable 6..],
-        /// The topic's id.
         topic_id: Uuid [6..],
     }
 
@@ -31,15 +28,14 @@ message! {
     pub struct DeleteTopicsResponse: 1..=6, flexible 4 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [1..],
-        /// The topics.
+        /// The result for each topic.
         responses: Vec<DeleteTopicsResult> [0..],
     }
 
-    /// One result.
+    /// The result for one topic.
     pub struct DeleteTopicsResult {
-        /// The name.
+        /// The topic name.
         name: Option<Text> [0.., nullable 6..],
-        /// The topic's id.
         topic_id: Uuid [6..],
         /// The error, or NONE.
         error_code: ErrorCode [0..],

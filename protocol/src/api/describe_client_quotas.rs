@@ -32,7 +32,6 @@ message! {
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],
-        /// The entries.
         entries: Option<Vec<DescribeClientQuotasEntry>> [0.., nullable 0..],
     }
 
@@ -40,7 +39,6 @@ message! {
     pub struct DescribeClientQuotasEntry {
         /// The components that identify the entity, such as a user and a client id.
         entity: Vec<DescribeClientQuotasEntity> [0..],
-        /// The values.
         values: Vec<DescribeClientQuotasValue> [0..],
     }
 
@@ -54,9 +52,8 @@ message! {
 
     /// A quota.
     pub struct DescribeClientQuotasValue {
-        /// The key.
+        /// The quota key, such as `producer_byte_rate`.
         key: Text [0..],
-        /// The value.
         value: f64 [0..],
     }
 }

@@ -1,6 +1,6 @@
 //! DescribeCluster (60), versions 0–2: the cluster's id and its brokers or controllers.
 //!
-//! Version 1 can ask for controllers (KIP-919), 2 for fenced brokers.
+//! Version 1 can request controllers (KIP-919), 2 fenced brokers.
 
 use super::request;
 use crate::codec::Text;
@@ -11,7 +11,8 @@ use crate::message;
 message! {
     /// Describes the cluster.
     pub struct DescribeClusterRequest: 0..=2, flexible 0 {
-        /// Whether to include the operations that the caller may do on the cluster.
+        /// Whether to include the operations that the caller is authorized to perform on the
+        /// cluster.
         include_cluster_authorized_operations: bool [0..],
         /// 1 brokers, 2 controllers.
         endpoint_type: i8 [1.., default 1],
@@ -29,25 +30,19 @@ message! {
         error_message: Option<Text> [0.., nullable 0..],
         /// 1 brokers, 2 controllers.
         endpoint_type: i8 [1.., default 1],
-        /// The cluster's id.
         cluster_id: Text [0..],
-        /// The controller, −1 none.
+        /// The node id of the controller, or −1 if there is none.
         controller_id: NodeId [0.., default NodeId::NONE],
-        /// The brokers.
         brokers: Vec<DescribeClusterBroker> [0..],
-        /// The operations that the caller may do on the cluster, as a bit field.
+        /// The operations that the caller is authorized to perform on the cluster, as a bit field.
         cluster_authorized_operations: i32 [0.., default i32::MIN],
     }
 
     /// A broker.
     pub struct DescribeClusterBroker {
-        /// The broker.
         broker_id: NodeId [0..],
-        /// The host.
         host: Text [0..],
-        /// The port.
         port: i32 [0..],
-        /// The rack.
         rack: Option<Text> [0.., nullable 0..],
         /// Whether the broker is fenced.
         is_fenced: bool [2..],

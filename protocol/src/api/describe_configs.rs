@@ -1,6 +1,6 @@
 //! DescribeConfigs (32), versions 1–4: the configuration of topics, brokers and other resources.
 //!
-//! Version 1 brought synonyms, 3 types and documentation.
+//! Version 1 added synonyms, 3 types and documentation.
 
 use super::request;
 use crate::codec::Text;
@@ -10,7 +10,6 @@ use crate::message;
 message! {
     /// Describes configurations.
     pub struct DescribeConfigsRequest: 1..=4, flexible 4 {
-        /// The resources.
         resources: Vec<DescribeConfigsResource> [0..],
         /// Whether to include all sources that have a value.
         include_synonyms: bool [1..],
@@ -20,9 +19,8 @@ message! {
 
     /// A resource.
     pub struct DescribeConfigsResource {
-        /// The resource's type.
+        /// The resource type: 2 topic, 4 broker, 8 broker logger, 16 client metrics, 32 group.
         resource_type: i8 [0..],
-        /// The resource's name.
         resource_name: Text [0..],
         /// The requested names; null means all.
         configuration_keys: Option<Vec<Text>> [0.., nullable 0..],
@@ -32,7 +30,6 @@ message! {
     pub struct DescribeConfigsResponse: 1..=4, flexible 4 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
-        /// The results.
         results: Vec<DescribeConfigsResult> [0..],
     }
 
@@ -42,9 +39,8 @@ message! {
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],
-        /// The resource's type.
+        /// The resource type: 2 topic, 4 broker, 8 broker logger, 16 client metrics, 32 group.
         resource_type: i8 [0..],
-        /// The resource's name.
         resource_name: Text [0..],
         /// The configuration entries.
         configs: Vec<DescribeConfigsConfig> [0..],
@@ -52,19 +48,19 @@ message! {
 
     /// A configuration entry.
     pub struct DescribeConfigsConfig {
-        /// The name.
+        /// The configuration key.
         name: Text [0..],
         /// The value; null for a secret.
         value: Option<Text> [0.., nullable 0..],
-        /// Whether it cannot be changed while running.
+        /// Whether the value cannot be changed at runtime.
         read_only: bool [0..],
-        /// The source of the value.
+        /// Where the value is set, as a code of Kafka's `ConfigSource`.
         config_source: i8 [1.., default -1],
         /// Whether the value is secret and left out.
         is_sensitive: bool [0..],
         /// Every source that has a value, the effective one first.
         synonyms: Vec<DescribeConfigsSynonym> [1..],
-        /// The type of the value.
+        /// The data type, as a code of Kafka's `ConfigType`.
         config_type: i8 [3..],
         /// The documentation of the entry.
         documentation: Option<Text> [3.., nullable 0..],
@@ -72,11 +68,11 @@ message! {
 
     /// A source that has a value.
     pub struct DescribeConfigsSynonym {
-        /// The name.
+        /// The configuration key.
         name: Text [1..],
         /// The value; null for a secret.
         value: Option<Text> [1.., nullable 0..],
-        /// The source of the value.
+        /// Where the value is set, as a code of Kafka's `ConfigSource`.
         source: i8 [1..],
     }
 }

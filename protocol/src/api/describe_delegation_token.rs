@@ -19,7 +19,6 @@ message! {
     pub struct DescribeDelegationTokenOwner {
         /// The principal's type, such as `User`.
         principal_type: Text [0..],
-        /// The principal's name.
         principal_name: Text [0..],
     }
 
@@ -27,7 +26,6 @@ message! {
     pub struct DescribeDelegationTokenResponse: 1..=3, flexible 2 {
         /// The error, or NONE.
         error_code: ErrorCode [0..],
-        /// The tokens.
         tokens: Vec<DescribeDelegationTokenToken> [0..],
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
@@ -37,7 +35,6 @@ message! {
     pub struct DescribeDelegationTokenToken {
         /// The principal's type, such as `User`.
         principal_type: Text [0..],
-        /// The principal's name.
         principal_name: Text [0..],
         /// The type of the principal that requested the token.
         token_requester_principal_type: Text [3..],
@@ -47,9 +44,8 @@ message! {
         issue_timestamp: Timestamp [0..],
         /// When it expires unless renewed.
         expiry_timestamp: Timestamp [0..],
-        /// When it expires at the latest.
+        /// The time beyond which the token cannot be renewed.
         max_timestamp: Timestamp [0..],
-        /// The id of the token.
         token_id: Text [0..],
         /// The secret of the token.
         hmac: SecretBytes [0..],
@@ -61,7 +57,6 @@ message! {
     pub struct DescribeDelegationTokenRenewer {
         /// The principal's type, such as `User`.
         principal_type: Text [0..],
-        /// The principal's name.
         principal_name: Text [0..],
     }
 }

@@ -1,7 +1,6 @@
 //! DescribeLogDirs (35), versions 1–5: log directories and the sizes of their replicas.
 //!
-//! Version 3 brought an error for the whole answer, 4 the sizes of the volume, 5 cordoned
-//! directories.
+//! Version 3 added a top-level error, 4 the sizes of the volume, 5 cordoned directories.
 
 use super::request;
 use crate::codec::Text;
@@ -18,9 +17,7 @@ message! {
 
     /// A requested topic.
     pub struct DescribeLogDirsRequestTopic {
-        /// The topic's name.
         topic: Text [0..],
-        /// The partitions.
         partitions: Vec<PartitionIndex> [0..],
     }
 
@@ -30,7 +27,6 @@ message! {
         throttle_time_ms: i32 [0..],
         /// The error, or NONE.
         error_code: ErrorCode [3..],
-        /// The results.
         results: Vec<DescribeLogDirsResult> [0..],
     }
 
@@ -38,35 +34,32 @@ message! {
     pub struct DescribeLogDirsResult {
         /// The error, or NONE.
         error_code: ErrorCode [0..],
-        /// The path.
+        /// The absolute path of the log directory.
         log_dir: Text [0..],
-        /// The topics.
         topics: Vec<DescribeLogDirsTopic> [0..],
-        /// Bytes of the volume; −1 unknown.
+        /// The size of the volume in bytes, or −1 if unknown.
         total_bytes: i64 [4.., default -1],
-        /// Bytes of the volume that are free; −1 unknown.
+        /// The free space on the volume in bytes, or −1 if unknown.
         usable_bytes: i64 [4.., default -1],
-        /// Whether it gets no new partitions.
+        /// Whether the directory is cordoned, so that no new partitions are placed on it.
         is_cordoned: bool [5..],
     }
 
     /// A topic with replicas in the directory.
     pub struct DescribeLogDirsTopic {
-        /// The name.
+        /// The topic name.
         name: Text [0..],
-        /// The partitions.
         partitions: Vec<DescribeLogDirsPartition> [0..],
     }
 
     /// A replica.
     pub struct DescribeLogDirsPartition {
-        /// The partition.
         partition_index: PartitionIndex [0..],
-        /// Bytes of its segments.
+        /// The total size of the replica's segments, in bytes.
         partition_size: i64 [0..],
-        /// How many records it is behind the leader.
+        /// The replica's lag behind the leader, in records.
         offset_lag: i64 [0..],
-        /// Whether it is a copy that will replace the current replica.
+        /// Whether this is a future replica, which will replace the current one.
         is_future_key: bool [0..],
     }
 }

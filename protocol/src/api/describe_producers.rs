@@ -1,4 +1,4 @@
-//! DescribeProducers (61), version 0: the producers that a partition knows (KIP-664).
+//! DescribeProducers (61), version 0: the active producers of partitions (KIP-664).
 
 use super::request;
 use crate::codec::Text;
@@ -9,15 +9,13 @@ use crate::message;
 message! {
     /// The partitions.
     pub struct DescribeProducersRequest: 0..=0, flexible 0 {
-        /// The topics.
         topics: Vec<DescribeProducersTopicRequest> [0..],
     }
 
     /// A requested topic.
     pub struct DescribeProducersTopicRequest {
-        /// The name.
+        /// The topic name.
         name: Text [0..],
-        /// The partitions.
         partition_indexes: Vec<PartitionIndex> [0..],
     }
 
@@ -25,21 +23,18 @@ message! {
     pub struct DescribeProducersResponse: 0..=0, flexible 0 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
-        /// The topics.
         topics: Vec<DescribeProducersTopicResponse> [0..],
     }
 
-    /// A topic in the answer.
+    /// The response for one topic.
     pub struct DescribeProducersTopicResponse {
-        /// The name.
+        /// The topic name.
         name: Text [0..],
-        /// The partitions.
         partitions: Vec<DescribeProducersPartitionResponse> [0..],
     }
 
-    /// A partition in the answer.
+    /// The response for one partition.
     pub struct DescribeProducersPartitionResponse {
-        /// The partition.
         partition_index: PartitionIndex [0..],
         /// The error, or NONE.
         error_code: ErrorCode [0..],
@@ -51,13 +46,11 @@ message! {
 
     /// A producer.
     pub struct DescribeProducersProducer {
-        /// The producer's id.
         producer_id: ProducerId [0..],
-        /// The producer's epoch.
         producer_epoch: i32 [0..],
-        /// The sequence of its last record; −1 none.
+        /// The sequence of its last record, or −1 if there is none.
         last_sequence: Sequence [0.., default Sequence::NONE],
-        /// The time of its last batch; −1 none.
+        /// The time of its last batch, or −1 if there is none.
         last_timestamp: Timestamp [0.., default Timestamp::NONE],
         /// The epoch of the coordinator that wrote it.
         coordinator_epoch: i32 [0..],

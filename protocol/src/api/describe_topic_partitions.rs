@@ -11,7 +11,7 @@ message! {
     pub struct DescribeTopicPartitionsRequest: 0..=0, flexible 0 {
         /// The topics; empty means all.
         topics: Vec<DescribeTopicPartitionsTopicRequest> [0..],
-        /// The most partitions in the answer.
+        /// The maximum number of partitions in the response.
         response_partition_limit: i32 [0.., default 2000],
         /// The start of the page; null for the first one.
         cursor: Option<DescribeTopicPartitionsCursor> [0.., nullable 0..],
@@ -19,15 +19,13 @@ message! {
 
     /// A requested topic.
     pub struct DescribeTopicPartitionsTopicRequest {
-        /// The name.
+        /// The topic name.
         name: Text [0..],
     }
 
     /// The position between two pages.
     pub struct DescribeTopicPartitionsCursor {
-        /// The topic's name.
         topic_name: Text [0..],
-        /// The partition.
         partition_index: PartitionIndex [0..],
     }
 
@@ -35,55 +33,48 @@ message! {
     pub struct DescribeTopicPartitionsResponse: 0..=0, flexible 0 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
-        /// The topics.
         topics: Vec<DescribeTopicPartitionsResponseTopic> [0..],
         /// The start of the next page; null after the last one.
         next_cursor: Option<DescribeTopicPartitionsResponseCursor> [0.., nullable 0..],
     }
 
-    /// A topic in the answer.
+    /// The response for one topic.
     pub struct DescribeTopicPartitionsResponseTopic {
         /// The error, or NONE.
         error_code: ErrorCode [0..],
-        /// The name.
+        /// The topic name.
         name: Option<Text> [0.., nullable 0..],
-        /// The topic's id.
         topic_id: Uuid [0..],
         /// Whether it is an internal topic.
         is_internal: bool [0..],
-        /// The partitions.
         partitions: Vec<DescribeTopicPartitionsResponsePartition> [0..],
-        /// The operations that the caller may do on the topic, as a bit field.
+        /// The operations that the caller is authorized to perform on the topic, as a bit field.
         topic_authorized_operations: i32 [0.., default i32::MIN],
     }
 
     /// The position between two pages.
     pub struct DescribeTopicPartitionsResponseCursor {
-        /// The topic's name.
         topic_name: Text [0..],
-        /// The partition.
         partition_index: PartitionIndex [0..],
     }
 
-    /// A partition in the answer.
+    /// The response for one partition.
     pub struct DescribeTopicPartitionsResponsePartition {
         /// The error, or NONE.
         error_code: ErrorCode [0..],
-        /// The partition.
         partition_index: PartitionIndex [0..],
-        /// The leader, −1 none.
+        /// The node id of the leader, or −1 if there is none.
         leader_id: NodeId [0..],
-        /// The leader's epoch.
         leader_epoch: LeaderEpoch [0.., default LeaderEpoch::NONE],
         /// All replicas.
         replica_nodes: Vec<NodeId> [0..],
-        /// Replicas in sync.
+        /// The in-sync replicas.
         isr_nodes: Vec<NodeId> [0..],
         /// Replicas outside of the ISR that still have every acknowledged record.
         eligible_leader_replicas: Option<Vec<NodeId>> [0.., nullable 0..],
-        /// Replicas that were the last to be eligible.
+        /// The last known eligible leader replicas.
         last_known_elr: Option<Vec<NodeId>> [0.., nullable 0..],
-        /// Replicas that are not alive.
+        /// The replicas that are offline.
         offline_replicas: Vec<NodeId> [0..],
     }
 }

@@ -9,7 +9,6 @@ use crate::message;
 message! {
     /// The transactional ids.
     pub struct DescribeTransactionsRequest: 0..=0, flexible 0 {
-        /// The transactional ids.
         transactional_ids: Vec<Text> [0..],
     }
 
@@ -17,7 +16,6 @@ message! {
     pub struct DescribeTransactionsResponse: 0..=0, flexible 0 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
-        /// The transactions.
         transaction_states: Vec<DescribeTransactionsTransaction> [0..],
     }
 
@@ -25,27 +23,21 @@ message! {
     pub struct DescribeTransactionsTransaction {
         /// The error, or NONE.
         error_code: ErrorCode [0..],
-        /// The transactional id.
         transactional_id: Text [0..],
-        /// The state, by name.
+        /// The name of the transaction state.
         transaction_state: Text [0..],
         /// Milliseconds after which an open transaction is aborted.
         transaction_timeout_ms: i32 [0..],
-        /// When the transaction began; −1 none.
+        /// When the transaction began, or −1 if there is none.
         transaction_start_time_ms: Timestamp [0..],
-        /// The producer's id.
         producer_id: ProducerId [0..],
-        /// The producer's epoch.
         producer_epoch: ProducerEpoch [0..],
-        /// The topics.
         topics: Vec<DescribeTransactionsTopic> [0..],
     }
 
-    /// A topic.
+    /// The entries of one topic.
     pub struct DescribeTransactionsTopic {
-        /// The topic's name.
         topic: Text [0..],
-        /// The partitions.
         partitions: Vec<PartitionIndex> [0..],
     }
 }

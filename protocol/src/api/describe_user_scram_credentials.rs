@@ -14,7 +14,7 @@ message! {
 
     /// A user.
     pub struct DescribeUserScramCredentialsUser {
-        /// The name.
+        /// The user name.
         name: Text [0..],
     }
 
@@ -26,13 +26,11 @@ message! {
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],
-        /// The results.
         results: Vec<DescribeUserScramCredentialsResult> [0..],
     }
 
-    /// One result.
+    /// The result for one user.
     pub struct DescribeUserScramCredentialsResult {
-        /// The user.
         user: Text [0..],
         /// The error, or NONE.
         error_code: ErrorCode [0..],
@@ -44,7 +42,7 @@ message! {
 
     /// A credential.
     pub struct DescribeUserScramCredentialsCredential {
-        /// The mechanism.
+        /// The SCRAM mechanism: 1 SCRAM-SHA-256, 2 SCRAM-SHA-512.
         mechanism: i8 [0..],
         /// The number of hash iterations.
         iterations: i32 [0..],

@@ -1,6 +1,6 @@
 //! ElectLeaders (43), versions 0–2: elects preferred or unclean leaders.
 //!
-//! Version 1 brought the type of the election.
+//! Version 1 added the type of the election.
 
 use super::request;
 use crate::codec::Text;
@@ -15,15 +15,13 @@ message! {
         election_type: i8 [1..],
         /// The partitions; null means all.
         topic_partitions: Option<Vec<ElectLeadersTopicPartitions>> [0.., nullable 0..],
-        /// Milliseconds to wait for the change.
+        /// How long to wait for the change to complete, in milliseconds.
         timeout_ms: i32 [0.., default 60_000],
     }
 
-    /// A topic and partitions of it.
+    /// A topic and a set of its partitions.
     pub struct ElectLeadersTopicPartitions {
-        /// The topic's name.
         topic: Text [0..],
-        /// The partitions.
         partitions: Vec<PartitionIndex> [0..],
     }
 
@@ -33,21 +31,19 @@ message! {
         throttle_time_ms: i32 [0..],
         /// The error, or NONE.
         error_code: ErrorCode [1..],
-        /// The topics.
+        /// The result for each topic.
         replica_election_results: Vec<ElectLeadersTopicResult> [0..],
     }
 
-    /// A topic in the answer.
+    /// The response for one topic.
     pub struct ElectLeadersTopicResult {
-        /// The topic's name.
         topic: Text [0..],
-        /// The partitions.
+        /// The result for each partition.
         partition_result: Vec<ElectLeadersPartitionResult> [0..],
     }
 
-    /// A partition in the answer.
+    /// The response for one partition.
     pub struct ElectLeadersPartitionResult {
-        /// The partition.
         partition_id: PartitionIndex [0..],
         /// The error, or NONE.
         error_code: ErrorCode [0..],

@@ -1,6 +1,6 @@
 //! EndTxn (26), versions 0–5: commits or aborts a transaction.
 //!
-//! From version 5 on the epoch is raised with every transaction (KIP-890).
+//! From version 5, the producer epoch is bumped after every transaction (KIP-890).
 
 use super::request;
 use crate::codec::Text;
@@ -11,13 +11,10 @@ use crate::message;
 message! {
     /// Ends a transaction.
     pub struct EndTxnRequest: 0..=5, flexible 3 {
-        /// The transactional id.
         transactional_id: Text [0..],
-        /// The producer's id.
         producer_id: ProducerId [0..],
-        /// The producer's epoch.
         producer_epoch: ProducerEpoch [0..],
-        /// Whether to commit; else abort.
+        /// True to commit, false to abort.
         committed: bool [0..],
     }
 
@@ -27,9 +24,7 @@ message! {
         throttle_time_ms: i32 [0..],
         /// The error, or NONE.
         error_code: ErrorCode [0..],
-        /// The producer's id.
         producer_id: ProducerId [5.., default ProducerId::NONE],
-        /// The producer's epoch.
         producer_epoch: ProducerEpoch [5.., default ProducerEpoch::NONE],
     }
 }

@@ -30,7 +30,7 @@ message! {
     pub struct DefaultPrincipalData: 0..=0, flexible 0 {
         /// The principal's type, such as `User`.
         principal_type: Text [0..],
-        /// The name.
+        /// The principal name.
         name: Text [0..],
         /// Whether it authenticated by delegation token.
         token_authenticated: bool [0..],

@@ -11,11 +11,11 @@ message! {
     pub struct ExpireDelegationTokenRequest: 1..=2, flexible 2 {
         /// The secret of the token.
         hmac: SecretBytes [0..],
-        /// Milliseconds until it expires; negative now.
+        /// Milliseconds until the token expires. A negative value expires it immediately.
         expiry_time_period_ms: i64 [0..],
     }
 
-    /// Its new expiry.
+    /// The token's new expiry time.
     pub struct ExpireDelegationTokenResponse: 1..=2, flexible 2 {
         /// The error, or NONE.
         error_code: ErrorCode [0..],

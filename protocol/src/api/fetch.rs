@@ -1,9 +1,8 @@
 //! Fetch (1), versions 4–18: record batches from partitions, for consumers and followers.
 //!
-//! Version 4 brought isolation levels, 5 the log start offset, 7 fetch sessions (KIP-227), 9
-//! leader epochs, 10 zstd, 11 the client's rack (KIP-392), 12 diverging epochs (KIP-595), 13 topic
-//! ids, 15 the replica's state as a tagged field, 17 directory ids, 18 the replica's high
-//! watermark.
+//! Version 4 added isolation levels, 5 the log start offset, 7 fetch sessions (KIP-227), 9 leader
+//! epochs, 10 zstd, 11 the client's rack (KIP-392), 12 diverging epochs (KIP-595), 13 topic ids, 15
+//! the replica's state as a tagged field, 17 directory ids, 18 the replica's high watermark.
 
 use super::request;
 use crate::codec::{Records, Text};
@@ -14,63 +13,57 @@ use crate::message;
 message! {
     /// Fetches records from given offsets on.
     pub struct FetchRequest: 4..=18, flexible 12 {
-        /// Checked between controllers; null is not checked.
+        /// The cluster id, validated between controllers. Null skips the validation.
         cluster_id: Option<Text> [12.., nullable 12.., tag 0],
-        /// The replica; −1 a consumer, −2 a tool that reads up to the log end.
+        /// The broker id of the follower; −1 for a consumer, −2 for a tool that reads up to the log
+        /// end.
         replica_id: NodeId [0..=14, default NodeId::NONE],
-        /// The follower that fetches; missing from consumers.
+        /// The fetching follower. Consumers omit this field.
         replica_state: FetchReplicaState [15.., tag 1],
-        /// Milliseconds to wait for enough bytes.
+        /// The maximum time to wait for `min_bytes`, in milliseconds.
         max_wait_ms: i32 [0..],
-        /// Bytes to wait for.
+        /// The minimum number of bytes to accumulate before responding.
         min_bytes: i32 [0..],
-        /// The largest answer in bytes; the first batch may exceed it.
+        /// The maximum response size in bytes. The first batch may exceed it.
         max_bytes: i32 [3.., default i32::MAX],
         /// 0 read uncommitted, 1 read committed.
         isolation_level: i8 [4..],
-        /// The fetch session, 0 none.
+        /// The fetch session id, or 0 if there is no session.
         session_id: i32 [7..],
         /// The number of this request in the session; 0 opens a session, −1 ends it.
         session_epoch: i32 [7.., default -1],
-        /// The topics.
         topics: Vec<FetchTopic> [0..],
         /// Partitions to drop from the session.
         forgotten_topics_data: Vec<FetchForgottenTopic> [7..],
-        /// The rack.
+        /// The rack of the consumer, used to select a preferred read replica.
         rack_id: Text [11..],
     }
 
     /// A replica.
     pub struct FetchReplicaState {
-        /// The replica; −1 a consumer, −2 a tool that reads up to the log end.
+        /// The broker id of the follower; −1 for a consumer, −2 for a tool that reads up to the log
+        /// end.
         replica_id: NodeId [15.., default NodeId::NONE],
-        /// Its broker epoch; −1 unknown.
+        /// Its broker epoch, or −1 if unknown.
         replica_epoch: BrokerEpoch [15.., default BrokerEpoch(-1)],
     }
 
     /// A topic to read.
     pub struct FetchTopic {
-        /// The topic's name.
         topic: Text [0..=12],
-        /// The topic's id.
         topic_id: Uuid [13..],
-        /// The partitions.
         partitions: Vec<FetchPartition> [0..],
     }
 
     /// A topic that leaves the session.
     pub struct FetchForgottenTopic {
-        /// The topic's name.
         topic: Text [7..=12],
-        /// The topic's id.
         topic_id: Uuid [13..],
-        /// The partitions.
         partitions: Vec<PartitionIndex> [7..],
     }
 
     /// A partition to read.
     pub struct FetchPartition {
-        /// The partition.
         partition: PartitionIndex [0..],
         /// The leader epoch that the client knows; −1 to skip the check.
         current_leader_epoch: LeaderEpoch [9.., default LeaderEpoch::NONE],
@@ -80,9 +73,9 @@ message! {
         last_fetched_epoch: LeaderEpoch [12.., default LeaderEpoch::NONE],
         /// The log start offset of the follower; −1 from a consumer.
         log_start_offset: Offset [5.., default Offset::NONE],
-        /// The largest share of this partition in the answer, in bytes.
+        /// The maximum number of bytes to return for this partition.
         partition_max_bytes: i32 [0..],
-        /// The replica's directory.
+        /// The directory id of the replica.
         replica_directory_id: Uuid [17.., tag 0],
         /// The high watermark that the replica knows; the largest integer if it sends none.
         high_watermark: Offset [18.., tag 1, default Offset(i64::MAX)],
@@ -94,47 +87,39 @@ message! {
         throttle_time_ms: i32 [1..],
         /// The error, or NONE.
         error_code: ErrorCode [7..],
-        /// The fetch session, 0 none.
+        /// The fetch session id, or 0 if there is no session.
         session_id: i32 [7..],
-        /// The topics.
+        /// The result for each topic.
         responses: Vec<FetchTopicResponse> [0..],
-        /// The addresses of the leaders in this answer.
+        /// The addresses of the leaders in this response.
         node_endpoints: Vec<FetchNodeEndpoint> [16.., tag 0],
     }
 
-    /// A topic in the answer.
+    /// The response for one topic.
     pub struct FetchTopicResponse {
-        /// The topic's name.
         topic: Text [0..=12],
-        /// The topic's id.
         topic_id: Uuid [13..],
-        /// The partitions.
         partitions: Vec<FetchPartitionResponse> [0..],
     }
 
     /// The address of a node.
     pub struct FetchNodeEndpoint {
-        /// The node.
         node_id: NodeId [16..],
-        /// The host.
         host: Text [16..],
-        /// The port.
         port: i32 [16..],
-        /// The rack.
         rack: Option<Text> [16.., nullable 16..],
     }
 
-    /// A partition in the answer.
+    /// The response for one partition.
     pub struct FetchPartitionResponse {
-        /// The partition.
         partition_index: PartitionIndex [0..],
         /// The error, or NONE.
         error_code: ErrorCode [0..],
-        /// The high watermark.
+        /// The offset up to which records are committed, exclusive.
         high_watermark: Offset [0..],
         /// The last stable offset: the start of the first open transaction, or the high watermark.
         last_stable_offset: Offset [4.., default Offset::NONE],
-        /// The log start offset.
+        /// The first offset of the partition's log.
         log_start_offset: Offset [5.., default Offset::NONE],
         /// The epoch and end offset after which the follower's log diverges from the leader's; set
         /// only if it does.
@@ -143,10 +128,10 @@ message! {
         current_leader: FetchCurrentLeader [12.., tag 1],
         /// The snapshot that the follower needs.
         snapshot_id: FetchSnapshotId [12.., tag 2],
-        /// Aborted transactions with records in the answer, sorted by first offset; null for read
+        /// Aborted transactions with records in the response, sorted by first offset; null for read
         /// uncommitted.
         aborted_transactions: Option<Vec<FetchAbortedTransaction>> [4.., nullable 4..],
-        /// A replica closer to the client to read from; −1 none.
+        /// A replica closer to the client to read from, or −1 if there is none.
         preferred_read_replica: NodeId [11.., default NodeId::NONE],
         /// The record batches.
         records: Option<Records> [0.., nullable 0..],
@@ -154,7 +139,7 @@ message! {
 
     /// An epoch and its end offset.
     pub struct FetchEpochEndOffset {
-        /// The epoch.
+        /// The leader epoch.
         epoch: LeaderEpoch [12.., default LeaderEpoch::NONE],
         /// The end offset, exclusive.
         end_offset: Offset [12.., default Offset::NONE],
@@ -162,9 +147,8 @@ message! {
 
     /// A leader and its epoch.
     pub struct FetchCurrentLeader {
-        /// The leader, −1 none.
+        /// The node id of the leader, or −1 if there is none.
         leader_id: NodeId [12.., default NodeId::NONE],
-        /// The leader's epoch.
         leader_epoch: LeaderEpoch [12.., default LeaderEpoch::NONE],
     }
 
@@ -172,13 +156,12 @@ message! {
     pub struct FetchSnapshotId {
         /// The end offset, exclusive.
         end_offset: Offset [0.., default Offset::NONE],
-        /// The epoch.
+        /// The leader epoch.
         epoch: LeaderEpoch [0.., default LeaderEpoch::NONE],
     }
 
     /// An aborted transaction.
     pub struct FetchAbortedTransaction {
-        /// The producer's id.
         producer_id: ProducerId [4..],
         /// The first offset.
         first_offset: Offset [4..],

@@ -1,6 +1,6 @@
 //! FetchSnapshot (59), versions 0–1: a part of a snapshot of a quorum's log (KIP-630).
 //!
-//! Version 1 brought directory ids.
+//! Version 1 added directory ids.
 
 use super::request;
 use crate::codec::{Records, Text};
@@ -11,27 +11,23 @@ use crate::message;
 message! {
     /// Fetches a part of a snapshot.
     pub struct FetchSnapshotRequest: 0..=1, flexible 0 {
-        /// The cluster's id.
         cluster_id: Option<Text> [0.., nullable 0.., tag 0],
-        /// The follower.
+        /// The node id of the follower.
         replica_id: NodeId [0.., default NodeId::NONE],
-        /// The largest answer in bytes.
+        /// The maximum response size in bytes.
         max_bytes: i32 [0.., default i32::MAX],
-        /// The topics.
         topics: Vec<FetchSnapshotTopic> [0..],
     }
 
     /// A topic whose snapshot to fetch.
     pub struct FetchSnapshotTopic {
-        /// The name.
+        /// The topic name.
         name: Text [0..],
-        /// The partitions.
         partitions: Vec<FetchSnapshotPartition> [0..],
     }
 
-    /// A partition.
+    /// The entry of one partition.
     pub struct FetchSnapshotPartition {
-        /// The partition.
         partition: PartitionIndex [0..],
         /// The leader epoch that the client knows; −1 to skip the check.
         current_leader_epoch: LeaderEpoch [0..],
@@ -39,7 +35,7 @@ message! {
         snapshot_id: FetchSnapshotRequestSnapshotId [0..],
         /// The position in the snapshot, in bytes.
         position: i64 [0..],
-        /// The replica's directory.
+        /// The directory id of the replica.
         replica_directory_id: Uuid [1.., tag 0],
     }
 
@@ -47,7 +43,7 @@ message! {
     pub struct FetchSnapshotRequestSnapshotId {
         /// The end offset, exclusive.
         end_offset: Offset [0..],
-        /// The epoch.
+        /// The leader epoch.
         epoch: LeaderEpoch [0..],
     }
 
@@ -57,33 +53,27 @@ message! {
         throttle_time_ms: i32 [0..],
         /// The error, or NONE.
         error_code: ErrorCode [0..],
-        /// The topics.
         topics: Vec<FetchSnapshotTopicResponse> [0..],
-        /// The addresses of the leaders in this answer.
+        /// The addresses of the leaders in this response.
         node_endpoints: Vec<FetchSnapshotNodeEndpoint> [1.., tag 0],
     }
 
-    /// A topic in the answer.
+    /// The response for one topic.
     pub struct FetchSnapshotTopicResponse {
-        /// The name.
+        /// The topic name.
         name: Text [0..],
-        /// The partitions.
         partitions: Vec<FetchSnapshotPartitionResponse> [0..],
     }
 
     /// The address of a node.
     pub struct FetchSnapshotNodeEndpoint {
-        /// The node.
         node_id: NodeId [1..],
-        /// The host.
         host: Text [1..],
-        /// The port.
         port: u16 [1..],
     }
 
-    /// A partition in the answer.
+    /// The response for one partition.
     pub struct FetchSnapshotPartitionResponse {
-        /// The partition.
         index: PartitionIndex [0..],
         /// The error, or NONE.
         error_code: ErrorCode [0..],
@@ -103,15 +93,14 @@ message! {
     pub struct FetchSnapshotResponseSnapshotId {
         /// The end offset, exclusive.
         end_offset: Offset [0..],
-        /// The epoch.
+        /// The leader epoch.
         epoch: LeaderEpoch [0..],
     }
 
     /// A leader and its epoch.
     pub struct FetchSnapshotCurrentLeader {
-        /// The leader, −1 none.
+        /// The node id of the leader, or −1 if there is none.
         leader_id: NodeId [0..],
-        /// The leader's epoch.
         leader_epoch: LeaderEpoch [0..],
     }
 }

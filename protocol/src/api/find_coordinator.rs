@@ -1,7 +1,7 @@
 //! FindCoordinator (10), versions 0–6: which broker coordinates a group, a transactional id or a
 //! share partition.
 //!
-//! Version 1 brought the kind of key, 4 several keys at once, 6 share partitions.
+//! Version 1 added the kind of key, 4 several keys at once, 6 share partitions.
 
 use super::request;
 use crate::codec::Text;
@@ -12,7 +12,7 @@ use crate::message;
 message! {
     /// Looks up coordinators.
     pub struct FindCoordinatorRequest: 0..=6, flexible 3 {
-        /// The key.
+        /// The group id, transactional id or share partition key.
         key: Text [0..=3],
         /// 0 group, 1 transaction, 2 share partition.
         key_type: i8 [1..],
@@ -28,11 +28,8 @@ message! {
         error_code: ErrorCode [0..=3],
         /// The error message; null if there is none.
         error_message: Option<Text> [1..=3, nullable 1..=3],
-        /// The node.
         node_id: NodeId [0..=3],
-        /// The host.
         host: Text [0..=3],
-        /// The port.
         port: i32 [0..=3],
         /// One per key.
         coordinators: Vec<FindCoordinatorCoordinator> [4..],
@@ -40,13 +37,10 @@ message! {
 
     /// A coordinator.
     pub struct FindCoordinatorCoordinator {
-        /// The key.
+        /// The group id, transactional id or share partition key.
         key: Text [4..],
-        /// The node.
         node_id: NodeId [4..],
-        /// The host.
         host: Text [4..],
-        /// The port.
         port: i32 [4..],
         /// The error, or NONE.
         error_code: ErrorCode [4..],

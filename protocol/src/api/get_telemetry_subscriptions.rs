@@ -28,9 +28,9 @@ message! {
         accepted_compression_types: Vec<i8> [0..],
         /// Milliseconds between two pushes.
         push_interval_ms: i32 [0..],
-        /// The largest push in bytes.
+        /// The maximum size of a push, in bytes.
         telemetry_max_bytes: i32 [0..],
-        /// Whether counters are sent as changes; else as totals.
+        /// Whether counters are sent as deltas rather than cumulative values.
         delta_temporality: bool [0..],
         /// Name prefixes of the requested metrics; one empty string means all.
         requested_metrics: Vec<Text> [0..],

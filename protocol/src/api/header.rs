@@ -12,7 +12,7 @@ pub struct RequestHeader {
     pub api_key: i16,
     /// The version of the API.
     pub api_version: i16,
-    /// An id that the response repeats.
+    /// An id that the response echoes.
     pub correlation_id: i32,
     /// The client id; null counts as empty.
     pub client_id: Option<Text>,
@@ -39,7 +39,7 @@ impl RequestHeader {
     /// newest one, so that the caller can still report what was requested.
     ///
     /// # Errors
-    /// When the bytes are not a request header.
+    /// Fails if the bytes are not a request header.
     pub fn read(reader: &mut Reader) -> Result<Self, DecodeError> {
         let api_key = i16::decode(reader, PLAIN)?;
         let api_version = i16::decode(reader, PLAIN)?;
@@ -73,7 +73,7 @@ impl ResponseHeader {
     /// Reads a header.
     ///
     /// # Errors
-    /// When the bytes are not a response header.
+    /// Fails if the bytes are not a response header.
     pub fn read(reader: &mut Reader, header_version: i16) -> Result<Self, DecodeError> {
         let correlation_id = i32::decode(reader, PLAIN)?;
         if header_version >= 1 {

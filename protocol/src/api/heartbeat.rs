@@ -1,6 +1,6 @@
 //! Heartbeat (12), versions 0–4: keeps a member in a classic group.
 //!
-//! Version 3 brought static members.
+//! Version 3 added static members.
 
 use super::request;
 use crate::codec::Text;
@@ -10,11 +10,9 @@ use crate::message;
 message! {
     /// A heartbeat.
     pub struct HeartbeatRequest: 0..=4, flexible 4 {
-        /// The group.
         group_id: Text [0..],
-        /// The generation; −1 none.
+        /// The generation, or −1 if there is none.
         generation_id: i32 [0..],
-        /// The member.
         member_id: Text [0..],
         /// The instance id of a static member; null for a dynamic one.
         group_instance_id: Option<Text> [3.., nullable 3..],

@@ -1,5 +1,5 @@
-//! IncrementalAlterConfigs (44), versions 0–1: changes single configuration entries of resources
-//! (KIP-339).
+//! IncrementalAlterConfigs (44), versions 0–1: changes individual configuration entries of
+//! resources (KIP-339).
 
 use super::request;
 use crate::codec::Text;
@@ -9,7 +9,6 @@ use crate::message;
 message! {
     /// The changes.
     pub struct IncrementalAlterConfigsRequest: 0..=1, flexible 1 {
-        /// The resources.
         resources: Vec<IncrementalAlterConfigsResource> [0..],
         /// Whether to validate without making changes.
         validate_only: bool [0..],
@@ -17,9 +16,8 @@ message! {
 
     /// A resource.
     pub struct IncrementalAlterConfigsResource {
-        /// The resource's type.
+        /// The resource type: 2 topic, 4 broker, 8 broker logger, 16 client metrics, 32 group.
         resource_type: i8 [0..],
-        /// The resource's name.
         resource_name: Text [0..],
         /// The configuration entries.
         configs: Vec<IncrementalAlterConfigsConfig> [0..],
@@ -27,7 +25,7 @@ message! {
 
     /// A configuration entry.
     pub struct IncrementalAlterConfigsConfig {
-        /// The name.
+        /// The configuration key.
         name: Text [0..],
         /// 0 set, 1 delete, 2 append, 3 subtract.
         config_operation: i8 [0..],
@@ -39,19 +37,18 @@ message! {
     pub struct IncrementalAlterConfigsResponse: 0..=1, flexible 1 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
-        /// The topics.
+        /// The result for each resource.
         responses: Vec<IncrementalAlterConfigsResourceResponse> [0..],
     }
 
-    /// A resource in the answer.
+    /// The response for one resource.
     pub struct IncrementalAlterConfigsResourceResponse {
         /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],
-        /// The resource's type.
+        /// The resource type: 2 topic, 4 broker, 8 broker logger, 16 client metrics, 32 group.
         resource_type: i8 [0..],
-        /// The resource's name.
         resource_name: Text [0..],
     }
 }

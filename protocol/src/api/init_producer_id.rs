@@ -1,7 +1,7 @@
 //! InitProducerId (22), versions 0–5: a producer id and epoch, for idempotence or transactions.
 //!
-//! Version 3 lets a producer go on with its id, 4 answers PRODUCER_FENCED. Version 6, two-phase
-//! commit (KIP-939), is unfinished in Kafka and not declared.
+//! Version 3 lets a producer keep its id, 4 returns PRODUCER_FENCED. Version 6, two-phase commit
+//! (KIP-939), is unfinished in Kafka and not declared.
 
 use super::request;
 use crate::codec::Text;
@@ -12,13 +12,11 @@ use crate::message;
 message! {
     /// Requests a producer id and epoch.
     pub struct InitProducerIdRequest: 0..=5, flexible 2 {
-        /// The transactional id.
+        /// The transactional id, or null if the producer is not transactional.
         transactional_id: Option<Text> [0.., nullable 0..],
         /// Milliseconds after which an open transaction is aborted.
         transaction_timeout_ms: i32 [0..],
-        /// The producer's id.
         producer_id: ProducerId [3.., default ProducerId::NONE],
-        /// The producer's epoch.
         producer_epoch: ProducerEpoch [3.., default ProducerEpoch::NONE],
     }
 
@@ -28,9 +26,7 @@ message! {
         throttle_time_ms: i32 [0..],
         /// The error, or NONE.
         error_code: ErrorCode [0..],
-        /// The producer's id.
         producer_id: ProducerId [0.., default ProducerId::NONE],
-        /// The producer's epoch.
         producer_epoch: ProducerEpoch [0..],
     }
 }

@@ -9,23 +9,18 @@ use crate::message;
 message! {
     /// The share partitions.
     pub struct InitializeShareGroupStateRequest: 0..=0, flexible 0 {
-        /// The group.
         group_id: Text [0..],
-        /// The topics.
         topics: Vec<InitializeShareGroupStateTopic> [0..],
     }
 
-    /// A topic.
+    /// The entries of one topic.
     pub struct InitializeShareGroupStateTopic {
-        /// The topic's id.
         topic_id: Uuid [0..],
-        /// The partitions.
         partitions: Vec<InitializeShareGroupStatePartition> [0..],
     }
 
-    /// A partition.
+    /// The entry of one partition.
     pub struct InitializeShareGroupStatePartition {
-        /// The partition.
         partition: PartitionIndex [0..],
         /// The epoch of the share partition's state.
         state_epoch: i32 [0..],
@@ -35,21 +30,17 @@ message! {
 
     /// The result for each item of the request.
     pub struct InitializeShareGroupStateResponse: 0..=0, flexible 0 {
-        /// The results.
         results: Vec<InitializeShareGroupStateTopicResult> [0..],
     }
 
-    /// A topic in the answer.
+    /// The response for one topic.
     pub struct InitializeShareGroupStateTopicResult {
-        /// The topic's id.
         topic_id: Uuid [0..],
-        /// The partitions.
         partitions: Vec<InitializeShareGroupStatePartitionResult> [0..],
     }
 
-    /// A partition in the answer.
+    /// The response for one partition.
     pub struct InitializeShareGroupStatePartitionResult {
-        /// The partition.
         partition: PartitionIndex [0..],
         /// The error, or NONE.
         error_code: ErrorCode [0..],

@@ -3,7 +3,6 @@
 /// An API of the protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(i16)]
-#[allow(missing_docs, reason = "the names are the protocol's own")]
 pub enum ApiKey {
     Produce = 0,
     Fetch = 1,
@@ -202,24 +201,24 @@ const TABLE: &[(ApiKey, i16)] = &[
 ];
 
 impl ApiKey {
-    /// All keys in numeric order.
+    /// Returns all keys in numeric order.
     pub fn all() -> impl Iterator<Item = Self> {
         TABLE.iter().map(|row| row.0)
     }
 
-    /// The API with this number.
+    /// Returns the API with this number.
     #[must_use]
     pub fn from_number(number: i16) -> Option<Self> {
         usize::try_from(number).ok().and_then(|index| TABLE.get(index)).map(|row| row.0)
     }
 
-    /// The number used in the protocol.
+    /// Returns the number used on the wire.
     #[must_use]
     pub const fn number(self) -> i16 {
         self as i16
     }
 
-    /// The version of the request header for a version of this API.
+    /// Returns the request header version for a version of this API.
     #[must_use]
     pub fn request_header_version(self, version: i16) -> i16 {
         let flexible = TABLE.get(self as usize).is_some_and(|row| version >= row.1);
@@ -231,7 +230,7 @@ impl ApiKey {
 mod tests {
     use super::*;
 
-    /// A request would be decoded as another API.
+    /// `from_number` indexes the table by API key.
     #[test]
     fn table_is_in_the_order_of_the_numbers() {
         for (index, key) in ApiKey::all().enumerate() {

@@ -10,21 +10,17 @@ use crate::message;
 message! {
     /// Members that leave.
     pub struct LeaveGroupRequest: 0..=5, flexible 4 {
-        /// The group.
         group_id: Text [0..],
-        /// The member.
         member_id: Text [0..=2],
-        /// The members.
         members: Vec<LeaveGroupMember> [3..],
     }
 
     /// A member.
     pub struct LeaveGroupMember {
-        /// The member.
         member_id: Text [3..],
         /// The instance id of a static member; null for a dynamic one.
         group_instance_id: Option<Text> [3.., nullable 3..],
-        /// The reason, as text.
+        /// A human-readable reason.
         reason: Option<Text> [5.., nullable 5..],
     }
 
@@ -34,13 +30,11 @@ message! {
         throttle_time_ms: i32 [1..],
         /// The error, or NONE.
         error_code: ErrorCode [0..],
-        /// The members.
         members: Vec<LeaveGroupMemberResponse> [3..],
     }
 
-    /// A member in the answer.
+    /// The response for one member.
     pub struct LeaveGroupMemberResponse {
-        /// The member.
         member_id: Text [3..],
         /// The instance id of a static member; null for a dynamic one.
         group_instance_id: Option<Text> [3.., nullable 3..],

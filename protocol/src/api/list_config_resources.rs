@@ -1,6 +1,6 @@
 //! ListConfigResources (74), versions 0–1: the resources that have a configuration.
 //!
-//! Version 0 knows client metrics only, version 1 every type (KIP-1142).
+//! Version 0 lists only client metrics resources, version 1 every type (KIP-1142).
 
 use super::request;
 use crate::codec::Text;
@@ -20,15 +20,13 @@ message! {
         throttle_time_ms: i32 [0..],
         /// The error, or NONE.
         error_code: ErrorCode [0..],
-        /// The resources.
         config_resources: Vec<ListConfigResourcesResource> [0..],
     }
 
     /// A resource.
     pub struct ListConfigResourcesResource {
-        /// The resource's name.
         resource_name: Text [0..],
-        /// The resource's type.
+        /// The resource type: 2 topic, 4 broker, 8 broker logger, 16 client metrics, 32 group.
         resource_type: i8 [1.., default 16],
     }
 }

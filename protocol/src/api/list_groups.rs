@@ -22,19 +22,17 @@ message! {
         throttle_time_ms: i32 [1..],
         /// The error, or NONE.
         error_code: ErrorCode [0..],
-        /// The groups.
         groups: Vec<ListGroupsGroup> [0..],
     }
 
     /// A group.
     pub struct ListGroupsGroup {
-        /// The group.
         group_id: Text [0..],
         /// The type of the protocol, such as `consumer`.
         protocol_type: Text [0..],
-        /// The group's state, by name.
+        /// The name of the group state.
         group_state: Text [4..],
-        /// The group's type, by name.
+        /// The name of the group type.
         group_type: Text [5..],
     }
 }

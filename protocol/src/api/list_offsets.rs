@@ -1,6 +1,6 @@
 //! ListOffsets (2), versions 1–11: an offset by its timestamp, or a special one.
 //!
-//! Version 2 brought isolation levels, 4 leader epochs, 7 to 11 further special timestamps, 10 a
+//! Version 2 added isolation levels, 4 leader epochs, 7 to 11 further special timestamps, 10 a
 //! timeout.
 
 use super::request;
@@ -12,27 +12,24 @@ use crate::message;
 message! {
     /// Looks up offsets by timestamp.
     pub struct ListOffsetsRequest: 1..=11, flexible 6 {
-        /// The replica; −1 a consumer.
+        /// The broker id of the requester, or −1 for a consumer.
         replica_id: NodeId [0..],
         /// 0 read uncommitted, 1 read committed.
         isolation_level: i8 [2..],
-        /// The topics.
         topics: Vec<ListOffsetsTopic> [0..],
         /// Milliseconds to wait for a remote tier.
         timeout_ms: i32 [10..],
     }
 
-    /// A topic.
+    /// The entries of one topic.
     pub struct ListOffsetsTopic {
-        /// The name.
+        /// The topic name.
         name: Text [0..],
-        /// The partitions.
         partitions: Vec<ListOffsetsPartition> [0..],
     }
 
-    /// A partition.
+    /// The entry of one partition.
     pub struct ListOffsetsPartition {
-        /// The partition.
         partition_index: PartitionIndex [0..],
         /// The leader epoch that the client knows; −1 to skip the check.
         current_leader_epoch: LeaderEpoch [4.., default LeaderEpoch::NONE],
@@ -45,29 +42,25 @@ message! {
     pub struct ListOffsetsResponse: 1..=11, flexible 6 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [2..],
-        /// The topics.
         topics: Vec<ListOffsetsTopicResponse> [0..],
     }
 
-    /// A topic in the answer.
+    /// The response for one topic.
     pub struct ListOffsetsTopicResponse {
-        /// The name.
+        /// The topic name.
         name: Text [0..],
-        /// The partitions.
         partitions: Vec<ListOffsetsPartitionResponse> [0..],
     }
 
-    /// A partition in the answer.
+    /// The response for one partition.
     pub struct ListOffsetsPartitionResponse {
-        /// The partition.
         partition_index: PartitionIndex [0..],
         /// The error, or NONE.
         error_code: ErrorCode [0..],
-        /// The time.
+        /// The timestamp associated with the returned offset, or −1.
         timestamp: Timestamp [1.., default Timestamp::NONE],
-        /// The offset.
+        /// The offset found, or −1 if there is none.
         offset: Offset [1.., default Offset::NONE],
-        /// The leader's epoch.
         leader_epoch: LeaderEpoch [4.., default LeaderEpoch::NONE],
     }
 }

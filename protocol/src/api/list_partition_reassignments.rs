@@ -9,17 +9,16 @@ use crate::message;
 message! {
     /// Lists reassignments.
     pub struct ListPartitionReassignmentsRequest: 0..=0, flexible 0 {
-        /// Milliseconds to wait for the change.
+        /// The request timeout, in milliseconds.
         timeout_ms: i32 [0.., default 60_000],
         /// The topics; null means all.
         topics: Option<Vec<ListPartitionReassignmentsTopic>> [0.., nullable 0..],
     }
 
-    /// A topic.
+    /// The entries of one topic.
     pub struct ListPartitionReassignmentsTopic {
-        /// The name.
+        /// The topic name.
         name: Text [0..],
-        /// The partitions.
         partition_indexes: Vec<PartitionIndex> [0..],
     }
 
@@ -31,21 +30,18 @@ message! {
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],
-        /// The topics.
         topics: Vec<ListPartitionReassignmentsTopicResponse> [0..],
     }
 
-    /// A topic in the answer.
+    /// The response for one topic.
     pub struct ListPartitionReassignmentsTopicResponse {
-        /// The name.
+        /// The topic name.
         name: Text [0..],
-        /// The partitions.
         partitions: Vec<ListPartitionReassignmentsPartitionResponse> [0..],
     }
 
-    /// A partition in the answer.
+    /// The response for one partition.
     pub struct ListPartitionReassignmentsPartitionResponse {
-        /// The partition.
         partition_index: PartitionIndex [0..],
         /// The replicas, the preferred leader first.
         replicas: Vec<NodeId> [0..],

@@ -29,17 +29,14 @@ message! {
         error_code: ErrorCode [0..],
         /// The requested states that do not exist.
         unknown_state_filters: Vec<Text> [0..],
-        /// The transactions.
         transaction_states: Vec<ListTransactionsTransaction> [0..],
     }
 
     /// A transaction.
     pub struct ListTransactionsTransaction {
-        /// The transactional id.
         transactional_id: Text [0..],
-        /// The producer's id.
         producer_id: ProducerId [0..],
-        /// The state, by name.
+        /// The name of the transaction state.
         transaction_state: Text [0..],
     }
 }

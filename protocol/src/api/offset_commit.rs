@@ -1,6 +1,6 @@
 //! OffsetCommit (8), versions 2–10: commits the offsets of a group.
 //!
-//! Version 5 dropped the retention time, 6 brought leader epochs, 7 static members, 9 member epochs
+//! Version 5 dropped the retention time, 6 added leader epochs, 7 static members, 9 member epochs
 //! (KIP-848), 10 names topics by id.
 
 use super::request;
@@ -12,37 +12,31 @@ use crate::message;
 message! {
     /// Offsets to store for a group.
     pub struct OffsetCommitRequest: 2..=10, flexible 8 {
-        /// The group.
         group_id: Text [0..],
-        /// The generation of a classic group or the member's epoch; −1 none.
+        /// The generation of a classic group or the member's epoch, or −1 if there is none.
         generation_id_or_member_epoch: i32 [1.., default -1],
-        /// The member.
         member_id: Text [1..],
         /// The instance id of a static member; null for a dynamic one.
         group_instance_id: Option<Text> [7.., nullable 7..],
-        /// Milliseconds to keep the offset; −1 the broker's default.
+        /// Milliseconds to keep the offset, or −1 for the broker's default.
         retention_time_ms: i64 [2..=4, default -1],
-        /// The topics.
         topics: Vec<OffsetCommitRequestTopic> [0..],
     }
 
     /// A requested topic.
     pub struct OffsetCommitRequestTopic {
-        /// The name.
+        /// The topic name.
         name: Text [0..=9],
-        /// The topic's id.
         topic_id: Uuid [10..],
-        /// The partitions.
         partitions: Vec<OffsetCommitRequestPartition> [0..],
     }
 
     /// A requested partition.
     pub struct OffsetCommitRequestPartition {
-        /// The partition.
         partition_index: PartitionIndex [0..],
         /// The next offset to consume.
         committed_offset: Offset [0..],
-        /// The leader epoch of the last consumed record; −1 unknown.
+        /// The leader epoch of the last consumed record, or −1 if unknown.
         committed_leader_epoch: LeaderEpoch [6.., default LeaderEpoch::NONE],
         /// Text that the client stores with the offset.
         committed_metadata: Option<Text> [0.., nullable 0..],
@@ -52,23 +46,19 @@ message! {
     pub struct OffsetCommitResponse: 2..=10, flexible 8 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [3..],
-        /// The topics.
         topics: Vec<OffsetCommitResponseTopic> [0..],
     }
 
-    /// A topic in the answer.
+    /// The response for one topic.
     pub struct OffsetCommitResponseTopic {
-        /// The name.
+        /// The topic name.
         name: Text [0..=9],
-        /// The topic's id.
         topic_id: Uuid [10..],
-        /// The partitions.
         partitions: Vec<OffsetCommitResponsePartition> [0..],
     }
 
-    /// A partition in the answer.
+    /// The response for one partition.
     pub struct OffsetCommitResponsePartition {
-        /// The partition.
         partition_index: PartitionIndex [0..],
         /// The error, or NONE.
         error_code: ErrorCode [0..],

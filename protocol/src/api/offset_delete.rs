@@ -9,23 +9,19 @@ use crate::message;
 message! {
     /// Deletes the committed offsets of partitions.
     pub struct OffsetDeleteRequest: 0..=0, flexible none {
-        /// The group.
         group_id: Text [0..],
-        /// The topics.
         topics: Vec<OffsetDeleteRequestTopic> [0..],
     }
 
     /// A requested topic.
     pub struct OffsetDeleteRequestTopic {
-        /// The name.
+        /// The topic name.
         name: Text [0..],
-        /// The partitions.
         partitions: Vec<OffsetDeleteRequestPartition> [0..],
     }
 
     /// A requested partition.
     pub struct OffsetDeleteRequestPartition {
-        /// The partition.
         partition_index: PartitionIndex [0..],
     }
 
@@ -35,21 +31,18 @@ message! {
         error_code: ErrorCode [0..],
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
-        /// The topics.
         topics: Vec<OffsetDeleteResponseTopic> [0..],
     }
 
-    /// A topic in the answer.
+    /// The response for one topic.
     pub struct OffsetDeleteResponseTopic {
-        /// The name.
+        /// The topic name.
         name: Text [0..],
-        /// The partitions.
         partitions: Vec<OffsetDeleteResponsePartition> [0..],
     }
 
-    /// A partition in the answer.
+    /// The response for one partition.
     pub struct OffsetDeleteResponsePartition {
-        /// The partition.
         partition_index: PartitionIndex [0..],
         /// The error, or NONE.
         error_code: ErrorCode [0..],

@@ -1,8 +1,8 @@
-//! Produce (0), versions 3–13: record batches for partitions, acknowledged as `acks` asks.
+//! Produce (0), versions 3–13: record batches for partitions, acknowledged according to `acks`.
 //!
-//! Version 3 brought transactional ids and record batches of format 2, 7 zstd, 8 the records at
-//! fault, 10 hints at the new leader, 12 adds a partition to its transaction implicitly, 13 names
-//! topics by id.
+//! Version 3 added transactional ids and record batches of format 2, 7 zstd, 8 per-record errors,
+//! 10 returns the new leader, 12 adds a partition to its transaction implicitly, 13 names topics by
+//! id.
 
 use super::request;
 use crate::codec::{Records, Text};
@@ -15,27 +15,23 @@ message! {
     pub struct ProduceRequest: 3..=13, flexible 9 {
         /// The transactional id; null outside transactions.
         transactional_id: Option<Text> [3.., nullable 3..],
-        /// 0 none, 1 the leader, −1 all replicas in sync.
+        /// The required acknowledgements: 0 none, 1 the leader, −1 all in-sync replicas.
         acks: i16 [0..],
         /// Milliseconds to wait for replicas.
         timeout_ms: i32 [0..],
-        /// The topics.
         topic_data: Vec<ProduceTopicData> [0..],
     }
 
     /// A topic to append to.
     pub struct ProduceTopicData {
-        /// The name.
+        /// The topic name.
         name: Text [0..=12],
-        /// The topic's id.
         topic_id: Uuid [13..],
-        /// The partitions.
         partition_data: Vec<ProducePartitionData> [0..],
     }
 
     /// A partition to append to.
     pub struct ProducePartitionData {
-        /// The partition.
         index: PartitionIndex [0..],
         /// The record batches.
         records: Option<Records> [0.., nullable 0..],
@@ -43,39 +39,33 @@ message! {
 
     /// The offsets of the appended batches, or the errors.
     pub struct ProduceResponse: 3..=13, flexible 9 {
-        /// The topics.
+        /// The result for each topic.
         responses: Vec<ProduceTopicResponse> [0..],
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [1..],
-        /// The addresses of the leaders in this answer.
+        /// The addresses of the leaders in this response.
         node_endpoints: Vec<ProduceNodeEndpoint> [10.., tag 0],
     }
 
-    /// A topic in the answer.
+    /// The response for one topic.
     pub struct ProduceTopicResponse {
-        /// The name.
+        /// The topic name.
         name: Text [0..=12],
-        /// The topic's id.
         topic_id: Uuid [13..],
-        /// The partitions.
+        /// The result for each partition.
         partition_responses: Vec<ProducePartitionResponse> [0..],
     }
 
     /// The address of a node.
     pub struct ProduceNodeEndpoint {
-        /// The node.
         node_id: NodeId [10..],
-        /// The host.
         host: Text [10..],
-        /// The port.
         port: i32 [10..],
-        /// The rack.
         rack: Option<Text> [10.., nullable 10..],
     }
 
-    /// A partition in the answer.
+    /// The response for one partition.
     pub struct ProducePartitionResponse {
-        /// The partition.
         index: PartitionIndex [0..],
         /// The error, or NONE.
         error_code: ErrorCode [0..],
@@ -83,9 +73,9 @@ message! {
         base_offset: Offset [0..],
         /// When the leader appended it; −1 if the records keep the producer's timestamps.
         log_append_time_ms: Timestamp [2.., default Timestamp::NONE],
-        /// The log start offset.
+        /// The first offset of the partition's log.
         log_start_offset: Offset [5.., default Offset::NONE],
-        /// The invalid records that caused the refusal.
+        /// The invalid records that caused the batch to be rejected.
         record_errors: Vec<ProduceBatchError> [8..],
         /// The error message; null if there is none.
         error_message: Option<Text> [8.., nullable 8..],
@@ -103,9 +93,8 @@ message! {
 
     /// A leader and its epoch.
     pub struct ProduceCurrentLeader {
-        /// The leader, −1 none.
+        /// The node id of the leader, or −1 if there is none.
         leader_id: NodeId [10.., default NodeId::NONE],
-        /// The leader's epoch.
         leader_epoch: LeaderEpoch [10.., default LeaderEpoch::NONE],
     }
 }

@@ -9,45 +9,35 @@ use crate::message;
 message! {
     /// The share partitions.
     pub struct ReadShareGroupStateRequest: 0..=0, flexible 0 {
-        /// The group.
         group_id: Text [0..],
-        /// The topics.
         topics: Vec<ReadShareGroupStateTopic> [0..],
     }
 
-    /// A topic.
+    /// The entries of one topic.
     pub struct ReadShareGroupStateTopic {
-        /// The topic's id.
         topic_id: Uuid [0..],
-        /// The partitions.
         partitions: Vec<ReadShareGroupStatePartition> [0..],
     }
 
-    /// A partition.
+    /// The entry of one partition.
     pub struct ReadShareGroupStatePartition {
-        /// The partition.
         partition: PartitionIndex [0..],
-        /// The leader's epoch.
         leader_epoch: LeaderEpoch [0..],
     }
 
-    /// The requested groups.
+    /// The state of the requested share partitions.
     pub struct ReadShareGroupStateResponse: 0..=0, flexible 0 {
-        /// The results.
         results: Vec<ReadShareGroupStateTopicResult> [0..],
     }
 
-    /// A topic in the answer.
+    /// The response for one topic.
     pub struct ReadShareGroupStateTopicResult {
-        /// The topic's id.
         topic_id: Uuid [0..],
-        /// The partitions.
         partitions: Vec<ReadShareGroupStatePartitionResult> [0..],
     }
 
-    /// A partition in the answer.
+    /// The response for one partition.
     pub struct ReadShareGroupStatePartitionResult {
-        /// The partition.
         partition: PartitionIndex [0..],
         /// The error, or NONE.
         error_code: ErrorCode [0..],
@@ -69,7 +59,7 @@ message! {
         last_offset: Offset [0..],
         /// 0 available, 2 acknowledged, 4 archived.
         delivery_state: i8 [0..],
-        /// The number of deliveries.
+        /// The number of delivery attempts.
         delivery_count: i16 [0..],
     }
 }

@@ -1,7 +1,7 @@
 //! ReadShareGroupStateSummary (87), versions 0–1: reads start offsets of share partitions
 //! (KIP-932).
 //!
-//! Version 1 brought the count of completed deliveries.
+//! Version 1 added the count of completed deliveries.
 
 use super::request;
 use crate::codec::Text;
@@ -12,45 +12,35 @@ use crate::message;
 message! {
     /// The share partitions.
     pub struct ReadShareGroupStateSummaryRequest: 0..=1, flexible 0 {
-        /// The group.
         group_id: Text [0..],
-        /// The topics.
         topics: Vec<ReadShareGroupStateSummaryTopic> [0..],
     }
 
-    /// A topic.
+    /// The entries of one topic.
     pub struct ReadShareGroupStateSummaryTopic {
-        /// The topic's id.
         topic_id: Uuid [0..],
-        /// The partitions.
         partitions: Vec<ReadShareGroupStateSummaryPartition> [0..],
     }
 
-    /// A partition.
+    /// The entry of one partition.
     pub struct ReadShareGroupStateSummaryPartition {
-        /// The partition.
         partition: PartitionIndex [0..],
-        /// The leader's epoch.
         leader_epoch: LeaderEpoch [0..],
     }
 
     /// The summaries of the requested share partitions.
     pub struct ReadShareGroupStateSummaryResponse: 0..=1, flexible 0 {
-        /// The results.
         results: Vec<ReadShareGroupStateSummaryTopicResult> [0..],
     }
 
-    /// A topic in the answer.
+    /// The response for one topic.
     pub struct ReadShareGroupStateSummaryTopicResult {
-        /// The topic's id.
         topic_id: Uuid [0..],
-        /// The partitions.
         partitions: Vec<ReadShareGroupStateSummaryPartitionResult> [0..],
     }
 
-    /// A partition in the answer.
+    /// The response for one partition.
     pub struct ReadShareGroupStateSummaryPartitionResult {
-        /// The partition.
         partition: PartitionIndex [0..],
         /// The error, or NONE.
         error_code: ErrorCode [0..],
@@ -58,7 +48,6 @@ message! {
         error_message: Option<Text> [0.., nullable 0..],
         /// The epoch of the share partition's state.
         state_epoch: i32 [0..],
-        /// The leader's epoch.
         leader_epoch: LeaderEpoch [0..],
         /// The first offset whose delivery is not complete; −1 if not initialised.
         start_offset: Offset [0..],

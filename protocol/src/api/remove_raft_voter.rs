@@ -9,11 +9,9 @@ use crate::message;
 message! {
     /// The voter.
     pub struct RemoveRaftVoterRequest: 0..=0, flexible 0 {
-        /// The cluster's id.
         cluster_id: Option<Text> [0.., nullable 0..],
-        /// The voter.
         voter_id: NodeId [0..],
-        /// The voter's directory.
+        /// The directory id of the voter.
         voter_directory_id: Uuid [0..],
     }
 

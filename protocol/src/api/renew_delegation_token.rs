@@ -1,4 +1,4 @@
-//! RenewDelegationToken (39), versions 1–2: prolongs a delegation token.
+//! RenewDelegationToken (39), versions 1–2: renews a delegation token.
 
 use super::request;
 use crate::codec::SecretBytes;
@@ -11,11 +11,11 @@ message! {
     pub struct RenewDelegationTokenRequest: 1..=2, flexible 2 {
         /// The secret of the token.
         hmac: SecretBytes [0..],
-        /// Milliseconds to prolong by; −1 the broker's default.
+        /// The renewal period in milliseconds, or −1 for the broker's default.
         renew_period_ms: i64 [0..],
     }
 
-    /// Its new expiry.
+    /// The token's new expiry time.
     pub struct RenewDelegationTokenResponse: 1..=2, flexible 2 {
         /// The error, or NONE.
         error_code: ErrorCode [0..],

@@ -1,6 +1,6 @@
 //! SaslAuthenticate (36), versions 0–2: one step of a SASL exchange.
 //!
-//! Version 1 brought the lifetime of the session.
+//! Version 1 added the lifetime of the session.
 
 use bytes::Bytes;
 
@@ -10,13 +10,13 @@ use crate::error_code::ErrorCode;
 use crate::message;
 
 message! {
-    /// The client's bytes.
+    /// The client's SASL message.
     pub struct SaslAuthenticateRequest: 0..=2, flexible 2 {
         /// Bytes of the exchange, as the mechanism defines them. They may contain a password.
         auth_bytes: SecretBytes [0..],
     }
 
-    /// The server's bytes, or the reason for a refusal.
+    /// The server's SASL message, or the reason why authentication failed.
     pub struct SaslAuthenticateResponse: 0..=2, flexible 2 {
         /// The error, or NONE.
         error_code: ErrorCode [0..],
@@ -24,7 +24,7 @@ message! {
         error_message: Option<Text> [0.., nullable 0..],
         /// Bytes of the exchange, as the mechanism defines them.
         auth_bytes: Bytes [0..],
-        /// Milliseconds after which to authenticate again; 0 never.
+        /// Milliseconds after which the client must re-authenticate, or 0 for never.
         session_lifetime_ms: i64 [1..],
     }
 }

@@ -8,7 +8,7 @@ use crate::message;
 message! {
     /// The mechanism that the client wants.
     pub struct SaslHandshakeRequest: 0..=1, flexible none {
-        /// The mechanism.
+        /// The name of the SASL mechanism, such as `PLAIN`.
         mechanism: Text [0..],
     }
 

@@ -11,29 +11,23 @@ use crate::message;
 message! {
     /// The acknowledgements.
     pub struct ShareAcknowledgeRequest: 1..=2, flexible 0 {
-        /// The group.
         group_id: Option<Text> [0.., nullable 0..],
-        /// The member.
         member_id: Option<Text> [0.., nullable 0..],
         /// The number of this request in the session; 0 opens a session, −1 ends it.
         share_session_epoch: i32 [0..],
         /// Whether locks are renewed too.
         is_renew_ack: bool [2..],
-        /// The topics.
         topics: Vec<ShareAcknowledgeTopic> [0..],
     }
 
-    /// A topic.
+    /// The entries of one topic.
     pub struct ShareAcknowledgeTopic {
-        /// The topic's id.
         topic_id: Uuid [0..],
-        /// The partitions.
         partitions: Vec<ShareAcknowledgePartition> [0..],
     }
 
-    /// A partition.
+    /// The entry of one partition.
     pub struct ShareAcknowledgePartition {
-        /// The partition.
         partition_index: PartitionIndex [0..],
         /// Acknowledgements of records delivered earlier.
         acknowledgement_batches: Vec<ShareAcknowledgeBatch> [0..],
@@ -59,35 +53,28 @@ message! {
         error_message: Option<Text> [0.., nullable 0..],
         /// Milliseconds for which acquired records stay locked.
         acquisition_lock_timeout_ms: i32 [2..],
-        /// The topics.
+        /// The result for each topic.
         responses: Vec<ShareAcknowledgeTopicResponse> [0..],
-        /// The addresses of the leaders in this answer.
+        /// The addresses of the leaders in this response.
         node_endpoints: Vec<ShareAcknowledgeNodeEndpoint> [0..],
     }
 
-    /// A topic in the answer.
+    /// The response for one topic.
     pub struct ShareAcknowledgeTopicResponse {
-        /// The topic's id.
         topic_id: Uuid [0..],
-        /// The partitions.
         partitions: Vec<ShareAcknowledgePartitionResponse> [0..],
     }
 
     /// The address of a node.
     pub struct ShareAcknowledgeNodeEndpoint {
-        /// The node.
         node_id: NodeId [0..],
-        /// The host.
         host: Text [0..],
-        /// The port.
         port: i32 [0..],
-        /// The rack.
         rack: Option<Text> [0.., nullable 0..],
     }
 
-    /// A partition in the answer.
+    /// The response for one partition.
     pub struct ShareAcknowledgePartitionResponse {
-        /// The partition.
         partition_index: PartitionIndex [0..],
         /// The error, or NONE.
         error_code: ErrorCode [0..],
@@ -99,9 +86,8 @@ message! {
 
     /// A leader and its epoch.
     pub struct ShareAcknowledgeCurrentLeader {
-        /// The leader, −1 none.
+        /// The node id of the leader, or −1 if there is none.
         leader_id: NodeId [0..],
-        /// The leader's epoch.
         leader_epoch: LeaderEpoch [0..],
     }
 }

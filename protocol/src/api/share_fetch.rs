@@ -1,7 +1,7 @@
 //! ShareFetch (78), versions 1–2: record batches for a share group, acquired for one member
 //! (KIP-932).
 //!
-//! Version 2 brought acquisition modes and the renewal of locks.
+//! Version 2 added acquisition modes and the renewal of locks.
 
 use super::request;
 use crate::codec::{Records, Text};
@@ -12,19 +12,17 @@ use crate::message;
 message! {
     /// Fetches records of a share group, and acknowledges earlier ones.
     pub struct ShareFetchRequest: 1..=2, flexible 0 {
-        /// The group.
         group_id: Option<Text> [0.., nullable 0..],
-        /// The member.
         member_id: Option<Text> [0.., nullable 0..],
         /// The number of this request in the session; 0 opens a session, −1 ends it.
         share_session_epoch: i32 [0..],
-        /// Milliseconds to wait for enough bytes.
+        /// The maximum time to wait for `min_bytes`, in milliseconds.
         max_wait_ms: i32 [0..],
-        /// Bytes to wait for.
+        /// The minimum number of bytes to accumulate before responding.
         min_bytes: i32 [0..],
-        /// The largest answer in bytes.
+        /// The maximum response size in bytes.
         max_bytes: i32 [0.., default i32::MAX],
-        /// The most records to acquire.
+        /// The maximum number of records to acquire.
         max_records: i32 [1..],
         /// The largest number of records in one acquired batch.
         batch_size: i32 [1..],
@@ -32,33 +30,27 @@ message! {
         share_acquire_mode: i8 [2..],
         /// Whether locks are renewed too.
         is_renew_ack: bool [2..],
-        /// The topics.
         topics: Vec<ShareFetchTopic> [0..],
         /// Partitions to drop from the session.
         forgotten_topics_data: Vec<ShareFetchForgottenTopic> [0..],
     }
 
-    /// A topic.
+    /// The entries of one topic.
     pub struct ShareFetchTopic {
-        /// The topic's id.
         topic_id: Uuid [0..],
-        /// The partitions.
         partitions: Vec<ShareFetchPartition> [0..],
     }
 
     /// A topic that leaves the session.
     pub struct ShareFetchForgottenTopic {
-        /// The topic's id.
         topic_id: Uuid [0..],
-        /// The partitions.
         partitions: Vec<PartitionIndex> [0..],
     }
 
-    /// A partition.
+    /// The entry of one partition.
     pub struct ShareFetchPartition {
-        /// The partition.
         partition_index: PartitionIndex [0..],
-        /// The largest share of this partition in the answer, in bytes.
+        /// The maximum number of bytes to return for this partition.
         partition_max_bytes: i32 [0..=0],
         /// Acknowledgements of records delivered earlier.
         acknowledgement_batches: Vec<ShareFetchAcknowledgementBatch> [0..],
@@ -84,35 +76,28 @@ message! {
         error_message: Option<Text> [0.., nullable 0..],
         /// Milliseconds for which acquired records stay locked.
         acquisition_lock_timeout_ms: i32 [1..],
-        /// The topics.
+        /// The result for each topic.
         responses: Vec<ShareFetchTopicResponse> [0..],
-        /// The addresses of the leaders in this answer.
+        /// The addresses of the leaders in this response.
         node_endpoints: Vec<ShareFetchNodeEndpoint> [0..],
     }
 
-    /// A topic in the answer.
+    /// The response for one topic.
     pub struct ShareFetchTopicResponse {
-        /// The topic's id.
         topic_id: Uuid [0..],
-        /// The partitions.
         partitions: Vec<ShareFetchPartitionResponse> [0..],
     }
 
     /// The address of a node.
     pub struct ShareFetchNodeEndpoint {
-        /// The node.
         node_id: NodeId [0..],
-        /// The host.
         host: Text [0..],
-        /// The port.
         port: i32 [0..],
-        /// The rack.
         rack: Option<Text> [0.., nullable 0..],
     }
 
-    /// A partition in the answer.
+    /// The response for one partition.
     pub struct ShareFetchPartitionResponse {
-        /// The partition.
         partition_index: PartitionIndex [0..],
         /// The error, or NONE.
         error_code: ErrorCode [0..],
@@ -120,7 +105,7 @@ message! {
         error_message: Option<Text> [0.., nullable 0..],
         /// The error of the acknowledgement, or NONE.
         acknowledge_error_code: ErrorCode [0..],
-        /// The error message.
+        /// The error message of the acknowledgement, or null.
         acknowledge_error_message: Option<Text> [0.., nullable 0..],
         /// The leader and its epoch, if another broker leads the partition.
         current_leader: ShareFetchCurrentLeader [0..],
@@ -132,9 +117,8 @@ message! {
 
     /// A leader and its epoch.
     pub struct ShareFetchCurrentLeader {
-        /// The leader, −1 none.
+        /// The node id of the leader, or −1 if there is none.
         leader_id: NodeId [0..],
-        /// The leader's epoch.
         leader_epoch: LeaderEpoch [0..],
     }
 
@@ -144,7 +128,7 @@ message! {
         first_offset: Offset [0..],
         /// The last offset, inclusive.
         last_offset: Offset [0..],
-        /// The number of deliveries.
+        /// The number of delivery attempts.
         delivery_count: i16 [0..],
     }
 }

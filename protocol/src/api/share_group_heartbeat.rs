@@ -1,4 +1,4 @@
-//! ShareGroupHeartbeat (76), version 1: a member of a share group joins, reports and leaves
+//! ShareGroupHeartbeat (76), version 1: a member of a share group joins, heartbeats and leaves
 //! (KIP-932).
 
 use super::request;
@@ -10,15 +10,11 @@ use crate::message;
 message! {
     /// The member's heartbeat. Fields that have not changed are null.
     pub struct ShareGroupHeartbeatRequest: 1..=1, flexible 0 {
-        /// The group.
         group_id: Text [0..],
-        /// The member.
         member_id: Text [0..],
-        /// The member's epoch.
         member_epoch: i32 [0..],
-        /// The rack.
         rack_id: Option<Text> [0.., nullable 0..],
-        /// The topics subscribed to.
+        /// The names of the subscribed topics.
         subscribed_topic_names: Option<Vec<Text>> [0.., nullable 0..],
     }
 
@@ -30,27 +26,23 @@ message! {
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],
-        /// The member.
         member_id: Option<Text> [0.., nullable 0..],
-        /// The member's epoch.
         member_epoch: i32 [0..],
         /// Milliseconds until the next heartbeat.
         heartbeat_interval_ms: i32 [0..],
-        /// The assignment.
+        /// The member's new assignment, or null if it is unchanged.
         assignment: Option<ShareGroupHeartbeatAssignment> [0.., nullable 0..],
     }
 
-    /// Partitions or tasks of a member.
+    /// The partitions assigned to a member.
     pub struct ShareGroupHeartbeatAssignment {
-        /// The topics and partitions.
+        /// The assigned partitions, by topic.
         topic_partitions: Vec<ShareGroupHeartbeatTopicPartitions> [0..],
     }
 
-    /// A topic and partitions of it.
+    /// A topic and a set of its partitions.
     pub struct ShareGroupHeartbeatTopicPartitions {
-        /// The topic's id.
         topic_id: Uuid [0..],
-        /// The partitions.
         partitions: Vec<PartitionIndex> [0..],
     }
 }

@@ -1,7 +1,8 @@
-//! StreamsGroupHeartbeat (88), versions 0–1: a member of a streams group joins, reports and leaves
-//! (KIP-1071).
+//! StreamsGroupHeartbeat (88), versions 0–1: a member of a streams group joins, heartbeats and
+//! leaves (KIP-1071).
 //!
-//! Version 1 widens the lag and asks for a description of the topology (KIP-1331).
+//! Version 1 widens the recovery lag to 64 bits and lets the broker request a topology description
+//! (KIP-1331).
 
 use super::request;
 use crate::codec::Text;
@@ -12,27 +13,22 @@ use crate::message;
 message! {
     /// The member's heartbeat. Fields that have not changed are null.
     pub struct StreamsGroupHeartbeatRequest: 0..=1, flexible 0 {
-        /// The group.
         group_id: Text [0..],
-        /// The member.
         member_id: Text [0..],
-        /// The member's epoch.
         member_epoch: i32 [0..],
         /// The epoch of the endpoint information that the member has.
         endpoint_information_epoch: i32 [0..],
         /// The instance id of a static member; null for a dynamic one.
         instance_id: Option<Text> [0.., nullable 0..],
-        /// The rack.
         rack_id: Option<Text> [0.., nullable 0..],
-        /// Milliseconds that a member may take to give up its partitions.
+        /// How long a member may take to revoke its partitions, in milliseconds.
         rebalance_timeout_ms: i32 [0.., default -1],
-        /// The topology.
         topology: Option<StreamsGroupHeartbeatTopology> [0.., nullable 0..],
-        /// Tasks that process.
+        /// Tasks that process records.
         active_tasks: Option<Vec<StreamsGroupHeartbeatTaskIds>> [0.., nullable 0..],
-        /// Tasks that keep a copy of the state.
+        /// Tasks that maintain a replica of the state.
         standby_tasks: Option<Vec<StreamsGroupHeartbeatTaskIds>> [0.., nullable 0..],
-        /// Tasks that catch up to become active elsewhere.
+        /// Tasks that restore state so that an active task can move to this member.
         warmup_tasks: Option<Vec<StreamsGroupHeartbeatTaskIds>> [0.., nullable 0..],
         /// Identifies the process that runs the member.
         process_id: Option<Text> [0.., nullable 0..],
@@ -50,7 +46,7 @@ message! {
 
     /// The topology that the members run.
     pub struct StreamsGroupHeartbeatTopology {
-        /// The epoch.
+        /// The topology epoch.
         epoch: i32 [0..],
         /// The subtopologies, which run as tasks of their own.
         subtopologies: Vec<StreamsGroupHeartbeatSubtopology> [0..],
@@ -58,61 +54,51 @@ message! {
 
     /// Tasks of one subtopology.
     pub struct StreamsGroupHeartbeatTaskIds {
-        /// The id of the subtopology.
         subtopology_id: Text [0..],
-        /// The partitions.
         partitions: Vec<PartitionIndex> [0..],
     }
 
-    /// An address to connect to.
+    /// The endpoint for interactive queries.
     pub struct StreamsGroupHeartbeatEndpoint {
-        /// The host.
         host: Text [0..],
-        /// The port.
         port: u16 [0..],
     }
 
     /// A key and its value.
     pub struct StreamsGroupHeartbeatKeyValue {
-        /// The key.
         key: Text [0..],
-        /// The value.
         value: Text [0..],
     }
 
     /// The offset that a task has reached.
     pub struct StreamsGroupHeartbeatTaskOffset {
-        /// The id of the subtopology.
         subtopology_id: Text [0..],
-        /// The partition.
         partition: PartitionIndex [0..],
-        /// The offset.
         offset: Offset [0..],
     }
 
     /// A subtopology: a part of the topology that runs as tasks of its own.
     pub struct StreamsGroupHeartbeatSubtopology {
-        /// The id of the subtopology.
         subtopology_id: Text [0..],
-        /// Source topics.
+        /// The topics that the subtopology reads.
         source_topics: Vec<Text> [0..],
-        /// Source topics, by pattern.
+        /// Regular expressions that match source topics.
         source_topic_regex: Vec<Text> [0..],
-        /// Changelogs of its stores.
+        /// The changelog topics of the subtopology's state stores.
         state_changelog_topics: Vec<StreamsGroupHeartbeatTopicInfo> [0..],
-        /// Repartition topics it writes to.
+        /// The repartition topics that the subtopology writes to.
         repartition_sink_topics: Vec<Text> [0..],
-        /// Repartition topics it reads.
+        /// The repartition topics that the subtopology reads.
         repartition_source_topics: Vec<StreamsGroupHeartbeatTopicInfo> [0..],
         /// Source topics that must have the same number of partitions.
         copartition_groups: Vec<StreamsGroupHeartbeatCopartitionGroup> [0..],
     }
 
-    /// A topic.
+    /// An internal topic of the topology.
     pub struct StreamsGroupHeartbeatTopicInfo {
-        /// The name.
+        /// The topic name.
         name: Text [0..],
-        /// The partitions.
+        /// The number of partitions.
         partitions: PartitionIndex [0..],
         /// The number of replicas of each partition.
         replication_factor: i16 [0..],
@@ -122,11 +108,11 @@ message! {
 
     /// Topics that must have the same number of partitions.
     pub struct StreamsGroupHeartbeatCopartitionGroup {
-        /// Source topics.
+        /// Indexes into the subtopology's `source_topics`.
         source_topics: Vec<i16> [0..],
-        /// Source topics, by pattern.
+        /// Indexes into the subtopology's `source_topic_regex`.
         source_topic_regex: Vec<i16> [0..],
-        /// Repartition topics it reads.
+        /// Indexes into the subtopology's `repartition_source_topics`.
         repartition_source_topics: Vec<i16> [0..],
     }
 
@@ -138,9 +124,7 @@ message! {
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],
-        /// The member.
         member_id: Text [0..],
-        /// The member's epoch.
         member_epoch: i32 [0..],
         /// Milliseconds until the next heartbeat.
         heartbeat_interval_ms: i32 [0..],
@@ -152,11 +136,11 @@ message! {
         acceptable_recovery_lag: i64 [1.., default -1],
         /// Conditions of the group that the member should know.
         status: Option<Vec<StreamsGroupHeartbeatStatus>> [0.., nullable 0..],
-        /// Tasks that process.
+        /// Tasks that process records.
         active_tasks: Option<Vec<StreamsGroupHeartbeatResponseTaskIds>> [0.., nullable 0..],
-        /// Tasks that keep a copy of the state.
+        /// Tasks that maintain a replica of the state.
         standby_tasks: Option<Vec<StreamsGroupHeartbeatResponseTaskIds>> [0.., nullable 0..],
-        /// Tasks that catch up to become active elsewhere.
+        /// Tasks that restore state so that an active task can move to this member.
         warmup_tasks: Option<Vec<StreamsGroupHeartbeatResponseTaskIds>> [0.., nullable 0..],
         /// Whether the member should send a description of its topology.
         topology_description_required: bool [1..],
@@ -177,9 +161,7 @@ message! {
 
     /// Tasks of one subtopology.
     pub struct StreamsGroupHeartbeatResponseTaskIds {
-        /// The id of the subtopology.
         subtopology_id: Text [0..],
-        /// The partitions.
         partitions: Vec<PartitionIndex> [0..],
     }
 
@@ -193,19 +175,15 @@ message! {
         standby_partitions: Vec<StreamsGroupHeartbeatTopicPartition> [0..],
     }
 
-    /// An address to connect to.
+    /// The endpoint for interactive queries.
     pub struct StreamsGroupHeartbeatResponseEndpoint {
-        /// The host.
         host: Text [0..],
-        /// The port.
         port: u16 [0..],
     }
 
-    /// A topic and partitions of it.
+    /// A topic and a set of its partitions.
     pub struct StreamsGroupHeartbeatTopicPartition {
-        /// The topic's name.
         topic: Text [0..],
-        /// The partitions.
         partitions: Vec<PartitionIndex> [0..],
     }
 }

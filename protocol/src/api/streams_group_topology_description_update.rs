@@ -9,30 +9,22 @@ use crate::message;
 message! {
     /// The description.
     pub struct StreamsGroupTopologyDescriptionUpdateRequest: 0..=0, flexible 0 {
-        /// The group.
         group_id: Text [0..],
-        /// The member.
         member_id: Text [0..],
-        /// The epoch of the topology.
         topology_epoch: i32 [0..],
-        /// The description.
         topology_description:
             StreamsGroupTopologyDescriptionUpdateTopologyDescription [0..],
     }
 
     /// The processors of a topology and how they are connected.
     pub struct StreamsGroupTopologyDescriptionUpdateTopologyDescription {
-        /// The subtopologies.
         subtopologies: Vec<StreamsGroupTopologyDescriptionUpdateDescribedSubtopology> [0..],
-        /// The global stores.
         global_stores: Vec<StreamsGroupTopologyDescriptionUpdateGlobalStore> [0..],
     }
 
     /// A subtopology, as its member describes it.
     pub struct StreamsGroupTopologyDescriptionUpdateDescribedSubtopology {
-        /// The id of the subtopology.
         subtopology_id: Text [0..],
-        /// The nodes.
         nodes: Vec<StreamsGroupTopologyDescriptionUpdateNode> [0..],
     }
 
@@ -40,13 +32,12 @@ message! {
     pub struct StreamsGroupTopologyDescriptionUpdateGlobalStore {
         /// The node that reads its topic.
         source: StreamsGroupTopologyDescriptionUpdateNode [0..],
-        /// The node that fills it.
+        /// The node that updates the store.
         processor: StreamsGroupTopologyDescriptionUpdateNode [0..],
     }
 
     /// A source, a processor or a sink.
     pub struct StreamsGroupTopologyDescriptionUpdateNode {
-        /// The name.
         name: Text [0..],
         /// 1 source, 2 processor, 3 sink.
         node_type: i8 [0..],

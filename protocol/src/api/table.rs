@@ -8,11 +8,11 @@ use crate::message::Shape;
 /// The messages of an API.
 #[derive(Clone, Copy, Debug)]
 pub struct Api {
-    /// Its key.
+    /// The API key.
     pub key: ApiKey,
-    /// The request.
+    /// The shape of the request.
     pub request: Shape,
-    /// The response.
+    /// The shape of the response.
     pub response: Shape,
 }
 
@@ -21,7 +21,7 @@ impl Api {
         Self { key: R::KEY, request: Shape::of::<R>(), response: Shape::of::<R::Response>() }
     }
 
-    /// The API with this key; `None` if Kafka has removed it.
+    /// Returns the API with this key, or `None` if Kafka has removed it.
     #[must_use]
     pub fn find(key: ApiKey) -> Option<&'static Self> {
         ALL.iter().find(|api| api.key == key)
@@ -127,7 +127,7 @@ pub const ALL: &[Api] = &[
 mod tests {
     use super::*;
 
-    /// A header would be decoded in the wrong version, and the body from the wrong position.
+    /// A wrong header version would shift the start of the body.
     #[test]
     fn headers_are_flexible_where_the_messages_are() {
         for api in ALL {

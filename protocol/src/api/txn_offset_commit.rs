@@ -1,7 +1,7 @@
 //! TxnOffsetCommit (28), versions 0–6: stores a group's offsets as part of a transaction.
 //!
-//! Version 2 brought leader epochs, 3 group members, 5 adds the group to its transaction
-//! implicitly, 6 gives topics by id instead of by name (KIP-1319).
+//! Version 2 added leader epochs, 3 group members, 5 adds the group to its transaction implicitly,
+//! 6 gives topics by id instead of by name (KIP-1319).
 
 use super::request;
 use crate::codec::Text;
@@ -12,41 +12,32 @@ use crate::message;
 message! {
     /// Offsets to store when the transaction commits.
     pub struct TxnOffsetCommitRequest: 0..=6, flexible 3 {
-        /// The transactional id.
         transactional_id: Text [0..],
-        /// The group.
         group_id: Text [0..],
-        /// The producer's id.
         producer_id: ProducerId [0..],
-        /// The producer's epoch.
         producer_epoch: ProducerEpoch [0..],
-        /// The generation, or the member epoch in a consumer group; −1 none.
+        /// The generation, or the member epoch in a consumer group, or −1 if there is none.
         generation_id: i32 [3.., default -1],
-        /// The member.
         member_id: Text [3..],
         /// The instance id of a static member; null for a dynamic one.
         group_instance_id: Option<Text> [3.., nullable 3..],
-        /// The topics.
         topics: Vec<TxnOffsetCommitRequestTopic> [0..],
     }
 
     /// A requested topic.
     pub struct TxnOffsetCommitRequestTopic {
-        /// The name.
+        /// The topic name.
         name: Text [0..=5],
-        /// The id.
         topic_id: Uuid [6..],
-        /// The partitions.
         partitions: Vec<TxnOffsetCommitRequestPartition> [0..],
     }
 
     /// A requested partition.
     pub struct TxnOffsetCommitRequestPartition {
-        /// The partition.
         partition_index: PartitionIndex [0..],
         /// The next offset to consume.
         committed_offset: Offset [0..],
-        /// The leader epoch of the last consumed record; −1 unknown.
+        /// The leader epoch of the last consumed record, or −1 if unknown.
         committed_leader_epoch: LeaderEpoch [2.., default LeaderEpoch::NONE],
         /// Text that the client stores with the offset.
         committed_metadata: Option<Text> [0.., nullable 0..],
@@ -56,23 +47,19 @@ message! {
     pub struct TxnOffsetCommitResponse: 0..=6, flexible 3 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
-        /// The topics.
         topics: Vec<TxnOffsetCommitResponseTopic> [0..],
     }
 
-    /// A topic in the answer.
+    /// The response for one topic.
     pub struct TxnOffsetCommitResponseTopic {
-        /// The name.
+        /// The topic name.
         name: Text [0..=5],
-        /// The id.
         topic_id: Uuid [6..],
-        /// The partitions.
         partitions: Vec<TxnOffsetCommitResponsePartition> [0..],
     }
 
-    /// A partition in the answer.
+    /// The response for one partition.
     pub struct TxnOffsetCommitResponsePartition {
-        /// The partition.
         partition_index: PartitionIndex [0..],
         /// The error, or NONE.
         error_code: ErrorCode [0..],

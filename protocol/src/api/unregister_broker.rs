@@ -9,7 +9,6 @@ use crate::message;
 message! {
     /// The broker.
     pub struct UnregisterBrokerRequest: 0..=0, flexible 0 {
-        /// The broker.
         broker_id: NodeId [0..],
     }
 

@@ -9,7 +9,6 @@ use crate::message;
 message! {
     /// The controller.
     pub struct UnregisterControllerRequest: 0..=0, flexible 0 {
-        /// The controller.
         controller_id: NodeId [0..],
     }
 

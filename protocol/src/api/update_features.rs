@@ -10,7 +10,7 @@ use crate::message;
 message! {
     /// The new levels.
     pub struct UpdateFeaturesRequest: 0..=2, flexible 0 {
-        /// Milliseconds to wait for the change.
+        /// How long to wait for the change to complete, in milliseconds.
         timeout_ms: i32 [0.., default 60_000],
         /// The new levels.
         feature_updates: Vec<UpdateFeaturesUpdate> [0..],
@@ -20,9 +20,9 @@ message! {
 
     /// The new level of a feature.
     pub struct UpdateFeaturesUpdate {
-        /// The feature.
+        /// The feature name.
         feature: Text [0..],
-        /// The highest level.
+        /// The new finalized level.
         max_version_level: i16 [0..],
         /// Whether the level may decrease; only in version 0.
         allow_downgrade: bool [0..=0],
@@ -30,7 +30,7 @@ message! {
         upgrade_type: i8 [1.., default 1],
     }
 
-    /// The result for each partition.
+    /// The result of the feature updates.
     pub struct UpdateFeaturesResponse: 0..=2, flexible 0 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
@@ -38,13 +38,12 @@ message! {
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],
-        /// The results.
         results: Vec<UpdateFeaturesResult> [0..=1],
     }
 
-    /// One result.
+    /// The result for one feature.
     pub struct UpdateFeaturesResult {
-        /// The feature.
+        /// The feature name.
         feature: Text [0..],
         /// The error, or NONE.
         error_code: ErrorCode [0..],

@@ -9,27 +9,23 @@ use crate::message;
 message! {
     /// The voter.
     pub struct UpdateRaftVoterRequest: 0..=0, flexible 0 {
-        /// The cluster's id.
         cluster_id: Option<Text> [0.., nullable 0..],
         /// The leader epoch that the client knows; −1 to skip the check.
         current_leader_epoch: LeaderEpoch [0..],
-        /// The voter.
         voter_id: NodeId [0..],
-        /// The voter's directory.
+        /// The directory id of the voter.
         voter_directory_id: Uuid [0..],
-        /// Its listeners.
+        /// The node's listeners.
         listeners: Vec<UpdateRaftVoterListener> [0..],
         /// The levels that it supports.
         kraft_version_feature: UpdateRaftVoterKRaftVersionFeature [0..],
     }
 
-    /// An address to connect to.
+    /// A named listener and its address.
     pub struct UpdateRaftVoterListener {
-        /// The name.
+        /// The listener name.
         name: Text [0..],
-        /// The host.
         host: Text [0..],
-        /// The port.
         port: u16 [0..],
     }
 
@@ -53,13 +49,10 @@ message! {
 
     /// A leader and its epoch.
     pub struct UpdateRaftVoterCurrentLeader {
-        /// The leader, −1 none.
+        /// The node id of the leader, or −1 if there is none.
         leader_id: NodeId [0.., default NodeId::NONE],
-        /// The leader's epoch.
         leader_epoch: LeaderEpoch [0.., default LeaderEpoch::NONE],
-        /// The host.
         host: Text [0..],
-        /// The port.
         port: i32 [0..],
     }
 }

@@ -1,6 +1,6 @@
-//! Vote (52), versions 0–2: asks the voters of a quorum for their votes (KIP-595).
+//! Vote (52), versions 0–2: requests votes from the voters of a quorum (KIP-595).
 //!
-//! Version 1 brought directory ids, 2 pre-votes (KIP-996).
+//! Version 1 added directory ids, 2 pre-votes (KIP-996).
 
 use super::request;
 use crate::codec::Text;
@@ -11,33 +11,27 @@ use crate::message;
 message! {
     /// A candidate's request for a vote.
     pub struct VoteRequest: 0..=2, flexible 0 {
-        /// The cluster's id.
         cluster_id: Option<Text> [0.., nullable 0..],
-        /// The voter.
         voter_id: NodeId [1.., default NodeId::NONE],
-        /// The topics.
         topics: Vec<VoteTopic> [0..],
     }
 
-    /// A topic.
+    /// The entries of one topic.
     pub struct VoteTopic {
-        /// The topic's name.
         topic_name: Text [0..],
-        /// The partitions.
         partitions: Vec<VotePartition> [0..],
     }
 
-    /// A partition.
+    /// The entry of one partition.
     pub struct VotePartition {
-        /// The partition.
         partition_index: PartitionIndex [0..],
         /// The epoch of the candidate.
         replica_epoch: LeaderEpoch [0..],
-        /// The candidate.
+        /// The node id of the candidate.
         replica_id: NodeId [0..],
-        /// The candidate's directory.
+        /// The directory id of the candidate.
         replica_directory_id: Uuid [1..],
-        /// The voter's directory.
+        /// The directory id of the voter.
         voter_directory_id: Uuid [1..],
         /// The epoch of the last record of the candidate's log.
         last_offset_epoch: LeaderEpoch [0..],
@@ -51,41 +45,32 @@ message! {
     pub struct VoteResponse: 0..=2, flexible 0 {
         /// The error, or NONE.
         error_code: ErrorCode [0..],
-        /// The topics.
         topics: Vec<VoteTopicResponse> [0..],
-        /// The addresses of the leaders in this answer.
+        /// The addresses of the leaders in this response.
         node_endpoints: Vec<VoteNodeEndpoint> [1.., tag 0],
     }
 
-    /// A topic in the answer.
+    /// The response for one topic.
     pub struct VoteTopicResponse {
-        /// The topic's name.
         topic_name: Text [0..],
-        /// The partitions.
         partitions: Vec<VotePartitionResponse> [0..],
     }
 
     /// The address of a node.
     pub struct VoteNodeEndpoint {
-        /// The node.
         node_id: NodeId [1..],
-        /// The host.
         host: Text [1..],
-        /// The port.
         port: u16 [1..],
     }
 
-    /// A partition in the answer.
+    /// The response for one partition.
     pub struct VotePartitionResponse {
-        /// The partition.
         partition_index: PartitionIndex [0..],
         /// The error, or NONE.
         error_code: ErrorCode [0..],
-        /// The leader, −1 none.
+        /// The node id of the leader, or −1 if there is none.
         leader_id: NodeId [0..],
-        /// The leader's epoch.
         leader_epoch: LeaderEpoch [0..],
-        /// Whether the vote is given.
         vote_granted: bool [0..],
     }
 }

@@ -1,6 +1,6 @@
 //! WriteShareGroupState (85), versions 0–1: changes the state of share partitions (KIP-932).
 //!
-//! Version 1 brought the count of completed deliveries.
+//! Version 1 added the count of completed deliveries.
 
 use super::request;
 use crate::codec::Text;
@@ -11,27 +11,21 @@ use crate::message;
 message! {
     /// The changes.
     pub struct WriteShareGroupStateRequest: 0..=1, flexible 0 {
-        /// The group.
         group_id: Text [0..],
-        /// The topics.
         topics: Vec<WriteShareGroupStateTopic> [0..],
     }
 
-    /// A topic.
+    /// The entries of one topic.
     pub struct WriteShareGroupStateTopic {
-        /// The topic's id.
         topic_id: Uuid [0..],
-        /// The partitions.
         partitions: Vec<WriteShareGroupStatePartition> [0..],
     }
 
-    /// A partition.
+    /// The entry of one partition.
     pub struct WriteShareGroupStatePartition {
-        /// The partition.
         partition: PartitionIndex [0..],
         /// The epoch of the share partition's state.
         state_epoch: i32 [0..],
-        /// The leader's epoch.
         leader_epoch: LeaderEpoch [0..],
         /// The first offset whose delivery is not complete; −1 if not initialised.
         start_offset: Offset [0..],
@@ -49,27 +43,23 @@ message! {
         last_offset: Offset [0..],
         /// 0 available, 2 acknowledged, 4 archived.
         delivery_state: i8 [0..],
-        /// The number of deliveries.
+        /// The number of delivery attempts.
         delivery_count: i16 [0..],
     }
 
     /// The result for each item of the request.
     pub struct WriteShareGroupStateResponse: 0..=1, flexible 0 {
-        /// The results.
         results: Vec<WriteShareGroupStateTopicResult> [0..],
     }
 
-    /// A topic in the answer.
+    /// The response for one topic.
     pub struct WriteShareGroupStateTopicResult {
-        /// The topic's id.
         topic_id: Uuid [0..],
-        /// The partitions.
         partitions: Vec<WriteShareGroupStatePartitionResult> [0..],
     }
 
-    /// A partition in the answer.
+    /// The response for one partition.
     pub struct WriteShareGroupStatePartitionResult {
-        /// The partition.
         partition: PartitionIndex [0..],
         /// The error, or NONE.
         error_code: ErrorCode [0..],

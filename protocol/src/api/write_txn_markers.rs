@@ -1,7 +1,7 @@
 //! WriteTxnMarkers (27), versions 1–2: writes the markers that end transactions in partitions'
 //! logs.
 //!
-//! Version 2 brought the finalized transaction version.
+//! Version 2 added the finalized transaction version.
 
 use super::request;
 use crate::codec::Text;
@@ -12,19 +12,15 @@ use crate::message;
 message! {
     /// Markers to write.
     pub struct WriteTxnMarkersRequest: 1..=2, flexible 1 {
-        /// The markers.
         markers: Vec<WriteTxnMarkersMarker> [0..],
     }
 
     /// The end of one transaction.
     pub struct WriteTxnMarkersMarker {
-        /// The producer's id.
         producer_id: ProducerId [0..],
-        /// The producer's epoch.
         producer_epoch: ProducerEpoch [0..],
-        /// Whether it commits; else it aborts.
+        /// True for a commit, false for an abort.
         transaction_result: bool [0..],
-        /// The topics.
         topics: Vec<WriteTxnMarkersTopic> [0..],
         /// The epoch of the coordinator that wrote it.
         coordinator_epoch: i32 [0..],
@@ -32,39 +28,33 @@ message! {
         transaction_version: i8 [2..],
     }
 
-    /// A topic.
+    /// The entries of one topic.
     pub struct WriteTxnMarkersTopic {
-        /// The name.
+        /// The topic name.
         name: Text [0..],
-        /// The partitions.
         partition_indexes: Vec<PartitionIndex> [0..],
     }
 
     /// The result for each marker.
     pub struct WriteTxnMarkersResponse: 1..=2, flexible 1 {
-        /// The markers.
         markers: Vec<WriteTxnMarkersMarkerResult> [0..],
     }
 
-    /// A marker in the answer.
+    /// The response for one marker.
     pub struct WriteTxnMarkersMarkerResult {
-        /// The producer's id.
         producer_id: ProducerId [0..],
-        /// The topics.
         topics: Vec<WriteTxnMarkersTopicResult> [0..],
     }
 
-    /// A topic in the answer.
+    /// The response for one topic.
     pub struct WriteTxnMarkersTopicResult {
-        /// The name.
+        /// The topic name.
         name: Text [0..],
-        /// The partitions.
         partitions: Vec<WriteTxnMarkersPartitionResult> [0..],
     }
 
-    /// A partition in the answer.
+    /// The response for one partition.
     pub struct WriteTxnMarkersPartitionResult {
-        /// The partition.
         partition_index: PartitionIndex [0..],
         /// The error, or NONE.
         error_code: ErrorCode [0..],

@@ -9,35 +9,30 @@ use crate::message;
 message! {
     /// Key of a consumer group (3).
     pub struct ConsumerGroupMetadataKey: 0..=0, flexible none {
-        /// The group.
         group_id: Text [0..=0],
     }
 
     /// The epoch of a consumer group.
     pub struct ConsumerGroupMetadataValue: 0..=0, flexible 0 {
-        /// The epoch.
+        /// The group epoch.
         epoch: i32 [0..],
-        /// A hash over the topics subscribed to; 0 none.
+        /// A hash of the subscribed topics, or 0 if there is none.
         metadata_hash: i64 [0.., tag 0],
     }
 
     /// Key of the topics that a consumer group reads (4).
     pub struct ConsumerGroupPartitionMetadataKey: 0..=0, flexible none {
-        /// The group.
         group_id: Text [0..=0],
     }
 
     /// The topics that a consumer group reads. Current versions do not write it.
     pub struct ConsumerGroupPartitionMetadataValue: 0..=0, flexible 0 {
-        /// The topics.
         topics: Vec<ConsumerGroupPartitionMetadataTopic> [0..],
     }
 
-    /// A topic.
+    /// The entries of one topic.
     pub struct ConsumerGroupPartitionMetadataTopic {
-        /// The topic's id.
         topic_id: Uuid [0..],
-        /// The topic's name.
         topic_name: Text [0..],
         /// The number of partitions.
         num_partitions: i32 [0..],
@@ -45,9 +40,8 @@ message! {
         partition_metadata: Vec<ConsumerGroupPartitionMetadataPartition> [0..],
     }
 
-    /// A partition.
+    /// The entry of one partition.
     pub struct ConsumerGroupPartitionMetadataPartition {
-        /// The partition.
         partition: PartitionIndex [0..],
         /// The racks of the replicas.
         racks: Vec<Text> [0..],
@@ -55,29 +49,25 @@ message! {
 
     /// Key of a member of a consumer group (5).
     pub struct ConsumerGroupMemberMetadataKey: 0..=0, flexible none {
-        /// The group.
         group_id: Text [0..=0],
-        /// The member.
         member_id: Text [0..=0],
     }
 
-    /// A member of a consumer group, as it described itself.
+    /// A member of a consumer group.
     pub struct ConsumerGroupMemberMetadataValue: 0..=0, flexible 0 {
         /// The instance id of a static member; null for a dynamic one.
         instance_id: Option<Text> [0.., nullable 0..],
-        /// The rack.
         rack_id: Option<Text> [0.., nullable 0..],
-        /// The client id.
         client_id: Text [0..],
         /// The host that the client connects from.
         client_host: Text [0..],
-        /// The topics subscribed to.
+        /// The names of the subscribed topics.
         subscribed_topic_names: Vec<Text> [0..],
-        /// The pattern of the topics subscribed to.
+        /// The regular expression that the member subscribes to.
         subscribed_topic_regex: Option<Text> [0.., nullable 0..],
-        /// Milliseconds that a member may take to give up its partitions.
+        /// How long a member may take to revoke its partitions, in milliseconds.
         rebalance_timeout_ms: i32 [0.., default -1],
-        /// The assignor that the member wants; null leaves it to the broker.
+        /// The member's preferred server-side assignor, or null to let the broker choose.
         server_assignor: Option<Text> [0.., nullable 0..],
         /// Additional state of a member that uses the classic protocol.
         classic_member_metadata: Option<ConsumerGroupMemberMetadataClassic>
@@ -86,7 +76,7 @@ message! {
 
     /// Additional state of a member that uses the classic protocol.
     pub struct ConsumerGroupMemberMetadataClassic {
-        /// Milliseconds without a heartbeat after which a member counts as gone.
+        /// Milliseconds without a heartbeat after which the member is removed.
         session_timeout_ms: i32 [0..],
         /// The classic protocols that the member supports.
         supported_protocols: Vec<ConsumerGroupMemberMetadataClassicProtocol> [0..],
@@ -94,15 +84,14 @@ message! {
 
     /// A protocol and the member's metadata for it.
     pub struct ConsumerGroupMemberMetadataClassicProtocol {
-        /// The name.
+        /// The protocol name.
         name: Text [0..],
-        /// The member's metadata, as its protocol encodes it.
+        /// The member's metadata, encoded by the group protocol.
         metadata: Bytes [0..],
     }
 
     /// Key of a consumer group's target assignment (6).
     pub struct ConsumerGroupTargetAssignmentMetadataKey: 0..=0, flexible none {
-        /// The group.
         group_id: Text [0..=0],
     }
 
@@ -116,54 +105,42 @@ message! {
 
     /// Key of a member's target assignment (7).
     pub struct ConsumerGroupTargetAssignmentMemberKey: 0..=0, flexible none {
-        /// The group.
         group_id: Text [0..=0],
-        /// The member.
         member_id: Text [0..=0],
     }
 
     /// The target assignment of a member of a consumer group.
     pub struct ConsumerGroupTargetAssignmentMemberValue: 0..=0, flexible 0 {
-        /// The topics and partitions.
+        /// The assigned partitions, by topic.
         topic_partitions: Vec<ConsumerGroupTargetAssignmentMemberTopicPartition> [0..],
     }
 
-    /// A topic and partitions of it.
+    /// A topic and a set of its partitions.
     pub struct ConsumerGroupTargetAssignmentMemberTopicPartition {
-        /// The topic's id.
         topic_id: Uuid [0..],
-        /// The partitions.
         partitions: Vec<PartitionIndex> [0..],
     }
 
     /// Key of a member's current assignment (8).
     pub struct ConsumerGroupCurrentMemberAssignmentKey: 0..=0, flexible none {
-        /// The group.
         group_id: Text [0..=0],
-        /// The member.
         member_id: Text [0..=0],
     }
 
     /// The current assignment of a member of a consumer group.
     pub struct ConsumerGroupCurrentMemberAssignmentValue: 0..=0, flexible 0 {
-        /// The member's epoch.
         member_epoch: i32 [0..],
-        /// The member's epoch before.
         previous_member_epoch: i32 [0..],
-        /// The member's state.
         state: i8 [0..],
-        /// The partitions assigned.
         assigned_partitions: Vec<ConsumerGroupCurrentMemberAssignmentTopicPartitions> [0..],
-        /// Partitions that the member has not given up yet.
+        /// Partitions that the member has yet to revoke.
         partitions_pending_revocation:
             Vec<ConsumerGroupCurrentMemberAssignmentTopicPartitions> [0..],
     }
 
-    /// A topic and partitions of it.
+    /// A topic and a set of its partitions.
     pub struct ConsumerGroupCurrentMemberAssignmentTopicPartitions {
-        /// The topic's id.
         topic_id: Uuid [0..],
-        /// The partitions.
         partitions: Vec<PartitionIndex> [0..],
         /// The epoch at which each partition was assigned.
         assignment_epochs:
@@ -172,19 +149,16 @@ message! {
 
     /// Key of a resolved regular expression (16).
     pub struct ConsumerGroupRegularExpressionKey: 0..=0, flexible none {
-        /// The group.
         group_id: Text [0..=0],
-        /// The regular expression.
         regular_expression: Text [0..=0],
     }
 
     /// The topics that a regular expression matched.
     pub struct ConsumerGroupRegularExpressionValue: 0..=0, flexible 0 {
-        /// The topics.
         topics: Vec<Text> [0..],
-        /// The version.
+        /// The version of the metadata image against which the expression was resolved.
         version: i64 [0..],
-        /// The time.
+        /// When the expression was resolved.
         timestamp: Timestamp [0..],
     }
 }

@@ -1,4 +1,4 @@
-//! Records of `__consumer_offsets` about classic groups and stored offsets.
+//! Records of `__consumer_offsets` about classic groups and committed offsets.
 //!
 //! A key is prefixed with its record type as an `int16`, a value with its version.
 
@@ -9,55 +9,46 @@ use crate::ids::{LeaderEpoch, Offset, PartitionIndex, Timestamp, Uuid};
 use crate::message;
 
 message! {
-    /// Key of a stored offset, in its oldest form (0).
+    /// Key of a committed offset, in its oldest form (0).
     pub struct LegacyOffsetCommitKey: 0..=0, flexible none {
-        /// The group.
         group: Text [0..=0],
-        /// The topic's name.
         topic: Text [0..=0],
-        /// The partition.
         partition: PartitionIndex [0..=0],
     }
 
-    /// A stored offset, in its oldest form.
+    /// A committed offset, in its oldest form.
     pub struct LegacyOffsetCommitValue: 0..=0, flexible none {
-        /// The offset.
+        /// The next offset to consume.
         offset: Offset [0..=0],
-        /// The member's metadata, as its protocol encodes it.
+        /// Text that the client stores with the offset.
         metadata: Text [0..=0],
         /// When it was committed.
         commit_timestamp: Timestamp [0..=0],
     }
 
-    /// Key of a stored offset (1).
+    /// Key of a committed offset (1).
     pub struct OffsetCommitKey: 0..=0, flexible none {
-        /// The group.
         group: Text [0..=0],
-        /// The topic's name.
         topic: Text [0..=0],
-        /// The partition.
         partition: PartitionIndex [0..=0],
     }
 
-    /// A stored offset.
+    /// A committed offset.
     pub struct OffsetCommitValue: 0..=4, flexible 4 {
-        /// The offset.
+        /// The next offset to consume.
         offset: Offset [0..],
-        /// The leader's epoch.
         leader_epoch: LeaderEpoch [3.., default LeaderEpoch::NONE],
-        /// The member's metadata, as its protocol encodes it.
+        /// Text that the client stores with the offset.
         metadata: Text [0..],
         /// When it was committed.
         commit_timestamp: Timestamp [0..],
-        /// When it expires; −1 by the broker's retention.
+        /// When the offset expires, or −1 if the broker's retention applies.
         expire_timestamp: Timestamp [1..=1, default Timestamp::NONE],
-        /// The topic's id.
         topic_id: Uuid [4.., tag 0],
     }
 
     /// Key of a classic group (2).
     pub struct GroupMetadataKey: 0..=0, flexible none {
-        /// The group.
         group: Text [0..=0],
     }
 
@@ -65,35 +56,31 @@ message! {
     pub struct GroupMetadataValue: 0..=4, flexible 4 {
         /// The type of the protocol, such as `consumer`.
         protocol_type: Text [0..],
-        /// The generation.
         generation: i32 [0..],
         /// The protocol in use; null if there is none.
         protocol: Option<Text> [0.., nullable 0..],
-        /// The leader.
+        /// The member id of the group leader.
         leader: Option<Text> [0.., nullable 0..],
         /// When the group entered its state; −1 if unknown.
         current_state_timestamp: Timestamp [2.., default Timestamp::NONE],
-        /// The members.
         members: Vec<GroupMetadataMember> [0..],
     }
 
     /// A member.
     pub struct GroupMetadataMember {
-        /// The member.
         member_id: Text [0..],
         /// The instance id of a static member; null for a dynamic one.
         group_instance_id: Option<Text> [3.., nullable 3..],
-        /// The client id.
         client_id: Text [0..],
         /// The host that the client connects from.
         client_host: Text [0..],
-        /// Milliseconds that a member may take to join again.
+        /// How long a member may take to rejoin, in milliseconds.
         rebalance_timeout: i32 [1.., default -1],
-        /// Milliseconds without a heartbeat after which the member counts as gone.
+        /// Milliseconds without a heartbeat after which the member is removed.
         session_timeout: i32 [0..],
-        /// The member's subscription, as its protocol encodes it.
+        /// The member's subscription, encoded by the group protocol.
         subscription: Bytes [0..],
-        /// The assignment.
+        /// The member's assignment, encoded by the group protocol.
         assignment: Bytes [0..],
     }
 }

@@ -7,41 +7,35 @@ use crate::message;
 message! {
     /// Key of a member of a share group (10).
     pub struct ShareGroupMemberMetadataKey: 0..=0, flexible none {
-        /// The group.
         group_id: Text [0..=0],
-        /// The member.
         member_id: Text [0..=0],
     }
 
-    /// A member of a share group, as it described itself.
+    /// A member of a share group.
     pub struct ShareGroupMemberMetadataValue: 0..=0, flexible 0 {
-        /// The rack.
         rack_id: Option<Text> [0.., nullable 0..],
-        /// The client id.
         client_id: Text [0..],
         /// The host that the client connects from.
         client_host: Text [0..],
-        /// The topics subscribed to.
+        /// The names of the subscribed topics.
         subscribed_topic_names: Vec<Text> [0..],
     }
 
     /// Key of a share group (11).
     pub struct ShareGroupMetadataKey: 0..=0, flexible none {
-        /// The group.
         group_id: Text [0..=0],
     }
 
     /// The epoch of a share group.
     pub struct ShareGroupMetadataValue: 0..=0, flexible 0 {
-        /// The epoch.
+        /// The group epoch.
         epoch: i32 [0..],
-        /// A hash over the topics subscribed to; 0 none.
+        /// A hash of the subscribed topics, or 0 if there is none.
         metadata_hash: i64 [0..],
     }
 
     /// Key of a share group's target assignment (12).
     pub struct ShareGroupTargetAssignmentMetadataKey: 0..=0, flexible none {
-        /// The group.
         group_id: Text [0..=0],
     }
 
@@ -55,57 +49,44 @@ message! {
 
     /// Key of a member's target assignment (13).
     pub struct ShareGroupTargetAssignmentMemberKey: 0..=0, flexible none {
-        /// The group.
         group_id: Text [0..=0],
-        /// The member.
         member_id: Text [0..=0],
     }
 
     /// The target assignment of a member of a share group.
     pub struct ShareGroupTargetAssignmentMemberValue: 0..=0, flexible 0 {
-        /// The topics and partitions.
+        /// The assigned partitions, by topic.
         topic_partitions: Vec<ShareGroupTargetAssignmentMemberTopicPartition> [0..],
     }
 
-    /// A topic and partitions of it.
+    /// A topic and a set of its partitions.
     pub struct ShareGroupTargetAssignmentMemberTopicPartition {
-        /// The topic's id.
         topic_id: Uuid [0..],
-        /// The partitions.
         partitions: Vec<PartitionIndex> [0..],
     }
 
     /// Key of a member's current assignment (14).
     pub struct ShareGroupCurrentMemberAssignmentKey: 0..=0, flexible none {
-        /// The group.
         group_id: Text [0..=0],
-        /// The member.
         member_id: Text [0..=0],
     }
 
     /// The current assignment of a member of a share group.
     pub struct ShareGroupCurrentMemberAssignmentValue: 0..=0, flexible 0 {
-        /// The member's epoch.
         member_epoch: i32 [0..],
-        /// The member's epoch before.
         previous_member_epoch: i32 [0..],
-        /// The member's state.
         state: i8 [0..],
-        /// The partitions assigned.
         assigned_partitions: Vec<ShareGroupCurrentMemberAssignmentTopicPartitions> [0..],
     }
 
-    /// A topic and partitions of it.
+    /// A topic and a set of its partitions.
     pub struct ShareGroupCurrentMemberAssignmentTopicPartitions {
-        /// The topic's id.
         topic_id: Uuid [0..],
-        /// The partitions.
         partitions: Vec<PartitionIndex> [0..],
     }
 
     /// Key of a share group's partitions (15).
     pub struct ShareGroupStatePartitionMetadataKey: 0..=0, flexible none {
-        /// The group.
         group_id: Text [0..=0],
     }
 
@@ -119,21 +100,16 @@ message! {
         deleting_topics: Vec<ShareGroupStatePartitionMetadataDeletingTopic> [0..],
     }
 
-    /// A topic and partitions of it.
+    /// A topic and a set of its partitions.
     pub struct ShareGroupStatePartitionMetadataTopicPartitions {
-        /// The topic's id.
         topic_id: Uuid [0..],
-        /// The topic's name.
         topic_name: Text [0..],
-        /// The partitions.
         partitions: Vec<PartitionIndex> [0..],
     }
 
     /// A topic whose state is being deleted.
     pub struct ShareGroupStatePartitionMetadataDeletingTopic {
-        /// The topic's id.
         topic_id: Uuid [0..],
-        /// The topic's name.
         topic_name: Text [0..],
     }
 }

@@ -7,11 +7,8 @@ use crate::message;
 message! {
     /// Key of the complete state of a share partition (0).
     pub struct ShareSnapshotKey: 0..=0, flexible none {
-        /// The group.
         group_id: Text [0..=0],
-        /// The topic's id.
         topic_id: Uuid [0..=0],
-        /// The partition.
         partition: PartitionIndex [0..=0],
     }
 
@@ -21,7 +18,6 @@ message! {
         snapshot_epoch: i32 [0..],
         /// The epoch of the share partition's state.
         state_epoch: i32 [0..],
-        /// The leader's epoch.
         leader_epoch: LeaderEpoch [0..],
         /// The first offset whose delivery is not complete; −1 if not initialised.
         start_offset: Offset [0..],
@@ -43,17 +39,14 @@ message! {
         last_offset: Offset [0..],
         /// 0 available, 2 acknowledged, 4 archived.
         delivery_state: i8 [0..],
-        /// The number of deliveries.
+        /// The number of delivery attempts.
         delivery_count: i16 [0..],
     }
 
     /// Key of a change to a share partition (1).
     pub struct ShareUpdateKey: 0..=0, flexible none {
-        /// The group.
         group_id: Text [0..=0],
-        /// The topic's id.
         topic_id: Uuid [0..=0],
-        /// The partition.
         partition: PartitionIndex [0..=0],
     }
 
@@ -61,7 +54,6 @@ message! {
     pub struct ShareUpdateValue: 0..=0, flexible 0 {
         /// The number of snapshots of this state so far.
         snapshot_epoch: i32 [0..],
-        /// The leader's epoch.
         leader_epoch: LeaderEpoch [0..],
         /// The first offset whose delivery is not complete; −1 if not initialised.
         start_offset: Offset [0..],
@@ -79,7 +71,7 @@ message! {
         last_offset: Offset [0..],
         /// 0 available, 2 acknowledged, 4 archived.
         delivery_state: i8 [0..],
-        /// The number of deliveries.
+        /// The number of delivery attempts.
         delivery_count: i16 [0..],
     }
 }

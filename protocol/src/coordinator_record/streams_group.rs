@@ -7,7 +7,6 @@ use crate::message;
 message! {
     /// Key of a streams group (17).
     pub struct StreamsGroupMetadataKey: 0..=0, flexible none {
-        /// The group.
         group_id: Text [0..=0],
     }
 
@@ -15,7 +14,7 @@ message! {
     pub struct StreamsGroupMetadataValue: 0..=0, flexible 0 {
         /// The epoch.
         epoch: i32 [0..],
-        /// A hash over the topics subscribed to; 0 none.
+        /// A hash of the subscribed topics, or 0 if there is none.
         metadata_hash: i64 [0..],
         /// The topology epoch that was validated.
         validated_topology_epoch: i32 [0.., tag 0, default -1],
@@ -24,39 +23,32 @@ message! {
             [0.., nullable 0.., tag 1, default Some(Default::default())],
         /// The epoch of the topology whose description is stored; −1 none, −2 uncertain.
         stored_description_topology_epoch: i32 [0.., tag 2, default -1],
-        /// The epoch of the topology whose description could not be stored; −1 none.
+        /// The epoch of the topology whose description could not be stored, or −1 if there is none.
         failed_description_topology_epoch: i32 [0.., tag 3, default -1],
     }
 
     /// A configuration entry.
     pub struct StreamsGroupMetadataLastAssignmentConfig {
-        /// The key.
         key: Text [0..],
-        /// The value.
         value: Text [0..],
     }
 
     /// Key of a member of a streams group (19).
     pub struct StreamsGroupMemberMetadataKey: 0..=0, flexible none {
-        /// The group.
         group_id: Text [0..=0],
-        /// The member.
         member_id: Text [0..=0],
     }
 
-    /// A member of a streams group, as it described itself.
+    /// A member of a streams group.
     pub struct StreamsGroupMemberMetadataValue: 0..=0, flexible 0 {
         /// The instance id of a static member; null for a dynamic one.
         instance_id: Option<Text> [0.., nullable 0..],
-        /// The rack.
         rack_id: Option<Text> [0.., nullable 0..],
-        /// The client id.
         client_id: Text [0..],
         /// The host that the client connects from.
         client_host: Text [0..],
-        /// Milliseconds that a member may take to give up its partitions.
+        /// How long a member may take to revoke its partitions, in milliseconds.
         rebalance_timeout_ms: i32 [0.., default -1],
-        /// The epoch of the topology.
         topology_epoch: i32 [0..],
         /// Identifies the process that runs the member.
         process_id: Text [0..],
@@ -66,25 +58,20 @@ message! {
         client_tags: Vec<StreamsGroupMemberMetadataKeyValue> [0..],
     }
 
-    /// An address to connect to.
+    /// The endpoint for interactive queries.
     pub struct StreamsGroupMemberMetadataEndpoint {
-        /// The host.
         host: Text [0..],
-        /// The port.
         port: u16 [0..],
     }
 
     /// A key and its value.
     pub struct StreamsGroupMemberMetadataKeyValue {
-        /// The key.
         key: Text [0..],
-        /// The value.
         value: Text [0..],
     }
 
     /// Key of a streams group's target assignment (20).
     pub struct StreamsGroupTargetAssignmentMetadataKey: 0..=0, flexible none {
-        /// The group.
         group_id: Text [0..=0],
     }
 
@@ -98,65 +85,54 @@ message! {
 
     /// Key of a member's target assignment (21).
     pub struct StreamsGroupTargetAssignmentMemberKey: 0..=0, flexible none {
-        /// The group.
         group_id: Text [0..=0],
-        /// The member.
         member_id: Text [0..=0],
     }
 
     /// The target tasks of a member of a streams group.
     pub struct StreamsGroupTargetAssignmentMemberValue: 0..=0, flexible 0 {
-        /// Tasks that process.
+        /// Tasks that process records.
         active_tasks: Vec<StreamsGroupTargetAssignmentMemberTaskIds> [0..],
-        /// Tasks that keep a copy of the state.
+        /// Tasks that maintain a replica of the state.
         standby_tasks: Vec<StreamsGroupTargetAssignmentMemberTaskIds> [0..],
-        /// Tasks that catch up to become active elsewhere.
+        /// Tasks that restore state so that an active task can move to this member.
         warmup_tasks: Vec<StreamsGroupTargetAssignmentMemberTaskIds> [0..],
     }
 
     /// Tasks of one subtopology.
     pub struct StreamsGroupTargetAssignmentMemberTaskIds {
-        /// The id of the subtopology.
         subtopology_id: Text [0..],
-        /// The partitions.
         partitions: Vec<PartitionIndex> [0..],
     }
 
     /// Key of a member's current assignment (22).
     pub struct StreamsGroupCurrentMemberAssignmentKey: 0..=0, flexible none {
-        /// The group.
         group_id: Text [0..=0],
-        /// The member.
         member_id: Text [0..=0],
     }
 
     /// The current tasks of a member of a streams group.
     pub struct StreamsGroupCurrentMemberAssignmentValue: 0..=0, flexible 0 {
-        /// The member's epoch.
         member_epoch: i32 [0..],
-        /// The member's epoch before.
         previous_member_epoch: i32 [0..],
-        /// The member's state.
         state: i8 [0..],
-        /// Tasks that process.
+        /// Tasks that process records.
         active_tasks: Vec<StreamsGroupCurrentMemberAssignmentTaskIds> [0..],
-        /// Tasks that keep a copy of the state.
+        /// Tasks that maintain a replica of the state.
         standby_tasks: Vec<StreamsGroupCurrentMemberAssignmentTaskIds> [0..],
-        /// Tasks that catch up to become active elsewhere.
+        /// Tasks that restore state so that an active task can move to this member.
         warmup_tasks: Vec<StreamsGroupCurrentMemberAssignmentTaskIds> [0..],
-        /// Active tasks that the member has not given up yet.
+        /// Active tasks that the member has yet to revoke.
         active_tasks_pending_revocation: Vec<StreamsGroupCurrentMemberAssignmentTaskIds> [0..],
-        /// Standby tasks that the member has not given up yet.
+        /// Standby tasks that the member has yet to revoke.
         standby_tasks_pending_revocation: Vec<StreamsGroupCurrentMemberAssignmentTaskIds> [0..],
-        /// Warm-up tasks that the member has not given up yet.
+        /// Warm-up tasks that the member has yet to revoke.
         warmup_tasks_pending_revocation: Vec<StreamsGroupCurrentMemberAssignmentTaskIds> [0..],
     }
 
     /// Tasks of one subtopology.
     pub struct StreamsGroupCurrentMemberAssignmentTaskIds {
-        /// The id of the subtopology.
         subtopology_id: Text [0..],
-        /// The partitions.
         partitions: Vec<PartitionIndex> [0..],
         /// The epoch at which each partition was assigned.
         assignment_epochs:
@@ -165,7 +141,6 @@ message! {
 
     /// Key of a streams group's topology (23).
     pub struct StreamsGroupTopologyKey: 0..=0, flexible none {
-        /// The group.
         group_id: Text [0..=0],
     }
 
@@ -179,27 +154,26 @@ message! {
 
     /// A subtopology: a part of the topology that runs as tasks of its own.
     pub struct StreamsGroupTopologySubtopology {
-        /// The id of the subtopology.
         subtopology_id: Text [0..],
-        /// Source topics.
+        /// The topics that the subtopology reads.
         source_topics: Vec<Text> [0..],
-        /// Source topics, by pattern.
+        /// Regular expressions that match source topics.
         source_topic_regex: Vec<Text> [0..],
-        /// Changelogs of its stores.
+        /// The changelog topics of the subtopology's state stores.
         state_changelog_topics: Vec<StreamsGroupTopologyTopicInfo> [0..],
-        /// Repartition topics it writes to.
+        /// The repartition topics that the subtopology writes to.
         repartition_sink_topics: Vec<Text> [0..],
-        /// Repartition topics it reads.
+        /// The repartition topics that the subtopology reads.
         repartition_source_topics: Vec<StreamsGroupTopologyTopicInfo> [0..],
         /// Source topics that must have the same number of partitions.
         copartition_groups: Vec<StreamsGroupTopologyCopartitionGroup> [0..],
     }
 
-    /// A topic.
+    /// An internal topic of the topology.
     pub struct StreamsGroupTopologyTopicInfo {
-        /// The name.
+        /// The topic name.
         name: Text [0..],
-        /// The partitions.
+        /// The number of partitions.
         partitions: PartitionIndex [0..],
         /// The number of replicas of each partition.
         replication_factor: i16 [0..],
@@ -209,19 +183,17 @@ message! {
 
     /// Topics that must have the same number of partitions.
     pub struct StreamsGroupTopologyCopartitionGroup {
-        /// Source topics.
+        /// Indexes into the subtopology's `source_topics`.
         source_topics: Vec<i16> [0..],
-        /// Source topics, by pattern.
+        /// Indexes into the subtopology's `source_topic_regex`.
         source_topic_regex: Vec<i16> [0..],
-        /// Repartition topics it reads.
+        /// Indexes into the subtopology's `repartition_source_topics`.
         repartition_source_topics: Vec<i16> [0..],
     }
 
     /// A configuration entry.
     pub struct StreamsGroupTopologyTopicConfig {
-        /// The key.
         key: Text [0..],
-        /// The value.
         value: Text [0..],
     }
 }

@@ -7,25 +7,21 @@ use crate::message;
 message! {
     /// Key of a transactional id (0).
     pub struct TransactionLogKey: 0..=0, flexible none {
-        /// The transactional id.
         transactional_id: Text [0..=0],
     }
 
     /// The state of a transactional id.
     pub struct TransactionLogValue: 0..=1, flexible 1 {
-        /// The producer's id.
         producer_id: ProducerId [0..],
         /// The previous producer id; −1 if none.
         previous_producer_id: ProducerId [1.., tag 0, default ProducerId::NONE],
-        /// The next producer id.
         next_producer_id: ProducerId [1.., tag 1, default ProducerId::NONE],
-        /// The producer's epoch.
         producer_epoch: ProducerEpoch [0..],
         /// The next epoch; −1 if none.
         next_producer_epoch: ProducerEpoch [1.., tag 3, default ProducerEpoch::NONE],
         /// Milliseconds after which an open transaction is aborted.
         transaction_timeout_ms: i32 [0..],
-        /// The state, by number.
+        /// The code of the transaction state.
         transaction_status: i8 [0..],
         /// The partitions in the transaction.
         transaction_partitions: Option<Vec<TransactionLogPartitions>> [0.., nullable 0..],
@@ -39,9 +35,7 @@ message! {
 
     /// Partitions of one topic.
     pub struct TransactionLogPartitions {
-        /// The topic's name.
         topic: Text [0..],
-        /// The partitions.
         partition_ids: Vec<PartitionIndex> [0..],
     }
 }

@@ -7,37 +7,31 @@ use crate::message;
 message! {
     /// Registers a broker. The offset of this record is its broker epoch.
     pub struct RegisterBrokerRecord: 0..=4, flexible 0 {
-        /// The broker.
         broker_id: NodeId [0..],
         /// Whether it is migrating from ZooKeeper; always false.
         is_migrating_zk_broker: bool [2..],
-        /// A random id for each start of the process.
+        /// A random id that changes on every start of the process.
         incarnation_id: Uuid [0..],
-        /// The broker's epoch.
         broker_epoch: BrokerEpoch [0..],
-        /// Its listeners.
+        /// The node's listeners.
         end_points: Vec<RegisterBrokerEndpoint> [0..],
-        /// The features.
+        /// The supported features and their level ranges.
         features: Vec<RegisterBrokerFeature> [0..],
-        /// The rack.
         rack: Option<Text> [0.., nullable 0..],
         /// Whether it is fenced.
         fenced: bool [0.., default true],
         /// Whether it is in a controlled shutdown.
         in_controlled_shutdown: bool [1..],
-        /// The directories.
+        /// The ids of the broker's log directories.
         log_dirs: Vec<Uuid> [3.., tag 0],
         /// Directories that must not get new partitions.
         cordoned_log_dirs: Option<Vec<Uuid>> [4.., nullable 4.., tag 1],
     }
 
-    /// An address to connect to.
+    /// A named listener and its address.
     pub struct RegisterBrokerEndpoint {
-        /// The name.
         name: Text [0..],
-        /// The host.
         host: Text [0..],
-        /// The port.
         port: u16 [0..],
         /// 0 PLAINTEXT, 1 SSL, 2 SASL_PLAINTEXT, 3 SASL_SSL.
         security_protocol: i16 [0..],
@@ -45,7 +39,6 @@ message! {
 
     /// A feature and its supported levels.
     pub struct RegisterBrokerFeature {
-        /// The name.
         name: Text [0..],
         /// The lowest supported level.
         min_supported_version: i16 [0..],
@@ -55,46 +48,41 @@ message! {
 
     /// Removes a broker's registration.
     pub struct UnregisterBrokerRecord: 0..=0, flexible 0 {
-        /// The broker.
         broker_id: NodeId [0..],
-        /// The broker's epoch.
         broker_epoch: BrokerEpoch [0..],
     }
 
     /// Removes a controller's registration (KIP-1312).
     pub struct UnregisterControllerRecord: 0..=0, flexible 0 {
-        /// The controller.
         controller_id: NodeId [0..],
     }
 
     /// Fences a broker, which then leads no partition and is in no ISR (superseded by
     /// BrokerRegistrationChangeRecord).
     pub struct FenceBrokerRecord: 0..=0, flexible 0 {
-        /// The id.
+        /// The broker id.
         id: i32 [0..],
-        /// The epoch.
+        /// The broker epoch.
         epoch: BrokerEpoch [0..],
     }
 
     /// Unfences a broker (superseded by BrokerRegistrationChangeRecord).
     pub struct UnfenceBrokerRecord: 0..=0, flexible 0 {
-        /// The id.
+        /// The broker id.
         id: i32 [0..],
-        /// The epoch.
+        /// The broker epoch.
         epoch: BrokerEpoch [0..],
     }
 
     /// Changes parts of a broker's registration. Missing fields stay unchanged.
     pub struct BrokerRegistrationChangeRecord: 0..=3, flexible 0 {
-        /// The broker.
         broker_id: NodeId [0..],
-        /// The broker's epoch.
         broker_epoch: BrokerEpoch [0..],
         /// −1 unfences, 0 unchanged, 1 fences.
         fenced: i8 [0.., tag 0],
         /// 0 unchanged, 1 the broker is in a controlled shutdown.
         in_controlled_shutdown: i8 [1.., tag 1],
-        /// The directories.
+        /// The ids of the broker's log directories.
         log_dirs: Vec<Uuid> [2.., tag 2],
         /// Directories that must not get new partitions.
         cordoned_log_dirs: Option<Vec<Uuid>> [3.., nullable 3.., tag 3],
@@ -102,25 +90,22 @@ message! {
 
     /// Registers a controller (KIP-919).
     pub struct RegisterControllerRecord: 0..=0, flexible 0 {
-        /// The controller, −1 none.
+        /// The node id of the controller.
         controller_id: NodeId [0..],
-        /// A random id for each start of the process.
+        /// A random id that changes on every start of the process.
         incarnation_id: Uuid [0..],
         /// Whether a migration from ZooKeeper may continue; always false.
         zk_migration_ready: bool [0..],
-        /// Its listeners.
+        /// The node's listeners.
         end_points: Vec<RegisterControllerEndpoint> [0..],
-        /// The features.
+        /// The supported features and their level ranges.
         features: Vec<RegisterControllerFeature> [0..],
     }
 
-    /// An address to connect to.
+    /// A named listener and its address.
     pub struct RegisterControllerEndpoint {
-        /// The name.
         name: Text [0..],
-        /// The host.
         host: Text [0..],
-        /// The port.
         port: u16 [0..],
         /// 0 PLAINTEXT, 1 SSL, 2 SASL_PLAINTEXT, 3 SASL_SSL.
         security_protocol: i16 [0..],
@@ -128,7 +113,6 @@ message! {
 
     /// A feature and its supported levels.
     pub struct RegisterControllerFeature {
-        /// The name.
         name: Text [0..],
         /// The lowest supported level.
         min_supported_version: i16 [0..],

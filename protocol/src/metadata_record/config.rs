@@ -7,11 +7,9 @@ use crate::message;
 message! {
     /// Sets or removes one configuration entry of a resource.
     pub struct ConfigRecord: 0..=0, flexible 0 {
-        /// The resource's type.
+        /// The resource type: 2 topic, 4 broker, 8 broker logger, 16 client metrics, 32 group.
         resource_type: i8 [0..],
-        /// The resource's name.
         resource_name: Text [0..],
-        /// The name.
         name: Text [0..],
         /// The value; null removes the entry.
         value: Option<Text> [0.., nullable 0..],
@@ -21,11 +19,10 @@ message! {
     pub struct ClientQuotaRecord: 0..=0, flexible 0 {
         /// The components that identify the entity, such as a user and a client id.
         entity: Vec<ClientQuotaEntity> [0..],
-        /// The key.
+        /// The quota key, such as `producer_byte_rate`.
         key: Text [0..],
-        /// The value.
         value: f64 [0..],
-        /// Whether to remove it; else it is set.
+        /// Whether to remove the quota instead of setting it.
         remove: bool [0..],
     }
 
@@ -39,7 +36,6 @@ message! {
 
     /// Sets the level of a feature.
     pub struct FeatureLevelRecord: 0..=0, flexible 0 {
-        /// The name.
         name: Text [0..],
         /// The level in use; 0 turns the feature off.
         feature_level: i16 [0..],
@@ -47,9 +43,7 @@ message! {
 
     /// Reserves producer ids up to a limit.
     pub struct ProducerIdsRecord: 0..=0, flexible 0 {
-        /// The broker.
         broker_id: NodeId [0..],
-        /// The broker's epoch.
         broker_epoch: BrokerEpoch [0.., default BrokerEpoch(-1)],
         /// The first free producer id.
         next_producer_id: ProducerId [0..],

@@ -7,8 +7,8 @@
 //! | uvarint | record version |
 //! | rest | the record, a flexible message |
 //!
-//! No bytes may follow the record. An unknown id is an error: a node that skipped the record would
-//! have another state than the rest of the cluster.
+//! No bytes may follow the record. An unknown id is an error, because a node that skipped the
+//! record would diverge from the rest of the cluster.
 
 mod broker;
 mod config;
@@ -30,10 +30,10 @@ use crate::message::{Message, Shape, Versions};
 /// The only version of the framing.
 const FRAME_VERSION: u32 = 1;
 
-/// Why bytes cannot be decoded as a metadata record.
+/// An error from decoding a metadata record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MetadataRecordError {
-    /// The framing has another version.
+    /// The frame version is not supported.
     #[error("metadata record in unknown frame version {0}")]
     UnknownFrame(u32),
     /// No record type has this id.
@@ -62,7 +62,6 @@ macro_rules! metadata_records {
     ($($id:literal $name:ident($record:ident),)*) => {
         /// Any record of the metadata log.
         #[derive(Clone, Debug, PartialEq)]
-        #[allow(missing_docs, reason = "each record documents itself")]
         pub enum MetadataRecord {
             $($name($record),)*
         }
@@ -71,7 +70,7 @@ macro_rules! metadata_records {
             /// Ids and shapes of all records, ordered by id.
             pub const ALL: &[(u32, Shape)] = &[$(($id, Shape::of::<$record>()),)*];
 
-            /// The id of this record type in the log.
+            /// Returns the id of this record type in the log.
             #[must_use]
             pub fn id(&self) -> u32 {
                 match self {
@@ -79,7 +78,7 @@ macro_rules! metadata_records {
                 }
             }
 
-            /// The versions in which this record type can be written.
+            /// Returns the versions in which this record type can be written.
             #[must_use]
             pub fn versions(&self) -> Versions {
                 match self {
@@ -160,7 +159,7 @@ impl MetadataRecord {
     /// Encodes the framed record, as it is stored in the value of a log record.
     ///
     /// # Errors
-    /// When the record type has no such version, or a field is null that may not be null in it.
+    /// Fails if the record type has no such version, or a field is null that is not nullable in it.
     pub fn encode(&self, version: i16) -> Result<Bytes, EncodeError> {
         let mut writer = Writer::new();
         self.write(&mut writer, version);
@@ -170,7 +169,7 @@ impl MetadataRecord {
     /// Decodes a framed record. It must fill `value` completely.
     ///
     /// # Errors
-    /// When the frame, the id or the version is unknown, or the bytes are not such a record.
+    /// Fails if the frame version, id or record version is unknown, or the record is malformed.
     pub fn decode(value: Bytes) -> Result<Self, MetadataRecordError> {
         let mut reader = Reader::new(value);
         let frame_version = reader.uvarint()?;
@@ -189,7 +188,6 @@ impl MetadataRecord {
 mod tests {
     use super::*;
 
-    /// A record of one type would be replayed as another.
     #[test]
     fn framing_names_record_and_version() {
         let record = MetadataRecord::from(FeatureLevelRecord {
@@ -202,7 +200,7 @@ mod tests {
         assert_eq!(MetadataRecord::decode(bytes), Ok(record));
     }
 
-    /// A newer record would be skipped silently, and the node's state would differ.
+    /// Silently skipping a newer record would make the node's state diverge.
     #[test]
     fn unknown_records_are_named() {
         let decode = |bytes: &'static [u8]| MetadataRecord::decode(Bytes::from_static(bytes));
@@ -214,7 +212,7 @@ mod tests {
         assert_eq!(decode(&[1, 20, 0, 0, 0]), Err(rest));
     }
 
-    /// Two record types would share an id.
+    /// Strict ordering also proves that ids are unique.
     #[test]
     fn ids_are_ordered() {
         assert_eq!(MetadataRecord::ALL.len(), 27);

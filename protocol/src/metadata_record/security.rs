@@ -7,19 +7,17 @@ use crate::message;
 message! {
     /// Adds an access control entry.
     pub struct AccessControlEntryRecord: 0..=0, flexible 0 {
-        /// The id.
         id: Uuid [0..],
-        /// The resource's type.
+        /// The `AclResourceType` code.
         resource_type: i8 [0..],
-        /// The resource's name.
         resource_name: Text [0..],
         /// The pattern's type: 3 literal, 4 prefixed.
         pattern_type: i8 [0..],
         /// The principal, such as `User:alice`.
         principal: Text [0..],
-        /// The host.
+        /// The client host that the ACL applies to, or `*` for all hosts.
         host: Text [0..],
-        /// The operation.
+        /// The `AclOperation` code.
         operation: i8 [0..],
         /// 2 deny, 3 allow; in filters 1 any.
         permission_type: i8 [0..],
@@ -27,21 +25,17 @@ message! {
 
     /// Removes an access control entry.
     pub struct RemoveAccessControlEntryRecord: 0..=0, flexible 0 {
-        /// The id.
         id: Uuid [0..],
     }
 
     /// Sets a user's SCRAM credential.
     pub struct UserScramCredentialRecord: 0..=0, flexible 0 {
-        /// The name.
+        /// The user name.
         name: Text [0..],
-        /// The mechanism.
+        /// The SCRAM mechanism: 1 SCRAM-SHA-256, 2 SCRAM-SHA-512.
         mechanism: i8 [0..],
-        /// The salt.
         salt: SecretBytes [0..],
-        /// The stored key.
         stored_key: SecretBytes [0..],
-        /// The server's key.
         server_key: SecretBytes [0..],
         /// The number of hash iterations.
         iterations: i32 [0..],
@@ -49,15 +43,15 @@ message! {
 
     /// Removes a user's SCRAM credential.
     pub struct RemoveUserScramCredentialRecord: 0..=0, flexible 0 {
-        /// The name.
+        /// The user name.
         name: Text [0..],
-        /// The mechanism.
+        /// The SCRAM mechanism: 1 SCRAM-SHA-256, 2 SCRAM-SHA-512.
         mechanism: i8 [0..],
     }
 
     /// Creates or renews a delegation token.
     pub struct DelegationTokenRecord: 0..=0, flexible 0 {
-        /// The owner.
+        /// The principal that owns the token.
         owner: Text [0..],
         /// The principal that requested the token.
         requester: Text [0..],
@@ -65,17 +59,15 @@ message! {
         renewers: Vec<Text> [0..],
         /// When it was created.
         issue_timestamp: Timestamp [0..],
-        /// When it expires at the latest.
+        /// The time beyond which the token cannot be renewed.
         max_timestamp: Timestamp [0..],
         /// When it expires.
         expiration_timestamp: Timestamp [0..],
-        /// The id of the token.
         token_id: Text [0..],
     }
 
     /// Removes a delegation token.
     pub struct RemoveDelegationTokenRecord: 0..=0, flexible 0 {
-        /// The id of the token.
         token_id: Text [0..],
     }
 }

@@ -7,77 +7,69 @@ use crate::message;
 message! {
     /// Creates a topic.
     pub struct TopicRecord: 0..=0, flexible 0 {
-        /// The name.
+        /// The topic name.
         name: Text [0..],
-        /// The topic's id.
         topic_id: Uuid [0..],
     }
 
     /// Creates a partition, or replaces its state.
     pub struct PartitionRecord: 0..=2, flexible 0 {
-        /// The partition.
         partition_id: PartitionIndex [0.., default PartitionIndex(-1)],
-        /// The topic's id.
         topic_id: Uuid [0..],
         /// The replicas, the preferred leader first.
         replicas: Vec<NodeId> [0..],
-        /// Replicas in sync.
+        /// The in-sync replicas.
         isr: Vec<NodeId> [0..],
         /// Replicas that a reassignment removes.
         removing_replicas: Vec<NodeId> [0..],
         /// Replicas that a reassignment adds.
         adding_replicas: Vec<NodeId> [0..],
-        /// The leader, −1 none.
+        /// The node id of the leader, or −1 if there is none.
         leader: NodeId [0.., default NodeId::NONE],
         /// 0 recovered, 1 recovering from an unclean election.
         leader_recovery_state: i8 [0.., tag 0],
-        /// The leader's epoch.
         leader_epoch: LeaderEpoch [0.., default LeaderEpoch::NONE],
-        /// Grows with every change to the partition.
+        /// Incremented on every change to the partition.
         partition_epoch: i32 [0.., default -1],
         /// The directory of each replica, in their order.
         directories: Vec<Uuid> [1..],
         /// Replicas outside of the ISR that still have every acknowledged record.
         eligible_leader_replicas: Option<Vec<NodeId>> [2.., nullable 2.., tag 1],
-        /// Replicas that were the last to be eligible.
+        /// The last known eligible leader replicas.
         last_known_elr: Option<Vec<NodeId>> [2.., nullable 2.., tag 2],
     }
 
     /// Changes parts of a partition's state. Missing fields stay unchanged.
     pub struct PartitionChangeRecord: 0..=2, flexible 0 {
-        /// The partition.
         partition_id: PartitionIndex [0.., default PartitionIndex(-1)],
-        /// The topic's id.
         topic_id: Uuid [0..],
-        /// Replicas in sync; null unchanged.
+        /// The in-sync replicas, or null if unchanged.
         isr: Option<Vec<NodeId>> [0.., nullable 0.., tag 0],
         /// The leader; −1 none, −2 unchanged.
         leader: NodeId [0.., tag 1, default NodeId(-2)],
-        /// The replicas; null unchanged.
+        /// The replicas, or null if unchanged.
         replicas: Option<Vec<NodeId>> [0.., nullable 0.., tag 2],
-        /// Replicas that a reassignment removes; null unchanged.
+        /// Replicas that a reassignment removes, or null if unchanged.
         removing_replicas: Option<Vec<NodeId>> [0.., nullable 0.., tag 3],
-        /// Replicas that a reassignment adds; null unchanged.
+        /// Replicas that a reassignment adds, or null if unchanged.
         adding_replicas: Option<Vec<NodeId>> [0.., nullable 0.., tag 4],
         /// 0 recovered, 1 recovering from an unclean election, −1 unchanged.
         leader_recovery_state: i8 [0.., tag 5, default -1],
-        /// The directory of each replica; null unchanged.
+        /// The directory of each replica, or null if unchanged.
         directories: Option<Vec<Uuid>> [1.., nullable 1.., tag 8],
-        /// Eligible leader replicas; null unchanged.
+        /// Eligible leader replicas, or null if unchanged.
         eligible_leader_replicas: Option<Vec<NodeId>> [2.., nullable 2.., tag 6],
-        /// Replicas that were the last to be eligible; null unchanged.
+        /// The last known eligible leader replicas, or null if unchanged.
         last_known_elr: Option<Vec<NodeId>> [2.., nullable 2.., tag 7],
     }
 
     /// Removes a topic and its partitions.
     pub struct RemoveTopicRecord: 0..=0, flexible 0 {
-        /// The topic's id.
         topic_id: Uuid [0..],
     }
 
     /// Clears the eligible leader replicas of one topic or of all (KIP-966).
     pub struct ClearElrRecord: 0..=0, flexible 0 {
-        /// The topic's name.
         topic_name: Text [0..],
     }
 }

@@ -1,4 +1,4 @@
-//! Records that bracket several batches into one atomic change (KIP-868).
+//! Records that group several batches into one atomic change (KIP-868).
 
 use crate::codec::Text;
 use crate::message;
@@ -6,7 +6,6 @@ use crate::message;
 message! {
     /// Begins a metadata transaction. The following records take effect when it is committed.
     pub struct BeginTransactionRecord: 0..=0, flexible 0 {
-        /// The name.
         name: Option<Text> [0.., nullable 0.., tag 0],
     }
 
@@ -15,7 +14,7 @@ message! {
 
     /// Aborts the metadata transaction.
     pub struct AbortTransactionRecord: 0..=0, flexible 0 {
-        /// The reason, as text.
+        /// A human-readable reason.
         reason: Option<Text> [0.., nullable 0.., tag 0],
     }
 }

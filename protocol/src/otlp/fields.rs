@@ -1,9 +1,9 @@
-//! The fields of a Protobuf message, which may come from anyone.
+//! Reads the fields of an untrusted Protobuf message.
 
-/// The bytes are no such message.
+/// An error from processing an OTLP message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OtlpError {
-    /// They end early, or have a field of a kind that does not exist.
+    /// The message is truncated or has a field with an unknown wire type.
     #[error("the bytes are no metrics of OpenTelemetry in Protobuf")]
     Malformed,
     /// The result would exceed its limit.
@@ -11,7 +11,7 @@ pub enum OtlpError {
     TooLarge,
 }
 
-/// What a field contains.
+/// The value of a field, by wire type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FieldValue<'a> {
     /// An integer, a boolean or an enum.
@@ -31,11 +31,11 @@ pub struct Field<'a> {
     pub number: u64,
     /// Its value.
     pub value: FieldValue<'a>,
-    /// The field as it was written, with its number.
+    /// The encoded field, including its number.
     pub raw: &'a [u8],
 }
 
-/// The fields of a message, in their order. After an error there are no more.
+/// An iterator over the fields of a message. It ends after the first error.
 #[derive(Clone, Copy, Debug)]
 pub struct Fields<'a>(pub &'a [u8]);
 
@@ -84,7 +84,7 @@ impl<'a> Fields<'a> {
         Some(*taken)
     }
 
-    /// A number of 7 bits a byte, the lowest first.
+    /// Reads a base-128 varint.
     fn varint(&mut self) -> Option<u64> {
         let mut value = 0_u64;
         for shift in (0..64).step_by(7) {
@@ -98,7 +98,7 @@ impl<'a> Fields<'a> {
     }
 }
 
-/// The contents of all fields with this number that are messages or texts.
+/// Returns the contents of all length-delimited fields with this number.
 pub(super) fn parts(message: &[u8], number: u64) -> impl Iterator<Item = Result<&[u8], OtlpError>> {
     Fields(message).filter_map(move |field| match field {
         Ok(Field { value: FieldValue::Bytes(bytes), number: found, .. }) if found == number => {
@@ -109,13 +109,13 @@ pub(super) fn parts(message: &[u8], number: u64) -> impl Iterator<Item = Result<
     })
 }
 
-/// The last text with this number; empty if there is none.
+/// Returns the last string with this field number, or an empty string if there is none.
 pub(super) fn text(message: &[u8], number: u64) -> Result<&str, OtlpError> {
     let last = parts(message, number).last().transpose()?.unwrap_or_default();
     std::str::from_utf8(last).map_err(|_| OtlpError::Malformed)
 }
 
-/// Appends a number of 7 bits a byte.
+/// Appends a base-128 varint.
 pub fn put_varint(out: &mut Vec<u8>, mut value: u64) {
     while value >= 0x80 {
         out.push(value as u8 | 0x80);
@@ -124,7 +124,7 @@ pub fn put_varint(out: &mut Vec<u8>, mut value: u64) {
     out.push(value as u8);
 }
 
-/// Appends a field that is a message or a text.
+/// Appends a length-delimited field.
 pub fn put_bytes(out: &mut Vec<u8>, number: u64, bytes: &[u8]) {
     put_varint(out, number << 3 | 2);
     put_varint(out, bytes.len() as u64);

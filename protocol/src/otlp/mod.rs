@@ -1,5 +1,5 @@
-//! Metrics of clients in the binary form of OpenTelemetry (`MetricsData` in Protobuf), as
-//! PushTelemetry carries them (KIP-714).
+//! Client metrics in OpenTelemetry's Protobuf encoding (`MetricsData`), as sent in PushTelemetry
+//! (KIP-714).
 
 mod fields;
 mod points;

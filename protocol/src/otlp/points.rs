@@ -1,4 +1,4 @@
-//! The single values in a message of metrics.
+//! Reads the data points of a metrics message.
 //!
 //! | message | fields that are read |
 //! | --- | --- |
@@ -7,53 +7,53 @@
 //! | Resource | 1 KeyValue |
 //! | ScopeMetrics | 2 Metric |
 //! | Metric | 1 name, 5 Gauge, 7 Sum |
-//! | Gauge, Sum | 1 NumberDataPoint; of a sum 2, whether it is a change (1) or a total |
-//! | NumberDataPoint | 4 a real number, 6 a whole one, 7 KeyValue |
+//! | Gauge, Sum | 1 NumberDataPoint; for a sum, 2 temporality: delta (1) or cumulative |
+//! | NumberDataPoint | 4 double, 6 integer, 7 KeyValue |
 //! | KeyValue | 1 key, 2 AnyValue |
-//! | AnyValue | 1 text, 2 yes or no, 3 a whole number, 4 a real one |
+//! | AnyValue | 1 string, 2 bool, 3 integer, 4 double |
 //!
-//! Histograms and summaries, which no client of Kafka sends, are skipped.
+//! Histograms and summaries are skipped; no Kafka client sends them.
 
 use std::borrow::Cow;
 
 use super::fields::{FieldValue, Fields, OtlpError, parts, text};
 
-/// What a value means.
+/// How to interpret the value of a data point.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PointKind {
-    /// The value at this moment.
+    /// An instantaneous value.
     Gauge,
-    /// What was added since the message before.
+    /// The increase since the previous message.
     Delta,
-    /// What was added since the client's start.
+    /// The cumulative total since the client started.
     Total,
 }
 
-/// One value of a metric.
+/// One data point of a metric.
 #[derive(Clone, Copy, Debug)]
 pub struct MetricPoint<'a> {
     /// The metric's name.
     pub name: &'a str,
-    /// What the value means.
+    /// How to interpret the value.
     pub kind: PointKind,
-    /// The value.
+    /// The reported value.
     pub value: f64,
-    /// What the client says about this value, such as the broker that it is about.
+    /// The attributes of this data point, such as the broker it refers to.
     pub attributes: Attributes<'a>,
-    /// What the client says about itself, such as its group.
+    /// The attributes of the client, such as its group.
     pub resource: Attributes<'a>,
 }
 
-/// Names with their values.
+/// A list of key-value attributes.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Attributes<'a> {
     message: &'a [u8],
-    /// The number of the field that has them.
+    /// The Protobuf field number of the attributes.
     field: u64,
 }
 
 impl<'a> Attributes<'a> {
-    /// Each name with its value. What is damaged, or no single value, is left out.
+    /// Iterates over the keys and values, skipping malformed and non-scalar attributes.
     pub fn iter(self) -> impl Iterator<Item = (&'a str, Cow<'a, str>)> {
         parts(self.message, self.field).filter_map(|part| attribute(part.ok()?))
     }
@@ -74,10 +74,10 @@ fn attribute(pair: &[u8]) -> Option<(&str, Cow<'_, str>)> {
     Some((text(pair, 1).ok()?, value))
 }
 
-/// Calls `visit` with every value, in their order.
+/// Calls `visit` with every data point, in order.
 ///
 /// # Errors
-/// When the bytes are no such message. Values before the damage were visited.
+/// Fails if the message is malformed. Data points before the error have already been visited.
 pub fn read_points<'a>(
     data: &'a [u8],
     mut visit: impl FnMut(MetricPoint<'a>),
@@ -169,7 +169,7 @@ mod tests {
         message(&[(1, resource), (2, &message(&[(2, metric)]))])
     }
 
-    /// A gauge, and a sum of changes whose kind stands behind its values.
+    /// Builds a gauge, and a delta sum whose temporality follows its data points.
     fn sample() -> Vec<u8> {
         let gauge = message(&[(1, &point(1.5, &pair("node_id", "7")))]);
         let mut sum = message(&[(1, &point(3.0, &pair("a", "b")))]);
@@ -196,7 +196,7 @@ mod tests {
         found
     }
 
-    /// The figures of clients would be missing, or changes would be taken for totals.
+    /// Also checks that deltas are not mistaken for cumulative totals.
     #[test]
     fn values_are_found_in_their_messages() {
         let resource = r#"["group_id=g", "client_id=forged"]"#;
@@ -207,7 +207,8 @@ mod tests {
         assert_eq!(read(&sample()), expected);
     }
 
-    /// A client could pass for another one, or a small message become a huge one on its way.
+    /// A client must not be able to impersonate another, or make a small message expand without
+    /// limit.
     #[test]
     fn attributes_of_the_connection_replace_what_the_client_says() {
         let own = [("client_id", "c"), ("user", "alice")];
@@ -224,7 +225,7 @@ mod tests {
         assert_eq!(with_attributes(&many, &own, 20_000), Err(OtlpError::TooLarge));
     }
 
-    /// Bytes of a hostile client would stop the node, or be taken for metrics.
+    /// Malicious input must neither crash the node nor be accepted as metrics.
     #[test]
     fn damaged_messages_are_refused() {
         let sample = sample();

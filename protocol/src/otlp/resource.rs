@@ -1,15 +1,15 @@
-//! Adds to a message of metrics what the broker knows about the client.
+//! Adds the broker's attributes for a client to its metrics message.
 
 use std::borrow::Cow;
 
 use super::fields::{FieldValue, Fields, OtlpError, parts, put_bytes, text};
 
-/// The same message with these attributes in every resource. They replace those of the client that
-/// have the same names. Java sends each metric with a resource of its own; equal ones that follow
-/// each other become one.
+/// Returns the message with these attributes in every resource, replacing client attributes of the
+/// same name. The Java client sends a separate resource for each metric; consecutive equal
+/// resources are merged.
 ///
 /// # Errors
-/// When the bytes are no such message, or the new one would have more than `limit_bytes`.
+/// Fails if the message is malformed or the result would exceed `limit_bytes`.
 pub fn with_attributes(
     data: &[u8],
     attributes: &[(&str, &str)],
@@ -44,7 +44,7 @@ struct OpenResource<'a> {
 }
 
 impl OpenResource<'_> {
-    /// Writes it, and leaves an empty one.
+    /// Writes the resource and resets it to empty.
     fn finish(
         &mut self,
         out: &mut Vec<u8>,
@@ -76,7 +76,8 @@ impl OpenResource<'_> {
     }
 }
 
-/// The resource of a ResourceMetrics. Protobuf lets a message come in several parts.
+/// Returns the resource of a ResourceMetrics. Protobuf allows a message to be split into several
+/// parts.
 fn resource(of_resource: &[u8]) -> Result<Cow<'_, [u8]>, OtlpError> {
     let mut found = Cow::Borrowed(&[][..]);
     for part in parts(of_resource, 1) {
@@ -90,7 +91,7 @@ fn resource(of_resource: &[u8]) -> Result<Cow<'_, [u8]>, OtlpError> {
     Ok(found)
 }
 
-/// Attributes as fields of a resource.
+/// Encodes attributes as fields of a resource.
 fn encoded(attributes: &[(&str, &str)]) -> Vec<u8> {
     let mut out = Vec::new();
     for (name, value) in attributes {

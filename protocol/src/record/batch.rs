@@ -27,7 +27,7 @@ use crate::record::compression::Compression;
 
 /// The size of the header, in bytes.
 pub const HEADER_BYTES: usize = 61;
-/// The bytes before and including the length field, which it does not count.
+/// The size of the base offset and length fields, which the length does not include.
 pub const LOG_OVERHEAD_BYTES: usize = 12;
 /// The position of the length.
 pub const LENGTH_POSITION: usize = 8;
@@ -42,7 +42,7 @@ pub const ATTRIBUTES_POSITION: usize = 21;
 /// The position of the largest timestamp.
 pub const MAX_TIMESTAMP_POSITION: usize = 35;
 
-/// Why bytes are not a record batch.
+/// An error from parsing or verifying a record batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BatchError {
     /// The bytes end before the batch does.
@@ -89,13 +89,13 @@ impl Attributes {
     const CONTROL: i16 = 1 << 5;
     const DELETE_HORIZON: i16 = 1 << 6;
 
-    /// The codec, if the id is valid.
+    /// Returns the codec, or `None` if its id is invalid.
     #[must_use]
     pub fn codec(self) -> Option<Compression> {
         Compression::from_id((self.0 & Self::CODEC) as i8)
     }
 
-    /// The origin of the timestamps.
+    /// Returns the timestamp type.
     #[must_use]
     pub fn timestamp_type(self) -> TimestampType {
         if self.0 & Self::LOG_APPEND_TIME == 0 {
@@ -169,7 +169,8 @@ impl<'a> Batch<'a> {
     /// Parses the batch at the start of `bytes`. Returns it and the remaining bytes.
     ///
     /// # Errors
-    /// When the bytes do not start with a complete batch of magic 2. Does not verify the checksum.
+    /// Fails if the bytes do not start with a complete batch of magic 2. Does not verify the
+    /// checksum.
     pub fn parse(bytes: &'a [u8]) -> Result<(Self, &'a [u8]), BatchError> {
         let found_bytes = bytes.len();
         let truncated = |needed_bytes| BatchError::Truncated { needed_bytes, found_bytes };
@@ -220,7 +221,7 @@ impl<'a> Batch<'a> {
         u32::from_be_bytes(self.field(CRC_POSITION))
     }
 
-    /// The attributes.
+    /// Returns the codec, timestamp type and flags.
     #[must_use]
     pub fn attributes(&self) -> Attributes {
         Attributes(i16::from_be_bytes(self.field(ATTRIBUTES_POSITION)))
@@ -316,14 +317,14 @@ impl<'a> Batch<'a> {
     }
 }
 
-/// One whole batch that shares its bytes with where they came from, such as a request's frame.
+/// A complete batch that shares its bytes with their source, such as a request frame.
 ///
-/// It is parsed once, when it is made; [`SharedBatch::view`] does not parse it again.
+/// It is parsed once, on creation; [`SharedBatch::view`] does not parse it again.
 #[derive(Clone, Debug)]
 pub struct SharedBatch(Bytes);
 
 impl SharedBatch {
-    /// The batch at the start of `bytes`, and what follows it.
+    /// Parses the batch at the start of `bytes`. Returns it and the remaining bytes.
     ///
     /// # Errors
     /// As [`Batch::parse`].
@@ -333,7 +334,7 @@ impl SharedBatch {
         Ok((Self(bytes), rest))
     }
 
-    /// The batch.
+    /// Borrows the batch.
     #[must_use]
     pub fn view(&self) -> Batch<'_> {
         let header = self.0.first_chunk().expect("a batch that was parsed has a whole header");
@@ -341,7 +342,7 @@ impl SharedBatch {
     }
 }
 
-/// CRC-32C (Castagnoli), the checksum of record batches.
+/// Computes CRC-32C (Castagnoli), the checksum of record batches.
 #[must_use]
 pub fn crc32c(bytes: &[u8]) -> u32 {
     crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32Iscsi, bytes) as u32

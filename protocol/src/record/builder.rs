@@ -66,7 +66,7 @@ pub struct BatchBuilder {
 }
 
 impl BatchBuilder {
-    /// A batch without records.
+    /// Creates an empty batch.
     #[must_use]
     pub fn new(options: BatchOptions) -> Self {
         Self {
@@ -96,7 +96,7 @@ impl BatchBuilder {
         self.count
     }
 
-    /// Its size before compression.
+    /// Returns the size of the batch before compression, in bytes.
     #[must_use]
     pub fn uncompressed_bytes(&self) -> usize {
         HEADER_BYTES + self.records.len()
@@ -168,7 +168,7 @@ impl BatchBuilder {
     /// Encodes the batch.
     ///
     /// # Errors
-    /// When the codec fails, which happens only for invalid levels.
+    /// Fails if the codec fails, which happens only for invalid levels.
     pub fn build(&self) -> Result<Bytes, CompressionError> {
         let options = &self.options;
         let compressed;
@@ -240,7 +240,7 @@ mod tests {
             .collect()
     }
 
-    /// Splitting a batch that is too large would lose or change records.
+    /// Splitting an oversized batch must not lose or change records.
     #[test]
     fn halves_have_the_same_records() {
         let whole = |sizes: &[usize]| {

@@ -28,7 +28,7 @@ pub enum Compression {
 }
 
 impl Compression {
-    /// The codec for an id in a batch's attributes.
+    /// Returns the codec for an id in a batch's attributes.
     #[must_use]
     pub fn from_id(id: i8) -> Option<Self> {
         [Self::None, Self::Gzip, Self::Snappy, Self::Lz4, Self::Zstd]
@@ -36,13 +36,13 @@ impl Compression {
             .copied()
     }
 
-    /// The id in a batch's attributes.
+    /// Returns the id used in a batch's attributes.
     #[must_use]
     pub const fn id(self) -> i8 {
         self as i8
     }
 
-    /// The name used in configurations.
+    /// Returns the name used in configurations.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -54,7 +54,7 @@ impl Compression {
         }
     }
 
-    /// The codec with this name; `uncompressed` also means none.
+    /// Returns the codec with this name; `uncompressed` is an alias for `none`.
     #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
         Some(match name {
@@ -68,16 +68,16 @@ impl Compression {
     }
 }
 
-/// Why bytes cannot be decompressed.
+/// An error from compression or decompression.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CompressionError {
-    /// They are damaged, or not of this codec.
+    /// The data is corrupt or was not compressed with this codec.
     #[error("the records are not valid {}", .0.name())]
     Corrupt(Compression),
     /// The decompressed size exceeds the limit.
     #[error("the records decompress to more than {limit_bytes} bytes")]
     TooLarge {
-        /// The limit.
+        /// The maximum decompressed size, in bytes.
         limit_bytes: usize,
     },
 }
@@ -93,14 +93,14 @@ const ZSTD_WINDOW_LOG: u32 = 23;
 /// log₂ of the largest zstd window accepted at all, which is the limit of other readers too. The
 /// highest levels declare it even for a few bytes.
 const ZSTD_LARGEST_WINDOW_LOG: u32 = 27;
-/// The largest contents of a frame with such a window. This bounds the part of the window that is
-/// used.
+/// The maximum decompressed size of a frame with such a window. This bounds the part of the window
+/// that is used.
 const ZSTD_LARGE_WINDOW_PLAIN_BYTES: usize = 32 * 1024 * 1024;
 
 /// Compresses bytes. The level is ignored for codecs without levels.
 ///
 /// # Errors
-/// When the codec's library fails, which happens only for invalid levels.
+/// Fails if the codec's library fails, which happens only for invalid levels.
 pub fn compress(
     codec: Compression,
     level: Option<i32>,
@@ -119,8 +119,8 @@ pub fn compress(
 /// only, not for all the decompressed bytes.
 ///
 /// # Errors
-/// When the bytes are damaged, decompress to more than `plain_limit_bytes`, or the result has more
-/// than `limit_bytes`.
+/// Fails if the data is corrupt, decompresses to more than `plain_limit_bytes`, or the result
+/// exceeds `limit_bytes`.
 pub fn recompress(
     source: Compression,
     compressed: &[u8],
@@ -141,7 +141,7 @@ pub fn recompress(
     encoder.finish().map(|limited| limited.out).map_err(ended)
 }
 
-/// The decompressed size, computed without keeping the bytes.
+/// Computes the decompressed size without keeping the bytes.
 fn plain_bytes(
     codec: Compression,
     compressed: &[u8],
@@ -278,7 +278,7 @@ impl<W: Write> Write for Encoder<W> {
     }
 }
 
-/// Decompresses piece by piece, up to a limit.
+/// A streaming decompressor with a size limit.
 ///
 /// Uses only the codec's own memory: about 100 KiB for gzip, a window of at most 8 MiB for zstd,
 /// and one block for the others, as large as its decompressed contents.
@@ -299,7 +299,7 @@ impl<'a> Decoder<'a> {
     /// Starts to decompress.
     ///
     /// # Errors
-    /// When the first bytes do not belong to this codec.
+    /// Fails if the first bytes are not valid for this codec.
     pub fn begin(
         codec: Compression,
         compressed: &'a [u8],
@@ -373,7 +373,7 @@ fn zstd_window_log(frame: &[u8]) -> u32 {
 /// Decompresses into `out`, which is cleared first and whose memory is reused.
 ///
 /// # Errors
-/// When the bytes are damaged or decompress to more than `limit_bytes`.
+/// Fails if the data is corrupt or decompresses to more than `limit_bytes`.
 pub fn decompress(
     codec: Compression,
     compressed: &[u8],
@@ -400,7 +400,6 @@ mod tests {
         Compression::Zstd,
     ];
 
-    /// Compressed records could not be decompressed again.
     #[test]
     fn every_codec_gives_back_what_it_took() {
         let plain: Vec<u8> = (0..200_000u32).map(|n| (n.wrapping_mul(n) >> 7) as u8).collect();
@@ -412,7 +411,7 @@ mod tests {
         }
     }
 
-    /// `compression.lz4.level` would have no effect, or produce unreadable data.
+    /// `compression.lz4.level` must take effect, and the output must be readable.
     #[test]
     fn lz4_has_levels() {
         let words = ["order", "customer", "shipped", "paid", "returned", "amount"];
@@ -431,7 +430,6 @@ mod tests {
         assert!(sizes.last() < sizes.first(), "{sizes:?}");
     }
 
-    /// A few bytes could fill the memory.
     #[test]
     fn bombs_stop_at_the_limit() {
         let plain = vec![0u8; 50_000_000];
@@ -444,7 +442,6 @@ mod tests {
         }
     }
 
-    /// Invalid bytes would cause a panic or be accepted as data.
     #[test]
     fn garbage_is_refused() {
         let mut out = Vec::new();
@@ -455,8 +452,8 @@ mod tests {
         }
     }
 
-    /// A topic with a compression setting would store another codec, or the conversion could fill
-    /// the memory.
+    /// Recompression for a topic's compression setting must produce that codec and use bounded
+    /// memory.
     #[test]
     fn codecs_are_changed_behind_limits() {
         let plain: Vec<u8> = (0..200_000u32).map(|n| (n.wrapping_mul(n) >> 7) as u8).collect();
@@ -479,7 +476,7 @@ mod tests {
         }
     }
 
-    /// Batches of producers with the highest zstd levels would be refused, or use up the memory.
+    /// Batches compressed at the highest zstd levels must be accepted without exhausting memory.
     #[test]
     fn large_windows_are_read_up_to_a_limit() {
         let compressed = |window_log, plain: &[u8]| {
@@ -502,7 +499,7 @@ mod tests {
         decompress(Compression::Zstd, &compressed(20, &zeros), limit_bytes, &mut out).unwrap();
     }
 
-    /// Clients that send raw snappy blocks would be refused.
+    /// Some clients send raw snappy blocks.
     #[test]
     fn a_raw_snappy_block_is_read() {
         let block = snap::raw::Encoder::new().compress_vec(b"hello hello hello").unwrap();

@@ -30,7 +30,7 @@ pub enum ControlType {
 }
 
 impl ControlType {
-    /// The type with this number.
+    /// Returns the type with this number.
     #[must_use]
     pub fn from_number(number: i16) -> Option<Self> {
         [
@@ -46,14 +46,14 @@ impl ControlType {
         .copied()
     }
 
-    /// The key of a record of this type.
+    /// Returns the key of a record of this type.
     #[must_use]
     pub const fn key(self) -> [u8; 4] {
         let number = (self as i16).to_be_bytes();
         [0, 0, number[0], number[1]]
     }
 
-    /// The type in a record's key.
+    /// Parses the type from a record's key.
     #[must_use]
     pub fn from_key(key: &[u8]) -> Option<Self> {
         let [_, _, high, low] = *key.first_chunk::<4>()?;
@@ -110,7 +110,7 @@ mod tests {
     use super::*;
     use crate::record::batch::Batch;
 
-    /// Kafka's consumers would not recognise the end of a transaction.
+    /// The marker must match Kafka's encoding, so that its consumers recognise it.
     #[test]
     fn a_marker_is_78_bytes() {
         let marker = end_transaction_marker(

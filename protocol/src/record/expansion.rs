@@ -10,13 +10,13 @@ use super::batch::Batch;
 use super::compression::{Compression, Decoder};
 use super::validate::MAX_PLAIN_BYTES;
 
-/// The decompressed bytes that each byte of a batch pays for.
+/// The decompressed bytes allowed per byte of a batch without charging the budget.
 pub const MAX_PLAIN_RATIO: usize = 1_100;
-/// The most bytes that a block of Zstandard decompresses to (RFC 8878).
+/// The maximum decompressed size of a Zstandard block, in bytes (RFC 8878).
 const ZSTD_BLOCK_BYTES: usize = 128 * 1024;
 const ZSTD_MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
 
-/// The decompressed bytes beyond [`MAX_PLAIN_RATIO`] that a request has left.
+/// A request's remaining budget for decompressed bytes beyond [`MAX_PLAIN_RATIO`].
 #[derive(Debug)]
 pub struct ExpansionBudget {
     left_bytes: usize,
@@ -37,8 +37,8 @@ impl ExpansionBudget {
             && zstd_bound(batch.records_bytes()).is_none_or(|bound| bound > paid_bytes(batch))
     }
 
-    /// Decompresses a batch and charges its excess. Returns false if that is more than is left.
-    /// A batch that is invalid by itself passes, so that its validation names the cause.
+    /// Decompresses a batch and charges its excess. Returns false if that exceeds the remaining
+    /// budget. An invalid batch passes, so that validation reports the real cause.
     #[must_use]
     pub fn charge(&mut self, batch: &Batch<'_>) -> bool {
         let allowed_bytes = paid_bytes(batch).saturating_add(self.left_bytes);
@@ -53,17 +53,19 @@ fn paid_bytes(batch: &Batch<'_>) -> usize {
     batch.total_bytes().saturating_mul(MAX_PLAIN_RATIO)
 }
 
-/// The bytes that a batch decompresses to before its end or an error, up to `limit_bytes` + 1.
+/// Returns the number of bytes that a batch decompresses to before its end or an error, up to
+/// `limit_bytes` + 1.
 fn measure(batch: &Batch<'_>, limit_bytes: usize) -> usize {
     let codec = batch.attributes().codec().unwrap_or_default();
     let Ok(decoder) = Decoder::begin(codec, batch.records_bytes(), usize::MAX) else { return 0 };
     let mut limited = io::Read::take(decoder, limit_bytes as u64 + 1);
-    // The bytes before an error were work too.
+    // Bytes decompressed before an error count too.
     let _ = io::copy(&mut limited, &mut io::sink());
     limit_bytes + 1 - limited.limit() as usize
 }
 
-/// An upper bound of the decompressed size; `None` unless the bytes are exactly one frame.
+/// Returns an upper bound of the decompressed size, or `None` unless the bytes are exactly one
+/// frame.
 fn zstd_bound(frame: &[u8]) -> Option<usize> {
     let (descriptor, rest) = frame.strip_prefix(&ZSTD_MAGIC)?.split_first()?;
     let is_one_segment = descriptor & 0x20 != 0;

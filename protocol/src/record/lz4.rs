@@ -1,4 +1,4 @@
-//! Reads LZ4 frames block by block, with memory for the actual contents of one block.
+//! Reads LZ4 frames block by block, allocating only for the actual contents of one block.
 //!
 //! | bytes | what |
 //! | --- | --- |
@@ -53,7 +53,7 @@ impl<'a> Frame<'a> {
     /// Parses the header of the frame.
     ///
     /// # Errors
-    /// When it is not valid.
+    /// Fails if the header is invalid.
     pub(crate) fn open(bytes: &'a [u8]) -> io::Result<Self> {
         let mut rest = bytes;
         if word(&mut rest)? != MAGIC {
@@ -125,8 +125,7 @@ impl<'a> Frame<'a> {
         Ok(true)
     }
 
-    /// Decompresses a block. It starts with memory for the usual size, and gets more only when that
-    /// is full.
+    /// Decompresses a block into a buffer of the typical size, which grows only when it is full.
     fn expand(&mut self, stored: &[u8]) -> io::Result<()> {
         let mut room = stored.len().saturating_mul(GROWTH).max(FIRST_BYTES).min(self.block_bytes);
         loop {
@@ -215,7 +214,7 @@ mod tests {
         (0..700_000u32).map(|n| (n.wrapping_mul(n) >> 13) as u8).collect()
     }
 
-    /// Frames with other block sizes, linked blocks or checksums would be refused.
+    /// Covers all block sizes, linked blocks and checksums.
     #[test]
     fn every_kind_of_frame_is_read() {
         let plain = sample();
@@ -238,7 +237,7 @@ mod tests {
         }
     }
 
-    /// Damaged frames would be accepted.
+    /// Corrupt frames must be rejected.
     #[test]
     fn checksums_and_sizes_are_believed() {
         let info = || FrameInfo::new().content_checksum(true).block_checksums(true);
@@ -250,7 +249,7 @@ mod tests {
         }
     }
 
-    /// A few bytes that declare large blocks would use megabytes.
+    /// A small frame that declares large blocks must not allocate megabytes.
     #[test]
     fn memory_is_for_what_comes_out() {
         let info = FrameInfo::new().block_size(BlockSize::Max4MB);

@@ -1,4 +1,4 @@
-//! Walks over the records of a batch in any codec, with memory for one window.
+//! Iterates over the records of a batch in any codec, using a fixed-size window.
 //!
 //! A compressed batch of a few kilobytes can contain hundreds of megabytes, in many records or in
 //! one. They are never in memory as a whole: a record that fits into the window is read there, and
@@ -12,7 +12,7 @@ use super::record::{Cursor, Record, RecordError};
 
 /// The size of the window, in bytes.
 const WINDOW_BYTES: usize = 128 * 1024;
-/// The longest variable-length integer.
+/// The maximum size of a varint, in bytes.
 const VARINT_BYTES: usize = 10;
 
 /// Memory that is reused from batch to batch.
@@ -30,14 +30,14 @@ pub struct Outline {
     pub offset_delta: i32,
     /// Whether it has a key.
     pub has_key: bool,
-    /// Its size, with the length in front.
+    /// The size of the record in bytes, including its length prefix.
     pub total_bytes: usize,
 }
 
-/// Why the records of a batch cannot be read.
+/// An error from reading the records of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OutlineError {
-    /// They cannot be decompressed, or exceed the limit.
+    /// The records cannot be decompressed or exceed the limit.
     #[error(transparent)]
     Compression(CompressionError),
     /// A record is invalid.
@@ -55,7 +55,7 @@ impl<'a> Outlines<'a> {
     /// Starts at the first record. The records may decompress to at most `limit_bytes`.
     ///
     /// # Errors
-    /// When the batch names an unknown codec, or the bytes do not match the codec.
+    /// Fails if the codec is unknown or the bytes do not match it.
     pub fn of(
         batch: &Batch<'a>,
         limit_bytes: usize,
@@ -73,7 +73,7 @@ impl<'a> Outlines<'a> {
     /// Whether bytes are left after the last record.
     ///
     /// # Errors
-    /// When the rest cannot be decompressed.
+    /// Fails if the remaining bytes cannot be decompressed.
     pub fn has_rest(&mut self) -> Result<bool, OutlineError> {
         Ok(self.window.fill(1)? > 0)
     }
@@ -95,7 +95,7 @@ impl Iterator for Outlines<'_> {
     }
 }
 
-/// A window of the decompressed bytes: those that were not consumed yet.
+/// A window of decompressed bytes that have not been consumed yet.
 struct Window<'a> {
     decoder: Decoder<'a>,
     codec: Compression,
@@ -261,7 +261,7 @@ mod tests {
         Ok(walked)
     }
 
-    /// Record sizes around that of the window.
+    /// Returns record sizes close to the window size.
     fn sizes() -> Vec<usize> {
         let around = |size: usize| (size - 30..size + 5).step_by(3);
         [0, 1, 100].into_iter().chain(around(WINDOW_BYTES)).chain([3 * WINDOW_BYTES]).collect()
@@ -280,7 +280,7 @@ mod tests {
         builder.build().unwrap().to_vec()
     }
 
-    /// A record at the edge of the window would be refused or read incorrectly.
+    /// Covers records at the window boundary.
     #[test]
     fn records_of_every_size_are_outlined_in_every_codec() {
         let long_key = "é".repeat(WINDOW_BYTES);
@@ -314,7 +314,7 @@ mod tests {
         }
     }
 
-    /// A batch with a huge decompressed size would be read to its end.
+    /// A batch with a huge decompressed size must not be read to its end.
     #[test]
     fn the_limit_ends_the_walk() {
         for id in 1..5 {
@@ -325,7 +325,7 @@ mod tests {
         }
     }
 
-    /// A damaged large record would be accepted, or more bytes be expected after a truncated one.
+    /// Corrupt and truncated large records must fail in the same way as small ones.
     #[test]
     fn large_records_are_judged_as_small_ones() {
         for value_bytes in [10, 2 * WINDOW_BYTES] {

@@ -24,7 +24,7 @@ pub mod stream;
 const BASE_TIMESTAMP_POSITION: usize = 27;
 const RECORD_COUNT_POSITION: usize = 57;
 
-/// Why a batch cannot be rebuilt.
+/// An error from rebuilding a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RebuildError {
     /// A record is invalid.
@@ -33,7 +33,7 @@ pub enum RebuildError {
     /// The codec fails.
     #[error(transparent)]
     Compression(CompressionError),
-    /// The result would exceed the largest size of a batch.
+    /// The result would exceed the maximum batch size.
     #[error("the batch would be larger than a batch can be")]
     TooLarge,
 }
@@ -47,7 +47,7 @@ pub struct Kept<'k> {
     pub delete_horizon: Option<Timestamp>,
 }
 
-/// The timestamp of a record.
+/// Returns the timestamp of a record.
 #[must_use]
 pub fn timestamp_of(batch: &Batch<'_>, record: &Record<'_>) -> Timestamp {
     match batch.attributes().timestamp_type() {
@@ -194,7 +194,7 @@ mod tests {
         out
     }
 
-    /// Offset, timestamp and key of each record.
+    /// Returns the offset, timestamp and key of each record.
     fn records(bytes: &[u8]) -> Vec<(i64, i64, u8)> {
         let (batch, rest) = Batch::parse(bytes).unwrap();
         assert!(rest.is_empty());
@@ -219,7 +219,7 @@ mod tests {
         found
     }
 
-    /// Offsets of records would change, or a producer's sequence would be lost.
+    /// Retained records keep their offsets, and the batch keeps its producer's sequence.
     #[test]
     fn kept_records_stay_what_they_were() {
         for id in 0..5 {
@@ -241,14 +241,12 @@ mod tests {
         }
     }
 
-    /// A batch that keeps all its records would change.
     #[test]
     fn a_batch_with_all_its_records_is_the_same() {
         let original = batch(Compression::None, TimestampType::CreateTime);
         assert_eq!(rebuilt(&original, &[true; 4], None), original);
     }
 
-    /// Records with append time would get another timestamp.
     #[test]
     fn stamped_records_keep_the_leaders_time() {
         let original = batch(Compression::Lz4, TimestampType::LogAppendTime);
@@ -258,7 +256,7 @@ mod tests {
         }
     }
 
-    /// The last sequence of a producer would be lost with its last record.
+    /// A producer's last sequence must survive the removal of its last record.
     #[test]
     fn an_empty_batch_keeps_its_producer() {
         let original = batch(Compression::Zstd, TimestampType::CreateTime);

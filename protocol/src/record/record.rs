@@ -7,10 +7,10 @@
 
 use std::borrow::Cow;
 
-/// Why bytes are not a valid record.
+/// An error from parsing a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
-    /// They end inside a record.
+    /// The bytes end inside a record.
     #[error("the batch ends inside a record")]
     Truncated,
     /// A variable-length integer is too long.
@@ -31,7 +31,7 @@ pub fn put_varint(out: &mut Vec<u8>, value: i64) {
     out.push(bits as u8);
 }
 
-/// The encoded size of a zigzag varint, in bytes.
+/// Returns the encoded size of a zigzag varint, in bytes.
 #[must_use]
 pub fn varint_bytes(value: i64) -> usize {
     let bits = ((value << 1) ^ (value >> 63)) as u64;
@@ -60,10 +60,10 @@ impl<'a> Cursor<'a> {
         Ok(*first)
     }
 
-    /// A zigzag varint of at most 32 bits.
+    /// Reads a zigzag varint of at most 32 bits.
     #[inline(always)]
     pub(crate) fn varint(&mut self) -> Result<i32, RecordError> {
-        // Nearly all of them have one or two bytes.
+        // Nearly all varints have one or two bytes.
         match self.bytes {
             [first, rest @ ..] if *first < 0x80 => {
                 self.bytes = rest;
@@ -87,7 +87,7 @@ impl<'a> Cursor<'a> {
         Ok((bits >> 1) as i32 ^ -((bits & 1) as i32))
     }
 
-    /// A zigzag varint of at most 64 bits.
+    /// Reads a zigzag varint of at most 64 bits.
     #[inline(always)]
     pub(crate) fn varlong(&mut self) -> Result<i64, RecordError> {
         let first = self.byte()?;
@@ -142,7 +142,7 @@ pub struct Record<'a> {
     pub timestamp_delta: i64,
     /// The offset, relative to the batch's base offset.
     pub offset_delta: i32,
-    /// The key.
+    /// The key, or `None` if it is null.
     pub key: Option<&'a [u8]>,
     /// The value; `None` is a tombstone.
     pub value: Option<&'a [u8]>,
@@ -152,13 +152,13 @@ pub struct Record<'a> {
 }
 
 impl<'a> Record<'a> {
-    /// The record's bytes from the offset delta on, which are the same in any batch.
+    /// Returns the record's bytes from the offset delta on, which are the same in any batch.
     #[must_use]
     pub fn behind_timestamp(&self) -> &'a [u8] {
         self.behind_timestamp
     }
 
-    /// The headers, in order and with duplicates.
+    /// Returns the headers in order, including duplicates.
     #[must_use]
     pub fn headers(&self) -> Headers<'a> {
         Headers { left: self.header_count, cursor: Cursor::new(self.header_bytes) }
@@ -212,8 +212,8 @@ impl<'a> Record<'a> {
     }
 }
 
-/// A header: a key, and a value that may be null. Invalid UTF-8 in the key is shown as U+FFFD, as
-/// in Apache Kafka's consumer. The stored bytes do not change.
+/// A header: a key and a nullable value. Invalid UTF-8 in the key is replaced with U+FFFD, as in
+/// Apache Kafka's consumer. The stored bytes do not change.
 pub type Header<'a> = (Cow<'a, str>, Option<&'a [u8]>);
 
 /// The headers of a record.
@@ -299,7 +299,6 @@ impl<'a> Iterator for Records<'a> {
 mod tests {
     use super::*;
 
-    /// Variable-length integers would be encoded differently from other clients.
     #[test]
     fn varints_have_kafkas_bytes() {
         let vectors: &[(i64, &[u8])] = &[

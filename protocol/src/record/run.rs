@@ -23,19 +23,19 @@ pub struct Batches<'a> {
 }
 
 impl<'a> Batches<'a> {
-    /// The batches at the start of `bytes`.
+    /// Starts iterating at the beginning of `bytes`.
     #[must_use]
     pub fn new(bytes: &'a [u8]) -> Self {
         Self { rest: bytes, position: 0 }
     }
 
-    /// The number of bytes in the batches so far.
+    /// Returns the total size of the batches returned so far, in bytes.
     #[must_use]
     pub fn position(&self) -> usize {
         self.position
     }
 
-    /// How the sequence ended, once the iteration is over.
+    /// Returns how the sequence ended, once the iteration is over.
     #[must_use]
     pub fn tail(&self) -> Tail {
         if self.rest.is_empty() {

@@ -1,11 +1,10 @@
-//! The leader's validation of a client's batch, which keeps out batches that would break every
-//! consumer.
+//! Leader-side validation of a client's batch, which rejects batches that would break consumers.
 //!
 //! A batch must have magic 2, base offset 0, no control records, a record count that matches its
 //! offsets, and offset deltas 0, 1, 2, …. Compacted topics need keys, and timestamps must be within
-//! the configured bounds. One invalid record refuses the whole batch. Uncompressed records are
-//! checked in place, without an allocation. Compressed ones go through a small, reused window, with
-//! a limit on their total size.
+//! the configured bounds. One invalid record causes the whole batch to be rejected. Uncompressed
+//! records are checked in place, without allocating. Compressed ones go through a small, reused
+//! window, with a limit on their total size.
 
 use crate::error_code::ErrorCode;
 use crate::ids::{Offset, Sequence, Timestamp};
@@ -15,7 +14,7 @@ pub use crate::record::outline::Scratch;
 use crate::record::outline::{Outline, OutlineError, Outlines};
 use crate::record::record::{Cursor, Record, RecordError};
 
-/// The most invalid records that an answer lists.
+/// The maximum number of invalid records listed in a response.
 const MAX_RECORD_ERRORS: usize = 32;
 /// The largest decompressed size of a batch.
 pub const MAX_PLAIN_BYTES: usize = 256 * 1024 * 1024;
@@ -25,7 +24,7 @@ pub const MAX_PLAIN_BYTES: usize = 256 * 1024 * 1024;
 pub struct Rules {
     /// The current time.
     pub now: Timestamp,
-    /// Who sets the timestamps.
+    /// Whether the producer or the leader sets the timestamps.
     pub timestamp_type: TimestampType,
     /// How much older than the current time a record may be, in milliseconds.
     pub before_max_ms: i64,
@@ -52,7 +51,7 @@ pub struct Validated {
     pub header_timestamp_matches: bool,
 }
 
-/// Why a batch is refused.
+/// The reason why a batch is rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Invalid {
     /// The error code for the client.
@@ -191,8 +190,8 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// Checks records that are not compressed; answers whether bytes are left after the last one.
-    /// Most of the time that a batch of small records takes is spent here.
+    /// Checks uncompressed records and returns whether bytes are left after the last one. This is
+    /// the hot path for batches of small records.
     fn plain_records(&mut self, batch: &Batch<'_>) -> Result<bool, RecordError> {
         let mut cursor = Cursor::new(batch.records_bytes());
         for _ in 0..batch.record_count() {
@@ -334,7 +333,7 @@ mod tests {
         validate(&batch, rules, &mut Scratch::default())
     }
 
-    /// A valid batch would be refused, or its largest timestamp be wrong.
+    /// Also checks the reported largest timestamp.
     #[test]
     fn good_batches_pass_in_every_codec() {
         for id in 0..5 {
@@ -347,7 +346,7 @@ mod tests {
         }
     }
 
-    /// A timestamp in the far future would block retention for ever.
+    /// A timestamp in the far future would block retention indefinitely.
     #[test]
     fn timestamps_out_of_bounds_name_their_record() {
         let error = check(&batch(Compression::None, &[5, 2_000_000_000]), &rules()).unwrap_err();
@@ -370,7 +369,7 @@ mod tests {
         assert!(check(&bytes, &rules()).is_ok());
     }
 
-    /// Records that unfold to more than consumers can hold would be stored.
+    /// Records that decompress to more than consumers can hold must not be stored.
     #[test]
     fn compressed_records_have_a_largest_size() {
         let rules = Rules { max_plain_record_bytes: 15, walk_records: false, ..rules() };
@@ -414,7 +413,7 @@ mod tests {
         assert_eq!(check(&bytes, &rules()).unwrap_err().code, record);
     }
 
-    /// Bytes from an untrusted client could crash the broker.
+    /// Untrusted bytes must never crash the broker.
     #[test]
     fn any_byte_may_be_wrong() {
         for id in 0..5 {

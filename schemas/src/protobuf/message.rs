@@ -1,8 +1,8 @@
-//! Messages of Protobuf's binary form as JSON.
+//! Converts binary Protobuf messages to JSON.
 //!
-//! The fields of a message come in any order, and parts of one field may stand apart. So each
-//! message is read twice: first to note where its fields are, in 8 bytes for each, then to write
-//! them in the order of the schema.
+//! The fields of a message come in any order, and the parts of one field need not be adjacent. Each
+//! message is therefore read twice: first to record where its fields are, in 8 bytes each, then to
+//! write them in schema order.
 
 use super::types::{Field, Kind, MessageType, ProtobufSchema, Scalar};
 use super::well_known::Shape;
@@ -11,11 +11,11 @@ use crate::json::JsonWriter;
 use crate::misfit::Misfit;
 use crate::{calendar, decimal};
 
-/// The most groups within each other.
+/// The maximum nesting depth of groups.
 const MAX_GROUPS: usize = 64;
 const OTHER_TYPE: &str = "a field has another type than in the schema";
 
-/// A value before its type is known.
+/// A wire value, before its schema type is known.
 #[derive(Clone, Copy, Debug)]
 enum Raw<'a> {
     Varint(u64),
@@ -25,12 +25,12 @@ enum Raw<'a> {
     Bytes(&'a [u8]),
 }
 
-/// Where a field of a message is.
+/// The location of one field in a message.
 #[derive(Clone, Copy, Debug)]
 struct Occurrence {
-    /// Its place in the schema.
+    /// The field's index in the schema.
     place: u32,
-    /// The position of its number in the bytes.
+    /// The byte offset of the field's tag.
     at: u32,
 }
 
@@ -57,7 +57,7 @@ fn tag(input: &mut Input<'_>) -> Result<(u32, u8), Misfit> {
     Ok((number.ok_or("a field has no valid number")?, (tag & 7) as u8))
 }
 
-/// The fields of a group, up to its end.
+/// Returns the bytes of a group's fields, up to its end tag.
 fn group<'a>(number: u32, input: &mut Input<'a>) -> Result<&'a [u8], Misfit> {
     let whole = input.0;
     let mut open = vec![number];
@@ -81,7 +81,7 @@ fn group<'a>(number: u32, input: &mut Input<'a>) -> Result<&'a [u8], Misfit> {
     }
 }
 
-/// The last value of a field; none if it is missing.
+/// Returns the last value of a field; `None` if it is missing.
 fn last<'a>(bytes: &'a [u8], wanted: u32) -> Result<Option<Raw<'a>>, Misfit> {
     let (mut input, mut found) = (Input(bytes), None);
     while !input.is_empty() {
@@ -93,7 +93,7 @@ fn last<'a>(bytes: &'a [u8], wanted: u32) -> Result<Option<Raw<'a>>, Misfit> {
     Ok(found)
 }
 
-/// The last number in a field; zero if it is missing.
+/// Returns the last number in a field; zero if it is missing.
 fn last_number(bytes: &[u8], wanted: u32) -> Result<i64, Misfit> {
     match last(bytes, wanted)? {
         None => Ok(0),
@@ -103,7 +103,7 @@ fn last_number(bytes: &[u8], wanted: u32) -> Result<i64, Misfit> {
 }
 
 impl Scalar {
-    /// Reads a value among others of its type.
+    /// Reads one value of a packed field.
     fn read<'a>(self, input: &mut Input<'a>) -> Result<Raw<'a>, Misfit> {
         Ok(match self.zero() {
             Raw::Varint(_) => Raw::Varint(input.varint()?),
@@ -113,7 +113,7 @@ impl Scalar {
         })
     }
 
-    /// The value of a missing field.
+    /// Returns the value of a missing field.
     fn zero<'a>(self) -> Raw<'a> {
         match self {
             Self::Double | Self::Fixed64 | Self::Sfixed64 => Raw::Bits64(0),
@@ -135,7 +135,7 @@ impl Scalar {
                 let number = f32::from_bits(bits);
                 out.float(number.into(), number)
             }
-            // Negative numbers of 32 bits are written with 64.
+            // Negative 32-bit numbers are encoded with 64 bits.
             (Self::Int32, Raw::Varint(value)) => out.value(value as i32),
             (Self::Uint32, Raw::Varint(value)) => out.value(value as u32),
             (Self::Int64, Raw::Varint(value)) => out.value(value.cast_signed()),
@@ -154,10 +154,10 @@ impl Scalar {
 }
 
 impl ProtobufSchema {
-    /// Writes a message as JSON. `path` says which one of the schema it is.
+    /// Writes a message as JSON. `path` selects the message type in the schema.
     ///
     /// # Errors
-    /// If the bytes do not fit the schema, or the JSON becomes too large.
+    /// If the bytes do not match the schema, or the JSON becomes too large.
     pub fn write(&self, path: &[i64], bytes: &[u8], out: &mut JsonWriter) -> Result<(), Misfit> {
         let index = self.at(path).ok_or_else(|| format!("the schema has no message {path:?}"))?;
         self.write_message(index, bytes, out)
@@ -270,7 +270,8 @@ impl ProtobufSchema {
                 Ok(())
             }),
             Kind::Message(index) if found.len() > 1 => {
-                // The parts of a message are merged, and that is what their bytes in a row mean.
+                // The parts of a message are merged, which is equivalent to concatenating their
+                // bytes.
                 let mut whole = Vec::new();
                 for part in values {
                     let Raw::Bytes(part) = part? else { return Err(OTHER_TYPE.into()) };
@@ -323,7 +324,7 @@ impl ProtobufSchema {
     }
 }
 
-/// The value of a missing field.
+/// Returns the value of a missing field.
 fn zero<'a>(kind: &Kind) -> Raw<'a> {
     match kind {
         Kind::Scalar(scalar) => scalar.zero(),
@@ -332,7 +333,7 @@ fn zero<'a>(kind: &Kind) -> Raw<'a> {
     }
 }
 
-/// Writes the key of a map, which is a string in JSON, and the colon behind it.
+/// Writes a map key, which is a string in JSON, and the colon after it.
 fn write_key(kind: Scalar, key: Raw<'_>, out: &mut JsonWriter) -> Result<(), Misfit> {
     if kind == Scalar::String {
         kind.write(key, out)?;
@@ -344,7 +345,7 @@ fn write_key(kind: Scalar, key: Raw<'_>, out: &mut JsonWriter) -> Result<(), Mis
     out.raw(":")
 }
 
-/// A part of a second, without the zeros at its end.
+/// Formats a fraction of a second without trailing zeros.
 fn fraction(nanos: u64) -> String {
     let digits = format!(".{nanos:09}");
     digits.trim_end_matches('0').trim_end_matches('.').to_owned()
@@ -385,7 +386,6 @@ mod tests {
         service Shop { rpc Buy (Order) returns (stream Other) { option (x) = 1; } }
     "#;
 
-    /// A message would be shown with other fields than it has.
     #[test]
     fn fields_have_names_and_order() {
         let empty = r#"{"id":0,"items":[],"steps":[],"states":{},"status":"NEW"}"#;
@@ -411,7 +411,7 @@ mod tests {
         assert_eq!(shown(ORDER, &[2], &[]), Err("the schema has no message [2]".to_owned()));
     }
 
-    /// Messages of old schemas, and those with Google's own types, could not be read.
+    /// Covers proto2 groups and Google's well-known types.
     #[test]
     fn groups_and_known_types_are_read() {
         let old = r#"message M {
@@ -438,7 +438,7 @@ mod tests {
         assert_eq!(shown(known, &[], &bytes.concat()).as_deref(), Ok(expected));
     }
 
-    /// A few bytes could use all memory or the whole stack, and end the broker.
+    /// A few bytes must not exhaust the broker's memory or stack.
     #[test]
     fn a_message_cannot_grow() {
         let text = "message M { optional M m = 1; repeated M n = 2; repeated int32 i = 3; }";

@@ -1,5 +1,5 @@
-//! Reads `.proto` files of all versions. What has no influence on the bytes of a record is skipped:
-//! options, services, extensions and reserved names.
+//! Parses `.proto` files of all syntax versions. Anything that does not affect the encoding is
+//! skipped: options, services, extensions and reserved names.
 
 use std::collections::BTreeMap;
 
@@ -7,32 +7,31 @@ use super::tokens::{Token, Tokens};
 use crate::misfit::Misfit;
 use crate::names::full_name;
 
-/// The most messages within each other.
+/// The maximum nesting depth of messages.
 const MAX_DEPTH: usize = 64;
 
-/// An enum: its names, by their numbers.
+/// The value names of an enum, by number.
 pub type EnumType = BTreeMap<i32, Box<str>>;
 
-/// What a file declares.
+/// The declarations of a file.
 #[derive(Debug, Default)]
 pub struct SourceFile<'a> {
     pub imports: Vec<&'a str>,
-    /// The messages, each before those within it.
+    /// All messages, each before those nested in it.
     pub messages: Vec<SourceMessage<'a>>,
-    /// The messages that are in no other one.
+    /// The top-level messages.
     pub top: Vec<Option<usize>>,
     /// The enums, with their full names.
     pub enums: Vec<(String, EnumType)>,
-    /// Whether fields without a label are written also when they are zero.
+    /// Whether fields without a label are written even when they are zero.
     has_implicit_presence: bool,
 }
 
-/// A message.
 #[derive(Debug)]
 pub struct SourceMessage<'a> {
     /// The full name.
     pub name: String,
-    /// The messages within it, in order. Each map takes a place too.
+    /// The nested messages, in order. Each map also occupies an index.
     pub nested: Vec<Option<usize>>,
     pub fields: Vec<SourceField<'a>>,
 }
@@ -50,10 +49,10 @@ pub struct SourceField<'a> {
     pub has_presence: bool,
 }
 
-/// Reads a file.
+/// Parses a file.
 ///
 /// # Errors
-/// If it is no `.proto` file.
+/// If it is not a valid `.proto` file.
 pub fn parse(text: &str) -> Result<SourceFile<'_>, Misfit> {
     let mut tokens = Tokens(text);
     let mut file = SourceFile::default();
@@ -121,7 +120,7 @@ impl<'a> SourceFile<'a> {
                 Token::Word(word) => word,
                 _ => return Err(format!("the schema cannot be read in {name:?}").into()),
             };
-            // The words may also be the names of types, which a name of a field follows.
+            // These keywords may also be type names, in which case a field name follows.
             match (word, tokens.peek()?) {
                 ("option" | "reserved" | "extensions", _) => tokens.skip_statement()?,
                 ("extend", _) => tokens.skip_block()?,
@@ -150,7 +149,7 @@ impl<'a> SourceFile<'a> {
         }
     }
 
-    /// Reads a field. A group is a field and a message, whose fields are left.
+    /// Parses a field. A group is both a field and a message, whose own fields are not read here.
     fn field(
         &self,
         first: &'a str,
@@ -197,7 +196,7 @@ impl<'a> SourceFile<'a> {
                     tokens.sign('=')?;
                     let number = number(tokens.word()?).and_then(|one| i32::try_from(one).ok());
                     let number = number.ok_or_else(|| format!("{value:?} has no number"))?;
-                    // The first of several names counts.
+                    // Of several aliases, the first wins.
                     values.entry(number).or_insert_with(|| value.into());
                     tokens.skip_statement()?;
                 }
@@ -216,7 +215,7 @@ fn skip_options(tokens: &mut Tokens<'_>) -> Result<(), Misfit> {
     Ok(())
 }
 
-/// A whole number as in C.
+/// Parses an integer literal as in C.
 fn number(text: &str) -> Option<i64> {
     let (sign, digits) = text.strip_prefix('-').map_or((1, text), |digits| (-1, digits));
     let hexadecimal = digits.strip_prefix("0x").or_else(|| digits.strip_prefix("0X"));

@@ -1,23 +1,23 @@
-//! The words and signs of a `.proto` file, without its comments.
+//! The tokenizer for `.proto` files. It skips comments.
 
 use crate::misfit::Misfit;
 
-/// A word, a string or a sign.
+/// A word, a string or a punctuation character.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Token<'a> {
-    /// A name with its dots, or a number.
+    /// A dotted name or a number.
     Word(&'a str),
-    /// What is between the quotes.
+    /// The content of a string literal.
     Text(&'a str),
     Sign(char),
 }
 
-/// What is left of a file.
+/// The unread remainder of a file.
 #[derive(Clone, Debug)]
 pub struct Tokens<'a>(pub &'a str);
 
 impl<'a> Tokens<'a> {
-    /// The next token; none at the end.
+    /// Returns the next token; `None` at the end.
     pub fn next(&mut self) -> Result<Option<Token<'a>>, Misfit> {
         self.skip_blanks()?;
         let Some(first) = self.0.chars().next() else { return Ok(None) };
@@ -57,12 +57,12 @@ impl<'a> Tokens<'a> {
         }
     }
 
-    /// The next token, without taking it.
+    /// Returns the next token without consuming it.
     pub fn peek(&self) -> Result<Option<Token<'a>>, Misfit> {
         self.clone().next()
     }
 
-    /// Takes the next token if it is this sign.
+    /// Consumes the next token if it is this character.
     pub fn skips(&mut self, sign: char) -> Result<bool, Misfit> {
         let is_next = self.peek()? == Some(Token::Sign(sign));
         if is_next {
@@ -71,7 +71,7 @@ impl<'a> Tokens<'a> {
         Ok(is_next)
     }
 
-    /// Takes a sign that has to come.
+    /// Consumes a required character.
     pub fn sign(&mut self, expected: char) -> Result<(), Misfit> {
         match self.next()? {
             Some(Token::Sign(sign)) if sign == expected => Ok(()),
@@ -79,7 +79,7 @@ impl<'a> Tokens<'a> {
         }
     }
 
-    /// Takes a name or a number that has to come.
+    /// Consumes a required name or number.
     pub fn word(&mut self) -> Result<&'a str, Misfit> {
         match self.next()? {
             Some(Token::Word(word)) => Ok(word),
@@ -87,7 +87,7 @@ impl<'a> Tokens<'a> {
         }
     }
 
-    /// Skips the rest of a statement: up to a semicolon outside of brackets.
+    /// Skips the remainder of a statement, up to a semicolon outside of brackets.
     pub fn skip_statement(&mut self) -> Result<(), Misfit> {
         let mut open = 0_usize;
         while let Some(token) = self.next()? {
@@ -101,7 +101,7 @@ impl<'a> Tokens<'a> {
         Err("a statement of the schema does not end".into())
     }
 
-    /// Skips the next block in braces, with all before it.
+    /// Skips everything up to the end of the next block in braces.
     pub fn skip_block(&mut self) -> Result<(), Misfit> {
         let mut open = 0_usize;
         while let Some(token) = self.next()? {

@@ -11,22 +11,21 @@ use crate::misfit::Misfit;
 pub struct ProtobufSchema {
     pub(super) messages: Vec<MessageType>,
     pub(super) enums: Vec<EnumType>,
-    /// The messages of the schema itself that are in no other one.
+    /// The top-level messages of the schema itself.
     top: Vec<Option<usize>>,
 }
 
-/// A message.
 #[derive(Debug, Default)]
 pub struct MessageType {
     /// The full name.
     pub name: String,
-    /// The fields, as the schema has them in order.
+    /// The fields, in schema order.
     pub fields: Vec<Field>,
-    /// The places of the fields, by their numbers.
+    /// The index of each field, by field number.
     pub places: HashMap<u32, u32>,
-    /// The places of the fields that are written also when they are missing.
+    /// The indexes of the fields that are written even when they are missing.
     pub defaults: Vec<u32>,
-    /// The messages within it, in order. Each map takes a place too.
+    /// The nested messages, in order. Each map also occupies an index.
     pub nested: Vec<Option<usize>>,
 }
 
@@ -44,11 +43,11 @@ pub enum Kind {
     Scalar(Scalar),
     Message(usize),
     Enum(usize),
-    /// Keys and values.
+    /// A map, with its key and value types.
     Map(Scalar, Box<Kind>),
 }
 
-/// A type without parts.
+/// A Protobuf scalar type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scalar {
     Double,
@@ -89,7 +88,7 @@ impl Scalar {
     }
 }
 
-/// A type with a name.
+/// A named type.
 #[derive(Clone, Copy, Debug)]
 enum Named {
     Message(usize),
@@ -97,10 +96,10 @@ enum Named {
 }
 
 impl ProtobufSchema {
-    /// Reads a schema, after the schemas that it imports, each with the path of its import.
+    /// Parses a schema and the schemas that it imports, each given with its import path.
     ///
     /// # Errors
-    /// If one is no schema, or a field has a type that none of them has.
+    /// If a text is not a schema, or a field has a type that none of them defines.
     pub fn parse(imported: &[(&str, &str)], text: &str) -> Result<Self, Misfit> {
         let files: Result<Vec<_>, _> =
             imported.iter().map(|(_, text)| source::parse(text)).collect();
@@ -121,7 +120,7 @@ impl ProtobufSchema {
         Self::link(files)
     }
 
-    /// Finds the type of each field.
+    /// Resolves the type of each field.
     fn link(files: Vec<SourceFile<'_>>) -> Result<Self, Misfit> {
         let mut schema = Self { messages: Vec::new(), enums: Vec::new(), top: Vec::new() };
         let mut names = HashMap::new();
@@ -167,8 +166,8 @@ impl ProtobufSchema {
         Ok(schema)
     }
 
-    /// Finds maps that are written as what they are in bytes, a list of messages with a key and a
-    /// value. Karapace does that. No other message may have the name of such an entry.
+    /// Detects maps that are declared in their wire form, as a list of messages with a key and a
+    /// value, as Karapace does. No other message may have the name of such an entry.
     fn find_maps(&mut self) {
         let entry = |message: &MessageType| match message.fields.as_slice() {
             [key, value] if *key.name == *"key" && *value.name == *"value" => match key.kind {
@@ -191,14 +190,14 @@ impl ProtobufSchema {
         }
     }
 
-    /// The message at a path of positions: among the messages of the schema, then among those
-    /// within the message found. An empty path means the first one.
+    /// Resolves a path of indexes: the first among the top-level messages, each further one among
+    /// the nested messages of the previous. An empty path means the first message.
     pub(super) fn at(&self, path: &[i64]) -> Option<usize> {
         let mut level = &self.top;
         let mut found = None;
         for place in if path.is_empty() { &[0] } else { path } {
             let place = usize::try_from(*place).ok()?;
-            // The client for Java does not count maps, others do.
+            // The Java client does not count maps, but others do.
             let index = level.iter().flatten().nth(place).or(level.get(place)?.as_ref());
             level = &self.messages.get(*index?)?.nested;
             found = index.copied();
@@ -207,7 +206,7 @@ impl ProtobufSchema {
     }
 }
 
-/// The type that a field names. A name is looked up within the message, then around it.
+/// Resolves the type that a field names, searching the message first and then its enclosing scopes.
 fn kind(name: &str, message: &str, names: &HashMap<String, Named>) -> Result<Kind, Misfit> {
     if let Some(scalar) = Scalar::from_name(name) {
         return Ok(Kind::Scalar(scalar));
@@ -231,7 +230,7 @@ fn kind(name: &str, message: &str, names: &HashMap<String, Named>) -> Result<Kin
     }
 }
 
-/// The name of the message for the entries of a map.
+/// Returns the name of a map's entry message.
 fn entry_name(message: &str, field: &str) -> String {
     let words = field.split('_').map(|word| {
         let (first, rest) = word.split_at(word.len().min(1));

@@ -1,12 +1,12 @@
 //! The files that every schema may import, and the messages whose JSON differs from their fields.
 
-/// The file at a path; none if it has no messages for records, or is not known.
+/// Returns the file at an import path; `None` if it is unknown or has no messages for records.
 pub fn source(path: &str) -> Option<&'static str> {
     let found = FILES.iter().find(|(known, _)| *known == path);
     found.map(|(_, text)| *text)
 }
 
-/// How a message is written.
+/// The JSON representation of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shape {
     /// As an object with its fields.
@@ -22,7 +22,7 @@ pub enum Shape {
 }
 
 impl Shape {
-    /// The shape of a message with a full name.
+    /// Returns the shape of the message with this full name.
     pub fn of(name: &str) -> Self {
         let Some(known) = name.strip_prefix("google.protobuf.") else {
             let is_decimal = name == "confluent.type.Decimal";

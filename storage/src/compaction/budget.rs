@@ -1,21 +1,20 @@
-//! How much memory a pass may take and how much IO it may cause.
+//! Memory and IO limits of a compaction pass.
 
 use std::time::{Duration, Instant};
 
-/// Bytes of one key's entry in the map of offsets.
+/// The size of one entry in the offset map, in bytes.
 pub(super) const ENTRY_BYTES: u64 = 24;
 
-/// The memory of one pass. Where batches are compressed it takes up to three times
-/// `PLAIN_LIMIT_BYTES` (in the filter) besides: for a batch as it was, filtered, and compressed
-/// again.
+/// The memory budget of one pass. Compressed batches need up to three times the filter's
+/// `PLAIN_LIMIT_BYTES` in addition: for the original, filtered and recompressed batch.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct CompactionBudget {
-    /// Bytes for the keys of a pass: `log.cleaner.dedupe.buffer.size` over the threads. A log with
-    /// more keys takes more passes.
+    /// The size of the offset map in bytes: `log.cleaner.dedupe.buffer.size` divided by the number
+    /// of threads. A log with more keys needs more passes.
     pub dedupe_buffer_bytes: u64,
-    /// How full they may be: `log.cleaner.io.buffer.load.factor`.
+    /// The maximum fill ratio of the offset map: `log.cleaner.io.buffer.load.factor`.
     pub load_factor: f64,
-    /// Bytes that are read or written at a time: `log.cleaner.io.buffer.size` over the threads.
+    /// The IO buffer size in bytes: `log.cleaner.io.buffer.size` divided by the number of threads.
     pub io_buffer_bytes: usize,
 }
 
@@ -26,8 +25,8 @@ impl Default for CompactionBudget {
 }
 
 impl CompactionBudget {
-    /// Entries and how many of them may be used, for a range that has so many keys at most. At
-    /// least one key always fits, or no pass would get on.
+    /// Returns the total and usable number of entries for a range with at most `keys_at_most` keys.
+    /// At least one key always fits, so that every pass makes progress.
     pub(super) fn entries(&self, keys_at_most: u64) -> (usize, usize) {
         let load = self.load_factor.clamp(0.1, 0.95);
         let affordable = (self.dedupe_buffer_bytes / ENTRY_BYTES).max(2);
@@ -36,25 +35,25 @@ impl CompactionBudget {
         (entries, ((entries as f64 * load) as usize).clamp(1, entries - 1))
     }
 
-    /// Bytes that are read or written at a time, within the budget.
+    /// Returns the number of bytes to read or write at a time.
     pub(super) fn step_bytes(&self) -> usize {
         (self.io_buffer_bytes / 2).clamp(16 << 10, 64 << 20)
     }
 }
 
-/// Spreads IO over time: `log.cleaner.io.max.bytes.per.second`, for all threads that share it.
+/// Limits cleaner IO to `log.cleaner.io.max.bytes.per.second`, across all threads that share it.
 ///
-/// A thread that has moved bytes asks how long to rest before it moves more. Up to a second's worth
-/// may be moved at once; unused time is not saved up beyond that.
+/// After each transfer, a thread queries how long to sleep. Bursts of up to one second's worth are
+/// allowed; unused time does not accumulate beyond that.
 #[derive(Debug)]
 pub struct IoThrottle {
     bytes_per_second: f64,
-    /// When everything that was moved so far would have been moved at this pace.
+    /// When all transfers so far would have completed at the configured rate.
     paid_until: Option<Instant>,
 }
 
 impl IoThrottle {
-    /// At most so many bytes a second.
+    /// Creates a throttle with the given rate.
     #[must_use]
     pub fn new(bytes_per_second: f64) -> Self {
         Self { bytes_per_second, paid_until: None }
@@ -65,7 +64,7 @@ impl IoThrottle {
         self.bytes_per_second = bytes_per_second;
     }
 
-    /// How long to rest after having moved so many bytes.
+    /// Accounts for `bytes` transferred and returns how long to sleep.
     pub fn throttle_delay(&mut self, now: Instant, bytes: u64) -> Duration {
         const BURST: Duration = Duration::from_secs(1);
         const LONGEST: Duration = Duration::from_secs(3600);
@@ -82,7 +81,7 @@ impl IoThrottle {
 mod tests {
     use super::*;
 
-    /// The map would take more memory than its budget, or a small log as much as a large one.
+    /// Also checks that a small log gets a small map.
     #[test]
     fn the_map_stays_within_its_bytes() {
         let budget = CompactionBudget { dedupe_buffer_bytes: 24_000, ..Default::default() };
@@ -92,7 +91,7 @@ mod tests {
         assert_eq!(none.entries(u64::MAX), (2, 1));
     }
 
-    /// The cleaner would keep the disk from producers and consumers.
+    /// The cleaner must not starve producers and consumers of disk bandwidth.
     #[test]
     fn io_keeps_its_pace() {
         let mut pace = IoThrottle::new(1000.0);

@@ -16,16 +16,16 @@ use milena_protocol::record::batch::Batch;
 /// The bounds of one pass.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ExpiryBounds {
-    /// Expired tombstones stay from this offset on.
+    /// Expired tombstones are retained from this offset on.
     pub(super) tombstones: Offset,
-    /// Expired markers stay from this offset on.
+    /// Expired markers are retained from this offset on.
     pub(super) markers: Offset,
-    /// Expired tombstones and markers that stayed.
+    /// The number of expired tombstones and markers that were retained.
     pub(super) retained: u64,
 }
 
 impl ExpiryBounds {
-    /// Every replica and copy has the log up to `replicated_end`.
+    /// Creates the bounds for a log that every replica and future log has up to `replicated_end`.
     pub(super) fn new(replicated_end: Offset, first_dirty: Offset) -> Self {
         Self { tombstones: replicated_end.min(first_dirty), markers: replicated_end, retained: 0 }
     }

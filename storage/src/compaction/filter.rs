@@ -1,20 +1,20 @@
-//! What is left of one batch.
+//! Decides what compaction retains of one batch.
 //!
-//! | of a batch | stays |
+//! | batch | retained |
 //! |---|---|
 //! | of an aborted transaction | nothing |
-//! | of records | each that is the last of its key, or behind what is known; a tombstone until its horizon has passed |
+//! | of records | each that is the latest of its key or beyond the offset map; a tombstone until its horizon has passed |
 //! | a marker | until nothing of its transaction is left and its horizon has passed |
 //!
-//! A batch that first keeps a tombstone, or a marker whose transaction is gone, is given its
-//! horizon: now and `delete.retention.ms` (KIP-534). A batch of which nothing is left stays without
-//! records if it says the last sequence or epoch of a producer, or where a leader epoch begins.
-//! `expiry` has the further conditions for removing tombstones and markers.
+//! The first time a batch retains a tombstone, or a marker whose transaction is gone, it gets a
+//! delete horizon of now plus `delete.retention.ms` (KIP-534). A batch with no records left is
+//! retained as an empty batch if it carries a producer's last sequence or epoch, or starts a leader
+//! epoch. See `expiry` for the further conditions on removing tombstones and markers.
 //!
-//! The last record before the bound of a pass always stays: the log, or the part of it that
-//! consumers may see, may end there. Replicas reach the end by its batch, and consumers that
-//! advance by records by the record. Some of those (kafka-go) start again at offset 1 after an
-//! answer with a batch and no record.
+//! The last record before the bound of a pass is always retained, because the log, or the part
+//! visible to consumers, may end there. Replicas need its batch to reach the end, and consumers
+//! that advance record by record need the record. Some of those (kafka-go) restart at offset 1
+//! after a response with a batch but no record.
 
 use std::collections::HashMap;
 
@@ -32,10 +32,10 @@ use crate::index::AbortedTransaction;
 use crate::index::producers::LastTrace;
 
 /// Batches that decompress to more than this are read one record at a time. A batch with a record
-/// of more than this stays as it is, and so do all later tombstones.
+/// larger than this is retained unchanged, as are all later tombstones.
 pub(super) const PLAIN_LIMIT_BYTES: usize = 32 << 20;
 
-/// Memory that is used again from batch to batch.
+/// Buffers that are reused across batches.
 #[derive(Debug, Default)]
 pub(super) struct FilterBuffers {
     plain: Vec<u8>,
@@ -45,30 +45,31 @@ pub(super) struct FilterBuffers {
     batch: Vec<u8>,
 }
 
-/// What decides which records stay.
+/// The inputs that decide which records are retained.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct FilterContext<'r> {
     pub(super) offsets: &'r OffsetMap,
     pub(super) last_traces: &'r HashMap<ProducerId, LastTrace>,
     pub(super) now: Timestamp,
     pub(super) delete_retention_ms: i64,
-    /// Nothing from here on may be compacted now.
+    /// The offset from which nothing may be compacted in this pass.
     pub(super) bound: Offset,
 }
 
-/// What a pass carries from batch to batch.
+/// The state that a pass carries from batch to batch.
 #[derive(Debug)]
 pub(super) struct FilterState {
     pub(super) transactions: TransactionTracker,
     pub(super) expiry: ExpiryBounds,
-    /// A batch of a later leader epoch leaves a trace, so that the epochs can be rebuilt.
+    /// The first batch of a later leader epoch is retained, if only empty, so that the epochs can
+    /// be rebuilt.
     pub(super) last_epoch: LeaderEpoch,
 }
 
-/// What becomes of a batch.
+/// The outcome of filtering a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum BatchRetention<'s> {
-    /// It stays as it is.
+    /// The batch is retained unchanged.
     Retain,
     /// It is replaced by this batch.
     Rewrite(&'s [u8]),
@@ -76,8 +77,8 @@ pub(super) enum BatchRetention<'s> {
     Delete,
 }
 
-/// What was decided about a batch. If it is the abort marker of a transaction of which something
-/// was left, that transaction too.
+/// The decision for a batch. For the abort marker of a transaction that still had batches, it
+/// includes that transaction.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct FilterResult<'s> {
     pub(super) retention: BatchRetention<'s>,
@@ -85,7 +86,7 @@ pub(super) struct FilterResult<'s> {
 }
 
 impl FilterBuffers {
-    /// The records of a batch, decompressed; `None` if they are too large for that.
+    /// Returns the decompressed records of a batch, or `None` if they are too large.
     pub(super) fn plain<'p>(
         plain: &'p mut Vec<u8>,
         batch: &Batch<'p>,
@@ -100,8 +101,8 @@ impl FilterBuffers {
         }
     }
 
-    /// Puts the last offset of each key of a batch into the map. Answers whether there was room; if
-    /// not, the map covers the log up to the record that did not fit.
+    /// Puts the last offset of each key of a batch into the map. Returns whether all fitted; if
+    /// not, the map covers the log up to the first record that did not.
     pub(super) fn record_key_offsets(
         &mut self,
         batch: &Batch<'_>,
@@ -145,7 +146,7 @@ impl FilterBuffers {
         Ok(())
     }
 
-    /// Visits the records of a batch. Returns false if one is too large to read on.
+    /// Visits the records of a batch. Returns false if a record is too large to read.
     fn visit_summaries(
         &mut self,
         batch: &Batch<'_>,
@@ -163,7 +164,7 @@ impl FilterBuffers {
         Ok(true)
     }
 
-    /// Decides about a batch.
+    /// Decides whether to retain, rewrite or delete a batch.
     pub(super) fn filter_batch(
         &mut self,
         batch: &Batch<'_>,
@@ -178,7 +179,7 @@ impl FilterBuffers {
         if !batch.attributes().is_control() {
             let is_aborted = transactions.records(batch);
             let fate = if is_aborted && is_last && batch.record_count() > 0 {
-                // An open transaction may begin behind it, and its own marker come later.
+                // An open transaction may start after it, with its own marker coming later.
                 self.keep_end(batch)?
             } else if is_aborted || batch.record_count() == 0 {
                 self.without_records(batch, must_leave_trace)
@@ -214,7 +215,7 @@ impl FilterBuffers {
         }
     }
 
-    /// Of a batch only its last record stays.
+    /// Retains only the last record of a batch.
     fn keep_end(&mut self, batch: &Batch<'_>) -> Result<BatchRetention<'_>, UnreadableBatch> {
         let count = usize::try_from(batch.record_count()).unwrap_or(0);
         let Some(plain) = Self::plain(&mut self.plain, batch)?.filter(|_| count > 1) else {
@@ -229,7 +230,7 @@ impl FilterBuffers {
         Ok(BatchRetention::Rewrite(&self.batch))
     }
 
-    /// A marker as it is, but for the horizon.
+    /// Sets the delete horizon of a marker and leaves it otherwise unchanged.
     fn set_delete_horizon(
         &mut self,
         batch: &Batch<'_>,

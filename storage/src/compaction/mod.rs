@@ -1,17 +1,17 @@
-//! Compaction: of each key the last record stays, at its offset.
+//! Log compaction: retains the latest record of each key, at its original offset.
 //!
-//! | module | what |
+//! | module | purpose |
 //! |---|---|
-//! | `plan` | whether a log should be compacted and how far it may be, as a function of facts |
-//! | `budget` | how much memory a pass may take, and how much IO |
-//! | `offsets` | which offset is the last of each key |
-//! | `transactions` | what is decided about the batch at hand |
+//! | `plan` | whether and how far to compact a log, as a pure function |
+//! | `budget` | memory and IO limits of a pass |
+//! | `offsets` | the latest offset of each key |
+//! | `transactions` | the transaction outcome of the current batch |
 //! | `expiry` | which tombstones and markers may be removed |
-//! | `selection` | which records of a batch stay |
-//! | `filter` | what is left of one batch |
-//! | `walk` | all batches of a segment, read and checked within the budget |
+//! | `selection` | which records of a batch are retained |
+//! | `filter` | what is retained of one batch |
+//! | `walk` | reads and checks the batches of a segment within the budget |
 //! | `output` | the files of a new segment |
-//! | `pass` | one pass over a log: learn the keys, write new segments, swap them in |
+//! | `pass` | one pass over a log: map the keys, write new segments, swap them in |
 //! | `run` | the handle through which a log is compacted |
 
 mod budget;

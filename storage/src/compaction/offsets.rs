@@ -1,12 +1,12 @@
 //! The last offset of each key, in a fixed amount of memory.
 //!
-//! A key is known by 128 bits: two SipHashes of it under two keys that are drawn anew for each map.
-//! If two keys were taken for one, a value would be lost. No client can search for such keys,
-//! because it does not know the two that are drawn; and with five million keys in a map the odds of
-//! a collision by chance are below 10⁻²⁵.
+//! A key is identified by 128 bits: two SipHashes under two random secrets chosen for each map. A
+//! collision would lose a value. Clients cannot search for collisions because they do not know the
+//! secrets, and with five million keys in a map the probability of a chance collision is below
+//! 10⁻²⁵.
 //!
-//! Entries are placed by Robin Hood hashing, so the search for a missing key ends soon, even when
-//! nine of ten entries are in use.
+//! Entries are placed by Robin Hood hashing, so lookups of missing keys stay short even at 90%
+//! load.
 
 use std::hash::{BuildHasher, RandomState};
 
@@ -30,11 +30,12 @@ pub(super) struct OffsetMap {
 }
 
 impl OffsetMap {
-    /// A map with so many entries, `most` of which may be used; there are more of them than that.
+    /// Creates a map with `entries` slots, of which `most` may be used. `most` must be less than
+    /// `entries`.
     pub(super) fn new(entries: usize, most: usize) -> Self {
         assert!(most < entries, "a search ends at an unused entry");
         Self {
-            // Zeros come from the system; a page that is never used is never there.
+            // Zeroed memory is allocated lazily, so unused pages never become resident.
             entries: vec![[0; 3]; entries],
             used: 0,
             most,
@@ -43,7 +44,7 @@ impl OffsetMap {
         }
     }
 
-    /// How many keys it holds.
+    /// Returns the number of keys.
     pub(super) fn len(&self) -> usize {
         self.used
     }
@@ -53,27 +54,26 @@ impl OffsetMap {
         self.used >= self.most / 2
     }
 
-    /// The map covers the log up to this offset.
+    /// Returns the offset up to which the map covers the log.
     pub(super) fn end(&self) -> Offset {
         self.end
     }
 
-    /// Notes that the map covers the log up to this offset.
+    /// Records that the map covers the log up to this offset.
     pub(super) fn set_end(&mut self, end: Offset) {
         self.end = self.end.max(end);
     }
 
-    /// The hash of a key.
     pub(super) fn hash(&self, key: &[u8]) -> KeyHash {
         KeyHash(self.states.each_ref().map(|state| state.hash_one(key)))
     }
 
-    /// The place of an entry with this hash, if it is free.
+    /// Returns the preferred slot for this hash.
     fn home_slot(&self, hash: u64) -> usize {
         ((u128::from(hash) * self.entries.len() as u128) >> 64) as usize
     }
 
-    /// How far an entry at `index` is from its place.
+    /// Returns how far the entry at `index` is from its preferred slot.
     fn probe_distance(&self, hash: u64, index: usize) -> usize {
         let place = self.home_slot(hash);
         if index >= place { index - place } else { index + self.entries.len() - place }
@@ -83,7 +83,7 @@ impl OffsetMap {
         if index + 1 == self.entries.len() { 0 } else { index + 1 }
     }
 
-    /// The last offset of a key.
+    /// Returns the last offset of a key.
     pub(super) fn get(&self, key: KeyHash) -> Option<Offset> {
         let KeyHash([first, second]) = key;
         let mut index = self.home_slot(first);
@@ -101,7 +101,7 @@ impl OffsetMap {
         None
     }
 
-    /// Notes that a key was written at an offset, the largest so far; whether there was room.
+    /// Records the latest offset of a key. Returns false if the key does not fit.
     #[must_use]
     pub(super) fn put(&mut self, key: KeyHash, offset: Offset) -> bool {
         let KeyHash([first, second]) = key;
@@ -149,7 +149,7 @@ mod tests {
 
     use super::*;
 
-    /// An older record would be taken for the last of its key, and the last one lost.
+    /// Otherwise an older record could be mistaken for the latest of its key, and the latest lost.
     #[test]
     fn a_full_map_knows_every_key() {
         for entries in [2, 3, 10, 1000] {
@@ -173,7 +173,7 @@ mod tests {
         }
     }
 
-    /// A key that is empty, or begins like another, would be taken for the other.
+    /// Covers empty keys and keys that are prefixes of others.
     #[test]
     fn keys_are_told_apart() {
         let mut map = OffsetMap::new(16, 14);

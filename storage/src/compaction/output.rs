@@ -1,7 +1,8 @@
-//! The files of a new segment, while it is written and no reader can find it.
+//! Writes the files of a new segment, before it is visible to readers.
 //!
-//! Files are made by name, and when this log is deleted a new one may get its name. So files are
-//! made and removed only while `replacing` is held, after a check that the log is still there.
+//! Files are created by path, and a new log may take over this log's name once it is deleted. So
+//! files are only created and removed while `replacing` is held, after checking that the log still
+//! exists.
 
 use std::fs::File;
 use std::io;
@@ -32,7 +33,7 @@ pub(super) struct SegmentWriter<'s> {
     last_offset: Option<Offset>,
     largest: TimestampOffset,
     earliest_delete_horizon: Timestamp,
-    /// Something differs from the one segment that this one replaces.
+    /// Whether the output differs from the single segment that it replaces.
     pub(super) is_changed: bool,
 }
 
@@ -49,11 +50,11 @@ struct SegmentFiles {
     times: File,
 }
 
-/// The largest file whose positions every reader can hold.
+/// The maximum file size whose positions every reader can represent.
 const MOST_BYTES: usize = i32::MAX as usize;
 
 impl<'s> SegmentWriter<'s> {
-    /// Makes the files of a segment that will begin at `base`.
+    /// Creates the files of a segment with base offset `base`.
     pub(super) fn begin(
         state: &'s LogState,
         base: Offset,
@@ -124,7 +125,7 @@ impl<'s> SegmentWriter<'s> {
         Ok(())
     }
 
-    /// Notes a transaction whose abort marker was added.
+    /// Records a transaction whose abort marker was added.
     pub(super) fn record_aborted_transaction(&self, transaction: AbortedTransaction) {
         self.segment.with_transactions(|index| index.push(transaction));
     }
@@ -143,7 +144,7 @@ impl<'s> SegmentWriter<'s> {
         self.written += self.buffer.len();
         let bytes = self.buffer.len();
         self.buffer.clear();
-        // A batch may be larger than a step, and need not be remembered.
+        // A batch may be larger than a step; release the excess capacity.
         self.buffer.shrink_to(reins.step_bytes);
         reins.record_transfer(bytes)
     }
@@ -181,7 +182,7 @@ fn write_indexes(state: &LogState, segment: &Segment, files: &SegmentFiles) -> i
     disk.sync_data(&files.times)
 }
 
-/// Writes the index of aborted transactions, which is there only if it has entries.
+/// Writes the aborted transaction index, unless it is empty.
 fn write_transactions(state: &LogState, segment: &Segment) -> Result<(), CompactError> {
     let (start, bytes) = segment.with_transactions(|index| index.unwritten());
     if bytes.is_empty() {
@@ -201,8 +202,8 @@ fn write_transactions(state: &LogState, segment: &Segment) -> Result<(), Compact
     Ok(())
 }
 
-/// Removes the files of a segment that is given up. Those that cannot be removed now are found by
-/// the next pass, or the next start.
+/// Removes the files of an abandoned segment. Any that cannot be removed now are found by the next
+/// pass or the next start.
 pub(super) fn discard(state: &LogState, base: Offset) {
     let _alone = state.replacing.lock();
     if state.ensure_available().is_ok() {

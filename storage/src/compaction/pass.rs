@@ -9,8 +9,8 @@
 //!    (`segment/replacement.rs`). Readers keep the maps of the old.
 //! 4. Note in the ledger how far the log is clean.
 //!
-//! No lock is held while records are read and written. `replacing` is held while files are made
-//! and swapped, which truncation, retention and deletion wait for; an append never does.
+//! No lock is held while records are read and written. `replacing` is held while files are created
+//! and swapped. Truncation, retention and deletion wait for it; appends never do.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -39,36 +39,36 @@ use crate::segment::manifest::ManifestEntry;
 use crate::segment::replacement;
 use crate::segment::{Segment, SegmentFileKind};
 
-/// What a pass did.
+/// Statistics of a compaction pass.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CompactionStats {
     /// Everything below has been compacted.
     pub first_dirty_offset: Offset,
-    /// Keys that were learnt.
+    /// The number of keys in the offset map.
     pub keys: u64,
-    /// Bytes that were read, those of the dirty part twice.
+    /// Bytes read, counting the dirty part twice.
     pub read_bytes: u64,
-    /// Bytes of the segments that the pass went through.
+    /// The size of the input segments, in bytes.
     pub before_bytes: u64,
-    /// Bytes of what they became.
+    /// The size of the output segments, in bytes.
     pub after_bytes: u64,
-    /// Segments that the pass went through.
+    /// The number of input segments.
     pub before_segments: usize,
-    /// Segments that they became.
+    /// The number of output segments.
     pub after_segments: usize,
-    /// Tombstones and markers that stayed although `delete.retention.ms` has passed.
+    /// Tombstones and markers that were retained although `delete.retention.ms` has passed.
     pub retained_expired: u64,
 }
 
-/// A pass under way.
+/// A compaction pass in progress.
 pub(super) struct CompactionPass<'p> {
     state: &'p Arc<LogState>,
     config: Arc<LogConfig>,
     assessment: CompactionAssessment,
     now: Timestamp,
-    /// When it began.
+    /// The log's truncation count at the start of the pass.
     truncation_count: u64,
-    /// Whether a copy of the log was under way then, and the how many-th.
+    /// Whether the log was being copied at the start of the pass, and the copy's sequence number.
     copies: (bool, u64),
     scratch: FilterBuffers,
     pacer: IoPacer<'p>,
@@ -139,8 +139,8 @@ impl<'p> CompactionPass<'p> {
         segments.iter().filter(|segment| segment.base_offset < end).cloned().collect()
     }
 
-    /// Removes a tail mark that points into a segment that is about to be replaced: it names a byte
-    /// of the old file.
+    /// Removes a tail mark that points into a segment about to be replaced, because it refers to a
+    /// position in the old file.
     fn forget_tail_mark(&self, end: Offset) -> Result<(), CompactError> {
         let environment = &*self.state.environment;
         self.state.ensure_available()?;
@@ -155,7 +155,8 @@ impl<'p> CompactionPass<'p> {
         Ok(environment.check_io("write a checkpoint", written)?)
     }
 
-    /// A walk that begins at `from`: a transaction that ended before would be taken for open.
+    /// Creates a tracker for a walk that starts at `from`, so that transactions that ended earlier
+    /// are not mistaken for open ones.
     fn transactions_from(
         &self,
         from: Offset,
@@ -165,8 +166,8 @@ impl<'p> CompactionPass<'p> {
         Ok(TransactionTracker::new(search.run(self.state)?))
     }
 
-    /// Puts the expired tombstones of a segment into the map. Those that do not fit into half of it
-    /// stay until a later pass.
+    /// Puts the expired tombstones of a segment into the map. Those that do not fit into half of
+    /// the map are retained until a later pass.
     fn map_expired_tombstones(
         &mut self,
         segment: &Segment,
@@ -197,7 +198,8 @@ impl<'p> CompactionPass<'p> {
         Ok(())
     }
 
-    /// Learns the offsets of expired tombstones, and the last offset of each key of the dirty part.
+    /// Builds the map from the expired tombstones and the last offset of each key in the dirty
+    /// part.
     fn build_offset_map(
         &mut self,
         segments: &[Arc<Segment>],
@@ -273,8 +275,7 @@ impl<'p> CompactionPass<'p> {
         segments.iter().zip(ends).map(size).collect()
     }
 
-    /// Writes what is left of some neighbours into one segment and puts it in their place. Answers
-    /// its size.
+    /// Compacts adjacent segments into one and swaps it in. Returns its size.
     fn compact_segments(
         &mut self,
         sources: &[Arc<Segment>],
@@ -297,8 +298,8 @@ impl<'p> CompactionPass<'p> {
         result
     }
 
-    /// Writes the files; `None` if they would be the same as those of the one segment that they
-    /// replace.
+    /// Writes the new segment. Returns `None` if it would be identical to the single segment that
+    /// it replaces.
     fn write_files(
         &mut self,
         sources: &[Arc<Segment>],
@@ -341,7 +342,7 @@ impl<'p> CompactionPass<'p> {
         output.finish(&mut self.pacer).map(Some)
     }
 
-    /// Replaces segments by a new one, unless they were removed since.
+    /// Replaces segments with a new one, unless they were removed in the meantime.
     fn replace_segments(
         &self,
         sources: &[Arc<Segment>],
@@ -368,7 +369,7 @@ impl<'p> CompactionPass<'p> {
         })?;
         let committed = replacement::commit(disk, &state.directory, base);
         environment.check_io("commit a compacted segment", committed)?;
-        // From here on there is no way back: the directory says so.
+        // The swap is committed on disk from here on and cannot be undone.
         let swapped = sources.iter().try_for_each(|source| {
             source.set_replaced();
             state.discard(source)
@@ -398,8 +399,8 @@ impl<'p> CompactionPass<'p> {
         Ok(bytes)
     }
 
-    /// Removes producer snapshots from within replaced segments: they may tell of transactions
-    /// whose markers are gone.
+    /// Removes producer snapshots within the replaced segments, because they may refer to
+    /// transactions whose markers are gone.
     fn remove_snapshots(&self, within: Range<Offset>) -> Result<(), StorageError> {
         let environment = &*self.state.environment;
         let directory = &self.state.directory;
@@ -415,7 +416,7 @@ impl<'p> CompactionPass<'p> {
         Ok(())
     }
 
-    /// Notes how far the log is clean.
+    /// Checkpoints how far the log is clean.
     fn checkpoint_clean_offset(&self, end: Offset) -> Result<(), CompactError> {
         let environment = &*self.state.environment;
         let _alone = self.state.replacing.lock();
@@ -434,7 +435,7 @@ impl<'p> CompactionPass<'p> {
     }
 }
 
-/// Where some neighbours stand in the list.
+/// Returns the index of a run of adjacent segments in the list.
 fn place_of(segments: &SegmentList, sources: &[Arc<Segment>]) -> Option<usize> {
     let first = sources.first()?;
     let place = segments.iter().position(|segment| Arc::ptr_eq(segment, first))?;
@@ -443,7 +444,7 @@ fn place_of(segments: &SegmentList, sources: &[Arc<Segment>]) -> Option<usize> {
     is_same.then_some(place)
 }
 
-/// Where some neighbours end, if they are in the list.
+/// Returns the end offset of a run of adjacent segments, if it is in the list.
 fn end_of(segments: &SegmentList, sources: &[Arc<Segment>]) -> Option<Offset> {
     let next = place_of(segments, sources)? + sources.len();
     segments.get(next).map(|next| next.base_offset)

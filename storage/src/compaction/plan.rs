@@ -1,13 +1,13 @@
-//! Whether a log should be compacted, how far it may be, and which segments become one.
+//! Decides whether and how far to compact a log, and which segments to merge.
 //!
 //! ```text
 //!   log start            first dirty          first uncleanable      log end
 //!       |------ clean --------|------ cleanable ------|--------------|
 //! ```
 //!
-//! Bounds lie between segments. Nothing is compacted from the active segment on, at or above the
-//! last stable offset, in segments with records younger than `min.compaction.lag.ms`, or in
-//! segments that are not in their final form on the medium.
+//! Bounds fall on segment boundaries. Nothing is compacted from the active segment on, at or above
+//! the last stable offset, in segments with records younger than `min.compaction.lag.ms`, or in
+//! segments that are not yet finalized and synced.
 
 use std::ops::Range;
 
@@ -15,20 +15,20 @@ use milena_protocol::ids::{Offset, Timestamp};
 
 use crate::config::LogConfig;
 
-/// What is known of a sealed segment.
+/// The properties of a sealed segment that planning needs.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SegmentFacts {
     pub(super) base_offset: Offset,
     pub(super) bytes: u64,
-    /// In its final form, and on the medium.
+    /// Whether it is finalized and synced to disk.
     pub(super) is_settled: bool,
-    /// Timestamp of its first batch; only where `max.compaction.lag.ms` asks.
+    /// The timestamp of its first batch; only set if `max.compaction.lag.ms` needs it.
     pub(super) first_timestamp: Option<Timestamp>,
-    /// Its largest timestamp; only where `min.compaction.lag.ms` asks.
+    /// Its largest timestamp; only set if `min.compaction.lag.ms` needs it.
     pub(super) largest_timestamp: Option<Timestamp>,
 }
 
-/// What is known of a log.
+/// The properties of a log that planning needs.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct LogFacts<'f> {
     /// The sealed segments.
@@ -38,7 +38,7 @@ pub(super) struct LogFacts<'f> {
     pub(super) log_start: Offset,
     pub(super) log_end: Offset,
     pub(super) last_stable: Offset,
-    /// As the checkpoint says.
+    /// The first dirty offset according to the checkpoint.
     pub(super) first_dirty: Option<Offset>,
 }
 
@@ -49,32 +49,32 @@ pub struct CompactionAssessment {
     pub first_dirty_offset: Offset,
     /// Nothing from here on may be compacted now.
     pub first_uncleanable_offset: Offset,
-    /// Bytes of segments that hold something below the first dirty offset.
+    /// The size of the segments with records below the first dirty offset, in bytes.
     pub clean_bytes: u64,
     /// Bytes of segments to be compacted for the first time.
     pub cleanable_bytes: u64,
-    /// A record waits for longer than `max.compaction.lag.ms`.
+    /// Whether a record has waited longer than `max.compaction.lag.ms`.
     pub is_overdue: bool,
-    /// The ratio is above `min.cleanable.dirty.ratio`.
+    /// Whether the dirty ratio exceeds `min.cleanable.dirty.ratio`.
     pub is_dirty_enough: bool,
 }
 
 impl CompactionAssessment {
-    /// Which part of the bytes was never compacted.
+    /// Returns the fraction of bytes that has never been compacted.
     #[must_use]
     pub fn dirty_ratio(&self) -> f64 {
         let total = self.clean_bytes + self.cleanable_bytes;
         if total == 0 { 0.0 } else { self.cleanable_bytes as f64 / total as f64 }
     }
 
-    /// Whether the log's settings ask for a pass now.
+    /// Returns whether the log's configuration calls for a pass now.
     #[must_use]
     pub fn is_due(&self) -> bool {
         self.cleanable_bytes > 0 && (self.is_overdue || self.is_dirty_enough)
     }
 }
 
-/// Assesses a log.
+/// Computes the cleanable range of a log and whether a pass is due.
 pub(super) fn assess(
     facts: &LogFacts<'_>,
     config: &LogConfig,
@@ -117,7 +117,7 @@ pub(super) fn assess(
     assessment
 }
 
-/// Where compaction goes on. A checkpoint that does not fit the log says nothing.
+/// Returns the offset at which compaction resumes. A checkpoint outside the log is ignored.
 fn first_dirty(facts: &LogFacts<'_>) -> Offset {
     let is_within = |offset: &Offset| (facts.log_start..=facts.log_end).contains(offset);
     facts.first_dirty.filter(is_within).unwrap_or(facts.log_start)
@@ -127,13 +127,13 @@ fn first_dirty(facts: &LogFacts<'_>) -> Offset {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SegmentSize {
     pub(super) base_offset: Offset,
-    /// The base offset of the next one.
+    /// The base offset of the next segment.
     pub(super) end_offset: Offset,
     pub(super) log_bytes: u64,
     pub(super) index_bytes: u64,
 }
 
-/// Puts neighbours together that fit into one segment by what they hold now.
+/// Groups adjacent segments that fit into one segment at their current size.
 pub(super) fn group(sizes: &[SegmentSize], config: &LogConfig) -> Vec<Range<usize>> {
     let mut groups: Vec<Range<usize>> = Vec::new();
     let (mut log_bytes, mut index_bytes, mut base) = (0, 0, Offset::ZERO);
@@ -195,7 +195,8 @@ mod tests {
         (assessment.first_dirty_offset.0, assessment.first_uncleanable_offset.0)
     }
 
-    /// Undecided, unsynced, young or unwritten records would be compacted.
+    /// Records of open transactions, unsynced or recent records and the active segment must not be
+    /// compacted.
     #[test]
     fn nothing_is_compacted_before_its_time() {
         let all = sealed();
@@ -213,7 +214,8 @@ mod tests {
         assert_eq!(range(&assess(&facts(&young, None), &lag, NOW)), (100, 400));
     }
 
-    /// A checkpoint of another log's, or of before a truncation, would leave records for ever.
+    /// A checkpoint from another log, or from before a truncation, must not leave records
+    /// uncompacted indefinitely.
     #[test]
     fn a_checkpoint_that_does_not_fit_means_the_log_start() {
         let all = sealed();
@@ -224,7 +226,6 @@ mod tests {
         assert_eq!(assess(&facts(&all, Some(430)), &config(), NOW).cleanable_bytes, 0);
     }
 
-    /// Logs would be compacted too often, or never.
     #[test]
     fn a_log_is_due_by_ratio_or_by_age() {
         let all = sealed();
@@ -242,7 +243,7 @@ mod tests {
         assert!(!assess(&facts(&[], None), &lag, NOW).is_due());
     }
 
-    /// A new segment would be larger than a segment may be, or small ones would pile up.
+    /// Small segments are merged without exceeding the segment size limits.
     #[test]
     fn neighbours_are_put_together_while_they_fit() {
         let size = |base, end, log_bytes, index_bytes| SegmentSize {

@@ -15,7 +15,7 @@ use crate::log::state::{LogState, SegmentList};
 use crate::log::writer::Log;
 use crate::segment::Segment;
 
-/// A handle to compact one log with. Cheap to clone; blocks, so use it where blocking is allowed.
+/// A handle for compacting one log. Cheap to clone. Its methods block.
 #[derive(Clone, Debug)]
 pub struct CompactionHandle {
     state: Arc<LogState>,
@@ -23,7 +23,7 @@ pub struct CompactionHandle {
 }
 
 impl Log {
-    /// A handle to compact with, outside of the partition's lock.
+    /// Returns a handle for compacting outside the partition's lock.
     #[must_use]
     pub fn compaction(&self) -> CompactionHandle {
         CompactionHandle::new(Arc::clone(&self.state))
@@ -35,33 +35,34 @@ impl CompactionHandle {
         Self { state, replicated_end: Offset(i64::MAX) }
     }
 
-    /// A handle whose passes keep all tombstones and transaction markers from an offset on, because
-    /// another replica may lack them. The offset must have been determined after the previous pass.
+    /// Returns a handle whose passes keep all tombstones and transaction markers from an offset on,
+    /// because another replica may lack them. The offset must have been determined after the
+    /// previous pass.
     #[must_use]
     pub fn with_replicated_end(self, replicated_end: Offset) -> Self {
         Self { replicated_end, ..self }
     }
 
-    /// The topic's name.
+    /// Returns the topic name.
     #[must_use]
     pub fn topic(&self) -> &str {
         &self.state.topic
     }
 
-    /// The topic's id.
+    /// Returns the topic id.
     #[must_use]
     pub fn topic_id(&self) -> Uuid {
         self.state.topic_id
     }
 
-    /// The partition's number.
+    /// Returns the partition index.
     #[must_use]
     pub fn partition(&self) -> PartitionIndex {
         self.state.partition
     }
 
-    /// Whether a copy of the log in another directory is being filled. Compaction keeps tombstones
-    /// and markers then, because the copy may already have the records that they delete.
+    /// Sets whether the log is being copied to another directory. Compaction then keeps tombstones
+    /// and markers, because the copy may already have the records that they delete.
     pub fn expect_copy(&self, is_expected: bool) {
         if is_expected {
             self.state.begin_copy();
@@ -70,11 +71,11 @@ impl CompactionHandle {
         }
     }
 
-    /// How much the log needs to be compacted; `None` if its topic is not compacted, or while it
-    /// is known to be damaged.
+    /// Assesses how much the log needs compaction. Returns `None` if its topic is not compacted, or
+    /// while it is known to be damaged.
     ///
     /// # Errors
-    /// When a segment cannot be read, or the log is gone.
+    /// Fails if a segment cannot be read or the log was deleted.
     pub fn assess(&self, now: Timestamp) -> Result<Option<CompactionAssessment>, CompactError> {
         Ok(self.assess_now(now)?.map(|(assessment, _)| assessment))
     }
@@ -85,7 +86,8 @@ impl CompactionHandle {
     ) -> Result<Option<(CompactionAssessment, Arc<LogConfig>)>, CompactError> {
         let state = &*self.state;
         state.ensure_available()?;
-        // The high watermark first: a transaction that begins below it is known by then.
+        // Read the high watermark first, so that any transaction that starts below it is already
+        // known.
         let high_watermark = state.high_watermark();
         let config = state.config.load_full();
         let (open_from, segments) = {
@@ -141,12 +143,11 @@ impl CompactionHandle {
         Ok(facts)
     }
 
-    /// Begins a new segment if the first record of the active one is older than
-    /// `max.compaction.lag.ms`, because the active segment is never compacted. Answers whether it
-    /// did.
+    /// Rolls the active segment if its first record is older than `max.compaction.lag.ms`, because
+    /// the active segment is never compacted. Returns whether it rolled.
     ///
     /// # Errors
-    /// When the disk refuses; the log goes on with its old segment.
+    /// Fails on a disk error; the log keeps its old active segment.
     pub fn roll_if_overdue(&self, now: Timestamp) -> Result<bool, CompactError> {
         let state = &*self.state;
         state.ensure_available()?;
@@ -165,13 +166,15 @@ impl CompactionHandle {
         Ok(true)
     }
 
-    /// Compacts as much of the log as the budget allows in one pass, whether or not its settings
-    /// ask for it. `None` if there is nothing to do, or another thread compacts the log.
+    /// Compacts as much of the log as the budget allows in one pass, whether or not a pass is due.
+    /// Returns `None` if there is nothing to do or another thread is compacting the log.
     ///
-    /// `pace` is told how many bytes were moved and may rest; it says whether to go on.
+    /// `pace` receives the number of bytes transferred and may sleep. It returns whether to
+    /// continue.
     ///
     /// # Errors
-    /// See [`CompactError`]; what was compacted before stays so, the rest is as it was.
+    /// See [`CompactError`]. Segments that were already compacted stay compacted; the others are
+    /// unchanged.
     pub fn compact(
         &self,
         budget: &CompactionBudget,
@@ -196,7 +199,7 @@ impl CompactionHandle {
     }
 }
 
-/// The timestamp that a segment's age counts from.
+/// Returns the timestamp from which a segment's age is measured.
 fn first_timestamp(state: &LogState, segment: &Segment) -> Result<Option<Timestamp>, CompactError> {
     let Some(map) = segment.map(&state.environment)? else { return Ok(None) };
     let batch = segment.batch_at(&map, 0, segment.limit(&map));

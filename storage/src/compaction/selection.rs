@@ -1,4 +1,4 @@
-//! Which records of a batch stay.
+//! Selects the records of a batch to retain.
 
 use milena_protocol::ids::{Offset, Timestamp};
 use milena_protocol::record::batch::Batch;
@@ -11,18 +11,18 @@ use super::offsets::{KeyHash, OffsetMap};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct UnreadableBatch;
 
-/// Chooses the records of one batch that stay, and counts them.
+/// Selects and counts the retained records of one batch.
 pub(super) struct RecordSelection<'r> {
     offsets: &'r OffsetMap,
     is_expired: bool,
-    /// Expired tombstones stay from this offset on.
+    /// Expired tombstones are retained from this offset on.
     tombstone_bound: Offset,
     /// Records up to the last one of the pass, if that is in this batch.
     until_last: Option<i32>,
     last_of_pass: Option<Offset>,
     pub(super) kept: i32,
     pub(super) has_tombstones: bool,
-    /// Tombstones that stay although they have expired.
+    /// The number of expired tombstones that are retained.
     pub(super) expired: u64,
 }
 
@@ -47,7 +47,7 @@ impl<'r> RecordSelection<'r> {
         }
     }
 
-    /// Counts the batch's next record. Returns whether it stays.
+    /// Counts the batch's next record and returns whether it is retained.
     pub(super) fn select(&mut self, record: &RecordSummary) -> bool {
         self.until_last = self.until_last.map(|left| left - 1);
         if self.until_last == Some(0) {
@@ -61,7 +61,7 @@ impl<'r> RecordSelection<'r> {
         stays
     }
 
-    /// Whether a record stays that [`select`](Self::select) has counted.
+    /// Returns whether a record already counted by [`select`](Self::select) is retained.
     pub(super) fn is_kept(&self, record: &RecordSummary) -> bool {
         let keeps_tombstones = !self.is_expired || record.offset >= self.tombstone_bound;
         self.last_of_pass == Some(record.offset)
@@ -69,7 +69,7 @@ impl<'r> RecordSelection<'r> {
     }
 }
 
-/// What the filter needs of a record.
+/// The properties of a record that the filter needs.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RecordSummary {
     pub(super) key: Option<KeyHash>,
@@ -77,8 +77,8 @@ pub(super) struct RecordSummary {
     pub(super) has_value: bool,
 }
 
-/// Outlines a batch's records. All of them before the map is asked about the first: the map is
-/// larger than the caches, and so the processor waits for several entries at a time.
+/// Summarises all records of a batch before the first map lookup. The map is larger than the CPU
+/// caches, and this lets the processor overlap several cache misses.
 pub(super) fn outline(
     batch: &Batch<'_>,
     plain: &[u8],
@@ -107,7 +107,7 @@ impl RecordSummary {
         if self.offset >= offsets.end() {
             return true;
         }
-        // A log may have been made a compacted one after records without keys were written to it.
+        // Compaction may have been enabled after records without keys were written.
         let Some(key) = self.key else { return false };
         (self.has_value || keeps_tombstones)
             && offsets.get(key).is_none_or(|last| self.offset >= last)

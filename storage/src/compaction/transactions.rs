@@ -1,8 +1,8 @@
-//! Whether a batch belongs to an aborted transaction: a walk through a log from its beginning keeps
-//! track of the transactions that are open.
+//! Tracks open transactions while walking a log from its start, to determine whether a batch
+//! belongs to an aborted one.
 //!
-//! The records of an aborted transaction may be removed at once. Its marker stays as long as this
-//! walk met a batch of the transaction; in a later walk, when none is left, it may be removed too.
+//! The records of an aborted transaction may be removed immediately. Its marker is retained if this
+//! walk saw a batch of the transaction; a later walk that sees none may remove it too.
 
 use std::collections::{HashMap, HashSet};
 
@@ -16,26 +16,27 @@ use crate::index::AbortedTransaction;
 /// The state of a walk.
 #[derive(Debug)]
 pub(super) struct TransactionTracker {
-    /// By first offset; those before `next` have begun.
+    /// Sorted by first offset; those before `next` have started.
     aborted: Vec<AbortedTransaction>,
     next: usize,
-    /// Aborted transactions that are open at this place, and whether a batch of them was there.
+    /// Aborted transactions that are open at the current offset, and whether a batch of each was
+    /// seen.
     open_aborted: HashMap<ProducerId, (AbortedTransaction, bool)>,
-    /// Producers of which a batch was there since their last marker.
+    /// Producers with a batch seen since their last marker.
     open_committed: HashSet<ProducerId>,
 }
 
-/// What a control batch is.
+/// The classification of a control batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct MarkerFate {
-    /// Nothing of its transaction was there.
+    /// Whether no batch of its transaction was seen.
     pub(super) may_go: bool,
-    /// The transaction that it aborts and of which something was there.
+    /// The transaction that it aborts, if a batch of it was seen.
     pub(super) aborts: Option<AbortedTransaction>,
 }
 
 impl TransactionTracker {
-    /// A walk through a range to which these aborted transactions belong.
+    /// Creates a tracker for a range with these aborted transactions.
     pub(super) fn new(mut aborted: Vec<AbortedTransaction>) -> Self {
         aborted.sort_by_key(|transaction| transaction.first_offset);
         Self { aborted, next: 0, open_aborted: HashMap::new(), open_committed: HashSet::new() }
@@ -50,7 +51,7 @@ impl TransactionTracker {
         }
     }
 
-    /// Passes a batch of records; whether they belong to an aborted transaction.
+    /// Processes a data batch and returns whether it belongs to an aborted transaction.
     pub(super) fn records(&mut self, batch: &Batch<'_>) -> bool {
         self.begin_up_to(batch.last_offset());
         if !batch.attributes().is_transactional() {
@@ -64,7 +65,7 @@ impl TransactionTracker {
         false
     }
 
-    /// Passes a control batch.
+    /// Processes a control batch.
     pub(super) fn marker(&mut self, batch: &Batch<'_>) -> MarkerFate {
         self.begin_up_to(batch.last_offset());
         let producer_id = batch.producer_id();

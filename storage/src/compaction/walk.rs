@@ -1,6 +1,5 @@
-//! All batches of a segment, from a position on: read a window at a time, so that pages come from
-//! the disk in order and a page that cannot be read is an error and not a fault; each checked
-//! before it is shown.
+//! Visits the batches of a segment from a position on, checking each one first. Reads a window at a
+//! time, so that disk reads are sequential and an unreadable page is an error rather than a fault.
 
 use milena_protocol::ids::Offset;
 use milena_protocol::record::batch::Batch;
@@ -13,12 +12,11 @@ use crate::index::leader_epochs::LeaderEpochHistory;
 use crate::segment::Segment;
 use crate::segment::batch_check::{BatchRules, PREFIX_BYTES};
 
-/// How far a pass has to go before it asks whether it may go on.
+/// Throttles the IO of a pass and checks after each step whether to continue.
 pub(super) struct IoPacer<'p> {
-    /// Is told how many bytes were moved, may rest, and answers whether to go on.
+    /// Receives the number of bytes transferred, may sleep, and returns whether to continue.
     pub(super) pace: &'p mut dyn FnMut(u64) -> bool,
     pub(super) step_bytes: usize,
-    /// Bytes that were read.
     pub(super) read_bytes: u64,
 }
 
@@ -32,15 +30,14 @@ impl<'p> IoPacer<'p> {
     }
 }
 
-/// A batch, and where it lies.
+/// A batch and its position.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct VisitedBatch<'b> {
     pub(super) batch: Batch<'b>,
-    /// Where it stands.
     pub(super) place: SegmentPosition,
 }
 
-/// A place in a segment.
+/// A byte position in a segment.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SegmentPosition {
     pub(super) segment: Offset,
@@ -48,13 +45,13 @@ pub(super) struct SegmentPosition {
 }
 
 impl SegmentPosition {
-    /// The error for damage at this place.
+    /// Returns the error for damage at this position.
     pub(super) fn damaged(self) -> CompactError {
         CompactError::Damaged { segment: self.segment, position: self.position as u64 }
     }
 }
 
-/// Shows the batches of a segment from a position on, until one is wrong or the visitor says stop.
+/// Visits the batches of a segment from a position on, until one is invalid or the visitor stops.
 pub(super) fn visit_segment_batches(
     environment: &DirectoryEnvironment,
     segment: &Segment,

@@ -1,4 +1,4 @@
-//! Copies in this directory of logs that are moving here from another one.
+//! Future logs: copies of logs that are moving to this directory from another one.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -19,68 +19,68 @@ use crate::log::state::LogState;
 use crate::log::writer::Log;
 use crate::recovery::{self, RecoveryTarget};
 
-/// Bytes of the rest of its name behind the topic and the partition's number.
+/// The length of a future log's name after the topic and partition, in bytes.
 const SUFFIX_BYTES: usize = 1 + 32 + FUTURE_SUFFIX.len();
-/// Bytes of the longest name that file systems take.
+/// The maximum file name length, in bytes.
 const MAX_NAME_BYTES: usize = 255;
 
-/// Whether the directory of a copy can have a name: long topic names leave no room for it.
+/// Returns whether the name of a future log fits the file name limit, which long topic names
+/// exceed.
 #[must_use]
 pub fn fits_future_name(topic: &str, partition: PartitionIndex) -> bool {
     topic.len() + 1 + partition.to_string().len() + SUFFIX_BYTES <= MAX_NAME_BYTES
 }
 
 impl LogDirectory {
-    /// Whether the directory has a log, or a copy that has its name already.
+    /// Returns whether the directory has the log, or a future log already renamed to it.
     #[must_use]
     pub fn has_log(&self, topic: &str, partition: PartitionIndex) -> bool {
         self.known.lock().contains_key(&(topic.to_owned(), partition))
     }
 
-    /// Whether the directory has a copy of a log of this topic that is not the log yet.
+    /// Returns whether the directory has a future log of this topic that has not been promoted yet.
     #[must_use]
     pub fn has_future_log(&self, topic: &str, topic_id: Uuid, partition: PartitionIndex) -> bool {
         self.future_path(topic, partition)
             .is_some_and(|path| read_topic_id(&path).ok().flatten() == Some(topic_id))
     }
 
-    /// The copies that the directory has.
+    /// Lists the future logs in the directory.
     #[must_use]
     pub fn future_logs(&self) -> Vec<(String, PartitionIndex)> {
         self.futures.lock().keys().cloned().collect()
     }
 
-    /// What a log's directory says of a move.
+    /// Reads the move mark in a log's directory.
     #[must_use]
     pub fn move_mark(&self, topic: &str, partition: PartitionIndex) -> Option<MoveMark> {
         move_progress::read_mark(&self.log_path(topic, partition))
     }
 
-    /// Forgets that a log came from another directory, once its old one is gone from there for
-    /// good.
+    /// Clears a log's move marks, once its source is permanently gone from the other directory.
     ///
     /// # Errors
-    /// When the disk refuses.
+    /// Fails on a disk error.
     pub fn forget_move(&self, topic: &str, partition: PartitionIndex) -> Result<(), StorageError> {
         let environment = &self.registry.environment;
         let path = self.log_path(topic, partition);
         environment.check_io("end a move", move_progress::remove_marks(&*environment.disk, &path))
     }
 
-    /// Puts the names of the directory's logs on the medium.
+    /// Syncs the directory, so that the names of its logs are durable.
     ///
     /// # Errors
-    /// When the disk refuses.
+    /// Fails on a disk error.
     pub fn sync_names(&self) -> Result<(), StorageError> {
         let environment = &self.registry.environment;
         let synced = environment.disk.sync_directory(&environment.root);
         synced.map_err(|error| environment.health.classify_sync_failure("sync a directory", &error))
     }
 
-    /// Gives a copy that has the log's name already the name of a copy again.
+    /// Renames a copy that already has the log's name back to a future log.
     ///
     /// # Errors
-    /// When the disk refuses.
+    /// Fails on a disk error.
     pub fn set_copy_apart(
         &self,
         topic: &str,
@@ -96,11 +96,10 @@ impl LogDirectory {
         Ok(())
     }
 
-    /// Makes a copy the log, because the log that it was made of is lost. It may lack the newest
-    /// records.
+    /// Promotes a future log whose source is lost. It may lack the newest records.
     ///
     /// # Errors
-    /// When the disk refuses.
+    /// Fails on a disk error.
     pub fn promote_orphan(
         &self,
         topic: &str,
@@ -118,10 +117,10 @@ impl LogDirectory {
         Ok(())
     }
 
-    /// Removes a copy.
+    /// Removes a future log.
     ///
     /// # Errors
-    /// When the disk refuses.
+    /// Fails on a disk error.
     pub fn remove_future_log(
         &self,
         topic: &str,
@@ -156,7 +155,7 @@ impl LogDirectory {
         Ok(environment.root.join(name))
     }
 
-    /// Makes the directory of a new copy.
+    /// Creates the directory of a future log.
     pub(crate) fn create_future_log(
         &self,
         topic: &str,
@@ -174,7 +173,7 @@ impl LogDirectory {
         Ok(path)
     }
 
-    /// Opens a copy as a log that only its own writer sees.
+    /// Opens a future log, which only its own writer sees.
     pub(crate) fn open_future_log(
         &self,
         like: &LogState,
@@ -201,7 +200,7 @@ impl LogDirectory {
         Ok(log)
     }
 
-    /// Takes a copy's log out of the hands of the directory's threads.
+    /// Unregisters a future log from the directory's background threads.
     pub(crate) fn close_future_log(&self, log: Log) {
         let state = log.state;
         self.registry.remove(&(Arc::clone(&state.topic), state.partition));
@@ -209,7 +208,7 @@ impl LogDirectory {
         state.with_segments_locked(|| ());
     }
 
-    /// Gives a closed copy the name of the log that it is about to become.
+    /// Renames a closed future log to the name of the log that it will replace.
     pub(crate) fn give_log_name(&self, like: &LogState) -> Result<PathBuf, StorageError> {
         let environment = &self.registry.environment;
         let (disk, root) = (&*environment.disk, &environment.root);
@@ -224,14 +223,14 @@ impl LogDirectory {
         Ok(to)
     }
 
-    /// Notes that a copy is the log from now on.
+    /// Registers a future log as the current log.
     pub(crate) fn adopt(&self, state: &LogState) {
         let key = (state.topic.to_string(), state.partition);
         self.futures.lock().remove(&key);
         self.known.lock().insert(key, Some(state.topic_id));
     }
 
-    /// Puts what the checkpoints say of a copy on the medium.
+    /// Makes the checkpoints of a future log durable.
     pub(crate) fn persist_checkpoints(&self) -> Result<(), StorageError> {
         let files = [
             CheckpointFile::RecoveryPoint,

@@ -28,7 +28,7 @@ impl LogDirectory {
         self.known.lock().len()
     }
 
-    /// The logs that the directory holds.
+    /// Lists the logs in the directory.
     #[must_use]
     pub fn partitions(&self) -> Vec<FoundPartition> {
         let mut known = self.known.lock();
@@ -47,7 +47,7 @@ impl LogDirectory {
             .collect()
     }
 
-    /// The logs that are there and not open.
+    /// Lists the logs that exist but are not open.
     #[must_use]
     pub fn unopened(&self) -> Vec<(String, PartitionIndex)> {
         let is_open = |(topic, partition): &(String, PartitionIndex)| {
@@ -66,11 +66,11 @@ impl LogDirectory {
         self.registry.environment.root.join(format!("{topic}-{partition}"))
     }
 
-    /// Opens a log, making it if there is none; recovers what the last process left. Logs may be
-    /// opened on several threads at once.
+    /// Opens a log, creating it if necessary, and recovers what the previous process left. Logs may
+    /// be opened on several threads at once.
     ///
-    /// A new log's files are not synced: an empty log can be made again, because the metadata
-    /// log knows it.
+    /// A new log's files are not synced, because an empty log can be recreated from the metadata
+    /// log.
     ///
     /// # Errors
     /// See [`OpenLogError`].
@@ -98,7 +98,8 @@ impl LogDirectory {
         if is_new {
             self.forget_checkpoints(&topic, partition)?;
             match environment.disk.create_directory(&directory) {
-                // It was put there since the listing, or made in an attempt that found no space.
+                // It appeared after the listing, or was created by an attempt that ran out of
+                // space.
                 Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
                     (is_new, is_link) = (false, directory.is_symlink());
                     self.known.lock().insert(name, None);
@@ -134,7 +135,7 @@ impl LogDirectory {
         Ok(log)
     }
 
-    /// Sees to it that the offsets of an older log of that name are not taken for a new one's.
+    /// Ensures that a new log does not inherit the offsets of an older log with the same name.
     pub(super) fn forget_checkpoints(
         &self,
         topic: &str,
@@ -208,11 +209,11 @@ impl LogDirectory {
         }
     }
 
-    /// Deletes a log because a committed record deleted its topic. Its directory is renamed at once
-    /// and unlinked after `file.delete.delay.ms`; readers keep what they hold.
+    /// Deletes a log because a committed record deleted its topic. Its directory is renamed
+    /// immediately and unlinked after `file.delete.delay.ms`; readers keep the data they hold.
     ///
     /// # Errors
-    /// When the disk refuses.
+    /// Fails on a disk error.
     pub fn delete_log(&self, topic: &str, partition: PartitionIndex) -> Result<(), StorageError> {
         if let Some((path, delay)) = self.rename_log_directory(topic, partition, "delete", None)? {
             self.registry.unlink_directory(path, delay);
@@ -220,8 +221,8 @@ impl LogDirectory {
         Ok(())
     }
 
-    /// As [`Self::delete_log`], for a log that is in another directory now. It is unlinked without
-    /// the delay: its space is what the move was for.
+    /// Like [`Self::delete_log`], for a log that has moved to another directory. It is unlinked
+    /// without delay, because freeing its space was the purpose of the move.
     pub(crate) fn delete_moved_log(
         &self,
         topic: &str,
@@ -233,10 +234,10 @@ impl LogDirectory {
         Ok(())
     }
 
-    /// Puts a log aside that no committed record knows: renamed, never deleted.
+    /// Quarantines a log that no committed record refers to. It is renamed, never deleted.
     ///
     /// # Errors
-    /// When the disk refuses.
+    /// Fails on a disk error.
     pub fn quarantine_log(
         &self,
         topic: &str,
@@ -266,12 +267,11 @@ impl LogDirectory {
         let unique = random().map(u128::from_be_bytes);
         let unique = environment.check_io("draw a random name", unique)?;
         let ending = format!("-{partition}.{unique:032x}-{suffix}");
-        // File names end at 255 bytes, which a long topic name would exceed.
+        // File names are limited to 255 bytes, which a long topic name would exceed.
         let kept = topic.get(..topic.len().min(255 - ending.len())).unwrap_or(topic);
         let path = environment.root.join(format!("{kept}{ending}"));
         let has_no_id = matches!(read_topic_id(&self.log_path(topic, partition)), Ok(None));
-        // A thread that is at work on the log must not find its files gone, or another log's in
-        // their place.
+        // A thread working on the log must not find its files gone, or replaced by another log's.
         let rename = || environment.disk.rename(&self.log_path(topic, partition), &path);
         let renamed = state.map_or_else(rename, |state| state.with_segments_locked(rename));
         environment.check_io("rename a log", renamed)?;
@@ -284,8 +284,8 @@ impl LogDirectory {
     }
 }
 
-/// The id of the topic whose log a directory holds, if it says so. A file that cannot be read is an
-/// error: the log must not be taken for another topic's.
+/// Reads the topic id of a log's directory, if it records one. An unreadable file is an error, so
+/// that the log is not mistaken for another topic's.
 pub(super) fn read_topic_id(directory: &Path) -> io::Result<Option<Uuid>> {
     let text = match std::fs::read_to_string(directory.join(PARTITION_METADATA)) {
         Err(error)

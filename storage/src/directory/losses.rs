@@ -13,9 +13,8 @@ use crate::log::evidence::LOST_RECORDS;
 /// A loss of records that no operator has acknowledged yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LossReport {
-    /// The topic's name.
     pub topic: String,
-    /// The partition's number.
+    /// The partition index.
     pub partition: PartitionIndex,
     /// The latest loss, with its offsets.
     pub description: String,
@@ -24,8 +23,8 @@ pub struct LossReport {
 }
 
 impl LogDirectory {
-    /// Creates the directory of a log that should be here and is not. It opens as an incomplete
-    /// log, and its checkpoints say what it had. Does nothing if the log is here.
+    /// Creates the directory of a missing log. It opens as an incomplete log, and its checkpoints
+    /// record what it had. Does nothing if the log exists.
     ///
     /// # Errors
     /// When the name is invalid, or the disk fails or is full.
@@ -111,8 +110,8 @@ impl LogDirectory {
         let _ = self.registry.write_outdated_checkpoints();
     }
 
-    /// Writes the high watermarks as they are now, so that the next process knows exactly what was
-    /// committed. Nothing depends on it: otherwise they are up to five seconds old.
+    /// Writes the current high watermarks, so that the next process knows exactly what was
+    /// committed. This is optional; otherwise they are up to five seconds old.
     ///
     /// # Errors
     /// When the disk fails or is full.

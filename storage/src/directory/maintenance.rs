@@ -1,10 +1,10 @@
-//! The open logs of a data directory and the work that its threads do for them.
+//! The open logs of a data directory and their background work.
 //!
-//! | thread | when | what |
+//! | thread | when | work |
 //! |---|---|---|
-//! | sync | every second, or when a log's `flush.messages` or `flush.ms` is due | syncs logs with unsynced records; every fifth second writes the ledger |
-//! | save | every second, or when a log asks | bounds recovery, releases what idle logs hold, unlinks |
-//! | pages | when a log grows | makes pages present and the next segment's file ahead of the writer |
+//! | sync | every second, or when a log's `flush.messages` or `flush.ms` is due | syncs logs with unsynced records; writes the checkpoints every fifth second |
+//! | save | every second, or on a log's request | bounds recovery, releases the resources of idle logs, unlinks |
+//! | pages | when a log grows | populates pages and creates the next segment's file ahead of the writer |
 //!
 //! Failures need no handling here: they take the directory offline, and all callers see that.
 
@@ -26,16 +26,17 @@ use crate::environment::{
 use crate::error::StorageError;
 use crate::log::state::LogState;
 
-/// Ticks between two writings of the ledger's synced pages.
+/// Ticks between two writes of the synced checkpoint files.
 const LEDGER_TICKS: u32 = 5;
-/// From so many unsynced logs on, one `syncfs` costs less than syncing each.
+/// The number of unsynced logs from which one `syncfs` is cheaper than syncing each.
 const SYNC_ALL_LOGS: usize = 32;
 /// Unsaved bytes that are worth saving at a tick.
 const WORTH_SAVING_BYTES: u64 = 256 << 10;
-/// Seconds without an append after which a log rests, and without a read after which a sealed
+/// Seconds without an append after which a log is idle, and without a read after which a sealed
 /// segment is unmapped.
 const IDLE_SECONDS: u32 = 10;
-/// Logs that may be awake, or have mapped segments, before idleness is judged more strictly.
+/// The number of logs that may be active, or have mapped segments, before idleness is judged more
+/// strictly.
 const AWAKE_BUDGET: usize = 16_384;
 
 pub(crate) type LogKey = (Arc<str>, PartitionIndex);
@@ -53,7 +54,7 @@ struct OpenLogs {
     by_number: HashMap<LogNumber, Weak<LogState>>,
 }
 
-/// What is to be unlinked, and when.
+/// Paths to unlink, with their due times.
 #[derive(Debug, Default)]
 struct PendingUnlinks {
     /// Directories of deleted logs.
@@ -107,7 +108,7 @@ impl LogRegistry {
         let numbers = self.environment.maintenance.active_logs();
         let states = self.by_numbers(&numbers);
         if states.len() < numbers.len() {
-            // Logs that are gone ask for nothing more.
+            // Deleted logs need no further maintenance.
             let alive: HashSet<LogNumber> = states.iter().map(|state| state.number).collect();
             for number in numbers.into_iter().filter(|number| !alive.contains(number)) {
                 self.environment.maintenance.mark_idle(number);
@@ -166,13 +167,13 @@ impl LogRegistry {
             .inspect_err(|_| checkpoints.mark_outdated())
     }
 
-    /// Writes the high watermarks of this moment.
+    /// Writes the current high watermarks.
     pub(crate) fn checkpoint_high_watermarks(&self) -> Result<(), StorageError> {
         self.active_logs().iter().for_each(|state| state.record_checkpoints());
         self.write_checkpoint(CheckpointFile::HighWatermark, DurabilityLevel::ProcessCrash)
     }
 
-    /// Syncs the logs that asked to be synced before the tick.
+    /// Syncs the logs that requested a sync before the next tick.
     fn sync_due(&self, numbers: &[LogNumber]) -> Result<(), StorageError> {
         for state in self.by_numbers(numbers) {
             state.sync_started();
@@ -184,7 +185,7 @@ impl LogRegistry {
         Ok(())
     }
 
-    /// Syncs the whole file system; false where the system does not offer that.
+    /// Syncs the whole file system. Returns false if the system does not support that.
     fn sync_together(&self, dirty: &[&Arc<LogState>]) -> Result<bool, StorageError> {
         let mut begun: Vec<(&Arc<LogState>, Offset)> = Vec::with_capacity(dirty.len());
         let mut refused = Ok(());
@@ -219,7 +220,7 @@ impl LogRegistry {
         environment.check_io("write a checkpoint", written)
     }
 
-    /// One round of the save thread; `urgent` logs are saved whatever it is worth.
+    /// Runs one round of the save thread. `urgent` logs are saved regardless of their unsaved size.
     pub(crate) fn save(&self, urgent: &[LogNumber]) -> Result<(), StorageError> {
         let mut saved: Vec<Arc<LogState>> = Vec::new();
         let mut save = |state: &Arc<LogState>| match state.save() {
@@ -278,14 +279,14 @@ impl LogRegistry {
         }
     }
 
-    /// Unlinks what has waited long enough, and on a full disk everything that waits.
+    /// Unlinks paths whose delay has passed, or all pending paths on a full disk.
     pub(crate) fn unlink_due(&self, now: Instant) {
         for (number, file) in self.environment.maintenance.take_discarded() {
             let Some(number) = number else {
                 self.unlinks.lock().files.insert(file, now);
                 continue;
             };
-            // The files of a log that was deleted since go with its directory.
+            // Files of a log that has since been deleted are removed with its directory.
             for state in self.by_numbers(&[number]) {
                 let delay = state.config.load().file_delete_delay_ms;
                 let due_at = now + Duration::from_millis(delay);
@@ -302,7 +303,7 @@ impl LogRegistry {
         let mut files: Vec<_> = unlinks.files.extract_if(|_, at| is_due(*at)).collect();
         let mut directories: Vec<_> = unlinks.directories.extract_if(|_, at| is_due(*at)).collect();
         drop(unlinks);
-        // The same steps in the same order each time, for tests that count them.
+        // Keep the order deterministic for tests that count steps.
         files.sort_unstable();
         directories.sort_unstable();
         let disk = &*self.environment.disk;
@@ -368,7 +369,7 @@ impl LogRegistry {
         }
     }
 
-    /// Makes ready what a writer will need soon.
+    /// Prepares the pages or segment that a writer will need soon.
     pub(crate) fn make_ready(&self, request: PageRequest) {
         match request {
             PageRequest::Populate(PopulateRequest { map, range }) => {
@@ -383,8 +384,8 @@ impl LogRegistry {
     }
 }
 
-/// Removes the directory of a log and the files in it. Logs have no subdirectories: where there is
-/// one, it was not made by Milena or Kafka, and everything is left alone.
+/// Removes a log's directory and its files. Logs have no subdirectories, so if there is one,
+/// neither Milena nor Kafka created it and nothing is removed.
 fn remove_log(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     let entries = disk.list(path)?;
     if entries.iter().any(|entry| entry.is_directory) {
@@ -393,6 +394,6 @@ fn remove_log(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     for entry in entries {
         disk.remove_file(&path.join(&entry.name))?;
     }
-    // As in Kafka, the directory that a link leads to stays, empty.
+    // As in Kafka, the target of a link is left behind, empty.
     if path.is_symlink() { disk.remove_file(path) } else { disk.remove_directory(path) }
 }

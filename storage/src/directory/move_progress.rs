@@ -1,9 +1,9 @@
-//! The file that tells a log from its copy in another directory, while both are there.
+//! The marker file that distinguishes a log from its copy in another directory while both exist.
 //!
-//! | name | what it says of the directory that has it |
+//! | name | meaning for the directory that contains it |
 //! |---|---|
-//! | `moving-from` | it is a copy of the log in the directory with this id, whole up to an offset |
-//! | `moved-from` | it is the log, and took the place of the one in the directory with this id |
+//! | `moving-from` | it is a copy of the log in the directory with this id, complete up to an offset |
+//! | `moved-from` | it is the log, and replaced the one in the directory with this id |
 //!
 //! Both have the lines `version: 0`, `directory_id:` and `whole_until:`. The first is renamed to
 //! the second when the copy becomes the log, so that there is one log at every instant.
@@ -19,7 +19,7 @@ use crate::disk::checkpoint::{self, DurabilityLevel};
 const COPY: &str = "moving-from";
 const SUCCESSOR: &str = "moved-from";
 
-/// What a log's directory says of a move.
+/// The role of a log's directory in a move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MoveMark {
     /// It is a copy of the log in another directory.
@@ -28,12 +28,12 @@ pub enum MoveMark {
     SuccessorOf(Uuid),
 }
 
-/// How far a copy is whole.
+/// The progress of a copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct CopyMark {
     /// The directory that has the log.
     pub(crate) source: Uuid,
-    /// Everything below is in whole segments.
+    /// The offset below which all segments are completely copied.
     pub(crate) whole_until: Offset,
 }
 
@@ -42,7 +42,7 @@ impl CopyMark {
         parse(&std::fs::read_to_string(log.join(COPY)).ok()?)
     }
 
-    /// Writes the mark, and syncs the names of the directory.
+    /// Writes the mark and syncs the directory.
     pub(crate) fn write(self, disk: &dyn Disk, log: &Path) -> io::Result<()> {
         let Self { source, whole_until } = self;
         let text = format!("version: 0\ndirectory_id: {source}\nwhole_until: {whole_until}\n");
@@ -63,10 +63,10 @@ fn parse(text: &str) -> Option<CopyMark> {
     })
 }
 
-/// What a log's directory says of a move; none where it has not moved.
+/// Reads the move mark of a log's directory, or returns `None` if it has not moved.
 pub(crate) fn read_mark(log: &Path) -> Option<MoveMark> {
     if log.join(COPY).exists() {
-        // A mark that cannot be read is one of a copy all the same.
+        // An unreadable mark still marks a copy.
         let source = CopyMark::read(log).map_or(Uuid::ZERO, |mark| mark.source);
         return Some(MoveMark::CopyOf(source));
     }
@@ -74,12 +74,12 @@ pub(crate) fn read_mark(log: &Path) -> Option<MoveMark> {
     Some(MoveMark::SuccessorOf(successor.source))
 }
 
-/// Makes a copy the log: the one step that decides which of two directories has it.
+/// Promotes a copy to the log. This single step decides which of the two directories has it.
 pub(crate) fn make_successor(disk: &dyn Disk, log: &Path) -> io::Result<()> {
     disk.rename(&log.join(COPY), &log.join(SUCCESSOR))
 }
 
-/// Removes what the directory says of a move, once the other log is gone.
+/// Removes the move marks, once the other log is gone.
 pub(crate) fn remove_marks(disk: &dyn Disk, log: &Path) -> io::Result<()> {
     for name in [COPY, SUCCESSOR] {
         match disk.remove_file(&log.join(name)) {

@@ -7,7 +7,7 @@ use milena_protocol::ids::PartitionIndex;
 
 use crate::disk::Disk;
 
-/// The end of the name of a copy, which Kafka gives it too.
+/// The name suffix of a future log, as in Kafka.
 pub(super) const FUTURE_SUFFIX: &str = "-future";
 
 pub(super) fn parse_log_name(name: &str) -> Option<(&str, PartitionIndex)> {
@@ -17,13 +17,14 @@ pub(super) fn parse_log_name(name: &str) -> Option<(&str, PartitionIndex)> {
     is_valid_name(topic).then_some((topic, partition))
 }
 
-/// The topic and number in the name of a copy, `<topic>-<n>.<hex>-future`.
+/// Parses the topic and partition from the name of a future log, `<topic>-<n>.<hex>-future`.
 pub(super) fn parse_future_name(name: &str) -> Option<(&str, PartitionIndex)> {
     let (log, _unique) = name.strip_suffix(FUTURE_SUFFIX)?.rsplit_once('.')?;
     parse_log_name(log)
 }
 
-/// Whether a directory is a deleted log as we and Kafka name it, `<topic>-<n>.<32 hex>-delete`.
+/// Returns whether this is the name of a deleted log in Milena and Kafka, `<topic>-<n>.<32
+/// hex>-delete`.
 pub(super) fn is_deleted_name(name: &str) -> bool {
     let Some((log, unique)) = name.strip_suffix("-delete").and_then(|rest| rest.rsplit_once('.'))
     else {
@@ -33,7 +34,7 @@ pub(super) fn is_deleted_name(name: &str) -> bool {
     is_unique && parse_log_name(log).is_some()
 }
 
-/// Logs hold no directories.
+/// Returns whether a directory has no subdirectories, as is true of every log.
 pub(super) fn holds_only_files(disk: &dyn Disk, directory: &Path) -> io::Result<bool> {
     Ok(disk.list(directory)?.iter().all(|entry| !entry.is_directory))
 }

@@ -9,26 +9,27 @@ use rustix::fs::{AtFlags, CWD, StatxFlags};
 
 use crate::environment::checkpoint_store::KernelIdentity;
 
-/// What the previous process left so that this one can tell whether pages were lost.
+/// A record left by the previous process, from which this one determines whether pages were lost.
 ///
-/// The page cache survives a process but not a kernel. Same boot id and same mount id mean that
-/// what was written is there, synced or not; anything else means that the unsynced may be gone.
+/// The page cache survives a process restart but not a reboot. If the boot id and mount id are
+/// unchanged, everything written is still there, synced or not. Otherwise unsynced data may be
+/// lost.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LossWitness {
     /// Boot id of the kernel.
     pub boot_id: String,
-    /// Id of the mount, new with each mounting.
+    /// The mount id, which changes on every mount.
     pub mount_id: u64,
     /// Id of the directory.
     pub directory_id: Uuid,
     /// Epoch of the broker's last registration, −1 if it had none.
     pub broker_epoch: BrokerEpoch,
-    /// The incarnation id that it is going to register under, until it knows its epoch.
+    /// The incarnation id that the broker is about to register with, until it knows its epoch.
     pub incarnation_id: Option<Uuid>,
 }
 
 impl LossWitness {
-    /// Whether the kernel that held one's pages is the other's, and the directory too.
+    /// Returns whether both have the same boot id, mount and directory.
     pub(crate) fn is_of_same_kernel(&self, other: &Self) -> bool {
         self.boot_id == other.boot_id
             && self.mount_id == other.mount_id
@@ -46,7 +47,7 @@ impl LossWitness {
         format!("{body}crc={:08x}\n", crc32fast::hash(body.as_bytes()))
     }
 
-    /// Reads the file; a damaged witness is no witness.
+    /// Reads the file. A damaged file counts as absent.
     pub(crate) fn read(path: &Path) -> Option<Self> {
         let text = std::fs::read_to_string(path).ok()?;
         let (body, crc) = text.split_at_checked(text.rfind("crc=")?)?;
@@ -66,14 +67,14 @@ impl LossWitness {
     }
 }
 
-/// The kernel and the mount that hold a path; none where the system hides one of them.
+/// Identifies the kernel and mount that hold a path, or returns `None` if the system hides either.
 pub(crate) fn kernel_of(path: &Path) -> Option<KernelIdentity> {
     let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
     Some(KernelIdentity { boot: boot.trim().to_owned(), mount: mount_of(path)? })
 }
 
 fn mount_of(path: &Path) -> Option<u64> {
-    /// `STATX_MNT_ID_UNIQUE`: an id that is never used again, since Linux 6.8.
+    /// `STATX_MNT_ID_UNIQUE`: an id that is never reused, since Linux 6.8.
     const UNIQUE: u32 = 0x4000;
     let mask = StatxFlags::MNT_ID | StatxFlags::from_bits_retain(UNIQUE);
     if let Ok(stat) = rustix::fs::statx(CWD, path, AtFlags::empty(), mask)
@@ -81,7 +82,7 @@ fn mount_of(path: &Path) -> Option<u64> {
     {
         return Some(stat.stx_mnt_id);
     }
-    // Linux before 5.8 does not know the flag, and some sandboxes refuse the call.
+    // Linux before 5.8 does not support the flag, and some sandboxes deny the call.
     let directory = File::open(path).ok()?;
     let of_file = format!("/proc/self/fdinfo/{}", directory.as_raw_fd());
     let text = std::fs::read_to_string(of_file).ok()?;

@@ -10,32 +10,32 @@ use crate::disk::checkpoint::{self, DurabilityLevel};
 use crate::error::StorageError;
 
 impl LogDirectory {
-    /// What the previous process left, if there was one.
+    /// Returns the loss witness of the previous process, if there was one.
     #[must_use]
     pub fn previous_witness(&self) -> Option<&LossWitness> {
         self.previous.as_ref()
     }
 
-    /// Whether the kernel that held the previous process's unsynced pages is still the same one. A
-    /// directory that no process of ours has used before has lost nothing either.
+    /// Returns whether the kernel that held the previous process's unsynced pages is still running.
+    /// Also true for a directory that Milena has not used before, which has lost nothing either.
     #[must_use]
     pub fn is_same_kernel(&self) -> bool {
         let witness = self.witness.lock();
         self.previous.as_ref().is_none_or(|previous| previous.is_of_same_kernel(&witness))
     }
 
-    /// Whether the system tells which kernel and mount hold the directory. Where it does not, a
-    /// restart of the process counts as one of the machine: what was not synced may be lost.
+    /// Returns whether the system reports which kernel and mount hold the directory. If not, a
+    /// process restart is treated as a machine restart, and unsynced data may be lost.
     #[must_use]
     pub fn is_kernel_known(&self) -> bool {
         self.is_kernel_known
     }
 
-    /// Whether everything that the previous process wrote is still there, synced or not. To be
-    /// asked when the logs are open; blocks.
+    /// Returns whether everything that the previous process wrote is still there, synced or not.
+    /// Call it once the logs are open. Blocks.
     ///
     /// The same kernel and mount are not enough: the kernel may have failed to write a page, which
-    /// it tells at the next sync of the file. So the logs that end in unsynced records are synced
+    /// it reports at the next sync of the file. So logs that end in unsynced records are synced
     /// first, and a failure takes the directory offline.
     #[must_use]
     pub fn is_lossless_restart(&self) -> bool {
@@ -43,14 +43,14 @@ impl LogDirectory {
         is_known && self.registry.sync(false).is_ok() && !self.is_offline()
     }
 
-    /// Leaves the broker's epoch for the next process. To be called when the broker is registered
-    /// and before any of its partitions has a role under it; a second call changes nothing.
+    /// Persists the broker epoch for the next process. Call it after registration and before any
+    /// partition takes a role under that epoch. Idempotent.
     ///
     /// # Errors
-    /// When it cannot be made durable.
+    /// Fails if the epoch cannot be made durable.
     pub fn persist_broker_epoch(&self, broker_epoch: BrokerEpoch) -> Result<(), StorageError> {
         let mut witness = self.witness.lock();
-        // A failure took the witness back for good.
+        // A failure has permanently removed the witness.
         self.registry.environment.health.ensure_online()?;
         if witness.broker_epoch == broker_epoch && witness.incarnation_id.is_none() {
             return Ok(());
@@ -61,18 +61,18 @@ impl LogDirectory {
         self.registry.environment.check_io("write the loss witness", written)
     }
 
-    /// The incarnation id that the process before was going to register under, where it did not
-    /// live to hear of its epoch and nothing is lost since.
+    /// Returns the incarnation id that the previous process was about to register with, if it
+    /// exited before receiving its epoch and nothing has been lost since.
     #[must_use]
     pub fn unconfirmed_incarnation(&self) -> Option<Uuid> {
         self.witness.lock().incarnation_id
     }
 
-    /// Leaves the incarnation id for the next process, until the epoch takes its place. To be
-    /// called before the broker registers.
+    /// Persists the incarnation id for the next process, until the epoch replaces it. Call it
+    /// before the broker registers.
     ///
     /// # Errors
-    /// When it cannot be made durable.
+    /// Fails if the id cannot be made durable.
     pub fn persist_incarnation(&self, incarnation_id: Uuid) -> Result<(), StorageError> {
         let mut witness = self.witness.lock();
         self.registry.environment.health.ensure_online()?;

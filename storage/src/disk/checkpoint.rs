@@ -6,10 +6,10 @@
 //! | 2 | number of the lines that follow |
 //! | 3… | fields separated by single spaces |
 //!
-//! This is Kafka's checkpoint form. A file is written under `.tmp`, read back, synced if it has to
-//! survive a power cut, renamed over the old one, and the directory synced: at every instant the
-//! old or the new file is there, whole. A file that cannot be understood counts as absent, because
-//! everything in a checkpoint can be found again by reading the log.
+//! This is Kafka's checkpoint format. A file is written with the suffix `.tmp`, read back, synced
+//! if it must survive a power loss, and renamed over the old one; then the directory is synced. At
+//! every instant either the old or the new file exists in full. A file that cannot be parsed counts
+//! as absent, because everything in a checkpoint can be rebuilt from the log.
 
 use std::fmt::Write;
 use std::fs::File;
@@ -19,20 +19,20 @@ use std::path::Path;
 
 use crate::disk::{Disk, OpenMode};
 
-/// How much a replaced file must survive.
+/// The kind of failure that a replaced file must survive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DurabilityLevel {
-    /// The end of the process.
+    /// A crash of the process.
     ProcessCrash,
-    /// The end of the machine.
+    /// A power loss or crash of the machine.
     PowerLoss,
 }
 
-/// Replaces a file atomically: its `.tmp` is written, and takes its place.
+/// Replaces a file atomically by writing a `.tmp` file and renaming it.
 ///
 /// # Errors
-/// When the disk refuses, or the new file does not read back as it was written; the old file is
-/// there then, whole.
+/// Fails on a disk error, or if the new file does not read back as written. The old file then
+/// remains intact.
 pub fn replace_atomically(
     disk: &dyn Disk,
     path: &Path,
@@ -55,7 +55,8 @@ pub fn replace_atomically(
     }
 }
 
-/// Reads a small file back: the next start will rely on it, and the old one is about to go.
+/// Verifies a small file by reading it back, because the next start relies on it and the old one is
+/// about to be replaced.
 fn check_written(file: &File, content: &[u8]) -> io::Result<()> {
     let mut is_same = usize::try_from(file.metadata()?.len()).is_ok_and(|len| len == content.len());
     let mut found = [0; 4096];
@@ -68,7 +69,7 @@ fn check_written(file: &File, content: &[u8]) -> io::Result<()> {
     is_same.then_some(()).ok_or_else(error)
 }
 
-/// The text form of some lines.
+/// Formats lines as a checkpoint.
 pub fn render(lines: impl Iterator<Item = String>) -> String {
     let mut body = String::new();
     let mut count = 0usize;
@@ -83,7 +84,7 @@ pub fn render(lines: impl Iterator<Item = String>) -> String {
     text
 }
 
-/// The fields of each line, or `None` when the text is not a whole checkpoint.
+/// Returns the fields of each line, or `None` if the text is not a complete checkpoint.
 pub fn parse(text: &str) -> Option<Vec<Vec<&str>>> {
     let mut lines = text.lines();
     if lines.next()? != "0" {
@@ -99,7 +100,6 @@ mod tests {
     use super::*;
     use crate::disk::{FaultDisk, InjectedFault, RealDisk};
 
-    /// A half-written checkpoint would be believed.
     #[test]
     fn only_whole_checkpoints_are_read() {
         let text = render(["a 0 1".to_owned(), "b 1 2".to_owned()].into_iter());
@@ -111,7 +111,7 @@ mod tests {
         assert_eq!(parse(""), None);
     }
 
-    /// A disk that lost half of a write would take the marks of all logs of the directory with it.
+    /// Otherwise a short write would destroy the checkpoints of every log in the directory.
     #[test]
     fn a_file_that_reads_back_differently_replaces_nothing() {
         let directory = tempfile::tempdir().unwrap();
@@ -121,7 +121,7 @@ mod tests {
             replace_atomically(&disk, &path, content, DurabilityLevel::ProcessCrash)
         };
         replace(&[1; 5000]).unwrap();
-        // The new file is made, then written.
+        // Step 1 creates the new file, step 2 writes it.
         disk.fail_in(2, InjectedFault::Short);
         assert!(replace(&[2; 9000]).is_err());
         assert_eq!(std::fs::read(&path).unwrap(), [1; 5000]);
@@ -129,7 +129,7 @@ mod tests {
         assert_eq!(std::fs::read(&path).unwrap(), [3; 9000]);
     }
 
-    /// A crash in the middle of a replacement would leave neither the old nor the new file.
+    /// A crash at any step must leave either the old or the new file.
     #[test]
     fn replacing_is_atomic_at_every_step() {
         for step in 1..=5 {

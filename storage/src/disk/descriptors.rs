@@ -1,8 +1,8 @@
-//! Open files within a budget.
+//! An LRU cache of file descriptors.
 //!
-//! A log does not own its descriptors: it borrows them from here, and the least recently
-//! borrowed ones are closed when there are too many. Ten thousand partitions can be written to
-//! with a thousand descriptors, because small appends need none: they go through the map.
+//! A log borrows its descriptors from this cache, which closes the least recently used ones when it
+//! is over budget. Ten thousand partitions can be written with a thousand descriptors, because
+//! small appends go through the mapping and need none.
 
 use std::collections::HashMap;
 use std::fs::File;
@@ -15,10 +15,10 @@ use parking_lot::Mutex;
 
 use crate::disk::{Disk, OpenMode};
 
-/// Fewer than this would be opened and closed all the time.
+/// The minimum budget. A smaller cache would thrash.
 const MIN_OPEN_FILES: usize = 8;
 
-/// A name for one file's descriptor, whatever the file's path becomes.
+/// Identifies a file in the cache, even across renames.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct FileId(u64);
 
@@ -47,12 +47,12 @@ impl DescriptorCache {
         }
     }
 
-    /// A new name.
+    /// Allocates a file id.
     pub(crate) fn next_id(&self) -> FileId {
         FileId(self.next_id.fetch_add(1, Ordering::Relaxed))
     }
 
-    /// The file of that name, opened to read and write at `path` if it is not open.
+    /// Returns the cached file, or opens `path` for reading and writing.
     pub(crate) fn get_or_open(
         &self,
         disk: &dyn Disk,
@@ -71,7 +71,7 @@ impl DescriptorCache {
         Ok(file)
     }
 
-    /// Takes a file that was just made.
+    /// Adds a newly created file.
     pub(crate) fn insert(&self, id: FileId, file: Arc<File>) {
         let now = self.clock.fetch_add(1, Ordering::Relaxed);
         let mut open = self.open.lock();
@@ -79,19 +79,19 @@ impl DescriptorCache {
         self.evict_excess(&mut open);
     }
 
-    /// Changes how many may be open.
+    /// Sets the maximum number of open files.
     pub(crate) fn set_budget(&self, budget: usize) {
         self.budget.store(budget.max(MIN_OPEN_FILES), Ordering::Relaxed);
         self.evict_excess(&mut self.open.lock());
     }
 
-    /// Closes those that were not used for longest, if there are too many.
+    /// Closes the least recently used files if the cache is over budget.
     fn evict_excess(&self, open: &mut HashMap<FileId, CachedFile>) {
         let budget = self.budget.load(Ordering::Relaxed);
         if open.len() <= budget {
             return;
         }
-        // Closing an eighth more than is needed makes the search cheap per file.
+        // Closing an extra eighth amortises the cost of the search.
         let excess = open.len() - (budget - budget / 8);
         let mut ages: Vec<u64> = open.values().map(|slot| slot.used_at).collect();
         let (_, last_closed, _) = ages.select_nth_unstable(excess - 1);
@@ -104,7 +104,7 @@ impl DescriptorCache {
         self.open.lock().remove(&id);
     }
 
-    /// How many are open.
+    /// Returns the number of open files.
     pub(crate) fn count(&self) -> usize {
         self.open.lock().len()
     }
@@ -115,7 +115,6 @@ mod tests {
     use super::*;
     use crate::disk::RealDisk;
 
-    /// Ten thousand partitions would run out of descriptors.
     #[test]
     fn descriptors_stay_within_their_budget() {
         let directory = tempfile::tempdir().unwrap();

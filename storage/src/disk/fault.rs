@@ -1,9 +1,9 @@
-//! A disk that fails when it is told to.
+//! A disk with fault injection.
 //!
-//! It works on real files, since they are mapped, and keeps beside them what a power cut would
-//! leave: the bytes of each file as of its last sync, and the names of each directory as of its
-//! last sync. Every changing call is one *step*. A fault can be set for the n-th step from now: an
-//! error code, or the end of the process, after which every changing call fails.
+//! It uses real files, because they are mapped, and separately tracks what a power loss would
+//! leave: the contents of each file and the entries of each directory as of their last sync. Every
+//! mutating call is one *step*. A fault can be scheduled for the n-th step from now: an error code,
+//! or a process crash, after which every mutating call fails.
 
 use std::collections::HashMap;
 use std::fs::File;
@@ -18,17 +18,16 @@ use rustix::io::Errno;
 use super::operations::{DirectoryEntry, Disk, DiskSpace, OpenMode};
 use super::real::RealDisk;
 
-/// What happens at a step.
+/// The fault to inject at a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InjectedFault {
     /// This one call fails with the code, later ones work.
     Error(Errno),
     /// The process dies before the call takes effect: it and every later one fail.
     Crash,
-    /// The process dies in the middle: of a write, only the first half arrives.
+    /// The process dies mid-call: only the first half of a write is applied.
     Torn,
-    /// Of a write, only the first half arrives, and the call says that all of it did. Other calls
-    /// work.
+    /// Only the first half of a write is applied, but the call reports success. Other calls work.
     Short,
 }
 
@@ -48,7 +47,7 @@ struct FaultState {
     synced: HashMap<FileNumber, Vec<u8>>,
     /// Names by directory as of the last sync.
     names: HashMap<FileNumber, Vec<DurableName>>,
-    /// Inode numbers are used again, so each new file and directory gets a number of its own.
+    /// Inode numbers are reused, so each new file and directory gets a unique number.
     numbers: HashMap<u64, FileNumber>,
     next_number: u64,
 }
@@ -79,12 +78,12 @@ impl FaultState {
 enum StepAdmission {
     Complete,
     Partial,
-    /// Partial, and nothing tells.
+    /// A partial write that reports success.
     Short,
 }
 
 impl FaultDisk {
-    /// A disk without faults.
+    /// Creates a disk without faults.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
@@ -96,30 +95,30 @@ impl FaultDisk {
         self.state.lock().steps
     }
 
-    /// Sets the fault of the `n`-th step from now, counted from 1.
+    /// Schedules a fault for the `n`-th step from now, counted from 1.
     pub fn fail_in(&self, n: u64, fault: InjectedFault) {
         let mut state = self.state.lock();
         state.fault = Some((state.steps + n, fault));
     }
 
-    /// Takes back the fault that was set and has not come.
+    /// Cancels the pending fault.
     pub fn clear_fault(&self) {
         self.state.lock().fault = None;
     }
 
-    /// Whether the process has ended by a fault.
+    /// Returns whether an injected fault has crashed the process.
     #[must_use]
     pub fn has_crashed(&self) -> bool {
         self.state.lock().crashed
     }
 
-    /// Leaves only so many bytes for allocation, or, with `None`, what the machine has.
+    /// Limits the space available for allocation. `None` uses the real free space.
     pub fn limit_space(&self, usable_bytes: Option<u64>) {
         self.state.lock().usable_bytes = usable_bytes;
     }
 
-    /// Undoes everything below `root` that was not synced, as a power cut would in the worst
-    /// case. Nothing may be open any more. What is left survives the next cut too.
+    /// Discards everything under `root` that was not synced, like a worst-case power loss. No file
+    /// may still be open. What remains also survives the next power loss.
     pub fn cut_power(&self, root: &Path) -> io::Result<()> {
         let mut state = self.state.lock();
         let number = state.number_of(std::fs::metadata(root)?.ino());
@@ -157,7 +156,7 @@ impl FaultDisk {
         }
     }
 
-    /// A step that cannot be done by halves.
+    /// Takes a step that cannot be partially applied.
     fn whole_step(&self) -> io::Result<()> {
         match self.step()? {
             StepAdmission::Complete | StepAdmission::Short => Ok(()),

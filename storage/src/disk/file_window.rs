@@ -54,7 +54,7 @@ impl FileWindow {
         metadata.is_some_and(|metadata| metadata.len() > position)
     }
 
-    /// `len` bytes from `position` on; fewer at the expected end of the file.
+    /// Returns `len` bytes from `position` on, or fewer at the expected end of the file.
     pub(crate) fn bytes(&mut self, position: u64, len: usize) -> io::Result<&[u8]> {
         let end = position.saturating_add(len as u64).min(self.size);
         if position >= end {
@@ -116,7 +116,7 @@ fn read_or_zero(file: &File, target: &mut [u8], position: u64) -> io::Result<()>
                 rest.fill(0);
                 break;
             }
-            // Only the unreadable blocks are given up.
+            // Retry block by block, so that only the unreadable blocks are lost.
             Err(_) => {
                 let mut blocks = rest.chunks_mut(BLOCK_BYTES).zip((at..).step_by(BLOCK_BYTES));
                 return blocks.try_for_each(|(block, at)| read_or_zero(file, block, at));

@@ -1,4 +1,4 @@
-//! Segment files in memory: the only unsafe code of Milena.
+//! Memory-mapped segment files: the only unsafe code in Milena.
 //!
 //! The invariant that everything here upholds: **a published byte never changes, and never goes
 //! away while a reader can see it.** In detail:
@@ -12,8 +12,8 @@
 //! 4. The directory is locked against other processes (`.lock`).
 //!
 //! A failing disk, a full copy-on-write file system or a program that ignores the lock can still
-//! take pages away. The map is then marked as faulted, for good, and those pages read as zeros
-//! (`sigbus`). So a result counts only if the map is intact after it was read or written.
+//! take pages away. The map is then permanently marked as faulted, and those pages read as zeros
+//! (`sigbus`). So a result is valid only if the map is still intact after the read or write.
 
 mod registry;
 mod sigbus;
@@ -36,7 +36,7 @@ use views::PAGE_BYTES;
 
 /// Bytes that are populated in one call: about half a millisecond of new pages.
 const POPULATE_STEP_BYTES: usize = 256 << 10;
-/// Pages that one call reads: a byte of each fits into the smallest pipe.
+/// The number of pages read per call: one byte of each fits into the smallest pipe.
 const PAGES_AT_ONCE: usize = 1024;
 /// How often a read is attempted while maps keep faulting.
 const READ_ATTEMPTS: usize = 16;
@@ -61,7 +61,7 @@ struct Sentinel(usize);
 impl Sentinel {
     const NONE: Self = Self(0);
 
-    /// For a file whose last bytes, up to position `end`, are `parts`.
+    /// Computes the sentinel of a file whose last bytes, up to position `end`, are `parts`.
     #[inline]
     fn of(parts: [&[u8]; 2], end: usize) -> Self {
         let backwards = parts[1].iter().rev().chain(parts[0].iter().rev());
@@ -94,7 +94,7 @@ impl SegmentMap {
         })
     }
 
-    /// Maps a whole file that is not written any more.
+    /// Maps a whole file that is no longer written.
     pub(crate) fn read_only(file: &File, len: usize) -> io::Result<Arc<Self>> {
         let file_len = file.metadata()?.len();
         if len == 0 || u64::try_from(len).is_ok_and(|len| len > file_len) {
@@ -130,7 +130,7 @@ impl SegmentMap {
         self.fault_position().is_none()
     }
 
-    /// [`is_intact`](Self::is_intact) as an error.
+    /// Fails unless [`is_intact`](Self::is_intact) holds.
     pub(crate) fn ensure_intact(&self) -> io::Result<()> {
         if self.is_intact() {
             return Ok(());
@@ -143,7 +143,7 @@ impl SegmentMap {
     /// The position of the first fault, if there was one.
     #[inline]
     pub(crate) fn fault_position(&self) -> Option<usize> {
-        // Earlier accesses to the map must not move behind the check.
+        // Earlier accesses to the map must not be reordered after the check.
         fence(Ordering::AcqRel);
         self.registration.fault_position()
     }
@@ -163,25 +163,25 @@ impl SegmentMap {
             .then(|| unsafe { self.raw.as_ptr().add(position).read_volatile() })
     }
 
-    /// How many bytes may be read.
+    /// Returns the number of readable bytes.
     #[inline]
     pub(crate) fn published(&self) -> usize {
         self.published.load(Ordering::Acquire)
     }
 
-    /// Published bytes, or `None` when the range is not wholly published.
+    /// Returns published bytes, or `None` if the range is not fully published.
     #[inline]
     pub(crate) fn bytes(&self, range: Range<usize>) -> Option<&[u8]> {
         if range.start > range.end || range.end > self.published() {
             return None;
         }
-        // SAFETY: the range lies below `published`, hence inside the mapping and inside the
-        // file; published bytes are initialised and never written again (module head, 1 to 4),
-        // and the mapping lives as long as `self`.
+        // SAFETY: the range is below `published`, hence inside the mapping and inside the file;
+        // published bytes are initialised and never written again (module docs, 1 to 4), and the
+        // mapping lives as long as `self`.
         Some(unsafe { std::slice::from_raw_parts(self.raw.as_ptr().add(range.start), range.len()) })
     }
 
-    /// A view of published bytes that keeps the map alive.
+    /// Returns a view of published bytes that keeps the map alive.
     pub(crate) fn view(self: &Arc<Self>, range: Range<usize>) -> Option<Bytes> {
         self.bytes(range.clone())?;
         Some(Bytes::from_owner(MappedBytes { map: Arc::clone(self), range }))
@@ -204,16 +204,16 @@ impl SegmentMap {
 
     /// Makes the pages of an allocated range present and writable. Blocks; best effort.
     ///
-    /// The kernel locks the process's memory map while it works, and threads that need to change
-    /// the map wait, so it is asked for a little at a time.
+    /// The kernel locks the process's memory map during the call, which blocks threads that need to
+    /// change it, so pages are requested in small steps.
     pub(crate) fn populate(&self, range: Range<usize>) {
         if range.end > self.raw.len() {
             return;
         }
         for start in range.clone().step_by(POPULATE_STEP_BYTES) {
             let step = POPULATE_STEP_BYTES.min(range.end - start);
-            // After a refusal (an old kernel, or a file that was trimmed) the writer takes the page
-            // faults itself.
+            // After a failure (an old kernel, or a trimmed file) the writer takes the page faults
+            // itself.
             if self.raw.advise_range(Advice::PopulateWrite, start, step).is_err() {
                 return;
             }
@@ -238,14 +238,14 @@ pub(crate) fn retry_on_fault<T, E: From<StorageError>>(
     Err(interrupted_read().into())
 }
 
-/// The retriable error of a read that met a fault although its file is fine.
+/// Returns the retriable error for a read that hit a fault although its file is intact.
 pub(crate) fn interrupted_read() -> StorageError {
     let reason = "a memory mapping faulted".to_owned();
     StorageError::Exhausted { operation: "read a segment", reason }
 }
 
-/// Reads pages of a map into memory by having the kernel copy a byte of each into a pipe: where the
-/// disk cannot give a page, the copy fails, while touching the page would fault.
+/// Reads pages of a map into memory by having the kernel copy one byte of each into a pipe. If the
+/// disk cannot read a page, the copy fails, whereas touching the page would fault.
 fn read_pages(bytes: &[u8]) -> io::Result<()> {
     let last = bytes.last_chunk::<1>().map(|byte| &byte[..]);
     let firsts = bytes.chunks(PAGE_BYTES).filter_map(|page| page.get(..1));
@@ -273,7 +273,7 @@ impl AsRef<[u8]> for MappedBytes {
 /// Why an append to a map failed.
 #[derive(Debug)]
 pub(crate) enum MapError {
-    /// The disk refused.
+    /// A disk operation failed.
     Io(io::Error),
     /// The map has faulted. Nothing was published, and the writer cannot be used any more.
     Faulted,
@@ -281,20 +281,20 @@ pub(crate) enum MapError {
     CapacityExceeded,
 }
 
-/// The one writer of a mapped file.
+/// The single writer of a mapped file.
 #[derive(Debug)]
 pub(crate) struct MapWriter {
     map: Arc<SegmentMap>,
     allocated: usize,
-    /// Pages below were asked for already.
+    /// Pages below this position have already been requested.
     populated: usize,
-    /// Small batches are written with system calls too.
+    /// Whether small batches are written with system calls too.
     pub(crate) avoids_mapped_writes: bool,
 }
 
 impl MapWriter {
-    /// Maps `capacity` bytes of a file, most of which it need not have yet. The first
-    /// `published` bytes are what it holds; bytes beyond them must read as zeros.
+    /// Maps `capacity` bytes of a file, which may be much shorter. The first `published` bytes are
+    /// its contents; bytes beyond them must read as zeros.
     pub(crate) fn open(file: &File, capacity: usize, published: usize) -> io::Result<Self> {
         let len = usize::try_from(file.metadata()?.len()).unwrap_or(usize::MAX);
         if published > len || published > capacity {
@@ -303,7 +303,7 @@ impl MapWriter {
         let raw = MmapOptions::new().len(capacity.max(1)).map_raw(file)?;
         let map = SegmentMap::new(raw, published, true);
         map.watch_for_truncation(file);
-        // Blocks beyond the published end may be holes; `reserve` gives them blocks.
+        // The file may have holes beyond the published end; `reserve` allocates them.
         Ok(Self { map, allocated: published, populated: published, avoids_mapped_writes: false })
     }
 
@@ -317,23 +317,23 @@ impl MapWriter {
         self.map.fault_position().is_none()
     }
 
-    /// The map, for readers.
+    /// Returns the map for readers.
     pub(crate) fn map(&self) -> &Arc<SegmentMap> {
         &self.map
     }
 
-    /// Bytes that the mapping can reach.
+    /// Returns the size of the mapping, in bytes.
     pub(crate) fn capacity(&self) -> usize {
         self.map.raw.len()
     }
 
-    /// Bytes of the file that may be written without asking the disk for more.
+    /// Returns how many bytes of the file can be written without allocating more.
     #[inline]
     pub(crate) fn allocated(&self) -> usize {
         self.allocated
     }
 
-    /// The next pages to make present: up to `most` bytes behind `end`, once half of those are
+    /// Returns the next pages to populate: up to `most` bytes after `end`, once half of those are
     /// used, and none if that is no more than `least`.
     #[inline]
     pub(crate) fn take_unpopulated(
@@ -353,7 +353,7 @@ impl MapWriter {
         is_worth_it.then_some(range)
     }
 
-    /// Gives the file blocks up to `end`.
+    /// Allocates file blocks up to `end`.
     pub(crate) fn reserve(&mut self, disk: &dyn Disk, file: &File, end: usize) -> io::Result<()> {
         let end = end.min(self.map.raw.len());
         if end > self.allocated {
@@ -365,7 +365,7 @@ impl MapWriter {
         Ok(())
     }
 
-    /// Copies `parts` behind what is published and publishes them together.
+    /// Copies `parts` after the published bytes and publishes them together.
     #[inline]
     pub(crate) fn append(&mut self, disk: &dyn Disk, parts: [&[u8]; 2]) -> Result<(), MapError> {
         let start = self.map.published.load(Ordering::Relaxed);
@@ -377,10 +377,9 @@ impl MapWriter {
         let admitted = disk.admit_mapped_write(len);
         let first = parts[0].len().min(admitted);
         let second = parts[1].len().min(admitted - first);
-        // SAFETY: `start..end` lies below `allocated`, hence inside the mapping and on blocks of
-        // the file; it lies beyond `published`, so there is no reference to it, and this is the
-        // only writer. The sources are ordinary slices that cannot overlap unpublished bytes of a
-        // map.
+        // SAFETY: `start..end` is below `allocated`, hence inside the mapping and backed by file
+        // blocks; it is beyond `published`, so there is no reference to it, and this is the only
+        // writer. The sources are ordinary slices that cannot overlap unpublished bytes of a map.
         unsafe {
             let target = self.map.raw.as_mut_ptr().add(start);
             std::ptr::copy_nonoverlapping(parts[0].as_ptr(), target, first);
@@ -396,9 +395,9 @@ impl MapWriter {
         Ok(())
     }
 
-    /// Writes `parts` to the file behind what is published and publishes them together: cheaper
-    /// than [`append`](Self::append) for large batches, since no page has to be mapped for it.
-    /// File and map are one page cache on Linux.
+    /// Writes `parts` to the file after the published bytes and publishes them together. Cheaper
+    /// than [`append`](Self::append) for large batches, because no page has to be mapped. On Linux,
+    /// the file and the map share the page cache.
     pub(crate) fn append_by_write(
         &mut self,
         disk: &dyn Disk,
@@ -411,8 +410,7 @@ impl MapWriter {
         if end > self.allocated {
             return Err(MapError::CapacityExceeded);
         }
-        // In order, as in `append`: recovery concludes from zeros where a head belongs that
-        // nothing is behind them.
+        // Write in order, as in `append`: recovery assumes that nothing follows a zeroed header.
         disk.write_parts_at(file, parts, start as u64).map_err(MapError::Io)?;
         self.publish(parts, end);
         Ok(())

@@ -1,4 +1,4 @@
-//! What storage asks of a disk.
+//! The disk operations that storage needs.
 
 use std::fmt;
 use std::fs::File;
@@ -13,9 +13,9 @@ pub enum OpenMode {
     Read,
     /// An existing file, to read and write.
     Write,
-    /// A new file, to read and write; it is an error if there is one already.
+    /// A new file, for reading and writing. Fails if the file exists.
     CreateNew,
-    /// A file to read and write, made or emptied.
+    /// A file for reading and writing, created or truncated.
     Replace,
 }
 
@@ -26,73 +26,75 @@ pub struct DirectoryEntry {
     pub name: String,
     /// Whether it is a directory, or a symbolic link to one.
     pub is_directory: bool,
-    /// Whether it is a symbolic link, which may lead nowhere.
+    /// Whether it is a symbolic link, which may be dangling.
     pub is_link: bool,
 }
 
 /// Space of a file system, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DiskSpace {
-    /// All there is.
+    /// The total capacity.
     pub total_bytes: u64,
-    /// What is left for this process.
+    /// The space available to this process.
     pub usable_bytes: u64,
 }
 
-/// Space kept back for internal logs: this much, or a 64th of the file system if that is less.
+/// The space reserved for internal logs: this much, or a 64th of the file system if that is less.
 const MAX_RESERVED_BYTES: u64 = 64 << 20;
-/// What the largest batch takes where `max.message.bytes` is the default, and the step in which
-/// its log grows.
+/// The space for the largest batch at the default `max.message.bytes`, plus one growth step of its
+/// log.
 const BATCH_BYTES: u64 = (1 << 20) + (128 << 10);
 
 impl DiskSpace {
-    /// Space that clients' records leave free, so that topics can be deleted on a full disk.
+    /// Returns the space that client records may not use, so that topics can be deleted on a full
+    /// disk.
     #[must_use]
     pub fn reserved_bytes(&self) -> u64 {
         MAX_RESERVED_BYTES.min(self.total_bytes / 64)
     }
 
-    /// Whether the disk is full for clients: a batch is refused that does not fit beside what is
-    /// kept back, and taken as soon as it does.
+    /// Returns whether the disk is full for clients. A batch is rejected if it does not fit outside
+    /// the reserved space, and accepted again as soon as it does.
     #[must_use]
     pub fn is_full(&self) -> bool {
         self.usable_bytes < self.reserved_bytes() + BATCH_BYTES
     }
 }
 
-/// Every change that storage makes to a disk passes through here, so that a test can make any of
-/// them fail, or end the process after any of them. Files are real ones because they are mapped.
-/// Reading needs no hook.
+/// Every change that storage makes to a disk goes through this trait, so that a test can fail any
+/// of them or crash the process after any of them. Files are real, because they are mapped. Reads
+/// need no hook.
 pub trait Disk: Send + Sync + fmt::Debug + 'static {
-    /// Opens or makes a file.
+    /// Opens or creates a file.
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<File>;
     /// Writes all of `bytes` at a position.
     fn write_at(&self, file: &File, bytes: &[u8], position: u64) -> io::Result<()>;
-    /// Writes both parts, one behind the other and in this order, from a position on.
+    /// Writes both parts consecutively and in order, starting at a position.
     fn write_parts_at(&self, file: &File, parts: [&[u8]; 2], position: u64) -> io::Result<()> {
         self.write_at(file, parts[0], position)?;
         self.write_at(file, parts[1], position + parts[0].len() as u64)
     }
-    /// Copies up to `len` bytes of a file to the same position in another; answers how many, which
-    /// is none at the file's end. Where the file system can, both files share the blocks.
+    /// Copies up to `len` bytes of a file to the same position in another. Returns the number
+    /// copied, which is 0 at the end of the file. Both files share the blocks if the file system
+    /// supports it.
     fn copy_range(&self, from: &File, to: &File, position: u64, len: usize) -> io::Result<usize> {
         let mut bytes = vec![0; len];
         let count = from.read_at(&mut bytes, position)?;
         self.write_at(to, bytes.get(..count).unwrap_or_default(), position)?;
         Ok(count)
     }
-    /// Gives the file real blocks, reading as zeros, up to `end`. A full disk is told here.
+    /// Allocates zero-filled blocks up to `end`. A full disk is reported here.
     fn allocate(&self, file: &File, start: u64, end: u64) -> io::Result<()>;
-    /// Cuts or extends the file.
+    /// Truncates or extends the file.
     fn set_len(&self, file: &File, len: u64) -> io::Result<()>;
-    /// Returns when the file's bytes and length are on the medium (`fdatasync`).
+    /// Makes the file's contents and length durable (`fdatasync`).
     fn sync_data(&self, file: &File) -> io::Result<()>;
-    /// Returns when the names of a directory are on the medium.
+    /// Makes the entries of a directory durable.
     fn sync_directory(&self, path: &Path) -> io::Result<()>;
-    /// Returns when everything of the file system that holds `path` is on the medium (`syncfs`).
-    /// Where the system does not offer that, or does not tell what was lost, it refuses the call.
+    /// Makes the whole file system that holds `path` durable (`syncfs`). Fails as unsupported if
+    /// the system lacks the call or does not report write errors through it.
     fn sync_all(&self, path: &Path) -> io::Result<()>;
-    /// Renames over whatever has the new name.
+    /// Renames a file or directory, replacing the target.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
     /// Removes a file.
     fn remove_file(&self, path: &Path) -> io::Result<()>;
@@ -107,16 +109,17 @@ pub trait Disk: Send + Sync + fmt::Debug + 'static {
             removed => removed,
         }
     }
-    /// Makes a directory; its parent must exist.
+    /// Creates a directory; its parent must exist.
     fn create_directory(&self, path: &Path) -> io::Result<()>;
     /// Removes an empty directory.
     fn remove_directory(&self, path: &Path) -> io::Result<()>;
-    /// The names in a directory, in no order.
+    /// Lists the entries of a directory, in arbitrary order.
     fn list(&self, path: &Path) -> io::Result<Vec<DirectoryEntry>>;
-    /// Space of the file system that holds `path`; none where it has no limit or does not tell.
+    /// Returns the space of the file system that holds `path`, or `None` if it is unlimited or not
+    /// reported.
     fn space(&self, path: &Path) -> io::Result<Option<DiskSpace>>;
-    /// Asked before `bytes` are copied into a map: how many of them may be copied. Fewer than all
-    /// mean that the process ends in the middle of the copy.
+    /// Called before `bytes` are copied into a mapping. Returns how many may be copied; fewer than
+    /// all simulates a crash in the middle of the copy.
     fn admit_mapped_write(&self, bytes: usize) -> usize {
         bytes
     }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use super::operations::{Disk, OpenMode};
 
-/// An error that names the target, if `path` is a symbolic link that leads nowhere.
+/// Returns an error that names the target if `path` is a dangling symbolic link.
 pub(crate) fn broken_link(path: &Path) -> Option<io::Error> {
     let target = std::fs::read_link(path).ok()?;
     let cause = std::fs::metadata(path).err()?;
@@ -35,7 +35,7 @@ pub(crate) fn create_segment_file(disk: &dyn Disk, path: &Path) -> io::Result<Fi
     }
 }
 
-/// `path` with a suffix, and with a number before the suffix if that name is taken.
+/// Returns `path` with a suffix, and with a number before the suffix if that name is taken.
 pub(crate) fn unused_name(path: &Path, suffix: &str) -> PathBuf {
     let named = |infix: &str| {
         let mut name = path.as_os_str().to_owned();

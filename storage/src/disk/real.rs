@@ -12,13 +12,13 @@ use rustix::io::Errno;
 use super::operations::{DirectoryEntry, Disk, DiskSpace, OpenMode};
 use super::refusal::is_unsupported;
 
-/// Files are closed to other users of the machine: they have the records of clients, and hashes of
-/// passwords. What the group may do is up to the umask, so that a backup can read them.
+/// Other users have no access, because files contain client records and password hashes. Group
+/// access is left to the umask, so that a backup can read them.
 const FILE_MODE: u32 = 0o660;
 /// The same for directories.
 const DIRECTORY_MODE: u32 = 0o770;
 
-/// System calls, and another way where the system does not offer one.
+/// A [`Disk`] backed by system calls, with fallbacks for those that the system lacks.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RealDisk;
 
@@ -45,7 +45,7 @@ impl Disk for RealDisk {
             Err(Errno::INTR) => 0,
             written => written?,
         };
-        // The kernel rarely writes less than all; what is left goes the plain way.
+        // Short writes are rare; the remainder is written with plain writes.
         let mut start = position;
         let mut skipped = written;
         for part in parts {
@@ -60,7 +60,7 @@ impl Disk for RealDisk {
     fn copy_range(&self, from: &File, to: &File, position: u64, len: usize) -> io::Result<usize> {
         let (mut read_at, mut write_at) = (position, position);
         match rustix::fs::copy_file_range(from, Some(&mut read_at), to, Some(&mut write_at), len) {
-            // Not between these file systems.
+            // Not supported between these file systems.
             Err(error) if error == Errno::XDEV || is_unsupported(&error.into()) => {}
             Err(Errno::INTR) => {}
             copied => return Ok(copied?),
@@ -98,7 +98,8 @@ impl Disk for RealDisk {
 
     fn sync_directory(&self, path: &Path) -> io::Result<()> {
         match File::open(path)?.sync_all() {
-            // Some network file systems write names by themselves and take no such call.
+            // Some network file systems persist directory entries themselves and do not support
+            // this call.
             Err(error) if is_unsupported(&error) => Ok(()),
             synced => synced,
         }
@@ -146,7 +147,7 @@ impl Disk for RealDisk {
             Err(error) if is_unsupported(&error.into()) => return Ok(None),
             space => space?,
         };
-        // A file system in memory that has no limit counts no blocks.
+        // An unlimited in-memory file system reports no blocks.
         Ok((space.f_blocks > 0).then(|| DiskSpace {
             total_bytes: space.f_blocks.saturating_mul(space.f_frsize),
             usable_bytes: space.f_bavail.saturating_mul(space.f_frsize),
@@ -154,18 +155,18 @@ impl Disk for RealDisk {
     }
 }
 
-/// Makes a data directory and those above it, closed to other users. One that exists stays as it
-/// is.
+/// Creates a data directory and its parents, without access for other users. Existing directories
+/// are left unchanged.
 ///
 /// # Errors
-/// When the system refuses.
+/// Fails if a directory cannot be created.
 pub fn create_data_directory(path: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(DIRECTORY_MODE).create(path)
 }
 
-/// Gives a file blocks where the file system has no call for it. A network file system may find
-/// out that it is full only when the zeros are synced. What was written before is synced first: an
-/// error of that sync is a loss, not a full disk.
+/// Allocates blocks by writing zeros, for file systems without `fallocate`. A network file system
+/// may report a full disk only when the zeros are synced. Earlier writes are synced first, because
+/// an error from that sync means data loss, not a full disk.
 fn write_zeros(file: &File, start: u64, end: u64) -> io::Result<()> {
     static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
     sync_data(file).map_err(|error| io::Error::other(format!("sync: {error}")))?;
@@ -186,13 +187,13 @@ fn sync_data(file: &File) -> io::Result<()> {
     }
 }
 
-/// Whether `syncfs` tells of pages that could not be written: since Linux 5.8.
+/// Whether `syncfs` reports writeback errors, which it does since Linux 5.8.
 static SYNCFS_TELLS_LOSSES: LazyLock<bool> = LazyLock::new(|| {
     let system = rustix::system::uname();
     is_since(&system.release().to_string_lossy(), (5, 8))
 });
 
-/// Whether a kernel's release is at least this version; yes for a name that is no version.
+/// Returns whether a kernel release is at least this version, or true if it cannot be parsed.
 fn is_since(release: &str, version: (u32, u32)) -> bool {
     let mut numbers = release.split(|letter: char| !letter.is_ascii_digit()).map(str::parse);
     match (numbers.next(), numbers.next()) {
@@ -205,7 +206,7 @@ fn is_since(release: &str, version: (u32, u32)) -> bool {
 mod tests {
     use super::*;
 
-    /// An old kernel would not tell that a page was lost, and the page count as durable.
+    /// Old kernels do not report lost pages, which would then count as durable.
     #[test]
     fn kernels_are_told_by_their_version() {
         for (release, expected) in [
@@ -220,7 +221,7 @@ mod tests {
         }
     }
 
-    /// Every user of the machine could read all records, and the hashes of passwords.
+    /// Files contain records and password hashes.
     #[test]
     fn other_users_have_no_access() {
         use std::os::unix::fs::PermissionsExt as _;

@@ -1,12 +1,12 @@
-//! Telling a call that this system does not offer from one that failed.
+//! Distinguishes unsupported system calls from failed ones.
 
 use std::io;
 
 use rustix::io::Errno;
 
-/// Whether a system call was refused as such, so that another way has to be found: by an old kernel
-/// (ENOSYS, EINVAL for flags it does not know), by a file system (EOPNOTSUPP) or by a sandbox
-/// (EPERM). Nothing is wrong with the disk then.
+/// Returns whether a system call is unsupported and needs a fallback: on an old kernel (ENOSYS, or
+/// EINVAL for unknown flags), a file system (EOPNOTSUPP) or in a sandbox (EPERM). This does not
+/// indicate a disk failure.
 pub(crate) fn is_unsupported(error: &io::Error) -> bool {
     let code = Errno::from_io_error(error);
     matches!(code, Some(Errno::NOSYS | Errno::INVAL | Errno::OPNOTSUPP | Errno::PERM))

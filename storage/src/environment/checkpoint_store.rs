@@ -1,30 +1,29 @@
-//! How far each log of a data directory is synced, committed and compacted, in a few files for all
-//! of them.
+//! The checkpoint files of a data directory: how far each log is synced, committed and compacted.
 //!
-//! | file | line | what it bounds | survives |
+//! | file | line | meaning | survives |
 //! |---|---|---|---|
-//! | `recovery-point-offset-checkpoint` | topic partition offset | everything below is on the medium | power |
-//! | `log-start-offset-checkpoint` | topic partition offset | first readable offset | power |
-//! | `replication-offset-checkpoint` | topic partition offset | high watermark | power |
-//! | `cleaner-offset-checkpoint` | topic partition offset | compaction was through with everything below | power |
-//! | `milena-tail-checkpoint` | see below | everything below was whole when the line was written | process |
+//! | `recovery-point-offset-checkpoint` | topic partition offset | everything below is durable | power loss |
+//! | `log-start-offset-checkpoint` | topic partition offset | first readable offset | power loss |
+//! | `replication-offset-checkpoint` | topic partition offset | high watermark | power loss |
+//! | `cleaner-offset-checkpoint` | topic partition offset | everything below has been compacted | power loss |
+//! | `milena-tail-checkpoint` | see below | everything below was intact when the line was written | process crash |
 //!
-//! The first four are Kafka's. The last is ours: after a kill -9 the page cache is still there, so
-//! a log has to be read only behind the place that was last written here. Its first line is `milena
-//! 1 BOOT MOUNT CRC`: the kernel's boot id, the mount's id, and the CRC-32 of the rest; under
-//! another kernel or mount the file says nothing. The rest is a checkpoint of lines `topic
-//! partition topicId offset segment position producers timestamp offset`: up to `offset` the log
-//! was whole, which is byte `position` of segment `segment`; producers is 1 if a file of producers
-//! lies at `offset` and 0 if there was no producer; then the segment's largest timestamp and the
-//! last offset of its batch. A second line `topic partition epochs CRC` has the checksum of the
-//! leader epochs below `offset`.
+//! The first four are Kafka's. The last is Milena's own: the page cache survives a kill -9, so
+//! recovery only has to read a log after the position recorded here. Its first line is `milena 1
+//! BOOT MOUNT CRC`: the kernel's boot id, the mount id, and the CRC-32 of the rest. Under another
+//! kernel or mount the file is ignored. The rest is a checkpoint with lines `topic partition
+//! topicId offset segment position producers timestamp offset`. The log was intact up to `offset`,
+//! which is byte `position` of segment `segment`; `producers` is 1 if there is a producer snapshot
+//! at `offset` and 0 if there were no producers; the last two fields are the segment's largest
+//! timestamp and the last offset of its batch. A second line `topic partition epochs CRC` has the
+//! checksum of the leader epochs below `offset`.
 //!
 //! The first three end with the line `__milena_checksum 0 -N`, where N - 1 is the CRC-32 of the
 //! other lines. Kafka and earlier releases accept that line, and drop it when they write the file,
 //! so it is never stale.
 //!
-//! Lines of the first three say nothing of the topic's id. So a log whose name had one before it
-//! may take records only after the older log's lines are gone from the files: see
+//! Lines of the first three do not include the topic id. So a log that reuses an earlier log's name
+//! may accept records only after the earlier log's lines are gone from the files: see
 //! [`CheckpointStore::purge_stale_entries`].
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -38,17 +37,17 @@ use parking_lot::Mutex;
 use crate::disk::Disk;
 use crate::disk::checkpoint::{self, DurabilityLevel};
 
-/// Takes the place of the topic in the line that has a file's checksum.
+/// The pseudo topic name of the line that holds a file's checksum.
 const CHECKSUM_TOPIC: &str = "__milena_checksum";
 
-/// Which kernel and mount hold our pages.
+/// Identifies the kernel and mount that hold the directory's page cache.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct KernelIdentity {
     pub(crate) boot: String,
     pub(crate) mount: u64,
 }
 
-/// The files.
+/// One of the checkpoint files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CheckpointFile {
     RecoveryPoint,
@@ -73,7 +72,7 @@ impl CheckpointFile {
         [Self::RecoveryPoint, Self::LogStart, Self::HighWatermark, Self::FirstDirty, Self::Tail];
 }
 
-/// How far a log was whole when it was last saved: its line in `milena-tail-checkpoint`.
+/// How far a log was intact when it was last saved: its line in `milena-tail-checkpoint`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TailMark {
     pub(crate) topic_id: Uuid,
@@ -83,11 +82,11 @@ pub(crate) struct TailMark {
     pub(crate) has_producers: bool,
     pub(crate) largest_timestamp: Timestamp,
     pub(crate) largest_offset: Offset,
-    /// Of the leader epochs that begin below `offset`.
+    /// The checksum of the leader epochs that start below `offset`.
     pub(crate) epochs_checksum: Option<u32>,
 }
 
-/// What the files say of one log.
+/// The checkpointed state of one log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct LogCheckpoints {
     pub(crate) recovery_point: Option<Offset>,
@@ -98,7 +97,7 @@ pub(crate) struct LogCheckpoints {
 }
 
 impl LogCheckpoints {
-    /// Forgets what lies behind the end of a log that has become shorter.
+    /// Lowers the checkpoints to the end of a truncated log.
     pub(crate) fn lower_to(&mut self, end: Offset) {
         self.tail = self.tail.filter(|mark| mark.offset <= end);
         for mark in [&mut self.recovery_point, &mut self.high_watermark, &mut self.first_dirty] {
@@ -109,26 +108,26 @@ impl LogCheckpoints {
 
 pub(crate) type CheckpointKey = (String, PartitionIndex);
 
-/// What the files say of all logs. Lines of logs that are not open are kept as they were found.
+/// The checkpoints of all logs. Lines of logs that are not open are preserved unchanged.
 #[derive(Debug)]
 pub(crate) struct CheckpointStore {
     root: PathBuf,
     kernel: KernelIdentity,
     marks: Mutex<BTreeMap<CheckpointKey, LogCheckpoints>>,
-    /// Logs that were forgotten, and whose lines may still be in the files.
+    /// Removed logs whose lines may still be in the files.
     stale: Mutex<BTreeSet<CheckpointKey>>,
     settling: Mutex<()>,
     writing: Mutex<()>,
-    /// Log start offsets were written, but not for a power cut.
+    /// Whether log start offsets were written but not yet made durable.
     log_start_changed: AtomicBool,
-    /// The files have lines of logs that are gone or shorter, which would count as losses.
+    /// Whether the files have lines of deleted or truncated logs, which would count as losses.
     is_outdated: AtomicBool,
-    /// Kafka or an earlier release was the last to write the recovery points.
+    /// Whether Kafka or an earlier release was the last to write the recovery points.
     pub(crate) is_inherited: bool,
 }
 
 impl CheckpointStore {
-    /// Reads the files; the tail marks only if `kernel` wrote them.
+    /// Reads the files. Tail marks are used only if `kernel` wrote them.
     pub(crate) fn load(root: PathBuf, kernel: KernelIdentity) -> Self {
         let mut marks: BTreeMap<CheckpointKey, LogCheckpoints> = BTreeMap::new();
         let mut is_inherited = false;
@@ -181,7 +180,7 @@ impl CheckpointStore {
         self.log_start_changed.store(true, Ordering::Release);
     }
 
-    /// Whether log start offsets wait to be made durable; clears the mark.
+    /// Returns whether log start offsets need to be made durable, and clears the flag.
     pub(crate) fn take_log_start_changed(&self) -> bool {
         self.log_start_changed.swap(false, Ordering::AcqRel)
     }
@@ -190,18 +189,18 @@ impl CheckpointStore {
         self.is_outdated.store(true, Ordering::Release);
     }
 
-    /// Whether all files wait to be written again; clears the mark.
+    /// Returns whether all files need to be rewritten, and clears the flag.
     pub(crate) fn take_outdated(&self) -> bool {
         self.is_outdated.swap(false, Ordering::AcqRel)
     }
 
-    /// The logs that have checkpoints and match.
+    /// Lists the logs with checkpoints that satisfy `matches`.
     pub(crate) fn logs(&self, matches: impl Fn(&CheckpointKey) -> bool) -> Vec<CheckpointKey> {
         self.marks.lock().keys().filter(|key| matches(key)).cloned().collect()
     }
 
-    /// Drops what is remembered of a log. Its lines stay in the files until these are written the
-    /// next time.
+    /// Removes a log's checkpoints from memory. Its lines stay in the files until they are next
+    /// written.
     pub(crate) fn remove(&self, topic: &str, partition: PartitionIndex) {
         let key = (topic.to_owned(), partition);
         if self.marks.lock().remove(&key).is_some() {
@@ -279,7 +278,7 @@ fn checksum_line(lines: impl Iterator<Item = impl AsRef<str>>) -> String {
     format!("{CHECKSUM_TOPIC} 0 -{}", u64::from(hasher.finalize()) + 1)
 }
 
-/// The rows of a file without its checksum; `None` if it has one that does not match.
+/// Returns the rows of a file without its checksum row, or `None` if the checksum does not match.
 fn verify_rows(mut rows: Vec<Vec<&str>>) -> Option<Vec<Vec<&str>>> {
     let is_checksum =
         |row: &mut Vec<&str>| matches!(row[..], [CHECKSUM_TOPIC, _, crc] if crc.starts_with('-'));
@@ -356,7 +355,7 @@ mod tests {
     use super::*;
     use crate::disk::RealDisk;
 
-    /// A restart would not find what it may skip, or believe another kernel's word.
+    /// A restart uses tail marks to skip recovery work, but never those of another kernel.
     #[test]
     fn marks_come_back_under_the_same_kernel() {
         let directory = tempfile::tempdir().unwrap();

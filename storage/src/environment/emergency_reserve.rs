@@ -1,9 +1,9 @@
 //! A file of zeros that reserves space for the time when the disk is full.
 //!
-//! Clients' records leave some space free, but another process may fill it. On a disk that is full
-//! to the last byte the broker could not start or write that a topic is deleted, and so never free
-//! space by itself. The file `reserve` is removed when an internal log or a start finds no space,
-//! and made again once there is plenty.
+//! Client records leave some space free, but another process may fill it. On a completely full disk
+//! the broker could neither start nor record a topic deletion, and so could never free space by
+//! itself. The file `reserve` is removed when an internal log or startup runs out of space, and
+//! recreated once there is plenty.
 
 use std::path::{Path, PathBuf};
 
@@ -14,7 +14,7 @@ use crate::disk::{Disk, DiskSpace, OpenMode};
 const RESERVE_FILE_NAME: &str = "reserve";
 /// The file is this large, or a 64th of the file system if that is less.
 const MAX_RESERVE_BYTES: u64 = 1 << 20;
-/// The file is made only where so many times its size are usable.
+/// The file is only created if this multiple of its size is free.
 const FREE_SPACE_FACTOR: u64 = 8;
 
 #[derive(Debug)]
@@ -29,7 +29,7 @@ impl EmergencyReserve {
     pub(crate) fn find(root: &Path, space: Option<DiskSpace>, disk: &dyn Disk) -> Self {
         let path = root.join(RESERVE_FILE_NAME);
         let is_kept = Mutex::new(path.exists());
-        // Where the disk does not tell its size, none is kept.
+        // No reserve is kept if the disk does not report its size.
         let bytes = space.map_or(0, |space| MAX_RESERVE_BYTES.min(space.total_bytes / 64));
         let reserve = Self { path, bytes, is_kept };
         if space.is_some_and(|space| space.usable_bytes < reserve.bytes) {
@@ -38,14 +38,14 @@ impl EmergencyReserve {
         reserve
     }
 
-    /// Frees the space; answers whether there was any to free.
+    /// Frees the space and returns whether there was any to free.
     pub(crate) fn release(&self, disk: &dyn Disk) -> bool {
         let mut is_kept = self.is_kept.lock();
         std::mem::take(&mut *is_kept) && disk.remove_file(&self.path).is_ok()
     }
 
-    /// Makes the file again where there is plenty of space. A failure is no error: the file is only
-    /// a precaution.
+    /// Recreates the file if there is plenty of space. Failures are ignored, because the file is
+    /// only a precaution.
     pub(crate) fn replenish(&self, root: &Path, disk: &dyn Disk) {
         let mut is_kept = self.is_kept.lock();
         if *is_kept {

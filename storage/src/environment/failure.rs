@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::Access;
 use rustix::io::Errno;
 
-/// What a failure has taken offline.
+/// The extent of a storage failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FailureScope {
     /// A data directory with all of its logs.
@@ -18,7 +18,7 @@ pub enum FailureScope {
 /// The failure that took a data directory or a log offline until it is opened again.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StorageFailure {
-    /// What is offline.
+    /// Whether a directory or a single log is offline.
     pub scope: FailureScope,
     /// The data directory, or the file or directory of the log.
     pub path: PathBuf,
@@ -28,8 +28,8 @@ pub struct StorageFailure {
     pub cause: String,
 }
 
-/// Describes an error in a data directory. The kernel does not say which path lacks a permission,
-/// so that is looked up.
+/// Describes an error in a data directory. The kernel does not report which path lacks a
+/// permission, so this looks it up.
 pub(crate) fn describe_cause(root: &Path, error: &io::Error) -> String {
     let is_denied = Errno::from_io_error(error) == Some(Errno::ACCESS);
     match is_denied.then(|| find_inaccessible(root)).flatten() {
@@ -49,7 +49,7 @@ pub(crate) fn find_inaccessible(root: &Path) -> Option<PathBuf> {
         if !path.is_dir() {
             return is_denied(&path, Access::READ_OK | Access::WRITE_OK).then_some(path);
         }
-        // Not `lost+found`, and no link, which could lead in a circle.
+        // Skip `lost+found`, and links, which could form a cycle.
         let is_log = entry.file_name().to_string_lossy().contains('-') && !path.is_symlink();
         is_log.then(|| find_inaccessible(&path)).flatten()
     })

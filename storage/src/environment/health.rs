@@ -1,9 +1,9 @@
-//! Whether a data directory may still be trusted.
+//! Tracks whether a data directory and its logs are online.
 //!
-//! The first failed write, sync or unmap takes the directory offline: after such a failure it is
-//! not known what the pages of a file hold (the kernel marks them clean), so nothing is tried again
-//! until the process starts anew and recovers. So does a write that would contradict the log. A
-//! full disk is not such a failure. A file that another program truncated takes only its log
+//! The first failed write, sync or unmap takes the directory offline. After such a failure the
+//! contents of a file's pages are unknown (the kernel marks them clean), so nothing is retried
+//! until the process restarts and recovers. A write that would be inconsistent with the log has the
+//! same effect; a full disk does not. A file that another program truncated takes only its log
 //! offline.
 //!
 //! The kernel reports a page that it could not write only once. So the files that vouch for
@@ -22,7 +22,7 @@ use crate::disk::Disk;
 use crate::environment::failure::{FailureScope, StorageFailure, describe_cause};
 use crate::error::StorageError;
 
-/// Is called once for each failure.
+/// A callback that runs once for each failure.
 struct FailureListener(Box<dyn Fn(&StorageFailure) + Send + Sync>);
 
 impl fmt::Debug for FailureListener {
@@ -31,22 +31,22 @@ impl fmt::Debug for FailureListener {
     }
 }
 
-/// The state of one data directory, shared by everything that lives in it.
+/// The health of one data directory, shared by all its logs.
 #[derive(Debug)]
 pub(crate) struct DirectoryHealth {
     root: PathBuf,
     offline: OnceLock<StorageFailure>,
-    /// Logs that are offline on their own, by their numbers.
+    /// Logs that are individually offline, by log number.
     offline_logs: RwLock<BTreeMap<u64, StorageFailure>>,
     has_offline_logs: AtomicBool,
     listener: OnceLock<FailureListener>,
     disk: Arc<dyn Disk>,
-    /// Files that vouch for the page cache. They are false after a failure.
+    /// Files that vouch for the page cache. A failure invalidates them.
     vouchers: Vec<PathBuf>,
 }
 
 impl DirectoryHealth {
-    /// A sound directory. The vouchers are removed when it goes offline.
+    /// Creates the state of a healthy directory. The vouchers are removed when it goes offline.
     pub(crate) fn new(root: PathBuf, disk: Arc<dyn Disk>, vouchers: Vec<PathBuf>) -> Self {
         Self {
             root,
@@ -70,7 +70,7 @@ impl DirectoryHealth {
         }
     }
 
-    /// The failure of the directory, else those of its logs.
+    /// Returns the directory's failure or, if there is none, those of its logs.
     pub(crate) fn failures(&self) -> Vec<StorageFailure> {
         match self.offline.get() {
             Some(failure) => vec![failure.clone()],
@@ -88,7 +88,7 @@ impl DirectoryHealth {
         self.offline.get().map(reason)
     }
 
-    /// Refuses work in an offline directory.
+    /// Fails if the directory is offline.
     #[inline]
     pub(crate) fn ensure_online(&self) -> Result<(), StorageError> {
         match self.offline.get() {
@@ -97,7 +97,7 @@ impl DirectoryHealth {
         }
     }
 
-    /// Rejects work on a log that is offline on its own.
+    /// Fails if this log is individually offline.
     #[inline]
     pub(crate) fn ensure_log_online(&self, log: u64) -> Result<(), StorageError> {
         if !self.has_offline_logs.load(Ordering::Acquire) {
@@ -134,8 +134,8 @@ impl DirectoryHealth {
         self.has_offline_logs.store(!logs.is_empty(), Ordering::Release);
     }
 
-    /// Classifies a failed operation: space and descriptors become free again; every other error
-    /// takes the directory offline for good.
+    /// Classifies a failed operation. Running out of space or descriptors is transient; every other
+    /// error takes the directory offline permanently.
     pub(crate) fn classify_failure(
         &self,
         operation: &'static str,
@@ -144,8 +144,9 @@ impl DirectoryHealth {
         transient_error(operation, error).unwrap_or_else(|| self.take_offline(operation, error))
     }
 
-    /// Classifies a failed sync of a directory or a file system, which is opened for it: without a
-    /// descriptor the sync has not begun; after every other error, written data counts as lost.
+    /// Classifies a failed sync of a directory or file system, which must be opened first. If no
+    /// descriptor was available, the sync never started; after any other error, written data counts
+    /// as lost.
     pub(crate) fn classify_sync_failure(
         &self,
         operation: &'static str,
@@ -157,7 +158,7 @@ impl DirectoryHealth {
         }
     }
 
-    /// Takes the directory offline, whatever the code.
+    /// Takes the directory offline, regardless of the error code.
     pub(crate) fn take_offline(&self, operation: &'static str, error: &io::Error) -> StorageError {
         let mut is_first = false;
         let first = self.offline.get_or_init(|| {
@@ -181,7 +182,7 @@ fn reason(failure: &StorageFailure) -> String {
     format!("{}: {}", failure.operation, failure.cause)
 }
 
-/// An error that goes away by itself: no space, descriptors or memory.
+/// Converts a transient error: out of space, descriptors or memory.
 pub(crate) fn transient_error(operation: &'static str, error: &io::Error) -> Option<StorageError> {
     match Errno::from_io_error(error)? {
         Errno::NOSPC | Errno::DQUOT | Errno::FBIG => Some(StorageError::Full),
@@ -192,8 +193,8 @@ pub(crate) fn transient_error(operation: &'static str, error: &io::Error) -> Opt
     }
 }
 
-/// Marks a failed sync: what it did not write is lost, whatever the code says, because the kernel
-/// counts the pages as clean now.
+/// Marks a sync error as data loss, regardless of its code, because the kernel now considers the
+/// unwritten pages clean.
 pub(crate) fn as_data_loss(error: io::Error) -> io::Error {
     io::Error::other(format!("sync: {error}"))
 }

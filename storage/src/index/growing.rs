@@ -1,7 +1,7 @@
 //! A list that one thread appends to while others read it, without a lock.
 //!
-//! Chunk *n* holds 64·2ⁿ numbers and never moves once it is there, so a reader that has seen a
-//! length can reach every number below it.
+//! Chunk *n* holds 64·2ⁿ numbers and never moves once allocated, so a reader that has seen a length
+//! can access every number below it.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -23,7 +23,7 @@ impl AppendOnlyList {
         self.len.load(Ordering::Acquire)
     }
 
-    /// Appends; only one thread at a time may.
+    /// Appends a value. Only one thread at a time may call this.
     pub(super) fn push(&self, value: u64) {
         let index = self.len.load(Ordering::Relaxed);
         let (chunk, place) = locate(index);
@@ -38,7 +38,7 @@ impl AppendOnlyList {
         }
     }
 
-    /// The number at `index`, which must be below a length seen before.
+    /// Returns the number at `index`, which must be below a previously observed length.
     pub(super) fn at(&self, index: usize) -> u64 {
         let (chunk, place) = locate(index);
         self.chunks
@@ -47,7 +47,7 @@ impl AppendOnlyList {
             .map_or(0, |number| number.load(Ordering::Relaxed))
     }
 
-    /// How many numbers at the front satisfy a condition that holds for a prefix.
+    /// Returns the length of the prefix for which the predicate holds.
     pub(super) fn partition_point(&self, holds: impl Fn(u64) -> bool) -> usize {
         let (mut low, mut high) = (0, self.len());
         while low < high {
@@ -73,7 +73,6 @@ fn locate(index: usize) -> (usize, usize) {
 mod tests {
     use super::*;
 
-    /// Numbers would be found at other places than they were put.
     #[test]
     fn every_number_is_where_it_was_put() {
         let list = AppendOnlyList::default();

@@ -1,8 +1,8 @@
-//! Which leader wrote which part of a log (KIP-101, KIP-279).
+//! The leader epoch history of a log (KIP-101, KIP-279).
 //!
-//! An entry is an epoch and the offset of the first record written in it; epochs and offsets both
-//! rise strictly. Kept as `leader-epoch-checkpoint`, lines `epoch startOffset`; what is not in
-//! the file yet is found again by reading the batches behind the recovery point.
+//! An entry is an epoch and the offset of its first record; both increase strictly. The history is
+//! stored in `leader-epoch-checkpoint` as `epoch startOffset` lines. Entries not yet in the file
+//! are rebuilt from the batches after the recovery point.
 
 use milena_protocol::ids::{LeaderEpoch, Offset};
 
@@ -24,7 +24,7 @@ pub(crate) struct LeaderEpochHistory {
 }
 
 impl LeaderEpochHistory {
-    /// Reads a checkpoint's text; entries that do not rise end it.
+    /// Parses a checkpoint, stopping at the first entry that does not increase.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let mut epochs = Self::default();
         for row in checkpoint::parse(text)? {
@@ -34,7 +34,7 @@ impl LeaderEpochHistory {
         Some(epochs)
     }
 
-    /// The checkpoint's text.
+    /// Formats the history as a checkpoint.
     pub(crate) fn render(&self) -> String {
         checkpoint::render(
             self.entries.iter().map(|entry| format!("{} {}", entry.epoch, entry.start_offset)),
@@ -60,12 +60,12 @@ impl LeaderEpochHistory {
         self.entries.last().map(|entry| entry.epoch)
     }
 
-    /// Notes that a batch of `epoch` begins at `offset`; whether that was news.
+    /// Records that a batch of `epoch` starts at `offset`. Returns whether the history changed.
     pub(crate) fn assign(&mut self, epoch: LeaderEpoch, offset: Offset) -> bool {
         if epoch.0 < 0 || self.latest().is_some_and(|latest| latest >= epoch) {
             return false;
         }
-        // An epoch in which nothing was written leaves no trace.
+        // Drop epochs in which nothing was written.
         while self.entries.last().is_some_and(|entry| entry.start_offset >= offset) {
             self.entries.pop();
         }
@@ -92,8 +92,8 @@ impl LeaderEpochHistory {
         }
     }
 
-    /// Up to where a log with these epochs and this end has the records of another log; none where
-    /// no epoch tells.
+    /// Returns the offset up to which a log with these epochs and this end matches another log, or
+    /// `None` if no epoch determines it.
     pub(crate) fn agreed_end(
         &self,
         end: Offset,
@@ -113,14 +113,14 @@ impl LeaderEpochHistory {
         None
     }
 
-    /// The epoch that an offset was written in.
+    /// Returns the epoch in which an offset was written.
     pub(crate) fn epoch_at(&self, offset: Offset) -> LeaderEpoch {
         let count = self.entries.partition_point(|entry| entry.start_offset <= offset);
         let entry = count.checked_sub(1).and_then(|index| self.entries.get(index));
         entry.map_or(LeaderEpoch::NONE, |entry| entry.epoch)
     }
 
-    /// Forgets epochs that begin at or behind the log's new end; whether there were any.
+    /// Removes epochs that start at or after the new log end. Returns whether there were any.
     pub(crate) fn truncate_to(&mut self, end: Offset) -> bool {
         let count = self.entries.partition_point(|entry| entry.start_offset < end);
         let changed = count < self.entries.len();
@@ -128,7 +128,7 @@ impl LeaderEpochHistory {
         changed
     }
 
-    /// Forgets epochs that end at or before the log's new start.
+    /// Removes epochs that end at or before the new log start.
     pub(crate) fn advance_start(&mut self, start: Offset) -> bool {
         let count = self.entries.partition_point(|entry| entry.start_offset <= start);
         let Some(last) = count.checked_sub(1).filter(|last| *last > 0) else {
@@ -139,7 +139,7 @@ impl LeaderEpochHistory {
         true
     }
 
-    /// Lets the first epoch begin at an earlier offset.
+    /// Moves the start of the first epoch back to an earlier offset.
     pub(crate) fn extend_first_to(&mut self, start: Offset) {
         if let Some(first) = self.entries.first_mut() {
             first.start_offset = first.start_offset.min(start);
@@ -173,7 +173,7 @@ mod tests {
         epochs
     }
 
-    /// A follower would truncate too much or too little.
+    /// Followers rely on this to truncate to the correct offset.
     #[test]
     fn end_of_an_epoch_is_the_start_of_the_next() {
         let epochs = epochs(&[(2, 10), (4, 20), (7, 30)]);
@@ -188,7 +188,6 @@ mod tests {
         assert_eq!(epochs.epoch_at(Offset(9)), LeaderEpoch::NONE);
     }
 
-    /// Epochs would outlive the records that were written in them.
     #[test]
     fn truncation_and_retention_forget_epochs() {
         let mut cut = epochs(&[(2, 10), (4, 20), (7, 30)]);
@@ -206,7 +205,6 @@ mod tests {
         assert_eq!(same, epochs(&[(8, 30)]));
     }
 
-    /// Kafka's checkpoint would not be understood, nor ours by Kafka.
     #[test]
     fn text_form_is_kafkas() {
         let text = "0\n2\n0 0\n3 17\n";

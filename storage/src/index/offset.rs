@@ -1,14 +1,15 @@
-//! The offset index: where in a segment the batch that holds an offset can be looked for.
+//! The offset index: maps an offset to the segment position at which to start searching for its
+//! batch.
 //!
 //! | bytes | field |
 //! |---|---|
 //! | 0–3 | last offset of a batch, relative to the segment's base offset, big-endian |
 //! | 4–7 | position of that batch in the `.log` file, big-endian |
 //!
-//! Both rise strictly from entry to entry and no entry points at position 0, so zeros (Kafka
-//! preallocates this file, and a power cut may leave a hole) end the index.
-//! New entries live in memory until [`OffsetIndex::persist`] appends them to the file; lookups
-//! among the newest never touch the file.
+//! Both increase strictly from entry to entry and no entry points at position 0, so zeros end the
+//! index (Kafka preallocates this file, and a power loss may leave a hole). New entries stay in
+//! memory until [`OffsetIndex::persist`] appends them to the file; lookups among the newest never
+//! touch the file.
 
 use std::fs::File;
 use std::io;
@@ -29,7 +30,7 @@ const ENTRY_BYTES: usize = 8;
 pub(crate) struct OffsetEntry {
     /// The batch's last offset minus the segment's base offset.
     pub(crate) relative_offset: u32,
-    /// The batch's place in the log file.
+    /// The batch's byte position in the log file.
     pub(crate) position: u32,
 }
 
@@ -46,7 +47,7 @@ impl OffsetEntry {
 /// The offset index of one segment.
 #[derive(Debug, Default)]
 pub(crate) struct OffsetIndex {
-    /// Entries in the file when this value was made.
+    /// The number of entries in the file when this index was created.
     in_file: usize,
     map: ArcSwapOption<SegmentMap>,
     recent: AppendOnlyList,
@@ -55,27 +56,27 @@ pub(crate) struct OffsetIndex {
 }
 
 impl OffsetIndex {
-    /// An index whose file holds `in_file` good entries.
+    /// Creates an index whose file holds `in_file` valid entries.
     pub(crate) fn with_file(in_file: usize) -> Self {
         Self { in_file, ..Self::default() }
     }
 
-    /// Entries that a file of so many bytes may hold.
+    /// Returns the number of entries that fit in a file of `file_bytes` bytes.
     pub(crate) fn entries_in(file_bytes: u64) -> usize {
         usize::try_from(file_bytes).unwrap_or(usize::MAX) / ENTRY_BYTES
     }
 
-    /// The entries of a file's content, plausible or not.
+    /// Decodes the entries of a file without validating them.
     pub(crate) fn entries(bytes: &[u8]) -> impl Iterator<Item = OffsetEntry> {
         bytes.as_chunks::<ENTRY_BYTES>().0.iter().map(|entry| decode(*entry))
     }
 
-    /// All entries, in the file and in memory.
+    /// Returns the number of entries, in the file and in memory.
     pub(crate) fn len(&self) -> usize {
         self.in_file + self.recent.len()
     }
 
-    /// Size that the file has or will have.
+    /// Returns the file size once all entries are written.
     pub(crate) fn file_bytes(&self) -> usize {
         self.len() * ENTRY_BYTES
     }
@@ -85,18 +86,18 @@ impl OffsetIndex {
         self.persisted.load(Ordering::Relaxed) < self.recent.len()
     }
 
-    /// Whether the entries in memory could be dropped for the file's.
+    /// Returns whether entries are held in memory that the file could serve instead.
     pub(crate) fn holds_memory(&self) -> bool {
         self.recent.len() > 0
     }
 
-    /// Adds an entry; only the log's writer may.
+    /// Adds an entry. Only the log's writer may call this.
     pub(crate) fn push(&self, entry: OffsetEntry) {
         self.recent.push(entry.to_bits());
     }
 
-    /// The last entry at or below `relative_offset`: where to start looking for that offset.
-    /// A damaged file costs time, not truth: callers check what they find there.
+    /// Returns the last entry at or below `relative_offset`, where the search for that offset
+    /// starts. A damaged file affects only speed, because callers verify what they find there.
     pub(crate) fn floor(&self, path: &Path, disk: &dyn Disk, relative_offset: u32) -> OffsetEntry {
         let count = self.recent.partition_point(|bits| {
             OffsetEntry::from_bits(bits).relative_offset <= relative_offset
@@ -146,12 +147,12 @@ impl OffsetIndex {
         self.map.store(None);
     }
 
-    /// The entries in memory, as a file holds them.
+    /// Encodes the in-memory entries in the file format.
     pub(crate) fn encode_recent(&self) -> Vec<u8> {
         (0..self.recent.len()).flat_map(|index| self.recent.at(index).to_be_bytes()).collect()
     }
 
-    /// Appends to the file what is only in memory. One thread at a time.
+    /// Appends the unwritten entries to the file. Only one thread at a time may call this.
     pub(crate) fn persist(&self, disk: &dyn Disk, file: &File) -> io::Result<()> {
         let from = self.persisted.load(Ordering::Relaxed);
         let to = self.recent.len();
@@ -162,7 +163,7 @@ impl OffsetIndex {
         let mut last = from.checked_sub(1).map(|last| OffsetEntry::from_bits(self.recent.at(last)));
         for index in from..to {
             let entry = OffsetEntry::from_bits(self.recent.at(index));
-            // A search that trusts the order would begin behind the batch that it looks for.
+            // A search that relies on the order would start after the batch it is looking for.
             if last.is_some_and(|last| {
                 entry.position <= last.position || entry.relative_offset < last.relative_offset
             }) {
@@ -206,7 +207,7 @@ mod tests {
         OffsetEntry { relative_offset, position }
     }
 
-    /// A fetch would start behind the batch it asks for.
+    /// A fetch must not start after the requested batch.
     #[test]
     fn floor_is_found_in_file_and_memory() {
         let directory = tempfile::tempdir().unwrap();
@@ -226,7 +227,7 @@ mod tests {
         }
     }
 
-    /// Entries in a wrong order would be written, and hide batches from every later search.
+    /// Out-of-order entries would hide batches from every later search.
     #[test]
     fn entries_that_do_not_rise_are_not_written() {
         let directory = tempfile::tempdir().unwrap();
@@ -239,7 +240,7 @@ mod tests {
         assert_eq!(file.metadata().unwrap().len(), 8);
     }
 
-    /// Kafka's preallocated zeros, or a hole left by a power cut, would be taken for entries.
+    /// Zeros from Kafka's preallocation or from a power loss are not entries.
     #[test]
     fn zeros_end_an_index() {
         let mut bytes = Vec::new();

@@ -1,8 +1,8 @@
-//! What a log knows about idempotent and transactional producers.
+//! The state of a log's idempotent and transactional producers.
 //!
-//! Per producer id: the epoch, the last five batches (so that a retry is recognised and answered
-//! with the first offset), and the open transaction. The state is a fold of the log; a snapshot
-//! bounds how much of the log has to be read for it.
+//! Per producer id: the epoch, the last five batches (so that a retry is recognised and gets the
+//! original offset), and the open transaction. The state is derived by replaying the log; a
+//! snapshot bounds how much must be replayed.
 //!
 //! Snapshot file, Kafka's format, all big-endian:
 //!
@@ -13,8 +13,8 @@
 //! | 6 | 4 | number of entries |
 //! | 10 | 46 each | producer id i64, epoch i16, last sequence i32, last offset i64, offset delta i32, timestamp i64, coordinator epoch i32, first offset of the open transaction i64 (−1 none) |
 //!
-//! Only the last batch of a producer is in the file; all five are in the file of [`window`], which
-//! a restart of the same kernel begins with.
+//! The snapshot holds only a producer's last batch. All five are in the [`window`] file, which is
+//! used after a restart under the same kernel.
 
 pub(crate) mod window;
 
@@ -31,14 +31,14 @@ const SNAPSHOT_VERSION: i16 = 1;
 const SNAPSHOT_HEADER_BYTES: usize = 10;
 const SNAPSHOT_ENTRY_BYTES: usize = 46;
 
-/// What is kept of one batch.
+/// The retained metadata of one batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProducerBatch {
     /// Sequence of its last record.
     pub last_sequence: Sequence,
     /// Offset of its last record.
     pub last_offset: Offset,
-    /// Its record count less one.
+    /// Its record count minus one.
     pub offset_delta: i32,
     /// Its largest timestamp.
     pub timestamp: Timestamp,
@@ -59,10 +59,10 @@ impl ProducerBatch {
     }
 }
 
-/// A producer as DescribeProducers shows it (KIP-664).
+/// A producer as reported by DescribeProducers (KIP-664).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ActiveProducer {
-    /// The producer.
+    /// The producer id.
     pub producer_id: ProducerId,
     /// Its newest epoch.
     pub producer_epoch: ProducerEpoch,
@@ -70,13 +70,13 @@ pub struct ActiveProducer {
     pub last_sequence: Sequence,
     /// When it last wrote.
     pub last_timestamp: Timestamp,
-    /// Epoch of the coordinator that last ended a transaction of it, −1 for none.
+    /// The epoch of the coordinator that last ended one of its transactions, or −1.
     pub coordinator_epoch: i32,
-    /// Where its open transaction began.
+    /// The first offset of its open transaction.
     pub transaction_start_offset: Option<Offset>,
 }
 
-/// What a batch says about its producer.
+/// The producer fields of a batch.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ProducerWrite {
     pub(crate) producer_id: ProducerId,
@@ -89,7 +89,7 @@ pub(crate) struct ProducerWrite {
 }
 
 impl ProducerWrite {
-    /// What a producer's batch of records says once it gets `base_offset`.
+    /// Extracts the producer fields of a data batch that is assigned `base_offset`.
     pub(crate) fn of(batch: &Batch<'_>, base_offset: Offset) -> Self {
         Self {
             producer_id: batch.producer_id(),
@@ -117,10 +117,10 @@ pub(crate) struct TransactionMarker {
     pub(crate) timestamp: Timestamp,
 }
 
-/// What a batch changes in what a log knows of producers.
+/// The effect of a batch on the producer state.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum ProducerChange {
-    /// Nothing: no producer id, or a control batch that is no transaction marker.
+    /// No change: no producer id, or a control batch that is not a transaction marker.
     Nothing,
     /// A producer wrote records.
     Write(ProducerWrite),
@@ -136,12 +136,12 @@ pub(crate) enum ProducerChange {
 /// The last batch of a producer that is in a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LastTrace {
-    /// A batch of records, which says its last sequence.
+    /// A data batch, which carries the producer's last sequence.
     Data {
-        /// Where it ends.
+        /// The last offset of the batch.
         last_offset: Offset,
     },
-    /// A marker, which says its epoch.
+    /// A marker, which carries the producer's epoch.
     Marker {
         /// The epoch.
         epoch: ProducerEpoch,
@@ -273,7 +273,7 @@ impl ProducerStateManager {
         Ok(None)
     }
 
-    /// Whether anything is remembered of a producer.
+    /// Returns whether there is state for a producer.
     pub(crate) fn knows(&self, id: ProducerId) -> bool {
         self.by_id.contains_key(&id)
     }
@@ -284,8 +284,8 @@ impl ProducerStateManager {
         known.is_some_and(|known| known.epoch == epoch && known.transaction_start.is_some())
     }
 
-    /// Checks a marker before it is appended. If the end of a transaction raises the epoch, a
-    /// marker with the epoch of the open transaction is a late one of the transaction before.
+    /// Checks a marker before it is appended. If ending a transaction bumps the epoch, a marker
+    /// with the epoch of the open transaction is a late marker of the previous one.
     pub(crate) fn check_marker(
         &self,
         marker: &TransactionMarker,
@@ -308,7 +308,7 @@ impl ProducerStateManager {
         Ok(())
     }
 
-    /// Notes a batch that is in the log.
+    /// Records an appended batch.
     pub(crate) fn record_append(&mut self, write: &ProducerWrite) {
         let producer = self
             .by_id
@@ -327,7 +327,7 @@ impl ProducerStateManager {
         }
     }
 
-    /// Notes a marker that is in the log; returns where the transaction that it ended began.
+    /// Records an appended marker and returns the first offset of the transaction that it ended.
     pub(crate) fn record_marker(&mut self, marker: &TransactionMarker) -> Option<Offset> {
         let producer = self
             .by_id
@@ -341,7 +341,7 @@ impl ProducerStateManager {
         Some(start)
     }
 
-    /// Ends a producer's transaction; what to remember of it if it was aborted.
+    /// Ends a producer's transaction and returns its index entry if it was aborted.
     pub(crate) fn end_transaction(
         &mut self,
         marker: &TransactionMarker,
@@ -357,7 +357,7 @@ impl ProducerStateManager {
         })
     }
 
-    /// Notes an epoch of a producer of which nothing else is left in the log.
+    /// Restores the epoch of a producer that has nothing else left in the log.
     pub(crate) fn restore_epoch(
         &mut self,
         producer_id: ProducerId,
@@ -370,7 +370,8 @@ impl ProducerStateManager {
         producer.last_timestamp = timestamp;
     }
 
-    /// What compaction must leave of each producer, so that it is known again after a restart.
+    /// Returns the batch that compaction must retain for each producer, so that its state survives
+    /// a restart.
     pub(crate) fn last_traces(&self) -> HashMap<ProducerId, LastTrace> {
         let trace = |producer: &ProducerStateEntry| match producer.recent_batches().last() {
             Some(batch) => LastTrace::Data { last_offset: batch.last_offset },
@@ -379,7 +380,8 @@ impl ProducerStateManager {
         self.by_id.iter().map(|(id, producer)| (*id, trace(producer))).collect()
     }
 
-    /// Forgets producers that wrote nothing for `expiration_ms`; open transactions stay.
+    /// Removes producers that wrote nothing for `expiration_ms`, unless they have an open
+    /// transaction.
     pub(crate) fn expire(&mut self, now: Timestamp, expiration_ms: i64) {
         self.by_id.retain(|_, producer| {
             producer.transaction_start.is_some()
@@ -391,7 +393,7 @@ impl ProducerStateManager {
         *self = Self::default();
     }
 
-    /// What DescribeProducers shows, by producer id.
+    /// Returns the producers for DescribeProducers, ordered by id.
     pub(crate) fn active(&self) -> Vec<ActiveProducer> {
         let mut active: Vec<ActiveProducer> = self
             .by_id
@@ -409,7 +411,7 @@ impl ProducerStateManager {
         active
     }
 
-    /// The snapshot file's bytes.
+    /// Encodes a snapshot file.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let count = u32::try_from(self.by_id.len()).unwrap_or(u32::MAX);
         let mut bytes =
@@ -436,7 +438,7 @@ impl ProducerStateManager {
         bytes
     }
 
-    /// Reads a snapshot file; `None` when it is not whole.
+    /// Decodes a snapshot file, or returns `None` if it is damaged.
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let (version, rest) = bytes.split_first_chunk::<2>()?;
         let (crc, body) = rest.split_first_chunk::<4>()?;
@@ -504,7 +506,7 @@ mod tests {
         }
     }
 
-    /// A retry would be stored twice, or answered with a wrong offset.
+    /// A retry must not be stored twice, and must get its original offset.
     #[test]
     fn the_last_five_batches_are_recognised() {
         let mut producers = ProducerStateManager::default();
@@ -525,7 +527,7 @@ mod tests {
         assert_eq!(producers.check(&write(0, 70, 999, 1)), Ok(None));
     }
 
-    /// A fenced producer could write, or a new one not.
+    /// An older epoch is fenced and a newer one is accepted.
     #[test]
     fn epochs_fence() {
         let mut producers = ProducerStateManager::default();
@@ -542,7 +544,7 @@ mod tests {
         assert_eq!(producers.check(&write(4, 0, 1, 1)), Ok(None));
     }
 
-    /// A sequence that wraps would be taken for a gap.
+    /// A wrapped sequence is not a gap.
     #[test]
     fn sequences_wrap() {
         let mut producers = ProducerStateManager::default();
@@ -552,7 +554,7 @@ mod tests {
         assert_eq!(retry.first_offset(), Offset(0));
     }
 
-    /// A marker that comes late would end the transaction after its own (KIP-1228).
+    /// A late marker must not end the following transaction (KIP-1228).
     #[test]
     fn a_raised_marker_ends_no_transaction_of_its_own_epoch() {
         let mut producers = ProducerStateManager::default();
@@ -574,7 +576,7 @@ mod tests {
         assert_eq!(producers.check_marker(&marker(4), true), Ok(()));
     }
 
-    /// A restart would forget producers and open transactions.
+    /// Producers and open transactions survive a snapshot round trip.
     #[test]
     fn snapshots_come_back() {
         let mut producers = ProducerStateManager::default();

@@ -1,12 +1,12 @@
-//! The time index: from which offset on records of a time can be found.
+//! The time index: maps a timestamp to the offset at which to start searching.
 //!
 //! | bytes | field |
 //! |---|---|
 //! | 0–7 | largest timestamp so far, milliseconds, big-endian |
 //! | 8–11 | last offset of the batch that has it, relative to the base offset, big-endian |
 //!
-//! Both rise strictly. Every record before an entry's offset has at most its timestamp. The last
-//! entry of a sealed segment is its largest timestamp, which is what retention by time goes by.
+//! Both increase strictly. No record before an entry's offset has a larger timestamp. The last
+//! entry of a sealed segment holds its largest timestamp, which time-based retention uses.
 
 use std::fs::File;
 use std::io;
@@ -26,7 +26,7 @@ pub(crate) struct TimeEntry {
     pub(crate) relative_offset: u32,
 }
 
-/// The time index of one segment: what is in the file, and what is not yet.
+/// The time index of one segment, including entries not yet written to the file.
 #[derive(Debug, Default)]
 pub(crate) struct TimeIndex {
     in_file: usize,
@@ -35,27 +35,27 @@ pub(crate) struct TimeIndex {
 }
 
 impl TimeIndex {
-    /// An index whose file holds `in_file` good entries, the last of which is given.
+    /// Creates an index whose file holds `in_file` valid entries, ending with `last`.
     pub(crate) fn with_file(in_file: usize, last: Option<TimeEntry>) -> Self {
         Self { in_file, last, recent: Vec::new() }
     }
 
-    /// Entries that a file of so many bytes may hold.
+    /// Returns the number of entries that fit in a file of `file_bytes` bytes.
     pub(crate) fn entries_in(file_bytes: u64) -> usize {
         usize::try_from(file_bytes).unwrap_or(usize::MAX) / ENTRY_BYTES
     }
 
-    /// The entries of a file's content, plausible or not.
+    /// Decodes the entries of a file without validating them.
     pub(crate) fn entries(bytes: &[u8]) -> impl Iterator<Item = TimeEntry> {
         bytes.as_chunks::<ENTRY_BYTES>().0.iter().map(|entry| decode(*entry))
     }
 
-    /// Size that the file has or will have.
+    /// Returns the file size once all entries are written.
     pub(crate) fn file_bytes(&self) -> usize {
         (self.in_file + self.recent.len()) * ENTRY_BYTES
     }
 
-    /// Adds an entry unless it says nothing new.
+    /// Adds an entry if both its timestamp and its offset exceed the last entry's.
     pub(crate) fn push(&mut self, entry: TimeEntry) {
         let is_new = self.last.is_none_or(|last| {
             entry.timestamp > last.timestamp && entry.relative_offset > last.relative_offset
@@ -66,18 +66,18 @@ impl TimeIndex {
         }
     }
 
-    /// What is only in memory, to be written at the returned entry number.
+    /// Returns the unwritten entries and the entry number at which they belong.
     pub(crate) fn unwritten(&self) -> (usize, Vec<TimeEntry>) {
         (self.in_file, self.recent.clone())
     }
 
-    /// Notes that so many of the entries in memory are in the file.
+    /// Records that `count` of the in-memory entries were written to the file.
     pub(crate) fn written(&mut self, count: usize) {
         self.in_file += self.recent.drain(..count.min(self.recent.len())).count();
     }
 
-    /// Where to start looking for the first record at or after `timestamp`: the relative offset
-    /// of an entry below it. `file` is the content of the index file.
+    /// Returns the relative offset at which to start searching for the first record at or after
+    /// `timestamp`. `file` is the content of the index file.
     pub(crate) fn floor(&self, file: &[u8], timestamp: Timestamp) -> u32 {
         let below = |entry: &TimeEntry| entry.timestamp < timestamp;
         let count = self.recent.partition_point(below);
@@ -102,8 +102,8 @@ impl TimeIndex {
         (is_ordered && second.timestamp < timestamp).then_some(first.relative_offset)
     }
 
-    /// How many entries at the front of `bytes` are plausible and lie below an offset, and the
-    /// last of them.
+    /// Returns the number of leading entries in `bytes` that are plausible and below an offset, and
+    /// the last of them.
     pub(crate) fn valid_prefix(bytes: &[u8], below: u32) -> (usize, Option<TimeEntry>) {
         let mut last: Option<TimeEntry> = None;
         let (entries, _) = bytes.as_chunks::<ENTRY_BYTES>();
@@ -121,12 +121,12 @@ impl TimeIndex {
         (entries.len(), last)
     }
 
-    /// Entry number `index` of the bytes of a file.
+    /// Decodes entry number `index` from the bytes of a file.
     pub(crate) fn entry_of(bytes: &[u8], index: usize) -> Option<TimeEntry> {
         bytes.as_chunks::<ENTRY_BYTES>().0.get(index).map(|entry| decode(*entry))
     }
 
-    /// Writes entries at their place in the file.
+    /// Writes entries at their position in the file.
     pub(crate) fn write(
         disk: &dyn Disk,
         file: &File,
@@ -136,7 +136,7 @@ impl TimeIndex {
         disk.write_at(file, &Self::encode(entries), (start * ENTRY_BYTES) as u64)
     }
 
-    /// Entries as a file holds them.
+    /// Encodes entries in the file format.
     pub(crate) fn encode(entries: &[TimeEntry]) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(entries.len() * ENTRY_BYTES);
         for entry in entries {
@@ -165,7 +165,7 @@ mod tests {
         TimeEntry { timestamp: Timestamp(timestamp), relative_offset }
     }
 
-    /// A search by time would skip records.
+    /// A search by timestamp must not skip records.
     #[test]
     fn floor_is_an_entry_below() {
         let mut index = TimeIndex::default();

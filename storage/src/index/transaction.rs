@@ -1,4 +1,4 @@
-//! The index of aborted transactions, for readers that want only decided records.
+//! The index of aborted transactions, for `read_committed` consumers.
 //!
 //! | bytes | field |
 //! |---|---|
@@ -17,11 +17,11 @@ const ENTRY_BYTES: usize = 34;
 /// A transaction that was aborted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AbortedTransaction {
-    /// Who wrote it.
+    /// The producer that wrote it.
     pub producer_id: ProducerId,
-    /// Its first record.
+    /// The offset of its first record.
     pub first_offset: Offset,
-    /// Its abort marker.
+    /// The offset of its abort marker.
     pub last_offset: Offset,
     /// The last stable offset when the marker was written.
     pub last_stable_offset: Offset,
@@ -37,7 +37,7 @@ pub(crate) struct TransactionIndex {
 }
 
 impl TransactionIndex {
-    /// Reads the file's content, leaving out markers at or behind `below`.
+    /// Decodes the file's content, omitting markers at or after `below`.
     pub(crate) fn decode(bytes: &[u8], below: Offset) -> Self {
         let (chunks, _) = bytes.as_chunks::<ENTRY_BYTES>();
         let entries: Vec<AbortedTransaction> =
@@ -62,12 +62,11 @@ impl TransactionIndex {
         hasher.finalize()
     }
 
-    /// The entries of a file's content.
     pub(crate) fn into_entries(self) -> Vec<AbortedTransaction> {
         self.entries
     }
 
-    /// Size that the file has or will have.
+    /// Returns the file size once all entries are written.
     pub(crate) fn file_bytes(&self) -> usize {
         self.entries.len() * ENTRY_BYTES
     }
@@ -80,20 +79,21 @@ impl TransactionIndex {
         self.persisted < self.entries.len()
     }
 
-    /// The entries not written yet and where in the file they belong.
+    /// Returns the unwritten entries and their position in the file.
     pub(crate) fn unwritten(&self) -> (u64, Vec<u8>) {
         let start = self.persisted * ENTRY_BYTES;
         let bytes = self.entries.iter().skip(self.persisted).flat_map(encode).collect();
         (start as u64, bytes)
     }
 
-    /// Notes that the file holds so many bytes of entries.
+    /// Records that the file holds `file_bytes` bytes of entries.
     pub(crate) fn written(&mut self, file_bytes: u64) {
         let entries = usize::try_from(file_bytes).unwrap_or(usize::MAX) / ENTRY_BYTES;
         self.persisted = entries.min(self.entries.len());
     }
 
-    /// Those with records in `from..upper`, appended to `found`; whether the search can end.
+    /// Appends the transactions with records in `from..upper` to `found`. Returns whether the
+    /// search can stop.
     pub(crate) fn collect(
         &self,
         from: Offset,
@@ -149,7 +149,7 @@ mod tests {
         }
     }
 
-    /// Aborted records would be shown to readers of decided records.
+    /// Otherwise `read_committed` consumers would receive aborted records.
     #[test]
     fn overlapping_transactions_are_found() {
         let mut index = TransactionIndex::default();

@@ -22,7 +22,8 @@ pub(crate) struct IndexVerification {
     are_lookup_indexes_checked: AtomicBool,
     /// Known once the whole sealed segment was scanned.
     pub(crate) open_at_end: OnceLock<OpenTransactions>,
-    /// Held during a scan. When the last one met damage, in the directory's seconds, and which.
+    /// Held during a scan. The time (in the directory's seconds) and error of the last scan that
+    /// hit damage.
     pub(crate) last_failure: Mutex<Option<(u32, ReadError)>>,
 }
 

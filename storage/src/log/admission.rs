@@ -1,4 +1,4 @@
-//! Deciding whether a leader may store a batch, and in what form, before it gets an offset.
+//! Validates a batch on the leader and chooses its stored form, before offsets are assigned.
 
 use std::cell::RefCell;
 
@@ -27,14 +27,15 @@ thread_local! {
     static SCRATCH: RefCell<Scratch> = RefCell::default();
 }
 
-/// Who wrote a batch that a leader is asked to append.
+/// The origin of a batch that a leader appends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AppendOrigin {
     /// A producer: everything is checked.
     Client,
     /// A coordinator of this broker, writing its own records or a transaction marker.
     Coordinator,
-    /// The coordinator of a transaction whose end raised the epoch, writing its marker (KIP-1228).
+    /// The transaction coordinator, writing the marker of a transaction that bumped the epoch
+    /// (KIP-1228).
     BumpedEpochMarker,
     /// The metadata quorum.
     Controller,
@@ -43,21 +44,21 @@ pub enum AppendOrigin {
 /// The form in which a batch is stored.
 #[derive(Debug)]
 pub(crate) enum StoredForm {
-    /// With this header, and its records as the client sent them.
+    /// The records as the client sent them, with this header.
     AsSent {
-        /// The header, without offset and epoch yet.
+        /// The header, before the offset and epoch are assigned.
         head: [u8; HEADER_BYTES],
     },
-    /// In another form, because a rule of the log demands it.
+    /// Rewritten, because the log's configuration requires it.
     Rebuilt {
-        /// The whole batch, without offset and epoch yet.
+        /// The whole batch, before the offset and epoch are assigned.
         batch: Vec<u8>,
-        /// What it was stamped with.
+        /// The log append time, if one was set.
         log_append_time: Option<Timestamp>,
     },
 }
 
-/// A batch that a log takes, in the form in which it takes it.
+/// A validated batch in the form in which it will be stored.
 #[derive(Debug)]
 pub struct AdmittedBatch<'a> {
     pub(crate) batch: Batch<'a>,
@@ -81,12 +82,12 @@ impl From<BatchError> for AppendError {
 }
 
 impl AppendError {
-    /// Why bytes that were to be appended are no batch.
+    /// Converts a parse error to the append error for it.
     #[must_use]
     pub fn not_a_batch(error: BatchError) -> Self {
         match error {
-            // Known formats that are not taken any more (KIP-724), and bytes that end before their
-            // batch does, are invalid; a format that never was is corrupt.
+            // Old formats that are no longer accepted (KIP-724) and truncated batches are invalid;
+            // an unknown format is corrupt.
             BatchError::BadMagic(0 | 1) | BatchError::Truncated { .. } => Self::Invalid {
                 code: ErrorCode::INVALID_RECORD,
                 message: error.to_string(),
@@ -100,7 +101,7 @@ impl AppendError {
 /// Parses bytes that must be exactly one batch.
 ///
 /// # Errors
-/// [`AppendError::not_a_batch`], or `Invalid` where more bytes follow the batch.
+/// [`AppendError::not_a_batch`], or `Invalid` if more bytes follow the batch.
 pub fn single_batch(bytes: &[u8]) -> Result<Batch<'_>, AppendError> {
     let (batch, rest) = Batch::parse(bytes).map_err(AppendError::not_a_batch)?;
     if !rest.is_empty() {
@@ -113,7 +114,8 @@ pub fn single_batch(bytes: &[u8]) -> Result<Batch<'_>, AppendError> {
     Ok(batch)
 }
 
-/// The next whole batch of a run, and what follows it; `None` at the end or at a cut batch.
+/// Returns the next complete batch and the remaining bytes, or `None` at the end or at a truncated
+/// batch.
 pub(crate) fn next_complete_batch(bytes: &[u8]) -> Result<Option<(Batch<'_>, &[u8])>, AppendError> {
     match Batch::parse(bytes) {
         Ok(parsed) => Ok(Some(parsed)),
@@ -122,7 +124,7 @@ pub(crate) fn next_complete_batch(bytes: &[u8]) -> Result<Option<(Batch<'_>, &[u
     }
 }
 
-/// Checks a batch against the limits and rules of a log, its checksum and its own claims.
+/// Validates a batch against the log's limits and rules, its checksum and its own header.
 pub(crate) fn admit(
     batch: Batch<'_>,
     config: &LogConfig,
@@ -177,7 +179,8 @@ fn as_sent(batch: &Batch<'_>) -> Result<StoredForm, AppendError> {
     }
 }
 
-/// Gives the batch the form that the log stores: its codec, its stamp, its largest timestamp.
+/// Converts the batch to its stored form by setting its codec, log append time and largest
+/// timestamp.
 fn reshape(
     batch: &Batch<'_>,
     config: &LogConfig,
@@ -236,13 +239,13 @@ fn recompress(
     Ok(bytes)
 }
 
-/// The largest timestamp in a header that was patched.
+/// Reads the largest timestamp from a patched header.
 pub(crate) fn max_timestamp(head: &[u8]) -> Timestamp {
     let field = head.get(MAX_TIMESTAMP_POSITION..).and_then(<[u8]>::first_chunk);
     Timestamp(field.map_or(-1, |bytes| i64::from_be_bytes(*bytes)))
 }
 
-/// What a batch that gets `base_offset` changes in what a log knows of producers.
+/// Returns how a batch at `base_offset` changes the log's producer state.
 pub(crate) fn producer_change(batch: &Batch<'_>, base_offset: Offset) -> ProducerChange {
     if batch.producer_id().0 < 0 {
         return ProducerChange::Nothing;
@@ -257,7 +260,7 @@ pub(crate) fn producer_change(batch: &Batch<'_>, base_offset: Offset) -> Produce
     })
 }
 
-/// The transaction marker that a control batch of a producer is, and whether it aborts.
+/// Parses the transaction marker in a producer's control batch, and returns whether it aborts.
 fn parse_transaction_marker(
     batch: &Batch<'_>,
     base_offset: Offset,
@@ -280,8 +283,8 @@ fn parse_transaction_marker(
     Some((marker, aborts))
 }
 
-/// The offset of the last record that a stored batch holds: compaction may have taken those behind
-/// it. `None` where it has no record, or cannot be read.
+/// Returns the offset of the last record left in a stored batch; compaction may have removed later
+/// ones. `None` if the batch is empty or unreadable.
 pub(crate) fn last_record_offset(batch: &Batch<'_>) -> Option<Offset> {
     SCRATCH.with(|scratch| {
         let mut scratch = scratch.borrow_mut();
@@ -291,8 +294,8 @@ pub(crate) fn last_record_offset(batch: &Batch<'_>) -> Option<Offset> {
     })
 }
 
-/// The first record of a stored batch for which `wanted` has an answer. A batch that cannot be
-/// read has none.
+/// Returns the first `Some` that `wanted` produces for a record of a stored batch. `None` if the
+/// batch is unreadable.
 pub(crate) fn first_record<T>(
     batch: &Batch<'_>,
     wanted: impl FnMut(&Outline) -> Option<T>,

@@ -1,9 +1,8 @@
-//! Storing a batch at the end of a log: the segment that it belongs to, the copy.
+//! Appends a batch to a log: selects the segment and copies the bytes.
 //!
-//! What is about to be written is compared with what the log says of itself first. A contradiction
-//! is a bug or a fault of the machine, and would spread to all that reads the log, so the directory
-//! goes out of service instead, as after a failed write. Debug builds also read back what was
-//! written.
+//! Each batch is checked against the log's state before it is written. An inconsistency means a bug
+//! or a hardware fault and would spread to every reader of the log, so the directory is taken
+//! offline instead, as after a failed write. Debug builds also read back what was written.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -28,7 +27,7 @@ pub(crate) const WRITE_FROM_BYTES: usize = 8 << 10;
 /// A write through the map, one with a system call, and one with the emergency reserve.
 const WRITE_ATTEMPTS: usize = 3;
 
-/// How a write to a segment ended. Unless it was written, part of the batch may be in the file.
+/// The outcome of a write to a segment. After a failure, part of the batch may be in the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum WriteOutcome {
     Written,
@@ -46,7 +45,7 @@ pub(crate) struct IncomingBatch<'a> {
     pub(crate) record_count: i32,
     pub(crate) max_timestamp: Timestamp,
     pub(crate) leader_epoch: LeaderEpoch,
-    /// May use the space that is kept back for internal logs.
+    /// Whether it may use the space reserved for internal logs.
     pub(crate) is_internal: bool,
 }
 
@@ -55,8 +54,8 @@ impl IncomingBatch<'_> {
         self.head.len() + self.body.len()
     }
 
-    /// Why the batch must not be written here; none if its offsets continue the log and its header
-    /// has the same offset and length.
+    /// Returns why the batch must not be written here, or `None` if its offsets continue the log
+    /// and match its header, as does its length.
     fn contradiction(&self, log_end: Offset) -> Option<&'static str> {
         let length = |field: &[u8; 4]| usize::try_from(i32::from_be_bytes(*field)).ok();
         let header_base = self.head.first_chunk().map(|field| Offset(i64::from_be_bytes(*field)));
@@ -91,7 +90,7 @@ impl LogState {
         Ok(AdmittedBatch { batch, form })
     }
 
-    /// Stores a batch at the end of the log, rolling before it if the rules say so.
+    /// Appends a batch to the log, first rolling the segment if required.
     pub(crate) fn append(
         &self,
         tail: &mut LogTail,
@@ -143,7 +142,7 @@ impl LogState {
         Ok(())
     }
 
-    /// Takes the directory out of service because Milena was about to write what cannot be true.
+    /// Takes the directory offline because an inconsistent write was about to happen.
     fn refuse_contradiction(
         &self,
         operation: &'static str,
@@ -173,11 +172,11 @@ impl LogState {
         }
         let jitter = jitter(self.number, segment.base_offset, config.segment_jitter_ms);
         let limit = config.longest_segment_ms().saturating_sub(jitter);
-        // Age goes by the records' own time, where they have one, so that a copy of old data rolls
+        // Age is based on record timestamps where present, so that a replica of old data rolls
         // where the original did.
         let first_timestamp = self.first_timestamp(tail, segment);
         if matches!(first_timestamp, Err(StorageError::Deleted)) && !self.is_deleted() {
-            // Nothing of ours shortens the active segment during an append.
+            // Milena never shortens the active segment during an append.
             segment.check_readable(&self.environment, 0)?;
         }
         let age = match first_timestamp? {
@@ -215,8 +214,8 @@ impl LogState {
         Ok(timestamp)
     }
 
-    /// Seals the active segment and begins one at `base_offset`, unless the active one is empty
-    /// and begins there already.
+    /// Seals the active segment and starts a new one at `base_offset`, unless the active one is
+    /// empty and already starts there.
     pub(crate) fn roll(
         &self,
         tail: &mut LogTail,
@@ -261,7 +260,7 @@ impl LogState {
         Ok(())
     }
 
-    /// Makes the file of a new, empty segment.
+    /// Creates the file of a new, empty segment.
     pub(crate) fn create_segment(&self, base_offset: Offset) -> Result<Arc<Segment>, StorageError> {
         let environment = &self.environment;
         let segment =
@@ -273,8 +272,8 @@ impl LogState {
         Ok(Arc::new(segment))
     }
 
-    /// Writes a batch to its segment. A copy-on-write file system can run out of space within
-    /// blocks that are allocated: that is a full disk like any other.
+    /// Writes a batch to its segment. A copy-on-write file system can run out of space even within
+    /// allocated blocks, which is treated as an ordinary full disk.
     fn store(
         &self,
         tail: &mut LogTail,
@@ -315,7 +314,7 @@ impl LogState {
         let writer = tail.writer.as_mut().expect("make_room attached a writer");
         let published = writer.map().published();
         if published != position {
-            // Index entries and readers go by the segment's size.
+            // Index entries and readers rely on the segment's size.
             let base = segment.base_offset;
             let what = format_args!("segment {base} has {position} bytes, its file {published}");
             return Err(self.refuse_contradiction("append a batch", what));
@@ -341,8 +340,8 @@ impl LogState {
     }
 }
 
-/// Whether the active segment has a batch at this position, as it was to be written. Costs as much
-/// as the copy.
+/// Reads the batch back from the active segment and returns whether it matches. Costs as much as
+/// the copy.
 fn reads_back(tail: &LogTail, incoming: IncomingBatch<'_>, position: usize) -> bool {
     let map = tail.writer.as_ref().map(MapWriter::map);
     let written = map.and_then(|map| map.bytes(position..position + incoming.total_bytes()));
@@ -353,8 +352,8 @@ fn reads_back(tail: &LogTail, incoming: IncomingBatch<'_>, position: usize) -> b
     is_equal || map.is_some_and(|map| map.fault_position().is_some())
 }
 
-/// A stable number of milliseconds below `jitter_ms`, different from log to log and from segment
-/// to segment.
+/// Returns a deterministic jitter below `jitter_ms`, in milliseconds, that varies by log and
+/// segment.
 fn jitter(log: LogNumber, base_offset: Offset, jitter_ms: i64) -> i64 {
     if jitter_ms <= 0 {
         return 0;
@@ -374,8 +373,8 @@ mod tests {
     use crate::directory::{DirectoryOptions, LogDirectory};
     use crate::disk::RealDisk;
 
-    /// A log would hold a batch twice, or one that its readers cannot find, and its followers would
-    /// copy that.
+    /// Otherwise the log could hold a duplicate or unreachable batch, and followers would replicate
+    /// it.
     #[test]
     fn a_batch_that_contradicts_its_log_is_not_written() {
         let mut builder = BatchBuilder::new(BatchOptions::default());

@@ -19,7 +19,7 @@ use crate::log::reader::ReadLimit;
 use crate::log::writer::Log;
 
 impl Log {
-    /// Compares a log that was just recovered with what its checkpoints and files say that it had.
+    /// Compares a newly recovered log with the extent recorded in its checkpoints and files.
     pub(crate) fn assess(&mut self, marks: LogCheckpoints) -> Result<(), StorageError> {
         let state = Arc::clone(&self.state);
         let (evidence, end) = (state.evidence, state.log_end());
@@ -53,7 +53,7 @@ impl Log {
             self.incomplete = Some(IncompleteLog { expected_end, gap, is_start_lost });
         }
         if is_doubtful {
-            // The mark first: it takes over from the evidence that is lowered next.
+            // Write the mark first, because it replaces the checkpoints that are lowered next.
             self.persist_incomplete_mark()?;
             state.update_checkpoints(|marks| marks.lower_to(end));
             if checkpoint > Some(end) {
@@ -71,17 +71,16 @@ impl Log {
         Ok(())
     }
 
-    /// Why the log may lack records that it had before; `None` if it is complete as far as its
-    /// files show.
+    /// Returns why the log may have lost records, or `None` if its files show no loss.
     #[must_use]
     pub fn incomplete(&self) -> Option<IncompleteLog> {
         self.incomplete
     }
 
-    /// Marks the log as one that may lack records, also for later processes.
+    /// Durably marks the log as possibly missing records.
     ///
     /// # Errors
-    /// When the mark cannot be written. It holds for this process then.
+    /// Fails if the mark cannot be written. It still applies to this process.
     pub fn mark_incomplete(&mut self) -> Result<(), StorageError> {
         self.incomplete.get_or_insert_default();
         self.persist_incomplete_mark()
@@ -107,7 +106,7 @@ impl Log {
     /// Clears the mark: the log has caught up, or no replica has more.
     ///
     /// # Errors
-    /// When the mark's file cannot be removed. The next process finds it again then.
+    /// Fails if the mark's file cannot be removed. The next process then finds it again.
     pub fn mark_complete(&mut self) -> Result<(), StorageError> {
         self.accept_start();
         if self.incomplete.take().is_none() {
@@ -132,13 +131,14 @@ impl Log {
         !read.is_ok_and(|read| !read.records.is_empty() && read.first_offset <= gap)
     }
 
-    /// The offset at which the log began, if its first segments were missing when it was opened.
+    /// Returns the former log start offset, if the first segments were missing when the log was
+    /// opened.
     #[must_use]
     pub fn missing_start(&self) -> Option<Offset> {
         self.incomplete?.gap.filter(|gap| *gap < self.opened_start)
     }
 
-    /// Accepts that the log begins where it does now.
+    /// Accepts the current log start offset.
     pub fn accept_start(&mut self) {
         if self.missing_start().is_some() {
             self.incomplete = self.incomplete.map(|known| IncompleteLog { gap: None, ..known });
@@ -168,13 +168,13 @@ impl Log {
         Ok(())
     }
 
-    /// The directory that holds the log's files.
+    /// Returns the directory that holds the log's files.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.state.directory
     }
 
-    /// The file that [`Log::report_loss`] writes.
+    /// Returns the path of the file that [`Log::report_loss`] writes.
     #[must_use]
     pub fn loss_report_path(&self) -> PathBuf {
         self.state.directory.join(LOST_RECORDS)

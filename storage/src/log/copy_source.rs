@@ -38,8 +38,8 @@ impl CopySource {
 }
 
 impl Log {
-    /// What [`set_copy_source`](Self::set_copy_source) has stored. A file that cannot be read
-    /// counts as a copy of which nothing is known.
+    /// Returns the value stored by [`set_copy_source`](Self::set_copy_source). An unreadable file
+    /// counts as a copy with unknown source and end.
     #[must_use]
     pub fn copy_source(&self) -> Option<CopySource> {
         match std::fs::read_to_string(self.state.directory.join(FILE_NAME)) {
@@ -48,7 +48,7 @@ impl Log {
         }
     }
 
-    /// Stores durably where the log is being copied from, or that it is not. Blocks.
+    /// Durably stores or clears the source that the log is being copied from. Blocks.
     ///
     /// # Errors
     /// When the file cannot be written or removed.

@@ -1,5 +1,5 @@
-//! Where a log lies now: what readers and handles hold, so that they follow it to another
-//! directory.
+//! The current location of a log. Readers and handles hold it so that they follow the log to
+//! another directory.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use crate::disk::map::retry_on_fault;
 use crate::error::StorageError;
 use crate::log::state::LogState;
 
-/// The state of a log, wherever it lies. The holder of the partition's lock moves it.
+/// A swappable pointer to a log's state. Only the holder of the partition's lock swaps it.
 #[derive(Debug)]
 pub(crate) struct LogPlace(ArcSwap<LogState>);
 
@@ -18,12 +18,12 @@ impl LogPlace {
         Arc::new(Self(ArcSwap::new(state)))
     }
 
-    /// The log of this moment.
+    /// Returns the current state.
     pub(crate) fn load(&self) -> Guard<Arc<LogState>> {
         self.0.load()
     }
 
-    /// Shows everyone the log's new state.
+    /// Publishes the log's new state.
     pub(crate) fn move_to(&self, state: Arc<LogState>) {
         self.0.store(state);
     }
@@ -36,8 +36,7 @@ impl LogPlace {
         retry_on_fault(|| self.with(&mut read))
     }
 
-    /// Runs `work` on the log; again where the log has moved meanwhile, and the work met the old
-    /// one's end.
+    /// Runs `work` on the log, and retries if it failed because the log moved in the meantime.
     pub(crate) fn with<T, E: From<StorageError> + PartialEq>(
         &self,
         mut work: impl FnMut(&Arc<LogState>) -> Result<T, E>,

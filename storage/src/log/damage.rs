@@ -6,21 +6,21 @@ use std::path::PathBuf;
 use milena_protocol::ids::Offset;
 use milena_protocol::record::run::Batches;
 
-/// The end of a log that could not be read, or does not continue the part before it.
+/// A log tail that could not be read, or does not continue the part before it.
 ///
 /// Its bytes are kept beside the log, in files with the suffix `.quarantined`. Records in it may
 /// have been acknowledged. Space that was never written does not count as damage.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogDamage {
-    /// The segment that it begins in.
+    /// The segment file in which the damage starts.
     pub path: PathBuf,
-    /// The byte of that file where it begins.
+    /// The byte position of the damage in that file.
     pub position: u64,
-    /// The log ends here now.
+    /// The new log end offset.
     pub from: Offset,
-    /// Where the last whole batch ended that was given up; `from` where none was whole.
+    /// The end offset of the last intact batch that was discarded, or `from` if there was none.
     pub end: Offset,
-    /// How many later segments were put aside.
+    /// The number of later segments that were quarantined.
     pub later_segments: usize,
     /// Whether records of it may have been acknowledged. False for a batch that was being written
     /// when the process was killed.
@@ -28,7 +28,7 @@ pub struct LogDamage {
 }
 
 impl LogDamage {
-    /// Notes the whole batches in bytes that are given up.
+    /// Accounts for the intact batches in discarded bytes.
     pub(crate) fn observe(&mut self, bytes: &[u8]) {
         let whole = Batches::new(bytes).filter(|batch| batch.verify_crc().is_ok());
         self.end = whole.map(|batch| batch.next_offset()).fold(self.end, Offset::max);

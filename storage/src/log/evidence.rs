@@ -1,4 +1,4 @@
-//! Whether a log still has everything that it had: what opening it can see without reading more.
+//! Detects lost records when a log is opened, without extra reads.
 //!
 //! | file in the log's directory | content |
 //! |---|---|
@@ -6,8 +6,8 @@
 //! | `incomplete` | the log may lack records; the end offset that it had, if that is known |
 //! | `lost-records` | one line for each loss of records, until an operator deletes the file |
 //!
-//! A log that is written to ends in allocated space, and an idle one ends where a checkpoint or
-//! `reached-offset` says. A log that ends in any other way was cut by something else.
+//! An active log ends in allocated space, and an idle one ends at the offset in a checkpoint or in
+//! `reached-offset`. A log that ends in any other way was truncated externally.
 
 use std::fmt;
 use std::fs::File;
@@ -31,7 +31,7 @@ const UNWRITTEN_BYTES: usize = 8;
 /// A log that may lack records that it had before it was opened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct IncompleteLog {
-    /// The end offset that it had at least. `None` if a loss is possible but not proven.
+    /// A lower bound of its former end offset. `None` if a loss is possible but not proven.
     pub expected_end: Option<Offset>,
     /// The first offset of a segment that is missing or empty, before the log's end.
     pub gap: Option<Offset>,
@@ -57,7 +57,7 @@ pub(crate) enum FileEnding {
     Exact,
     /// In allocated space, or in a batch that was being written into it.
     Unwritten,
-    /// In bytes that are no valid batch, or there was no segment at all.
+    /// In bytes that are not a valid batch, or there was no segment at all.
     Broken,
 }
 
@@ -82,18 +82,18 @@ impl FileEnding {
         file.read_exact_at(&mut head, end)?;
         let [.., a, b, c, d] = head;
         let length = u64::from(u32::from_be_bytes([a, b, c, d]));
-        // A kill leaves the end of the batch that was being copied as it was allocated.
+        // After a kill, the end of a partly copied batch is still zero-filled.
         let batch_end = end + LOG_OVERHEAD_BYTES as u64 + length;
         let is_torn = length == 0 || is_unwritten(batch_end - UNWRITTEN_BYTES as u64)?;
         Ok(if is_torn { Self::Unwritten } else { Self::Broken })
     }
 }
 
-/// What recovery saw of a log's files.
+/// Recovery's observations about a log's files.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct RecoveryEvidence {
     pub(crate) ending: FileEnding,
-    /// Whether recovery has cut off the space behind the last batch.
+    /// Whether recovery has trimmed the space after the last batch.
     pub(crate) is_trimmed: bool,
     pub(crate) gap: Option<Offset>,
     pub(crate) is_start_lost: bool,
@@ -128,9 +128,9 @@ impl RecoveryEvidence {
 /// The content of `reached-offset`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum ReachedOffset {
-    /// The log's file was cut to end here.
+    /// The log's file was trimmed to end here.
     Exactly(Offset),
-    /// The log was being written to, so a file that ends here was cut by something else.
+    /// The log was being written to, so a file that ends here was truncated externally.
     AtLeast(Offset),
 }
 
@@ -174,13 +174,13 @@ impl fmt::Display for ReachedOffset {
     }
 }
 
-/// The offset in one of the small files; `None` if it has none.
+/// Reads the offset from one of the small files, if it has one.
 pub(crate) fn read_offset(path: &Path) -> Option<Offset> {
     std::fs::read_to_string(path).ok()?.strip_suffix('\n')?.parse().ok().map(Offset)
 }
 
-/// Writes one of the small files in place. A file that is not whole has no offset, which only
-/// weakens the evidence.
+/// Writes one of the small files in place. A partly written file has no offset, which only weakens
+/// the evidence.
 pub(crate) fn write_offset(
     disk: &dyn Disk,
     path: &Path,

@@ -1,8 +1,8 @@
 //! Making a log durable: group commit, outside of the partition's lock.
 //!
-//! One caller at a time syncs, for everything that was appended before it began. The others wait
-//! for it; one whose offset is not covered then syncs next. A failed sync is final: the kernel has
-//! marked the pages clean, so no later success would mean anything.
+//! One caller at a time syncs everything that was appended before it started. The others wait, and
+//! one whose offset is still not covered syncs next. A failed sync is final: the kernel has marked
+//! the pages clean, so a later success would prove nothing.
 
 use std::io;
 use std::sync::Arc;
@@ -15,8 +15,7 @@ use crate::error::StorageError;
 use crate::log::current_location::LogPlace;
 use crate::log::state::LogState;
 
-/// Waits for a log's records to be on the medium. Cheap to clone; blocks, so call it where
-/// blocking is allowed.
+/// A handle for waiting until a log's records are durable. Cheap to clone. Its methods block.
 #[derive(Clone, Debug)]
 pub struct FlushHandle {
     place: Arc<LogPlace>,
@@ -27,16 +26,16 @@ impl FlushHandle {
         Self { place }
     }
 
-    /// Returns when every record below `upto` (at most the log's end) is on the medium. Calls
-    /// that come while a sync runs share the next one.
+    /// Blocks until every record below `upto` (at most the log end) is durable. Calls that arrive
+    /// during a sync share the next one.
     ///
     /// # Errors
-    /// When a sync failed, now or before: the directory is offline.
+    /// Fails if this or an earlier sync failed, which takes the directory offline.
     pub fn flush(&self, upto: Offset) -> Result<(), StorageError> {
         self.place.with(|state| state.flush(upto))
     }
 
-    /// Everything below this offset is on the medium.
+    /// Returns the offset below which everything is durable.
     #[must_use]
     pub fn flushed_offset(&self) -> Offset {
         self.place.load().recovery_point()
@@ -85,7 +84,7 @@ impl LogState {
         for segment in segments.iter().skip(Self::segment_index(&segments, from)) {
             if segment.base_offset < target {
                 let file = match segment.file(environment) {
-                    // Removed by retention or with its log: nothing is left to keep.
+                    // Removed by retention or with its log, so there is nothing to sync.
                     Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                     file => environment.check_io("open a segment to sync", file)?,
                 };
@@ -100,7 +99,7 @@ impl LogState {
         Ok(())
     }
 
-    /// Puts the epochs and the names of the log's files on the medium.
+    /// Makes the leader epochs and the log's directory entries durable.
     fn sync_names(&self) -> Result<(), StorageError> {
         let environment = &self.environment;
         self.write_changed_epochs(DurabilityLevel::PowerLoss)?;
@@ -133,9 +132,8 @@ impl LogState {
         written
     }
 
-    /// Gets ready to be synced together with everything else on the file system. Other syncs and
-    /// truncations wait until [`end_sync_all`](Self::end_sync_all). `None` when a sync runs
-    /// already.
+    /// Prepares for a sync of the whole file system. Other syncs and truncations wait until
+    /// [`end_sync_all`](Self::end_sync_all). Returns `None` if a sync is already running.
     pub(crate) fn begin_sync_all(&self) -> Result<Option<Offset>, StorageError> {
         let mut sync = self.sync.lock();
         if sync.running || self.is_deleted() {
@@ -147,7 +145,7 @@ impl LogState {
         Ok(Some(self.log_end()))
     }
 
-    /// Everything up to `end` was synced, if it is given.
+    /// Completes a file system sync, which covered everything up to `end` if that is given.
     pub(crate) fn end_sync_all(&self, end: Option<Offset>) {
         match end {
             Some(end) => self.raise_recovery_point(end),
@@ -160,10 +158,10 @@ impl LogState {
         self.sync_ended.notify_all();
     }
 
-    /// Notes for the checkpoints how far the log is synced and committed.
+    /// Records in the checkpoints how far the log is synced and committed.
     pub(crate) fn record_checkpoints(&self) {
         let watermark = self.high_watermark();
-        // Recovery takes segments before the point as they are, so they must be in final form.
+        // Recovery trusts segments below the recovery point, so they must be finalized.
         let segments = self.segments.load();
         let sealed = segments.iter().take(segments.len().saturating_sub(1));
         let unfinished =

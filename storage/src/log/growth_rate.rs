@@ -1,4 +1,4 @@
-//! What a log knows of its growth: its pace, and the file of its next segment.
+//! Tracks a log's growth rate and the prepared file of its next segment.
 
 use std::fs::File;
 use std::path::PathBuf;
@@ -7,18 +7,18 @@ use std::time::{Duration, Instant};
 
 use crate::disk::map::MapWriter;
 
-/// The time for which a busy log has space.
+/// How far ahead a busy log preallocates space.
 pub(crate) const AHEAD: Duration = Duration::from_secs(10);
-/// How many times the last step the next one may be, because a burst says little.
+/// The maximum ratio between successive allocations, because a burst is a poor predictor.
 const STEP_GROWTH: usize = 8;
 
-/// How fast a log grows, from the time that it took to fill its last piece of space.
+/// A log's growth rate, estimated from the time it took to fill its last allocation.
 #[derive(Debug)]
 pub(crate) struct GrowthPace {
-    /// When the piece was taken, and how large it is.
+    /// When the last allocation was made; its size follows.
     pub(crate) taken_at: Instant,
     pub(crate) taken_bytes: usize,
-    /// What the log is expected to take in [`AHEAD`].
+    /// The number of bytes that the log is expected to grow by in [`AHEAD`].
     pub(crate) ahead_bytes: usize,
 }
 
@@ -27,7 +27,7 @@ impl GrowthPace {
         Self { taken_at: Instant::now(), taken_bytes: 0, ahead_bytes: 0 }
     }
 
-    /// The last piece is full: tells how much the log will take in [`AHEAD`].
+    /// Records that the last allocation is full, and returns the expected growth in [`AHEAD`].
     pub(crate) fn filled(&mut self, now: Instant) -> usize {
         let lasted = now.saturating_duration_since(self.taken_at).as_secs_f64();
         let paced = self.taken_bytes as f64 * AHEAD.as_secs_f64() / lasted.max(1e-6);
@@ -44,16 +44,16 @@ impl GrowthPace {
 /// The file of the segment after the active one.
 #[derive(Debug, Default)]
 pub(crate) enum NextSegment {
-    /// It will be made when it is needed.
+    /// It will be created on demand.
     #[default]
     Unprepared,
-    /// A thread of the directory was asked to make it, with so many bytes of space.
+    /// A background thread was requested to create it, with this many bytes allocated.
     Requested(usize),
-    /// It is there, and has no offset yet.
+    /// It exists but has no base offset yet.
     Prepared(PreparedSegment),
 }
 
-/// An empty file with space, mapped to be written to.
+/// An empty, preallocated file, mapped for writing.
 #[derive(Debug)]
 pub(crate) struct PreparedSegment {
     pub(crate) path: PathBuf,
@@ -65,7 +65,7 @@ pub(crate) struct PreparedSegment {
 mod tests {
     use super::*;
 
-    /// A burst would take a gigabyte of the disk, or a steady log stall every few seconds.
+    /// A burst must not allocate a gigabyte, and a steady log must not stall every few seconds.
     #[test]
     fn the_pace_of_a_log_decides_how_much_it_takes_ahead() {
         let began = Instant::now();

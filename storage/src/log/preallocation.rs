@@ -1,5 +1,4 @@
-//! Room for what comes next: space for the records of the next seconds, and the file of the next
-//! segment.
+//! Preallocation: space for the next seconds of records, and the file of the next segment.
 //!
 //! A file system that gives a file blocks may first have to read where it has free ones, behind
 //! everything that waits to be written to the disk. That takes up to a second under load, and the
@@ -24,22 +23,22 @@ use crate::log::growth_rate::{NextSegment, PreparedSegment};
 use crate::log::state::{LogState, LogTail};
 use crate::segment::{Segment, SegmentFileKind, with_suffix};
 
-/// A file grows by a quarter of itself, but by this much at least and at most, unless the log takes
-/// more than that in ten seconds.
+/// A file grows by a quarter of its size, within these bounds, unless the log needs more than that
+/// in ten seconds.
 const SMALLEST_CHUNK: usize = 64 << 10;
 const LARGEST_CHUNK: usize = 8 << 20;
-/// From this size on a file grows by the pace of its log.
+/// The file size from which allocation follows the log's growth rate.
 const PACED_FROM_BYTES: usize = 1 << 20;
-/// A log takes at most one part in so many of the free space ahead.
+/// A log preallocates at most the free space divided by this.
 const SHARE_OF_SPACE: u64 = 16;
-/// The smallest segment for which the next one is made in advance.
+/// The minimum segment size for which the next segment is created in advance.
 const PREPARED_FROM_BYTES: usize = 16 << 20;
 /// The suffix of a segment's file that has no records and no offset yet.
 const PREPARED_SUFFIX: &str = ".tmp";
 
 impl LogState {
-    /// Makes sure that there is room for `bytes` more, in the active segment or the next one,
-    /// without the emergency reserve.
+    /// Ensures that there is space for `bytes` more, in the active segment or the next one, without
+    /// the emergency reserve.
     pub(crate) fn ensure_capacity(
         &self,
         tail: &mut LogTail,
@@ -50,13 +49,13 @@ impl LogState {
         if position + bytes <= self.config.load().segment_bytes as usize {
             return self.make_room(tail, &active, position, bytes, false);
         }
-        // It goes into a segment that is not there yet.
+        // The bytes go into a segment that does not exist yet.
         let needed = (bytes + SMALLEST_CHUNK) as u64;
         let has_room = self.environment.has_room(needed + self.environment.reserve_bytes)?;
         if has_room { Ok(()) } else { Err(StorageError::Full) }
     }
 
-    /// Sees to it that `bytes` can be written at `position`.
+    /// Ensures that `bytes` can be written at `position`.
     pub(crate) fn make_room(
         &self,
         tail: &mut LogTail,
@@ -118,8 +117,8 @@ impl LogState {
             // A preallocated segment must not use up the reserve for internal logs.
             let may_use_all = is_internal && !is_whole;
             let grown = self.grow(writer, segment, wanted, may_use_all).or_else(|error| {
-                // It is no error if only the space ahead of need is missing. Otherwise try again
-                // with just what this batch needs.
+                // It is not an error if only the preallocation failed. Otherwise retry with just
+                // what this batch needs.
                 match error {
                     StorageError::Offline { .. } => Err(error),
                     _ if end <= allocated => Ok(()),
@@ -182,7 +181,7 @@ impl LogState {
         environment.check_io("allocate", writer.reserve(&*environment.disk, &file, end))
     }
 
-    /// So many bytes, or the part of the free space that one log may take ahead.
+    /// Caps `bytes` at the share of the free space that one log may preallocate.
     fn share_of_space(&self, bytes: usize) -> Result<usize, StorageError> {
         let environment = &self.environment;
         let space = environment.disk.space(&environment.root);
@@ -191,7 +190,7 @@ impl LogState {
         Ok(bytes.min(usize::try_from(share).unwrap_or(usize::MAX)))
     }
 
-    /// Has the next segment made if the active one will be full within ten seconds.
+    /// Requests the next segment if the active one will be full within ten seconds.
     fn look_ahead(&self, tail: &mut LogTail, capacity: usize, end: usize) {
         let ahead = tail.pace.ahead_bytes;
         if capacity - end < ahead
@@ -203,8 +202,8 @@ impl LogState {
         }
     }
 
-    /// Makes the file of the next segment, if that was asked for. A failure is none of the log: the
-    /// file is made when it is needed then.
+    /// Creates the file of the next segment, if it was requested. A failure does not affect the
+    /// log, because the file is then created on demand.
     pub(crate) fn prepare_segment(&self) {
         // No other thread moves the log or removes its files while this lock is held.
         let _alone = self.replacing.lock();
@@ -223,7 +222,7 @@ impl LogState {
         let is_wanted = matches!(tail.next, NextSegment::Requested(_));
         tail.next = made.map_or(NextSegment::Unprepared, NextSegment::Prepared);
         if !is_wanted {
-            // The log has come to rest in the meantime.
+            // The log has become idle in the meantime.
             self.drop_prepared(&mut tail);
         }
     }
@@ -283,11 +282,11 @@ impl LogState {
         Ok(Some((Arc::new(segment), prepared.writer)))
     }
 
-    /// Removes the prepared file; whether there was one.
+    /// Removes the prepared file and returns whether there was one.
     pub(crate) fn drop_prepared(&self, tail: &mut LogTail) -> bool {
         match std::mem::take(&mut tail.next) {
             NextSegment::Prepared(prepared) => {
-                // What is left is removed when the log is opened again.
+                // A leftover file is removed when the log is next opened.
                 let _ = self.environment.disk.remove_file(&prepared.path);
                 true
             }

@@ -25,7 +25,7 @@ use crate::segment::SegmentFileKind;
 
 const COMMITTED_SUFFIX: &str = ".quarantined";
 const UNCONFIRMED_SUFFIX: &str = ".unconfirmed.quarantined";
-/// How long unconfirmed batches are kept at least.
+/// The minimum retention of unconfirmed batches.
 const UNCONFIRMED_RETENTION_MS: i64 = 24 * 60 * 60 * 1000;
 const COPY_BYTES: usize = 1 << 20;
 
@@ -65,7 +65,7 @@ impl Log {
         let mut files = Vec::new();
         if let Err(error) = self.state.keep_from(from, &format!("{}{suffix}", now.0), &mut files) {
             for file in files {
-                // What cannot be removed is only a surplus copy.
+                // A file that cannot be removed is only a redundant copy.
                 let _ = self.state.environment.disk.remove_file(&file);
             }
             return if error == StorageError::Full && !is_committed {
@@ -105,7 +105,7 @@ impl LogState {
             }
             let path = self.directory.join(format!("{:020}.log.{suffix}", offset.0));
             files.push(path.clone());
-            // A later segment is removed as a whole, so a second name keeps it without a copy.
+            // A later segment is removed as a whole, so a hard link preserves it without a copy.
             let source = segment.path(SegmentFileKind::Log);
             if segment.base_offset > from && std::fs::hard_link(&source, &path).is_ok() {
                 continue;
@@ -142,7 +142,7 @@ pub(crate) fn copy(
     disk.sync_data(&target).map_err(health::as_data_loss)
 }
 
-/// Removes unconfirmed batches that have expired. What is left now goes the next time.
+/// Removes unconfirmed batches that have expired. Failures are retried the next time.
 fn remove_expired(disk: &dyn Disk, directory: &Path, now: Timestamp) {
     for entry in disk.list(directory).unwrap_or_default() {
         let stem = entry.name.strip_suffix(UNCONFIRMED_SUFFIX);

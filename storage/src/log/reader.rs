@@ -1,4 +1,4 @@
-//! Reading a log, by offset, by time, by epoch: shared, without the partition's lock.
+//! Shared reads of a log by offset, timestamp or epoch, without the partition's lock.
 
 use std::sync::Arc;
 
@@ -22,53 +22,53 @@ use records::SearchOutcome;
 
 mod records;
 
-/// How often a read tries again when segments are removed under it.
+/// The number of attempts of a read while segments are being removed.
 const READ_ATTEMPTS: usize = 4;
-/// How many batches without a record for consumers a search passes before it gives up.
+/// The maximum number of batches without a consumer-visible record that a search skips.
 const MAX_SKIPPED_BATCHES: usize = 64;
 
-/// Where a log stands.
+/// The current offsets of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogOffsets {
     /// First readable offset.
     pub log_start_offset: Offset,
     /// One past the last offset.
     pub log_end_offset: Offset,
-    /// One past the last committed offset, as the log was told.
+    /// One past the last committed offset, as set by the caller.
     pub high_watermark: Offset,
-    /// One past the last offset that is on the medium.
+    /// One past the last durable offset.
     pub flushed_offset: Offset,
 }
 
-/// How much to read.
+/// The limits of a read.
 #[derive(Clone, Copy, Debug)]
 pub struct ReadLimit {
-    /// No batch that begins at or behind this offset is returned: the high watermark, the last
-    /// stable offset or the log's end.
+    /// No batch that starts at or after this offset is returned: the high watermark, the last
+    /// stable offset or the log end.
     pub upper: Offset,
-    /// Bytes to return at most.
+    /// The maximum number of bytes to return.
     pub max_bytes: usize,
     /// Return the first batch even if it alone is larger than `max_bytes` (KIP-74).
     pub at_least_one_batch: bool,
-    /// Leave out batches without records where others follow, as consumers need it: many of them
-    /// advance only by the records that they are given.
+    /// Skip empty batches if others follow. Many consumers need this, because they advance only by
+    /// the records they receive.
     pub skips_empty: bool,
 }
 
 impl ReadLimit {
-    /// Every batch below `upper`, up to `max_bytes`, but one at least.
+    /// Creates a limit for all batches below `upper`, up to `max_bytes` but at least one.
     #[must_use]
     pub fn new(upper: Offset, max_bytes: usize) -> Self {
         Self { upper, max_bytes, at_least_one_batch: true, skips_empty: false }
     }
 }
 
-/// What was read: a view of the segment's map.
+/// The result of a read: a view of the segment's map.
 #[derive(Clone, Debug)]
 pub struct ReadSlice {
-    /// Consecutive batches; the last one may be cut by `max_bytes`, the first never is.
+    /// Consecutive batches. The last one may be truncated by `max_bytes`; the first never is.
     pub records: Bytes,
-    /// Base offset of the first batch, which may lie before the offset asked for.
+    /// The base offset of the first batch, which may be below the requested offset.
     pub first_offset: Offset,
 }
 
@@ -99,14 +99,14 @@ impl ReadSlice {
     }
 }
 
-/// How a read gets what is not in memory.
+/// How a read handles data that is not in memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum BlockingMode {
-    /// Not at all.
+    /// It does not read it.
     Never,
-    /// By touching it.
+    /// It takes page faults.
     AtFaults,
-    /// By asking the disk for it before it is touched.
+    /// It loads the pages from disk before touching them.
     ForDisk,
 }
 
@@ -115,7 +115,7 @@ enum BlockingMode {
 pub struct FoundOffset {
     /// Its offset.
     pub offset: Offset,
-    /// Its timestamp.
+    /// The record's timestamp, whose source is `timestamp_kind`.
     pub timestamp: Timestamp,
     /// The leader epoch it was written in.
     pub leader_epoch: LeaderEpoch,
@@ -136,12 +136,12 @@ impl LogReader {
         Arc::clone(&self.place.load())
     }
 
-    /// Checks a client's batch as a leader must before it is stored: size, checksum, every record.
-    /// That is most of the work of an append. It needs no lock, so it is done before the
-    /// partition's lock is taken.
+    /// Validates a client's batch for a leader append: size, checksum and every record. This is
+    /// most of the work of an append and needs no lock, so it runs before the partition's lock is
+    /// taken.
     ///
     /// # Errors
-    /// Why the log does not take it.
+    /// Returns the reason why the batch is rejected.
     pub fn admit<'a>(
         &self,
         batch: Batch<'a>,
@@ -151,7 +151,7 @@ impl LogReader {
         self.place.load().admit(batch, origin, now)
     }
 
-    /// Where the log stands.
+    /// Returns the log's current offsets.
     #[must_use]
     pub fn offsets(&self) -> LogOffsets {
         let state = self.place.load();
@@ -163,20 +163,21 @@ impl LogReader {
         }
     }
 
-    /// Whether the log is offline on its own, because another program truncated one of its files.
+    /// Returns whether this log is individually offline, because another program truncated one of
+    /// its files.
     #[must_use]
     pub fn has_failed(&self) -> bool {
         self.place.load().has_failed()
     }
 
-    /// Bytes of all batches in the log.
+    /// Returns the total size of the log's batches, in bytes.
     #[must_use]
     pub fn size_bytes(&self) -> u64 {
         self.place.load().size_bytes()
     }
 
-    /// Reads batches, from the one that holds `from` on, out of one segment. Waits for the disk
-    /// where that is needed.
+    /// Reads batches from one segment, starting with the batch that contains `from`. Blocks on the
+    /// disk if necessary.
     ///
     /// # Errors
     /// `OutOfRange` below the log's start or above its end; at the end the slice is empty.
@@ -185,9 +186,9 @@ impl LogReader {
         Ok(slice.unwrap_or_else(|| ReadSlice::empty(from)))
     }
 
-    /// Reads as [`read`](Self::read) does, for a thread that must not wait: `None` where the
-    /// batches are in a segment that may not be in memory. Whether those of the first segment are
-    /// is asked with [`may_block`](Self::may_block) before.
+    /// Like [`read`](Self::read), for a thread that must not block: returns `None` if the batches
+    /// are in a segment that may not be in memory. Check the first segment with
+    /// [`may_block`](Self::may_block) beforehand.
     ///
     /// # Errors
     /// As [`read`](Self::read) does.
@@ -199,11 +200,11 @@ impl LogReader {
         self.read_as(from, limit, BlockingMode::Never)
     }
 
-    /// Reads as [`read`](Self::read) does, and sees to it that all that was read is in memory, so
-    /// that touching it does not wait for the disk.
+    /// Like [`read`](Self::read), but also loads the result into memory, so that touching it does
+    /// not block on the disk.
     ///
     /// # Errors
-    /// As [`read`](Self::read) does; `Corrupt` where the disk cannot give the bytes back.
+    /// As [`read`](Self::read), and `Corrupt` if the disk cannot read the bytes.
     pub fn read_blocking(&self, from: Offset, limit: ReadLimit) -> Result<ReadSlice, ReadError> {
         let state = self.state();
         let segments = state.segments.load_full();
@@ -223,9 +224,9 @@ impl LogReader {
         self.place.read(|state| read_state(state, from, limit, waits))
     }
 
-    /// Whether reading at `from` may have to wait, for the disk or for checksums, so that it should
-    /// be done with [`read_blocking`](Self::read_blocking) on a thread that may. What was appended
-    /// by this process or read lately counts as being in memory.
+    /// Returns whether reading at `from` may block, on the disk or on checksum verification. If so,
+    /// use [`read_blocking`](Self::read_blocking) on a blocking thread. Data appended by this
+    /// process or read recently counts as being in memory.
     #[must_use]
     pub fn may_block(&self, from: Offset, limit: ReadLimit) -> bool {
         let state = self.place.load();
@@ -239,14 +240,15 @@ impl LogReader {
         segment.may_block(&state.environment, from, limit.max_bytes)
     }
 
-    /// Bytes of batches between two offsets, for deciding whether a fetch is worth an answer.
+    /// Returns the size of the batches between two offsets, for deciding whether a fetch has enough
+    /// data to respond.
     #[must_use]
     pub fn bytes_between(&self, from: Offset, upper: Offset) -> u64 {
         let state = self.place.load();
         state.bytes_between(from, upper.min(state.log_end())).unwrap_or(0)
     }
 
-    /// The first record at or after a timestamp that lies before `upper`. May block.
+    /// Finds the first record at or after a timestamp and before `upper`. May block.
     ///
     /// # Errors
     /// When a segment cannot be read.
@@ -258,13 +260,13 @@ impl LogReader {
         self.place.read(|state| state.suspect_after(offset_for_timestamp(state, timestamp, upper)))
     }
 
-    /// The first record from `from` on and before `upper` that consumers are shown: in no control
-    /// batch, and in none that `is_hidden` says. Below the log's start that is the log's first.
-    /// Looks at `MAX_SKIPPED_BATCHES` at most; where it got no further, the place behind the last
-    /// of them stands for the record, with the time of that batch. May block.
+    /// Finds the first consumer-visible record from `from` on and before `upper`, skipping control
+    /// batches and those for which `is_hidden` is true. Below the log start, the search starts at
+    /// the log's first record. Examines at most `MAX_SKIPPED_BATCHES`; at that limit it returns the
+    /// offset after the last of them, with that batch's timestamp. May block.
     ///
     /// # Errors
-    /// As [`read_blocking`](Self::read_blocking) has them.
+    /// As [`read_blocking`](Self::read_blocking).
     pub fn first_record_from(
         &self,
         from: Offset,
@@ -296,7 +298,7 @@ impl LogReader {
         Ok((next < upper).then(|| found_in(&self.place.load(), next, passed_at)))
     }
 
-    /// The first record with the log's largest timestamp (KIP-734). May block.
+    /// Finds the first record with the log's largest timestamp (KIP-734). May block.
     ///
     /// # Errors
     /// When a segment cannot be read.
@@ -304,8 +306,8 @@ impl LogReader {
         self.place.read(|state| state.suspect_after(max_timestamp_offset(state)))
     }
 
-    /// Where a log whose last epoch is `epoch` has to end to agree with this one (KIP-279), and the
-    /// epoch that ends there:
+    /// Returns the offset at which a log whose last epoch is `epoch` must end to match this one
+    /// (KIP-279), and the epoch that ends there:
     ///
     /// - the largest epoch of this log that is not above `epoch`, and its end;
     /// - if all epochs of this log are newer, `epoch` and the start of the first of them;
@@ -324,7 +326,7 @@ impl LogReader {
         state.epochs.read().latest()
     }
 
-    /// All leader epochs that are left in the log.
+    /// Returns all leader epochs still in the log.
     #[must_use]
     pub fn epochs(&self) -> Vec<EpochEntry> {
         let state = self.place.load();
@@ -360,8 +362,8 @@ impl LogReader {
         self.place.read(|state| slice.aborted_search(upper).run(state))
     }
 
-    /// As [`aborted_in`](Self::aborted_in), for a thread that must not wait: `None` if an index
-    /// has to be verified first.
+    /// Like [`aborted_in`](Self::aborted_in), for a thread that must not block: returns `None` if
+    /// an index must be verified first.
     #[must_use]
     pub fn aborted_in_memory(
         &self,
@@ -372,7 +374,7 @@ impl LogReader {
     }
 }
 
-/// [`LogReader::offset_for_timestamp`] where the log lies now.
+/// Implements [`LogReader::offset_for_timestamp`] on the log's current state.
 fn offset_for_timestamp(
     state: &LogState,
     timestamp: Timestamp,
@@ -409,7 +411,7 @@ fn offset_for_timestamp(
             }
             found.is_none()
         })?;
-        // A damaged base offset must not move the check behind the start of the search.
+        // A damaged base offset must not move the check past the start of the search.
         let from = from.filter(|from| (segment.base_offset..state.log_end()).contains(from));
         let from = from.unwrap_or(segment.base_offset);
         check_through(state, (segment, &map), from, last)?;
@@ -420,7 +422,7 @@ fn offset_for_timestamp(
     Ok(None)
 }
 
-/// [`LogReader::max_timestamp_offset`] where the log lies now.
+/// Implements [`LogReader::max_timestamp_offset`] on the log's current state.
 fn max_timestamp_offset(state: &LogState) -> Result<Option<FoundOffset>, ReadError> {
     let environment = &state.environment;
     let start = state.log_start();
@@ -477,9 +479,8 @@ fn read_state(
 ) -> Result<Option<ReadSlice>, ReadError> {
     for _ in 0..READ_ATTEMPTS {
         match read_now(state, from, limit, waits) {
-            // Retention or compaction removed the segment since it was looked up. The list of
-            // segments is another once that is done; an empty answer would end a consumer's
-            // reading.
+            // Retention or compaction removed the segment after it was looked up. Wait for the new
+            // segment list, because an empty response would make a consumer stop reading.
             Err(ReadError::Storage(StorageError::Deleted)) if !state.is_deleted() => {
                 drop(state.replacing.lock());
             }
@@ -489,8 +490,8 @@ fn read_state(
             slice => return slice,
         }
     }
-    // Once more while neither can run: a file that is missing now, or too short, was changed
-    // by another process.
+    // Retry while neither can run: a file that is now missing or too short was changed by another
+    // process.
     let _alone = state.replacing.lock();
     state.suspect_after(match read_now(state, from, limit, waits) {
         Err(ReadError::Storage(StorageError::Deleted)) if !state.is_deleted() => {
@@ -529,8 +530,8 @@ fn read_now(
         {
             return Ok(None);
         }
-        // All of a segment that ends before the bound may be shown. Its end is not searched,
-        // which would read pages that the caller did not ask for.
+        // A segment that ends before the bound is readable in full. Searching for its end would
+        // read pages that the caller did not request.
         let ends_below = segments.get(index + 1).is_some_and(|next| next.base_offset <= upper);
         let upper = if ends_below { Offset(i64::MAX) } else { upper };
         let limit = ReadLimit { upper, ..limit };
@@ -546,8 +547,8 @@ fn read_now(
             return Ok(None);
         };
         if waits == BlockingMode::ForDisk {
-            // Before any page is touched: a page that the disk cannot read is an error here,
-            // and would be a fault later.
+            // Prefault before touching any page: an unreadable page is an error here, but would be
+            // a fault later.
             segment.prefault(environment, &map, from, limit.max_bytes)?;
         }
         match search(environment, segment, &map, from, limit)? {
@@ -561,7 +562,7 @@ fn read_now(
             }
             SearchOutcome::NotFound => {}
         }
-        // Offsets are passed without records: damage must not be the reason.
+        // Offsets without records are being skipped, so check that damage is not the cause.
         let end = segment.position_of_end(environment, &map, upper)?;
         check_through(state, (segment, &map), from, end)?;
         if end == segment.limit(&map) && !check_end()? {
@@ -588,7 +589,7 @@ fn search(
     Ok(found.map_or(SearchOutcome::NotFound, SearchOutcome::Found))
 }
 
-/// The log's end, if `from` is within the log.
+/// Returns the log end offset, if `from` is within the log.
 fn check_range(state: &LogState, from: Offset) -> Result<Offset, ReadError> {
     let log_end_offset = state.log_end();
     let log_start_offset = state.log_start();
@@ -598,7 +599,7 @@ fn check_range(state: &LogState, from: Offset) -> Result<Offset, ReadError> {
     Ok(log_end_offset)
 }
 
-/// A view of a segment's batches from `first` on, as far as the limit goes.
+/// Returns a view of a segment's batches from `first` on, up to the limit.
 fn slice_from(
     state: &LogState,
     (segment, map): (&Segment, &Arc<SegmentMap>),
@@ -641,8 +642,8 @@ fn slice_from(
     Ok(ReadSlice { records, first_offset: first.base_offset })
 }
 
-/// The first record of a batch at or behind `from`. Where its header tells, the records are not
-/// looked at: they may have to be decompressed.
+/// Finds the first record of a batch at or after `from`. Uses only the header if possible, because
+/// the records may need decompressing.
 fn first_record_from(batch: &Batch<'_>, from: Offset) -> Option<(Offset, Timestamp)> {
     let is_whole = batch.record_count() == batch.last_offset_delta().saturating_add(1);
     let attributes = batch.attributes();
@@ -656,7 +657,7 @@ fn first_record_from(batch: &Batch<'_>, from: Offset) -> Option<(Offset, Timesta
     first_record(batch, from, |_| true)
 }
 
-/// The first record of a batch at or behind `start` whose timestamp is wanted.
+/// Finds the first record of a batch at or after `start` whose timestamp satisfies `wanted`.
 fn first_record(
     batch: &Batch<'_>,
     start: Offset,

@@ -1,8 +1,8 @@
 //! Which segments retention removes.
 //!
-//! Whole segments, oldest first, in Kafka's order of reasons: below the log start offset, then
-//! size, then time; never beyond the high watermark. A plan may cover all segments, the active one
-//! too, where it is too old or all of its records are deleted: then a new one is rolled first.
+//! Whole segments are removed, oldest first, with reasons checked in Kafka's order: below the log
+//! start offset, then size, then time; never beyond the high watermark. A plan may include the
+//! active segment if it is too old or all its records are deleted; a new one is then rolled first.
 
 use milena_protocol::ids::{Offset, Timestamp};
 
@@ -14,7 +14,7 @@ use crate::segment::Segment;
 /// Why a segment is removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RetentionReason {
-    /// All of it lies below the log start offset.
+    /// It is entirely below the log start offset.
     LogStart,
     /// The log is larger than `retention.bytes` even without it.
     Size,
@@ -27,9 +27,9 @@ pub enum RetentionReason {
 pub struct RemovedSegment {
     /// Its first offset.
     pub base_offset: Offset,
-    /// Its size.
+    /// Its size in bytes.
     pub bytes: u64,
-    /// Why.
+    /// The reason for its removal.
     pub reason: RetentionReason,
 }
 
@@ -48,7 +48,7 @@ pub(crate) fn load_timestamps(state: &LogState, now: Timestamp) {
     }
 }
 
-/// The segments to remove, a prefix of the log's segments.
+/// Returns the segments to remove, which are a prefix of the log's segments.
 pub(crate) fn plan(
     state: &LogState,
     tail: &LogTail,
@@ -88,9 +88,9 @@ pub(crate) fn plan(
     Ok(plan)
 }
 
-/// How long ago the segment's newest record was written, by the records' own time; by the
-/// file's, where records have none. A sealed segment of which compaction left nothing is older than
-/// anything: the file is as young as the compaction, and would hold up what follows.
+/// Returns the age of the segment's newest record, by record timestamps or, without those, by the
+/// file's modification time. A sealed segment that compaction emptied counts as infinitely old,
+/// because its file is as recent as the compaction and would block the retention of later segments.
 fn age(
     state: &LogState,
     tail: &LogTail,
@@ -110,7 +110,7 @@ fn age(
         match segment.largest(&state.environment) {
             Ok(largest) => largest,
             Err(ReadError::Storage(error)) => return Err(error),
-            // A damaged segment is not removed on the word of a timestamp that cannot be read.
+            // A damaged segment is not removed based on an unreadable timestamp.
             Err(_) => return Ok(0),
         }
     };

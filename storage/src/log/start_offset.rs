@@ -1,7 +1,7 @@
-//! Where a log begins: raising its first readable offset, and removing its oldest segments.
+//! Advances the log start offset and removes the oldest segments.
 //!
-//! The mark is written before it is shown, so that a restart never shows records again that were
-//! deleted. Neither the mark nor the names of removed files are written under a lock that appends
+//! The offset is persisted before it is published, so that deleted records never reappear after a
+//! restart. Neither that write nor the renaming of removed files happens under a lock that appends
 //! wait for.
 
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::log::derived::log_start;
 use crate::log::retention::{self, RemovedSegment, RetentionReason};
 use crate::log::state::LogState;
 
-/// Moves a log's start. Cheap to clone; blocks, so call it where blocking is allowed, outside of
+/// A handle for advancing a log's start. Cheap to clone. Its methods block, so call them outside
 /// the partition's lock.
 #[derive(Clone, Debug)]
 pub struct StartHandle {
@@ -28,22 +28,22 @@ impl StartHandle {
         Self { place }
     }
 
-    /// Lets the log begin at `offset`, because of DeleteRecords here or on the leader, unless it
-    /// begins later or ends earlier. The segments below are removed by the next retention. This
-    /// works on a full disk too.
+    /// Advances the log start to `offset` for a DeleteRecords here or on the leader, unless the log
+    /// starts later or ends earlier. The next retention run removes the segments below. Also works
+    /// on a full disk.
     ///
     /// # Errors
-    /// When the mark cannot be kept; the log begins where it did.
+    /// Fails if the offset cannot be persisted; the log start is then unchanged.
     pub fn advance(&self, offset: Offset) -> Result<(), StorageError> {
         self.place.with(|state| state.advance_log_start(offset))
     }
 
-    /// Removes the segments that the log start offset, `retention.bytes` or `retention.ms` give
-    /// up, oldest first, never beyond the high watermark. Their files keep a `.deleted` name for
+    /// Removes the segments expired by the log start offset, `retention.bytes` or `retention.ms`,
+    /// oldest first and never beyond the high watermark. Their files keep a `.deleted` name for
     /// `file.delete.delay.ms`.
     ///
     /// # Errors
-    /// When the disk refuses; the same call may be made again.
+    /// Fails on a disk error. The call can be retried.
     pub fn apply_retention(&self, now: Timestamp) -> Result<Vec<RemovedSegment>, StorageError> {
         self.place.with(|state| state.remove_segments(now, |_| true))
     }
@@ -52,7 +52,7 @@ impl StartHandle {
     /// does.
     ///
     /// # Errors
-    /// When the disk refuses; the same call may be made again.
+    /// Fails on a disk error. The call can be retried.
     pub fn remove_below_start(&self, now: Timestamp) -> Result<Vec<RemovedSegment>, StorageError> {
         let is_below = |segment: &RemovedSegment| segment.reason == RetentionReason::LogStart;
         self.place.with(|state| state.remove_segments(now, is_below))
@@ -62,7 +62,7 @@ impl StartHandle {
 impl LogState {
     fn advance_log_start(&self, offset: Offset) -> Result<(), StorageError> {
         let _alone = self.log_start_lock.lock();
-        // Not before: the log may have moved to another directory while this waited.
+        // Check only now, because the log may have moved to another directory during the wait.
         self.ensure_available()?;
         if offset <= self.log_start() || offset > self.log_end() {
             return Ok(());
@@ -73,7 +73,7 @@ impl LogState {
             return Err(error);
         }
         let mut tail = self.tail.lock();
-        // The log was cut since. The next start ignores a mark behind the log's end.
+        // The log has since been truncated. The next start ignores a mark past the log end.
         if offset > self.log_end() {
             return Ok(());
         }
@@ -84,7 +84,7 @@ impl LogState {
         Ok(())
     }
 
-    /// Removes the segments that retention gives up, up to the first that is not `wanted`.
+    /// Removes the segments that retention has expired, up to the first that is not `wanted`.
     fn remove_segments(
         &self,
         now: Timestamp,
@@ -102,8 +102,8 @@ impl LogState {
             return Ok(plan);
         }
         if plan.len() == self.segments.load().len() {
-            // All segments go, so a new one is begun first. It may use the reserved space, because
-            // this frees more.
+            // All segments are removed, so roll a new one first. It may use the reserved space,
+            // because this frees more.
             self.environment.with_reserve(|| self.roll(&mut tail, self.log_end(), now))?;
         }
         let removed = self.take_oldest(&mut tail, plan.len());
@@ -117,15 +117,15 @@ impl LogState {
         Ok(plan)
     }
 
-    /// Has the log start offset written with the next checkpoints, so that a later process can tell
-    /// segments that retention has removed from missing ones.
+    /// Schedules the log start offset for the next checkpoint, so that a later process can
+    /// distinguish segments removed by retention from missing ones.
     pub(crate) fn checkpoint_log_start(&self) {
         let start = self.log_start();
         self.update_checkpoints(|marks| marks.log_start = marks.log_start.max(Some(start)));
         self.environment.checkpoints.mark_log_start_changed();
     }
 
-    /// Remembers a log start offset across restarts.
+    /// Persists a log start offset across restarts.
     pub(crate) fn persist_log_start(&self, start: Option<Offset>) -> Result<(), StorageError> {
         let environment = &self.environment;
         let ledger = &environment.checkpoints;
@@ -138,7 +138,7 @@ impl LogState {
             );
             environment.check_io("write log start offsets", written)
         })?;
-        // A power cut may still take it: the thread that syncs writes it again.
+        // It is not durable yet, so the sync thread writes it again.
         ledger.mark_log_start_changed();
         start.map_or(Ok(()), |at| log_start::write(environment, &self.directory, self.topic_id, at))
     }

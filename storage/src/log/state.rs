@@ -2,15 +2,15 @@
 //!
 //! * The writer (`Log`) holds `tail` while it appends, rolls or truncates.
 //! * Readers take no lock that a writer holds while it works: they load the end offset, then the
-//!   segment list, then a map's published length, each published after what it covers.
-//! * The threads of the directory take `tail` for moments, to learn what to save or to release what
-//!   an idle log holds.
+//!   segment list, then a map's published length, each published after the data it covers.
+//! * Background threads take `tail` briefly, to capture what to save or to release the resources of
+//!   an idle log.
 //! * A thread that removes segments, replaces them or moves the whole log holds `replacing`.
-//!   Threads that have waited for it load the segment list anew.
+//!   Threads that waited for it reload the segment list.
 //!
 //! Order of publication in an append: bytes in the map → published length → index entry → size of
 //! the segment → log end offset. Order of locks: `replacing` → `sync` → `saving` → `tail` →
-//! everything else; `starting` comes before `tail`, and never together with the others.
+//! everything else; `log_start_lock` comes before `tail`, and never together with the others.
 
 use std::io;
 use std::path::Path;
@@ -37,12 +37,12 @@ use crate::log::growth_rate::{GrowthPace, NextSegment};
 use crate::segment::manifest::SegmentManifest;
 use crate::segment::{Segment, TimestampOffset};
 
-/// The file that says whose log a directory holds.
+/// The file that holds a log's topic id.
 pub(crate) const PARTITION_METADATA: &str = "partition.metadata";
-/// Unsaved bytes after which the log asks for its recovery to be shortened.
+/// The number of unsaved bytes at which the log requests a save, to shorten recovery.
 const URGENT_BYTES: u64 = 32 << 20;
 
-/// How urgently a log has asked to be synced: not at all, in time, now.
+/// The urgency of a log's sync request: none, scheduled or immediate.
 const SYNC_NOT_REQUESTED: u8 = 0;
 const SYNC_SCHEDULED: u8 = 1;
 const SYNC_REQUESTED_NOW: u8 = 2;
@@ -58,7 +58,7 @@ pub(crate) struct LogState {
     pub(crate) number: LogNumber,
     pub(crate) directory: Arc<Path>,
     pub(crate) environment: Arc<DirectoryEnvironment>,
-    /// The settings in force, which batches are checked against without the writer's lock.
+    /// The current configuration. Batches are validated against it without the writer's lock.
     pub(crate) config: ArcSwap<LogConfig>,
     pub(crate) segments: ArcSwap<SegmentList>,
     pub(crate) manifest: SegmentManifest,
@@ -84,20 +84,20 @@ pub(crate) struct LogState {
     identity_synced: AtomicBool,
     deleted: AtomicBool,
     truncation_count: AtomicU64,
-    /// A copy of the log is made in another directory.
+    /// Whether the log is being copied to another directory.
     is_copied: AtomicBool,
-    /// How often that began.
+    /// The number of copies started.
     copy_count: AtomicU64,
     sync_request: AtomicU8,
     /// Records that could not be read when the log was opened.
     pub(crate) damage: Option<LogDamage>,
-    /// What its files showed when it was opened.
+    /// Recovery's observations about the log's files.
     pub(crate) evidence: RecoveryEvidence,
     /// What was repaired when it was opened.
     pub(crate) repairs: Vec<String>,
 }
 
-/// What only the writer changes, and the directory's threads read for moments.
+/// State that only the writer changes and that background threads read briefly.
 #[derive(Debug)]
 pub(crate) struct LogTail {
     pub(crate) writer: Option<MapWriter>,
@@ -117,18 +117,18 @@ pub(crate) struct LogTail {
     pub(crate) snapshots: Vec<(Offset, Vec<u8>)>,
 }
 
-/// What the saver remembers from one time to the next.
+/// State carried from one save to the next.
 #[derive(Debug, Default)]
 pub(crate) struct SavedSnapshots {
     /// The newest snapshot that is at no segment's base, to be removed after the next.
     pub(crate) loose_snapshot: Option<Offset>,
-    /// The offsets of the files of producers. The last is the newest; the others are removed once
-    /// the tail mark that names the last is in its file.
+    /// The offsets of the producer window files, newest last. The others are removed once the tail
+    /// mark that refers to the last is written.
     pub(crate) windows: Vec<Offset>,
 }
 
 impl SavedSnapshots {
-    /// Forgets what was saved behind the new end of a log that was cut.
+    /// Forgets saves past the new end of a truncated log.
     pub(crate) fn cut(&mut self, end: Offset) {
         self.loose_snapshot = self.loose_snapshot.filter(|offset| *offset <= end);
         self.windows.retain(|offset| *offset <= end);
@@ -141,7 +141,7 @@ pub(crate) struct SyncState {
     pub(crate) running: bool,
 }
 
-/// What a recovered or new log begins with.
+/// The initial state of a recovered or new log.
 pub(crate) struct InitialLogState {
     pub(crate) config: LogConfig,
     pub(crate) topic: Arc<str>,
@@ -195,7 +195,8 @@ impl LogState {
             sealed_bytes: AtomicU64::new(sealed),
             unsaved_bytes: AtomicU64::new(beginning.unsaved_bytes),
             appended_at: AtomicU32::new(environment.seconds()),
-            // The process that made the names may have been killed before it synced them.
+            // The process that created the files may have been killed before it synced the
+            // directory.
             names_dirty: AtomicBool::new(true),
             identity_synced: AtomicBool::new(false),
             deleted: AtomicBool::new(false),
@@ -224,7 +225,7 @@ impl LogState {
         Offset(self.high_watermark.load(Ordering::Acquire))
     }
 
-    /// Everything below this offset is on the medium.
+    /// Returns the offset below which everything is durable.
     pub(crate) fn recovery_point(&self) -> Offset {
         Offset(self.recovery_point.load(Ordering::Acquire))
     }
@@ -259,9 +260,9 @@ impl LogState {
         self.truncation_count.load(Ordering::Acquire)
     }
 
-    /// A copy of the log begins or goes on, a segment at a time. Until it ends, compaction removes
-    /// neither tombstones nor markers: the copy may have the older records already, and would show
-    /// them again. A pass that runs ends without another change.
+    /// Starts or resumes a segment-by-segment copy of the log. Until it ends, compaction removes
+    /// neither tombstones nor markers, because the copy may already have the older records, which
+    /// would reappear. A running pass ends without further changes.
     pub(crate) fn begin_copy(&self) {
         let _alone = self.replacing.lock();
         self.is_copied.store(true, Ordering::Release);
@@ -272,7 +273,7 @@ impl LogState {
         self.is_copied.store(false, Ordering::Release);
     }
 
-    /// Whether a copy of the log is under way, and the how many-th.
+    /// Returns whether a copy is in progress, and its sequence number.
     pub(crate) fn copies(&self) -> (bool, u64) {
         let count = self.copy_count.load(Ordering::Acquire);
         (self.is_copied.load(Ordering::Acquire), count)
@@ -282,7 +283,7 @@ impl LogState {
         self.sealed_bytes.store(bytes, Ordering::Release);
     }
 
-    /// Bytes of all batches.
+    /// Returns the total size of all batches, in bytes.
     pub(crate) fn size_bytes(&self) -> u64 {
         let active = self.active().size();
         self.sealed_bytes.load(Ordering::Acquire) + active
@@ -306,12 +307,12 @@ impl LogState {
         self.appended_at.load(Ordering::Relaxed)
     }
 
-    /// Whether names in the log's directory are not on the medium yet; clears the mark.
+    /// Returns whether the log's directory has unsynced entries, and clears the flag.
     pub(crate) fn take_names_dirty(&self) -> bool {
         self.names_dirty.swap(false, Ordering::AcqRel)
     }
 
-    /// Puts the file that says whose log it is on the medium, once.
+    /// Syncs the file with the log's topic id, once.
     pub(crate) fn sync_identity(&self) -> Result<(), StorageError> {
         if self.identity_synced.load(Ordering::Acquire) {
             return Ok(());
@@ -338,8 +339,8 @@ impl LogState {
         self.deleted.load(Ordering::Acquire)
     }
 
-    /// Changes what the checkpoints say of the log, unless it is deleted: they may be those of a
-    /// new log of the same name.
+    /// Updates the log's checkpoints, unless it is deleted: they may then belong to a new log of
+    /// the same name.
     pub(crate) fn update_checkpoints(&self, change: impl FnOnce(&mut LogCheckpoints)) {
         self.environment.checkpoints.update(&self.topic, self.partition, |marks| {
             // A log is marked as deleted first, and forgotten in the checkpoints after that.
@@ -349,15 +350,15 @@ impl LogState {
         });
     }
 
-    /// Leaves an end offset that the log has reached for the next process, which otherwise could
-    /// not tell an emptied or cut file from one that ends here.
+    /// Records an end offset that the log has reached. Without it, the next process could not
+    /// distinguish an emptied or truncated file from one that ends here.
     pub(crate) fn note_reached_offset(&self, end: ReachedOffset) {
         // Without the file the next process only knows less, and the log itself is unaffected.
         let _ = end.write(&*self.environment.disk, &self.directory, self.topic_id);
     }
 
-    /// Runs `work` while no other thread changes the log's files. Threads that waited check whether
-    /// the log is still there before they go on.
+    /// Runs `work` while no other thread changes the log's files. Threads that waited check that
+    /// the log still exists before they continue.
     pub(crate) fn with_segments_locked<T>(&self, work: impl FnOnce() -> T) -> T {
         let _alone = self.replacing.lock();
         self.without_sync(|| {
@@ -375,7 +376,7 @@ impl LogState {
         }
     }
 
-    /// Writes the leader epochs of this moment to their file. The threads that do it take turns.
+    /// Writes the current leader epochs to their file. Concurrent calls are serialised.
     pub(crate) fn write_epochs(&self, survives: DurabilityLevel) -> io::Result<()> {
         let _turn = self.epochs_file.lock();
         let text = self.epochs.read().render();
@@ -383,7 +384,7 @@ impl LogState {
         checkpoint::replace_atomically(&*self.environment.disk, &path, text.as_bytes(), survives)
     }
 
-    /// Whether this log is offline on its own.
+    /// Returns whether this log is individually offline.
     pub(crate) fn has_failed(&self) -> bool {
         self.environment.health.ensure_log_online(self.number.0).is_err()
     }
@@ -397,7 +398,7 @@ impl LogState {
         self.environment.health.ensure_log_online(self.number.0)
     }
 
-    /// Shows readers a batch that is in its segment, and has it synced and saved in time.
+    /// Makes an appended batch visible to readers, and schedules its sync and save.
     pub(crate) fn publish_append(&self, last_offset: Offset, bytes: u64) {
         self.log_end.store(last_offset.0 + 1, Ordering::Release);
         self.appended_at.store(self.environment.seconds(), Ordering::Relaxed);
@@ -413,8 +414,8 @@ impl LogState {
         self.sealed_bytes.fetch_add(bytes, Ordering::AcqRel);
     }
 
-    /// Asks for a sync where `flush.messages` or `flush.ms` wants one before the next tick.
-    /// `flush.messages=1` needs no request: the append waits for its sync.
+    /// Requests a sync if `flush.messages` or `flush.ms` requires one before the next tick.
+    /// `flush.messages=1` needs no request, because the append waits for its sync.
     fn request_sync(&self, config: &LogConfig) {
         let unsynced = self.log_end().0.saturating_sub(self.recovery_point().0).unsigned_abs();
         let flush_after = Duration::from_millis(config.flush_ms);
@@ -430,7 +431,7 @@ impl LogState {
         }
     }
 
-    /// A sync that was asked for begins: what is appended from now on asks for another.
+    /// Records that a requested sync has started, so that later appends request another.
     pub(crate) fn sync_started(&self) {
         self.sync_request.store(SYNC_NOT_REQUESTED, Ordering::Release);
     }
@@ -440,7 +441,7 @@ impl LogState {
         segments.partition_point(|segment| segment.base_offset <= offset).saturating_sub(1)
     }
 
-    /// Bytes of batches between two offsets, roughly: whole batches, as positions tell.
+    /// Estimates the bytes between two offsets from the positions of whole batches.
     pub(crate) fn bytes_between(&self, from: Offset, upper: Offset) -> Result<u64, ReadError> {
         if from >= upper {
             return Ok(0);

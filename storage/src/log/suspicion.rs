@@ -16,9 +16,10 @@ use crate::segment::holes;
 use crate::segment::manifest::{ManifestEntries, ManifestEntry};
 
 impl LogState {
-    /// What the batches of a segment must satisfy.
+    /// Returns the constraints on the batches of a segment.
     pub(crate) fn batch_rules(&self, segment: &Segment) -> BatchRules {
-        // The end first: after a roll it may lie in the next segment, which is then in the list.
+        // Read the end first: after a roll it may be in the next segment, which is then already in
+        // the list.
         let log_end = self.log_end();
         let segments = self.segments.load();
         let next = segments.get(Self::segment_index(&segments, segment.base_offset) + 1);

@@ -1,9 +1,9 @@
-//! Bounding what the next start has to read.
+//! Bounds how much the next recovery has to read.
 //!
-//! Saving writes what is derived from the log (index entries, producer snapshot, epochs) up to an
-//! offset and then notes that offset as the tail mark, so that recovery reads only behind it.
-//! Nothing is synced for it: it helps after the process was killed, not after a power cut. It runs
-//! on a thread of the directory, beside the writer.
+//! Saving writes the state derived from the log (index entries, producer snapshot, epochs) up to an
+//! offset and records that offset as the tail mark, so that recovery only reads what follows.
+//! Nothing is synced, so it helps after a process kill but not after a power loss. It runs on a
+//! background thread, concurrently with the writer.
 
 use std::io;
 use std::sync::Arc;
@@ -32,8 +32,8 @@ struct LogSnapshot {
 }
 
 impl LogState {
-    /// Saves everything up to the log's end of this moment; the caller writes the ledger's page
-    /// afterwards, once for all logs it saved.
+    /// Saves everything up to the current log end. The caller writes the tail checkpoint
+    /// afterwards, once for all saved logs.
     pub(crate) fn save(&self) -> Result<(), StorageError> {
         for base_offset in self.unfinished_segments() {
             self.finish_segment(base_offset)?;
@@ -230,7 +230,7 @@ impl LogState {
         }
     }
 
-    /// Removes what only an older tail mark needs. To be called when the newest is in its file.
+    /// Removes files that only an older tail mark needs. Call it once the newest mark is written.
     pub(crate) fn forget_older_saves(&self) -> Result<(), StorageError> {
         let mut saving = self.saving.lock();
         self.ensure_available()?;
@@ -242,8 +242,8 @@ impl LogState {
         Ok(())
     }
 
-    /// Releases the map, the descriptor and the memory of a log to which nothing was appended for
-    /// `idle_seconds`, and trims its file to its batches. Answers whether the log is idle.
+    /// Releases the map, descriptor and memory of a log that had no append for `idle_seconds`, and
+    /// trims its file to its batches. Returns whether the log is idle.
     pub(crate) fn release_if_idle(&self, idle_seconds: u32) -> Result<bool, StorageError> {
         let environment = &self.environment;
         let is_idle = || {

@@ -1,12 +1,13 @@
 //! Removing a part of a log: its oldest segments, or its end.
 //!
-//! A published byte never changes, so a segment's file is cut only when no reader has a view of it.
-//! New readers get the shorter segment first; those of the longer one are waited for briefly. If
-//! they keep their views, the part that stays is written into a new file with the old name, and
-//! they keep the old file. Whether there is room for that is checked before anything is changed.
-//! The log can be opened after every step: first the checkpoints forget offsets behind the cut,
-//! then the indexes do, then the later segments are removed, last one first, then the segment is
-//! cut or replaced. From there on there is no way back, and a failure takes the directory offline.
+//! A published byte never changes, so a segment's file is truncated only when no reader has a view
+//! of it. New readers get the shorter segment first, and existing readers get a brief grace period.
+//! If they keep their views, the retained part is written to a new file with the old name, and they
+//! keep the old file. The space for that is checked before anything changes. The log can be opened
+//! after every step: first the checkpoints drop offsets past the truncation point, then the indexes
+//! do, then later segments are removed, last one first, and then the segment is truncated or
+//! replaced. From there on the truncation cannot be undone, and a failure takes the directory
+//! offline.
 
 use std::fs::File;
 use std::io;
@@ -30,23 +31,23 @@ use crate::log::producer_replay;
 use crate::log::state::{LogState, LogTail, SegmentList};
 use crate::segment::{Segment, SegmentFileKind, TimestampOffset, with_suffix};
 
-/// Readers are waited for if at least this many bytes would have to be copied otherwise.
+/// Waiting for readers is worthwhile if it avoids copying at least this many bytes.
 const WORTH_WAITING_BYTES: usize = 1 << 20;
-/// How long they are waited for.
+/// How long to wait for readers.
 const READER_WAIT: Duration = Duration::from_millis(50);
-/// How long where there is no room for a copy.
+/// How long to wait for readers if there is no space for a copy.
 const FULL_DISK_READER_WAIT: Duration = Duration::from_secs(2);
-/// How long a log that is being cut waits for descriptors or memory.
+/// How long a truncation waits for descriptors or memory.
 const RESOURCE_RETRY_TIMEOUT: Duration = Duration::from_secs(5);
-/// How often it is checked whether they still have views.
+/// The interval for checking whether readers still hold views.
 const READER_POLL_INTERVAL: Duration = Duration::from_micros(100);
 
-/// What a removed file is called until it is unlinked.
+/// The suffix of a removed file until it is unlinked.
 const DELETED_SUFFIX: &str = ".deleted";
 
 impl LogState {
-    /// Takes the `count` oldest segments out of the log; there must be more than that. Their files
-    /// are left to the caller, who holds `replacing`.
+    /// Removes the `count` oldest segments from the list, which must have more than that. The
+    /// caller holds `replacing` and disposes of their files.
     pub(crate) fn take_oldest(&self, tail: &mut LogTail, count: usize) -> SegmentList {
         let segments = self.segments.load_full();
         let Some(first_kept) = segments.get(count) else { return SegmentList::new() };
@@ -80,7 +81,7 @@ impl LogState {
         Ok(())
     }
 
-    /// Lowers the offsets in the checkpoints that lie behind `end`.
+    /// Lowers checkpointed offsets that are past `end`.
     fn lower_checkpoints(&self, end: Offset, start: Option<Offset>) -> Result<(), StorageError> {
         let environment = &self.environment;
         let (disk, reached) = (&*environment.disk, ReachedOffset::Exactly(end.min(self.log_end())));
@@ -160,7 +161,7 @@ impl LogState {
             }
             let mut kept: SegmentList = segments.iter().take(keep).cloned().collect();
             drop(segments);
-            // Readers cannot find the longer one from here on.
+            // From here on, readers cannot find the longer segment.
             let with_short: SegmentList = kept.iter().chain([&short]).cloned().collect();
             self.segments.store(Arc::new(with_short));
             self.cut_file(cut, &file, &short)?;
@@ -170,7 +171,7 @@ impl LogState {
             self.retry_on_exhaustion(|| {
                 self.rebuild_after_truncation(&mut tail, &kept, start, actual_end, now)
             })?;
-            // The batch that holds the log start offset went as a whole.
+            // The whole batch that holds the log start offset was removed.
             if self.environment.checkpoints.marks(&self.topic, self.partition).log_start
                 > Some(start)
             {
@@ -223,8 +224,8 @@ impl LogState {
         })
     }
 
-    /// Does a step that must not fail half way through a truncation, because the log would have a
-    /// hole or take a batch twice. It waits for descriptors, and uses the reserved space on a full
+    /// Runs a step that must not fail midway through a truncation, because the log would have a
+    /// hole or accept a batch twice. Waits for descriptors, and uses the reserved space on a full
     /// disk.
     fn retry_on_exhaustion<T>(
         &self,
@@ -260,7 +261,7 @@ impl LogState {
         tail.snapshots.clear();
         tail.producers.clear();
         tail.producers_changed = true;
-        // A reader that still sees the old end finds nothing behind the new one.
+        // A reader that still sees the old end finds nothing past the new one.
         self.segments.store(Arc::new(segments.to_vec()));
         self.reset_offsets(start, end);
         self.note_reached_offset(ReachedOffset::Exactly(end));
@@ -325,8 +326,8 @@ impl LogState {
         Ok(segment)
     }
 
-    /// Refuses to cut a segment that has readers if the disk has no room for a copy of the part
-    /// that stays. Later there may be room, or no readers.
+    /// Fails if the segment has readers and the disk has no space for a copy of the retained part.
+    /// A retry may find space, or no readers.
     fn check_room_for_copy(&self, cut: &Segment) -> Result<(), StorageError> {
         let deadline = Instant::now() + FULL_DISK_READER_WAIT;
         while !self.has_room_for(cut.size()) && cut.has_readers() {
@@ -338,14 +339,15 @@ impl LogState {
         Ok(())
     }
 
-    /// Whether a copy of so many bytes fits on the disk. Yes where the disk does not tell.
+    /// Returns whether a copy of `bytes` bytes fits on the disk. True if the disk does not report
+    /// its space.
     fn has_room_for(&self, bytes: u64) -> bool {
         let space = self.environment.disk.space(&self.environment.root);
         space.ok().flatten().is_none_or(|space| space.usable_bytes > bytes)
     }
 
-    /// Cuts off the bytes behind a shortened segment, in the file that it shares with `old`.
-    /// Readers cannot find `old` any more.
+    /// Truncates the file that a shortened segment shares with `old`. Readers can no longer find
+    /// `old`.
     fn cut_file(
         &self,
         old: Arc<Segment>,
@@ -363,7 +365,7 @@ impl LogState {
             READER_WAIT
         };
         if wait_until_released(old, patience) {
-            // Whatever the code: some of it may be gone.
+            // Regardless of the error code, part of the file may be gone.
             let cut = self.cut_in_place(file, bytes);
             return cut
                 .map_err(|error| environment.health.take_offline("truncate a segment", &error));
@@ -386,11 +388,12 @@ impl LogState {
     fn cut_in_place(&self, file: &File, bytes: u64) -> io::Result<()> {
         let disk = &*self.environment.disk;
         disk.set_len(file, bytes)?;
-        // Before anything else is written there: a power cut must not mix the two.
+        // Sync before anything else is written there, so that a power loss cannot mix old and new
+        // data.
         disk.sync_data(file).map_err(health::as_data_loss)
     }
 
-    /// Writes what stays into a new file under the old name.
+    /// Writes the retained bytes to a new file under the old name.
     fn replace_file(&self, short: &Segment, stays: &[u8]) -> io::Result<()> {
         let disk = &*self.environment.disk;
         let path = short.path(SegmentFileKind::Log);
@@ -405,7 +408,8 @@ impl LogState {
         disk.rename(&temporary, &path)
     }
 
-    /// Where the batch that holds `end` begins, and its offset: nothing of it is kept.
+    /// Returns the position and base offset of the batch that holds `end`. That batch is removed
+    /// entirely.
     pub(crate) fn find_truncation_point(
         &self,
         segment: &Segment,
@@ -463,7 +467,7 @@ fn last_of<T>(mut shared: Arc<T>, deadline: Instant) -> Option<T> {
     }
 }
 
-/// Cuts the index files to what lies below the end of the log.
+/// Truncates the index files to the entries below the log end.
 fn cut_indexes(
     environment: &DirectoryEnvironment,
     old: &Segment,

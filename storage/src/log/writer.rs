@@ -25,30 +25,30 @@ use crate::log::retention::RemovedSegment;
 use crate::log::start_offset::StartHandle;
 use crate::log::state::{LogState, LogTail};
 
-/// What a leader knows when it appends.
+/// The parameters of a leader append.
 #[derive(Clone, Copy, Debug)]
 pub struct AppendContext {
     /// The leader's epoch, written into the batch.
     pub leader_epoch: LeaderEpoch,
     /// The time of the append.
     pub now: Timestamp,
-    /// Who wrote the batch.
+    /// The origin of the batch.
     pub origin: AppendOrigin,
 }
 
-/// What became of a batch.
+/// The result of an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AppendInfo {
     /// Offset of its first record.
     pub base_offset: Offset,
     /// Offset of its last record.
     pub last_offset: Offset,
-    /// The time it was stamped with, on topics that stamp at the append.
+    /// The assigned timestamp, on topics that use log append time.
     pub log_append_time: Option<Timestamp>,
     /// First readable offset of the log.
     pub log_start_offset: Offset,
-    /// The producer sent it before: nothing was appended, the offsets are those of the first
-    /// time.
+    /// Whether the batch is a retry. If so, nothing was appended and the offsets are the original
+    /// ones.
     pub duplicate: bool,
 }
 
@@ -56,7 +56,7 @@ pub struct AppendInfo {
 #[derive(Debug)]
 pub struct Log {
     pub(crate) state: Arc<LogState>,
-    /// The same, for those who follow the log when it moves.
+    /// The same state, for handles that follow the log when it moves to another directory.
     pub(crate) place: Arc<LogPlace>,
     pub(crate) incomplete: Option<IncompleteLog>,
     /// The log start offset when the log was opened.
@@ -76,7 +76,7 @@ impl Log {
         Self { state, place, incomplete: None, opened_start, recovered_end, quarantined_from: None }
     }
 
-    /// The topic's name.
+    /// Returns the topic name.
     #[must_use]
     pub fn topic(&self) -> &str {
         &self.state.topic
@@ -88,19 +88,19 @@ impl Log {
         self.state.topic_id
     }
 
-    /// The partition's number.
+    /// Returns the partition index.
     #[must_use]
     pub fn partition(&self) -> PartitionIndex {
         self.state.partition
     }
 
-    /// A reader; any number of them, on any threads.
+    /// Creates a reader. Any number of readers may be used, on any thread.
     #[must_use]
     pub fn reader(&self) -> Arc<LogReader> {
         Arc::new(LogReader::new(Arc::clone(&self.place)))
     }
 
-    /// A handle to wait for durability with, outside of the partition's lock.
+    /// Returns a handle for waiting for durability outside the partition's lock.
     #[must_use]
     pub fn flush_handle(&self) -> FlushHandle {
         FlushHandle::new(Arc::clone(&self.place))
@@ -109,12 +109,12 @@ impl Log {
     /// Syncs everything that is in the log. Blocks.
     ///
     /// # Errors
-    /// When the sync failed: the directory is offline.
+    /// Fails if the sync fails, which takes the directory offline.
     pub fn flush(&self) -> Result<(), StorageError> {
         self.state.flush(self.state.log_end())
     }
 
-    /// Everything below this offset is on the medium.
+    /// Returns the offset below which everything is durable.
     #[must_use]
     pub fn flushed_offset(&self) -> Offset {
         self.state.recovery_point()
@@ -131,19 +131,19 @@ impl Log {
         state.ensure_capacity(&mut state.tail.lock(), bytes)
     }
 
-    /// First readable offset.
+    /// Returns the first readable offset.
     #[must_use]
     pub fn log_start_offset(&self) -> Offset {
         self.state.log_start()
     }
 
-    /// One past the last offset.
+    /// Returns the offset after the last record.
     #[must_use]
     pub fn log_end_offset(&self) -> Offset {
         self.state.log_end()
     }
 
-    /// One past the last committed offset, as the log was told.
+    /// Returns the offset after the last committed record, as set by the caller.
     #[must_use]
     pub fn high_watermark(&self) -> Offset {
         self.state.high_watermark()
@@ -155,8 +155,8 @@ impl Log {
         self.state.epochs.read().latest()
     }
 
-    /// Notes that a leader's epoch begins at the log's end, though nothing is written in it yet: an
-    /// older epoch ends here from now on (KIP-101). A restart forgets it.
+    /// Starts a leader epoch at the log end before anything is written in it, so that the previous
+    /// epoch ends here (KIP-101). This does not survive a restart.
     pub fn begin_epoch(&mut self, epoch: LeaderEpoch) {
         let mut tail = self.state.tail.lock();
         tail.epochs_changed |= self.state.epochs.write().assign(epoch, self.state.log_end());
@@ -169,7 +169,7 @@ impl Log {
         tail.epochs_changed |= self.state.epochs.write().truncate_to(self.state.log_end());
     }
 
-    /// Records that were lost when the log was opened; none where all could be read.
+    /// Returns the records lost when the log was opened, or `None` if all were readable.
     #[must_use]
     pub fn damage(&self) -> Option<&LogDamage> {
         self.state.damage.as_ref()
@@ -181,7 +181,7 @@ impl Log {
         &self.state.repairs
     }
 
-    /// The settings in force.
+    /// Returns the current configuration.
     #[must_use]
     pub fn config(&self) -> Arc<LogConfig> {
         self.state.config.load_full()
@@ -192,7 +192,7 @@ impl Log {
         self.state.config.store(Arc::new(config));
     }
 
-    /// The producers that the log knows, by id.
+    /// Returns the log's active producers, ordered by id.
     #[must_use]
     pub fn producers(&self) -> Vec<ActiveProducer> {
         self.state.tail.lock().producers.active()
@@ -204,21 +204,21 @@ impl Log {
         self.state.tail.lock().producers.has_open_transaction(id, epoch)
     }
 
-    /// Whether the log remembers anything of a producer.
+    /// Returns whether the log has state for a producer.
     #[must_use]
     pub fn knows_producer(&self, id: ProducerId) -> bool {
         self.state.tail.lock().producers.knows(id)
     }
 
-    /// Where the oldest open transaction begins: the last stable offset is the smaller of this
-    /// and the high watermark.
+    /// Returns the first offset of the oldest open transaction. The last stable offset is the
+    /// minimum of this and the high watermark.
     #[must_use]
     pub fn first_open_transaction_offset(&self) -> Option<Offset> {
         self.state.tail.lock().producers.first_open_offset()
     }
 
-    /// Appends one batch as the partition's leader: checks it, recognises a retry, gives it the
-    /// next offsets and stores it.
+    /// Appends one batch as the partition's leader: validates it, detects duplicates, assigns
+    /// offsets and stores it.
     ///
     /// # Errors
     /// Nothing was appended; see [`AppendError`].
@@ -293,12 +293,12 @@ impl Log {
         })
     }
 
-    /// Appends batches that a leader has numbered already, byte for byte: fetched from another
-    /// replica, or the metadata quorum's own. A batch cut at the end is left out. Returns the
-    /// log's new end.
+    /// Appends batches that already have offsets, byte for byte: those fetched from another
+    /// replica, or the metadata quorum's own. A truncated last batch is skipped. Returns the new
+    /// log end offset.
     ///
     /// # Errors
-    /// The batches before the bad one are in the log.
+    /// On failure, the batches before the invalid one have been appended.
     pub fn append_as_follower(
         &mut self,
         records: &[u8],
@@ -311,7 +311,8 @@ impl Log {
         while let Some((batch, behind)) = admission::next_complete_batch(rest)? {
             rest = behind;
             let log_end_offset = state.log_end();
-            // Offsets may skip: compaction leaves gaps, and an empty log takes any start.
+            // Offsets may have gaps: compaction leaves them, and an empty log accepts any start
+            // offset.
             let (found, last_offset) = (batch.base_offset(), batch.last_offset());
             if found < log_end_offset || last_offset < found || last_offset.0 == i64::MAX {
                 return Err(AppendError::UnexpectedOffset { log_end_offset, found });
@@ -340,29 +341,29 @@ impl Log {
         Ok(state.log_end())
     }
 
-    /// Raises the high watermark; it never falls and never passes the log's end.
+    /// Advances the high watermark. It never decreases and never exceeds the log end.
     pub fn update_high_watermark(&mut self, offset: Offset) {
         self.state.raise_high_watermark(offset.min(self.state.log_end()));
     }
 
-    /// Raises the log's first readable offset, as [`StartHandle::advance`] does.
+    /// Advances the log start offset, as [`StartHandle::advance`] does.
     ///
     /// # Errors
-    /// When the mark cannot be kept; the log begins where it did.
+    /// Fails if the offset cannot be persisted; the log start is then unchanged.
     pub fn advance_log_start_offset(&mut self, offset: Offset) -> Result<(), StorageError> {
         self.start_handle().advance(offset)
     }
 
-    /// A handle to move the log's start with, outside of the partition's lock.
+    /// Returns a handle for advancing the log start outside the partition's lock.
     #[must_use]
     pub fn start_handle(&self) -> StartHandle {
         StartHandle::new(Arc::clone(&self.place))
     }
 
-    /// Begins a new segment, unless the active one is empty.
+    /// Rolls a new segment, unless the active one is empty.
     ///
     /// # Errors
-    /// When the disk refuses; the log goes on with its old segment.
+    /// Fails on a disk error; the log keeps its old active segment.
     pub fn roll(&mut self, now: Timestamp) -> Result<(), StorageError> {
         let mut tail = self.state.tail.lock();
         self.state.roll(&mut tail, self.state.log_end(), now)
@@ -371,24 +372,24 @@ impl Log {
     /// Removes segments, as [`StartHandle::apply_retention`] does.
     ///
     /// # Errors
-    /// When the disk refuses.
+    /// Fails on a disk error.
     pub fn apply_retention(&mut self, now: Timestamp) -> Result<Vec<RemovedSegment>, StorageError> {
         self.start_handle().apply_retention(now)
     }
 
-    /// Cuts the log so that it ends at `end`, or at the beginning of the batch that holds `end`.
-    /// Readers keep the bytes that they have.
+    /// Truncates the log to `end`, or to the start of the batch that contains `end`. Readers keep
+    /// the bytes they hold.
     ///
     /// # Errors
-    /// When the disk refuses.
+    /// Fails on a disk error.
     pub fn truncate_to(&mut self, end: Offset, now: Timestamp) -> Result<(), StorageError> {
         self.state.truncate_to(end, now).map(|()| self.note_truncation())
     }
 
-    /// Empties the log and lets it begin at `start`.
+    /// Empties the log and restarts it at `start`.
     ///
     /// # Errors
-    /// When the disk refuses.
+    /// Fails on a disk error.
     pub fn truncate_fully_and_start_at(
         &mut self,
         start: Offset,
@@ -403,8 +404,8 @@ impl Log {
     }
 }
 
-/// The rules of idempotence and of markers, for a batch that a leader is about to number;
-/// `Some` is the answer to a retry.
+/// Checks the idempotence and marker rules before a leader assigns offsets to a batch. Returns
+/// `Some` with the original result for a duplicate.
 fn check_producer(
     state: &LogState,
     tail: &LogTail,
@@ -431,7 +432,7 @@ fn check_producer(
     }
 }
 
-/// Folds a stored batch into the state of producers and transactions.
+/// Applies a stored batch to the producer and transaction state.
 fn update_producer_state(
     state: &LogState,
     tail: &mut LogTail,

@@ -38,7 +38,7 @@ pub(super) struct LogFiles {
     /// Offsets in segments that may be damaged.
     pub(super) suspects: Vec<Offset>,
     pub(super) snapshots: Vec<Offset>,
-    /// Files of all that is known of producers.
+    /// The offsets of the producer window files.
     pub(super) windows: Vec<Offset>,
     /// The base offsets of time indexes, which every sealed segment with timestamps has.
     pub(super) indexes: Vec<Offset>,
@@ -92,9 +92,8 @@ impl LogFiles {
         }
     }
 
-    /// Finishes or undoes an interrupted replacement of segments, and lists the files after that.
-    /// Only to be used while a log is opened: later, such files may belong to a compaction that
-    /// runs.
+    /// Completes or rolls back an interrupted segment swap, then lists the files. Use only while
+    /// opening a log: later, such files may belong to a running compaction.
     pub(super) fn settled(
         environment: &DirectoryEnvironment,
         target: &mut RecoveryTarget,

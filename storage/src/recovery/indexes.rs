@@ -12,7 +12,7 @@ use crate::environment::DirectoryEnvironment;
 use crate::index::{OffsetIndex, TimeIndex, TransactionIndex};
 use crate::segment::{Segment, SegmentFileKind, TimestampOffset};
 
-/// Takes over the part of a segment's indexes that lies before what will be read.
+/// Loads the part of a segment's indexes that precedes the scan.
 pub(super) fn load_indexes(
     disk: &dyn Disk,
     segment: &Segment,
@@ -50,7 +50,7 @@ pub(super) fn load_indexes(
     Ok(())
 }
 
-/// Cuts an index file, so that what is written behind its good part ends it.
+/// Truncates an index file, so that no stale entries follow those written after its valid part.
 fn shorten(
     disk: &dyn Disk,
     segment: &Segment,
@@ -83,7 +83,7 @@ pub(super) fn load_sealed(
     Ok(())
 }
 
-/// Makes a sealed segment's indexes anew from its batch headers.
+/// Rebuilds a sealed segment's indexes from its batch headers.
 fn rebuild(
     environment: &DirectoryEnvironment,
     segment: &Segment,

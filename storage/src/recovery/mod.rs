@@ -1,17 +1,16 @@
-//! Opening a log: finding out what it holds while reading as little as possible.
+//! Log recovery: determines what a log holds while reading as little as possible.
 //!
 //! Where reading starts:
 //!
-//! * Behind the tail mark, if this kernel wrote it and the log may go on there: the page cache is
-//!   what it was, so everything before the mark is as whole as when the mark was made.
-//! * Else at the beginning of the segment that holds the recovery point: everything before that
+//! * After the tail mark, if this kernel wrote it and the log can continue there: the page cache is
+//!   unchanged, so everything before the mark is as intact as when the mark was written.
+//! * Otherwise at the start of the segment that holds the recovery point: everything before that
 //!   was synced.
 //!
-//! From there on every batch must parse, follow the one before and match its checksum. The log ends
-//! before the first one that does not. Bytes behind that are kept in files with the suffix
-//! `.quarantined` if they are not zeros, and so are later segments. Nothing is deleted, and the log
-//! reports what was given up. Indexes, epochs and producers are rebuilt from the batches that are
-//! read.
+//! From there on every batch must parse, follow the previous one and match its checksum. The log
+//! ends before the first one that does not. Non-zero bytes after that, and later segments, are kept
+//! in files with the suffix `.quarantined`. Nothing is deleted, and the log reports what was
+//! discarded. Indexes, epochs and producer state are rebuilt from the batches that are read.
 
 mod files;
 mod indexes;

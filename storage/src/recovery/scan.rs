@@ -24,7 +24,7 @@ use crate::log::producer_replay;
 use crate::segment::batch_check::BatchPrefix;
 use crate::segment::{Segment, SegmentFileKind, TimestampOffset};
 
-/// What a file that recovery puts aside is called.
+/// The suffix of files that recovery quarantines.
 const QUARANTINED_SUFFIX: &str = ".quarantined";
 
 pub(super) struct LogRecovery<'r> {
@@ -107,8 +107,8 @@ impl LogRecovery<'_> {
         Ok((next_offset, scanned_bytes))
     }
 
-    /// Reads one segment from a position on and rebuilds its indexes behind it; returns where
-    /// its last good batch ends. `synced` is an offset at which the segment once ended.
+    /// Scans one segment from a position on and rebuilds its indexes from there. Returns where its
+    /// last valid batch ends. `synced` is an offset at which the segment once ended.
     fn scan_segment(
         &mut self,
         segment: &Segment,
@@ -165,15 +165,16 @@ impl LogRecovery<'_> {
             *next_offset = batch.next_offset();
             position += batch.total_bytes();
         }
-        // The log must not be cut at a page that could not be read.
+        // The log must not be truncated at a page that could not be read.
         segment.ensure_intact(self.environment, &map)?;
         segment.set_checked_from(from);
         Ok(position as u64)
     }
 
-    /// Whether nothing was written behind the last good batch, if this kernel saw all writes: a
-    /// batch is written from its head on. Such a file is trimmed later, when its log is idle,
-    /// because cutting off allocated pages costs more than the rest of opening a log.
+    /// Returns whether nothing was written after the last valid batch. This relies on the kernel
+    /// having seen all writes, and on batches being written header first. Such a file is trimmed
+    /// later, when its log is idle, because freeing allocated pages costs more than the rest of
+    /// opening a log.
     fn ends_in_zeros(&self, segment: &Segment, end: u64) -> Result<bool, StorageError> {
         let mut head = [0; HEADER_BYTES];
         let left = usize::try_from(segment.size() - end).unwrap_or(usize::MAX);
@@ -184,7 +185,7 @@ impl LogRecovery<'_> {
         self.environment.check_io("read the end of a log", read)
     }
 
-    /// Cuts a segment's file behind its last good batch.
+    /// Truncates a segment's file after its last valid batch.
     fn truncate_segment(
         &mut self,
         segment: &Segment,
@@ -225,12 +226,12 @@ impl LogRecovery<'_> {
         Ok(())
     }
 
-    /// Notes that the log is given up from here on, unless it was given up earlier already.
+    /// Records that the log is discarded from here on, unless earlier damage is already recorded.
     fn note_damage(&mut self, segment: &Segment, end: u64, next_offset: Offset) {
         self.damage.get_or_insert_with(|| begin_damage(segment, end, next_offset));
     }
 
-    /// Puts segments aside that cannot follow what was read.
+    /// Quarantines segments that cannot follow the recovered part.
     fn quarantine_from(
         &mut self,
         segments: &mut Vec<Arc<Segment>>,
@@ -267,7 +268,7 @@ fn begin_damage(segment: &Segment, position: u64, from: Offset) -> LogDamage {
     LogDamage { path, position, from, end: from, later_segments: 0, may_be_missed: false }
 }
 
-/// Bytes up to the last that is not zero.
+/// Returns the length up to the last non-zero byte.
 fn written_bytes(bytes: &[u8]) -> usize {
     const STEP: usize = 4096;
     let last = bytes.chunks(STEP).rposition(|chunk| chunk.iter().any(|byte| *byte != 0));

@@ -11,10 +11,10 @@ use super::target::RecoveryTarget;
 use crate::environment::checkpoint_store::TailMark;
 use crate::segment::{Segment, SegmentFileKind};
 
-/// What the length field of a batch says that has no record.
+/// The length field of an empty batch.
 const SMALLEST_LENGTH: usize = HEADER_BYTES - LOG_OVERHEAD_BYTES;
 
-/// Where reading starts.
+/// The position at which the recovery scan starts.
 #[derive(Clone, Copy)]
 pub(super) struct ScanStart {
     pub(super) segment: usize,
@@ -45,9 +45,10 @@ impl ScanStart {
     }
 }
 
-/// Whether a segment may go on at a tail mark: with a batch of later offsets, with part of one that
-/// was being written when the process was killed, or with space that was never written. It may not
-/// where the log's files were replaced since, such as by a backup; the mark would cut a batch.
+/// Returns whether a segment can continue at a tail mark: with a batch of later offsets, with part
+/// of one that was being written when the process was killed, or with unwritten space. It cannot if
+/// the log's files have since been replaced, for example from a backup, because the mark would
+/// split a batch.
 fn may_continue_at(segment: &Segment, mark: &TailMark) -> bool {
     let Some(left) = segment.size().checked_sub(mark.position) else { return false };
     let mut head = [0; MAGIC_POSITION + 1];
@@ -57,7 +58,7 @@ fn may_continue_at(segment: &Segment, mark: &TailMark) -> bool {
     let read = File::open(segment.path(SegmentFileKind::Log))
         .and_then(|file| file.read_exact_at(&mut head, mark.position));
     if read.is_err() {
-        // The scan meets the same error, and tells of it.
+        // The scan hits the same error and reports it.
         return true;
     }
     let [a, b, c, d, e, f, g, h, i, j, k, l, .., magic] = head;

@@ -1,17 +1,17 @@
-//! Why a move does not go on.
+//! Errors of moving a log between directories.
 
 use crate::error::{AppendError, OpenLogError, ReadError, StorageError};
 
-/// Why a move does not go on.
+/// An error that interrupts a move.
 #[derive(Debug, thiserror::Error)]
 pub enum MoveError {
-    /// The log cannot be read, is deleted, or its directory is out of service.
+    /// The log cannot be read, is deleted, or its directory is offline.
     #[error("the log: {0}")]
     Log(ReadError),
-    /// The new directory refuses, for now where the error is a passing one.
+    /// The target directory failed, possibly transiently.
     #[error("the new directory: {0}")]
     Target(StorageError),
-    /// The copy cannot be opened or does not take what the log has. It has to begin anew.
+    /// The copy cannot be opened or rejects the log's records. The move must start over.
     #[error("the copy: {0}")]
     Copy(String),
 }

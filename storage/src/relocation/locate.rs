@@ -1,4 +1,4 @@
-//! Which of a node's directories has a log, also where a move was interrupted.
+//! Finds which of a node's directories has a log, even after an interrupted move.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use crate::directory::LogDirectory;
 use crate::directory::move_progress::MoveMark;
 use crate::error::StorageError;
 
-/// Where a log lies.
+/// The location of a log.
 #[derive(Clone, Debug)]
 pub struct LogLocation {
     /// The directory.
@@ -17,15 +17,16 @@ pub struct LogLocation {
     pub is_orphan: bool,
 }
 
-/// Finds the directory that has a log, and finishes or undoes an interrupted move: afterwards no
-/// other directory has it. None where there is no such log. To be called before it is opened.
+/// Finds the directory that has a log, and completes or rolls back an interrupted move, so that no
+/// other directory has it afterwards. Returns `None` if there is no such log. Call it before
+/// opening the log.
 ///
-/// Where several have it for no known reason, such as a directory that an operator copied, the one
-/// with the id `named` counts, else the first; the others are put aside. Directories that are out
-/// of service do not count.
+/// If several have it for no known reason, for example because an operator copied it, the directory
+/// with the id `named` wins, otherwise the first; the other logs are quarantined. Offline
+/// directories are ignored.
 ///
 /// # Errors
-/// When a disk refuses.
+/// Fails on a disk error.
 pub fn locate_log(
     directories: &[Arc<LogDirectory>],
     (topic, topic_id, partition): (&str, Uuid, PartitionIndex),
@@ -65,7 +66,7 @@ pub fn locate_log(
         return Ok(found(orphan, true));
     };
     let mut kept = holders.iter().find(|it| Some(it.id()) == named).unwrap_or(first);
-    // Putting the target of a link aside would break the link.
+    // Quarantining the target of a link would break the link.
     let path = |directory: &LogDirectory| directory.log_path(topic, partition);
     if holders.len() > 1
         && let Ok(target) = path(kept).canonicalize()

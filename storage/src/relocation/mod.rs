@@ -8,8 +8,8 @@
 //! | finish | `moved-from` is removed | deleted | |
 //!
 //! Only the last records are copied under the partition's lock. Readers and handles follow the log
-//! by its `place`. Retention, compaction and truncation work on the log meanwhile; the copy looks
-//! after each segment whether it still agrees.
+//! through its `place`. Retention, compaction and truncation continue meanwhile; after each segment
+//! the copy checks that it still matches the log.
 
 mod error;
 mod locate;

@@ -1,4 +1,4 @@
-//! A move from its beginning until the copy has caught up.
+//! Runs a move from its start until the copy has caught up.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -27,8 +27,8 @@ use crate::segment::manifest;
 
 const EPOCHS: &str = "leader-epoch-checkpoint";
 
-/// A log on its way to another directory. One at a time for each log; none of it but
-/// [`take_over`](Self::take_over) needs the partition's lock. Blocks.
+/// A move of a log to another directory, at most one per log at a time. Only
+/// [`take_over`](Self::take_over) needs the partition's lock. Its methods block.
 #[derive(Debug)]
 pub struct LogRelocation {
     pub(super) source: Arc<LogState>,
@@ -41,32 +41,32 @@ pub struct LogRelocation {
     pub(super) successor: Option<Arc<LogState>>,
     /// Everything below was compacted when the first segment was copied.
     first_dirty: Option<Offset>,
-    /// How often the log had been cut when the copy agreed with it.
+    /// The log's truncation count when the copy last matched it.
     pub(super) truncation_count: u64,
 }
 
-/// What there is of the copy.
+/// The current form of the copy.
 #[derive(Debug)]
 pub(super) enum CopyForm {
     /// Files of closed segments.
     Segments(WholeSegments),
     /// A log, to which the tail is appended.
     Log(Log),
-    /// Nothing that could be used: an error came in between.
+    /// Unusable after an error.
     Broken,
 }
 
 /// Segments that are in the copy.
 #[derive(Debug)]
 pub(super) struct WholeSegments {
-    /// Where they end.
+    /// Their end offset.
     end: Offset,
     epochs: LeaderEpochHistory,
     next: Option<SegmentCopy>,
 }
 
 impl LogRelocation {
-    /// Begins to move a log from one directory to another, or goes on with the copy that is there.
+    /// Starts moving a log to another directory, or resumes from an existing copy.
     ///
     /// # Errors
     /// [`MoveError`].
@@ -94,8 +94,8 @@ impl LogRelocation {
         if let Some(epochs) = &mut epochs {
             epochs.truncate_to(end);
         }
-        // What was compacted when the first segment of a copy from before was copied is not known:
-        // all of it is looked at once more. The checkpoint stays, to tell that the log has gaps.
+        // For a resumed copy it is unknown what was compacted when its first segment was copied, so
+        // all of it is compacted again. The checkpoint is kept, to indicate that the log has gaps.
         let known = source.environment.checkpoints.marks(topic, partition).first_dirty;
         let first_dirty = known.map(|dirty| if end == Offset::NONE { dirty } else { Offset::ZERO });
         let segments = WholeSegments { end, epochs: epochs.unwrap_or_default(), next: None };
@@ -107,22 +107,21 @@ impl LogRelocation {
             form: CopyForm::Segments(segments),
             successor: None,
             first_dirty,
-            // Nobody knows how often it was cut since the copy was made.
+            // It is unknown how often the log was truncated since the copy was made.
             truncation_count: u64::MAX,
         };
         let synced = relocation.sync_identity();
         relocation.target_io("sync partition metadata", synced)?;
-        // What is behind that is not whole, or belongs to a tail that is copied again.
+        // Anything after that is incomplete, or belongs to a tail that is copied again.
         relocation.cut_copy(end)?;
         Ok(relocation)
     }
 
-    /// Copies up to about so many bytes. Answers how many; none where the copy has all that the log
-    /// had when this was called.
+    /// Copies up to about `max_bytes`. Returns the number of bytes copied, which is 0 if the copy
+    /// has everything that the log had at the time of the call.
     ///
     /// # Errors
-    /// [`MoveError`]. After one that is transient the same call may be made again; after others the
-    /// move has to begin anew.
+    /// [`MoveError`]. A transient error can be retried; after any other the move must start over.
     pub fn copy(&mut self, max_bytes: usize, now: Timestamp) -> Result<u64, MoveError> {
         loop {
             self.source.ensure_available().map_err(log_error)?;
@@ -146,14 +145,14 @@ impl LogRelocation {
         }
     }
 
-    /// How many offsets of the log are not in the copy.
+    /// Returns the number of offsets that the copy still lacks.
     #[must_use]
     pub fn offset_lag(&self) -> i64 {
         let start = self.source.log_start();
         self.source.log_end().0.saturating_sub(self.end().max(start).0).max(0)
     }
 
-    /// Bytes that are left to be copied, roughly.
+    /// Estimates the number of bytes left to copy.
     #[must_use]
     pub fn bytes_left(&self) -> u64 {
         let end = self.end();
@@ -173,22 +172,22 @@ impl LogRelocation {
         behind + begun.map_or(0, SegmentCopy::bytes_left)
     }
 
-    /// Gives the move up, and removes the copy.
+    /// Cancels the move and removes the copy.
     ///
     /// # Errors
-    /// When the new directory refuses; the next start removes the copy.
+    /// Fails on a disk error in the target directory; the next start then removes the copy.
     pub fn cancel(mut self) -> Result<(), StorageError> {
         self.close();
         self.source.end_copy();
         let (topic, partition) = (&*self.source.topic, self.source.partition);
-        // The topic may have been made again, and moves here too.
+        // The topic may have been recreated and be moving here too.
         if self.target.future_path(topic, partition).as_ref() != Some(&self.path) {
             return Ok(());
         }
         self.target.remove_future_log(topic, partition)
     }
 
-    /// Where the copy ends.
+    /// Returns the end offset of the copy.
     pub(super) fn end(&self) -> Offset {
         match &self.form {
             CopyForm::Segments(segments) => segments.end,
@@ -209,7 +208,7 @@ impl LogRelocation {
         self.environment().check_io(operation, result).map_err(MoveError::Target)
     }
 
-    /// The copy must not be taken for another topic's after a power cut.
+    /// Syncs the topic id, so that the copy is not mistaken for another topic's after a power loss.
     fn sync_identity(&self) -> io::Result<()> {
         let disk = &*self.environment().disk;
         let file = disk.open(&self.path.join(PARTITION_METADATA), OpenMode::Write)?;
@@ -217,7 +216,7 @@ impl LogRelocation {
         disk.sync_directory(&self.environment().root)
     }
 
-    /// Opens the files of the next closed segment. Answers false where only the active one is left.
+    /// Opens the files of the next closed segment. Returns false if only the active one is left.
     fn begin_segment(&mut self) -> Result<bool, MoveError> {
         let source = Arc::clone(&self.source);
         let is_unfinished = source.segments.load().iter().any(|segment| {
@@ -258,7 +257,7 @@ impl LogRelocation {
         Ok(true)
     }
 
-    /// Cuts the copy back to a segment of the log that begins there, and to what both have.
+    /// Truncates the copy to a segment boundary of the log, within the range that both share.
     fn agree(&mut self, segments: &SegmentList) -> Result<(), MoveError> {
         let source = Arc::clone(&self.source);
         let CopyForm::Segments(copied) = &self.form else { return Ok(()) };
@@ -278,7 +277,7 @@ impl LogRelocation {
         self.remove_files(|offset| offset < first)
     }
 
-    /// Gives up what the copy has from an offset on.
+    /// Discards the copy's contents from an offset on.
     fn cut_copy(&mut self, end: Offset) -> Result<(), MoveError> {
         if let CopyForm::Segments(copied) = &mut self.form {
             copied.end = end;
@@ -317,7 +316,7 @@ impl LogRelocation {
         match next.copy(&*environment.disk, max_bytes) {
             Ok(0) => {}
             Ok(bytes) => return Ok(bytes),
-            // The segment was cut.
+            // The segment was truncated.
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
                 copied.next = None;
                 return Ok(0);
@@ -350,7 +349,7 @@ impl LogRelocation {
         Ok(0)
     }
 
-    /// Opens the copy as a log that begins a segment where the whole ones end.
+    /// Opens the copy as a log, with a new segment after the completely copied ones.
     fn open_copy(&mut self) -> Result<(), MoveError> {
         let CopyForm::Segments(copied) = &self.form else { return Ok(()) };
         let (source, end) = (Arc::clone(&self.source), copied.end);
@@ -361,8 +360,8 @@ impl LogRelocation {
             .open(&SegmentFileKind::Log.path(&self.path, end), OpenMode::Replace)
             .and_then(|_| write_epochs(disk, &self.path, &text));
         self.target_io("create a segment", made)?;
-        // What is known of producers is taken from the log in the end. Until then it tells where
-        // transactions begin that are aborted in the tail.
+        // The producer state is taken from the log at the end. Until then, this snapshot provides
+        // the start of transactions that are aborted in the tail.
         let snapshot = SegmentFileKind::Snapshot;
         if let Ok(bytes) = std::fs::read(snapshot.path(&source.directory, end)) {
             let path = snapshot.path(&self.path, end);
@@ -404,7 +403,7 @@ impl LogRelocation {
     }
 }
 
-/// What is copied stays: the move may go on from there.
+/// Keeps the copy, so that the move can resume.
 impl Drop for LogRelocation {
     fn drop(&mut self) {
         self.close();

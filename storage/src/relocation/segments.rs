@@ -12,15 +12,15 @@ use crate::disk::{Disk, OpenMode};
 use crate::environment::health;
 use crate::segment::{Segment, SegmentFileKind, with_suffix};
 
-/// What a file is called until it is whole. Opening a log removes such files.
+/// The suffix of an incomplete file. Opening a log removes such files.
 const UNFINISHED_SUFFIX: &str = ".tmp";
 /// Bytes after which a copied file is synced, so that the disk is not flooded at its end.
 const SYNC_EVERY_BYTES: u64 = 32 << 20;
 
-/// Bytes that are read to find out which disk refuses: the most that are copied at a time.
+/// The number of bytes read to determine which disk failed: the maximum copied at a time.
 const PROBE_BYTES: usize = 8 << 20;
 
-/// The files that are copied. The log goes last: it makes the segment.
+/// The files to copy. The log file comes last, because its presence defines the segment.
 const KINDS: [SegmentFileKind; 6] = [
     SegmentFileKind::Snapshot,
     SegmentFileKind::OffsetIndex,
@@ -30,15 +30,15 @@ const KINDS: [SegmentFileKind; 6] = [
     SegmentFileKind::Log,
 ];
 
-/// A segment on its way into the directory of a copy.
+/// A segment being copied to the target directory.
 #[derive(Debug)]
 pub(super) struct SegmentCopy {
     /// Where the next segment begins.
     pub(super) end: Offset,
-    /// How often the log had been cut when the files were opened.
+    /// The log's truncation count when the files were opened.
     pub(super) truncation_count: u64,
     files: Vec<FileCopy>,
-    /// The file that is next.
+    /// The index of the next file to copy.
     index: usize,
 }
 
@@ -52,8 +52,8 @@ struct FileCopy {
 }
 
 impl SegmentCopy {
-    /// Opens the files of a segment. The caller sees to it that nothing replaces them meanwhile;
-    /// once they are open it may be replaced or removed.
+    /// Opens the files of a segment. The caller ensures that nothing replaces them meanwhile; once
+    /// they are open, the segment may be replaced or removed.
     pub(super) fn open(
         disk: &dyn Disk,
         segment: &Arc<Segment>,
@@ -86,10 +86,11 @@ impl SegmentCopy {
         self.files.iter().map(|file| file.len - file.position).sum()
     }
 
-    /// Copies up to so many bytes. Answers how many; none once all files are whole and synced.
+    /// Copies up to `max_bytes`. Returns the number of bytes copied, which is 0 once all files are
+    /// complete and synced.
     ///
     /// # Errors
-    /// `UnexpectedEof` where a file became shorter: the log was cut.
+    /// `UnexpectedEof` if a file shrank because the log was truncated.
     pub(super) fn copy(&mut self, disk: &dyn Disk, max_bytes: usize) -> io::Result<u64> {
         while let Some(file) = self.files.get_mut(self.index) {
             let copied = file.copy(disk, max_bytes)?;
@@ -101,8 +102,8 @@ impl SegmentCopy {
         Ok(0)
     }
 
-    /// Why the file cannot be read that is being copied, if that is so: the disk that has the log
-    /// is to blame then, and not the one that takes the copy.
+    /// Returns the read error of the file being copied, if any. The source disk is then at fault,
+    /// not the target.
     pub(super) fn find_damage(&self) -> Option<io::Error> {
         let file = self.files.get(self.index)?;
         let left = usize::try_from(file.len - file.position).unwrap_or(usize::MAX);
@@ -110,7 +111,7 @@ impl SegmentCopy {
         file.from.read_exact_at(&mut bytes, file.position).err()
     }
 
-    /// Gives the files their names, the log last.
+    /// Renames the files to their final names, the log file last.
     pub(super) fn finish(self, disk: &dyn Disk) -> io::Result<()> {
         for file in self.files {
             disk.rename(&with_suffix(&file.path, UNFINISHED_SUFFIX), &file.path)?;

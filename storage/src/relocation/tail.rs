@@ -1,4 +1,4 @@
-//! Copying the end of a log as records, as a follower takes them from its leader.
+//! Copies the tail of a log as records, like a follower.
 
 use std::sync::Arc;
 
@@ -11,7 +11,8 @@ use crate::log::reader::{LogReader, ReadLimit};
 use crate::log::state::LogState;
 use crate::log::writer::Log;
 
-/// Appends up to about so many bytes to the copy. Answers how many; none where it has all.
+/// Appends up to about the given number of bytes to the copy. Returns the number appended, which is
+/// 0 if it has caught up.
 pub(super) fn copy(
     source: &Arc<LogState>,
     copy: &mut Log,
@@ -27,7 +28,7 @@ pub(super) fn copy(
     let reader = LogReader::new(LogPlace::new(Arc::clone(source)));
     let slice = match reader.read_blocking(from, ReadLimit::new(upper, max_bytes)) {
         Ok(slice) => slice,
-        // The log was cut or lost its oldest records since: the next call sees to that.
+        // The log was truncated or lost its oldest records; the next call handles that.
         Err(ReadError::OutOfRange { .. }) => return Ok(1),
         Err(error) => return Err(MoveError::Log(error)),
     };
@@ -36,18 +37,18 @@ pub(super) fn copy(
         return Ok(0);
     }
     if slice.first_offset < from && copy.log_start_offset() == from {
-        // The log begins within a batch, and the copy with all of it.
+        // The log starts inside a batch, and the copy starts with the whole batch.
         copy.truncate_fully_and_start_at(slice.first_offset, now).map_err(MoveError::Target)?;
     }
     let appended = copy.append_as_follower(&slice.records, now);
-    // Not a transient error: the copy may have taken zeros.
+    // Not a transient error: the copy may have appended zeros.
     slice.ensure_intact().map_err(|error| MoveError::Copy(error.to_string()))?;
     appended?;
     copy.update_high_watermark(source.high_watermark());
     Ok(slice.records.len() as u64)
 }
 
-/// Cuts the copy where the log was cut, and lets it begin where the log begins.
+/// Applies the log's truncations and start offset to the copy.
 fn agree(
     source: &LogState,
     copy: &mut Log,

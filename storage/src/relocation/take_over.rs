@@ -14,19 +14,19 @@ use crate::log::writer::Log;
 
 /// Bytes that may be copied while appends wait.
 const MAX_LOCKED_BYTES: u64 = 1 << 20;
-/// Bytes that are copied at a time then.
+/// The number of bytes copied per step while appends wait.
 const STEP_BYTES: usize = 1 << 20;
 
 impl LogRelocation {
-    /// Gives the copy the log's name, so that it can take over at any time. To be called when it
-    /// has caught up.
+    /// Renames the copy to the log's name, so that it can take over at any time. Call it once the
+    /// copy has caught up.
     ///
     /// # Errors
-    /// [`MoveError`]; the move has to begin anew.
+    /// [`MoveError`]; the move must start over.
     pub fn settle(&mut self) -> Result<(), MoveError> {
         let CopyForm::Log(copy) = &self.form else { return Ok(()) };
         side_files::copy_quarantined(&self.source, &copy.state)?;
-        // The next start, or the opening below, reads only what comes behind that.
+        // The next start, or the reopening below, then only reads what follows this point.
         copy.flush().and_then(|()| copy.state.save()).map_err(MoveError::Target)?;
         // Deleted records must not come back with the copy.
         copy.state.record_checkpoints();
@@ -43,9 +43,9 @@ impl LogRelocation {
         Ok(())
     }
 
-    /// Copies the last records and makes the copy the log, if there are few enough. Answers whether
-    /// it did. The caller holds the partition's lock, and calls [`finish`](Self::finish) without it
-    /// afterwards.
+    /// Copies the last records and promotes the copy, if few enough are left. Returns whether it
+    /// did. The caller holds the partition's lock, and calls [`finish`](Self::finish) afterwards
+    /// without it.
     ///
     /// # Errors
     /// [`MoveError`]; the log stays where it is.
@@ -64,7 +64,7 @@ impl LogRelocation {
         if !tail::has_all(&source, copy, self.truncation_count) {
             return Ok(false);
         }
-        // Nobody moves the log's start on the old log from here on: see `advance_log_start`.
+        // Prevents the old log's start from advancing from here on: see `advance_log_start`.
         let _start = source.log_start_lock.lock();
         source.ensure_available().map_err(log_error)?;
         let is_durable = log.config().flush_messages == 1;
@@ -78,18 +78,18 @@ impl LogRelocation {
         let disk = &*environment.disk;
         let taken = move_progress::make_successor(disk, &new.directory);
         environment.check_io("take over a log", taken).map_err(MoveError::Target)?;
-        // The copy is the log now, whatever comes.
+        // The copy is now the log, irrevocably.
         self.target.adopt(&new);
         log.place.move_to(Arc::clone(&new));
         log.state = Arc::clone(&new);
         source.set_deleted();
-        // The mark holds in memory whether or not the new directory takes it.
+        // The mark applies in memory even if it cannot be written to the new directory.
         let _ = log.persist_incomplete_mark();
         if log.loss_report_path().exists() {
             log.register_loss_report();
         }
         if is_durable && let Err(error) = disk.sync_directory(&new.directory) {
-            // What is acknowledged from here on must not be lost with the name.
+            // Records acknowledged from here on must not be lost because the rename is not durable.
             environment.health.take_offline("take over a log", &error);
         }
         environment.maintenance.mark_active(new.number);
@@ -102,11 +102,11 @@ impl LogRelocation {
     /// Deletes the old log, once the new one has taken over.
     ///
     /// # Errors
-    /// When a disk refuses; the next start deletes it.
+    /// Fails on a disk error; the next start then deletes it.
     pub fn finish(self) -> Result<(), StorageError> {
         let Some(new) = &self.successor else { return Ok(()) };
         let (topic, partition) = (&*self.source.topic, self.source.partition);
-        // The new one may be deleted by now, and another log have its name.
+        // The new log may have been deleted by now, and its name reused.
         let unless_deleted = |work: &dyn Fn() -> Result<(), StorageError>| {
             let _alone = new.replacing.lock();
             if new.is_deleted() { Ok(()) } else { work() }
@@ -124,8 +124,8 @@ impl LogRelocation {
     }
 }
 
-/// Gives the copy what cannot be told from its records: leader epochs in which nothing was written,
-/// producers, and the offsets that a log was told.
+/// Transfers the state that cannot be derived from the records: empty leader epochs, producers, and
+/// externally set offsets.
 fn inherit(source: &LogState, copy: &mut Log) -> Result<(), StorageError> {
     copy.update_high_watermark(source.high_watermark());
     if source.log_start() > copy.log_start_offset() {

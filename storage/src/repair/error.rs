@@ -2,10 +2,10 @@
 
 use crate::error::StorageError;
 
-/// Why a repair does not go on.
+/// An error that interrupts a repair.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RepairError {
-    /// The other replica's batches are no copy of the damaged ones, for this reason.
+    /// The other replica's batches do not match the damaged ones, for this reason.
     #[error("{0}")]
     Rejected(&'static str),
     /// The other replica has compacted the range differently. [`crate::LogRepair::rebuild`] can

@@ -1,4 +1,4 @@
-//! Batches for a damaged range that come from no other replica.
+//! Locally generated batches for a damaged range.
 
 use std::ops::Range;
 
@@ -21,7 +21,7 @@ const LAST_OFFSET_DELTA_POSITION: usize = ATTRIBUTES_POSITION + 2;
 /// every checksum matches, the batches fill `offsets` exactly, and no other batch has to change.
 ///
 /// Batches that were copied from other offsets have valid checksums too. A base offset is therefore
-/// only restored if one bit is wrong and its segment has another batch that confirms the place.
+/// only restored if a single bit is wrong and another batch in its segment confirms the position.
 pub(super) fn restore_headers<R: RepairRules>(
     mut bytes: Vec<u8>,
     offsets: &Range<Offset>,

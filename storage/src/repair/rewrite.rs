@@ -36,7 +36,7 @@ const KINDS: [SegmentFileKind; 4] = [
     SegmentFileKind::OffsetIndex,
     SegmentFileKind::TimeIndex,
 ];
-/// The largest file whose positions every reader can hold.
+/// The maximum file size whose positions every reader can represent.
 const MAX_SEGMENT_BYTES: u64 = i32::MAX as u64;
 
 /// A copy of a segment in which new batches replace a range of bytes.
@@ -250,7 +250,7 @@ pub(super) fn swap_in(
             disk.sync_directory(&state.directory)?;
         }
     }
-    // The indexes of a missing segment would pass for evidence of another hole.
+    // The indexes of a missing segment would be mistaken for evidence of another hole.
     for base in holes::orphans(&disk.list(&state.directory)?) {
         for kind in KINDS.into_iter().filter(|_| offsets.contains(&base)) {
             disk.remove_if_present(&kind.path(&state.directory, base))?;

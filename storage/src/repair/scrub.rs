@@ -28,8 +28,8 @@ pub struct SegmentScrub {
 }
 
 impl SegmentScrub {
-    /// Begins to scan the first segment whose base offset is at least `from`; `None` if there is
-    /// none. Sealed segments are read from the disk itself, not through the page cache.
+    /// Starts scanning the first segment whose base offset is at least `from`, or returns `None` if
+    /// there is none. Sealed segments are read directly from disk, bypassing the page cache.
     ///
     /// # Errors
     /// When the file cannot be opened, the log is deleted, or its directory is offline.
@@ -73,7 +73,7 @@ impl SegmentScrub {
     /// Scans about a mebibyte. Returns the number of bytes scanned, which is 0 at the end.
     ///
     /// # Errors
-    /// When the file cannot be read for another reason than a bad sector.
+    /// Fails if the file cannot be read for a reason other than a bad sector.
     pub fn step(&mut self) -> Result<u64, StorageError> {
         self.state.ensure_available()?;
         self.state.environment.check_io("scan a segment", self.scan.step(&mut |_, _| ()))

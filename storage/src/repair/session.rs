@@ -71,7 +71,7 @@ enum RepairScope {
 }
 
 impl LogRepair {
-    /// Begins to repair a range that [`inspect_damage`](crate::inspect_damage) has returned.
+    /// Starts repairing a range returned by [`inspect_damage`](crate::inspect_damage).
     ///
     /// # Errors
     /// [`RepairError::Disturbed`] if the range is not known any more.
@@ -96,8 +96,8 @@ impl LogRepair {
         Ok(Self::new(state, damage.offsets.clone(), vec![rewrite], scope))
     }
 
-    /// Begins to replace all sealed segments of a compacted log. All batches must come from the
-    /// same replica.
+    /// Starts replacing all sealed segments of a compacted log. All batches must come from the same
+    /// replica.
     #[must_use]
     pub fn rebuild(log: &LogReader) -> Self {
         let state = log.state();
@@ -251,7 +251,7 @@ impl<R: RepairRules> LogRepair<R> {
         }
     }
 
-    /// Gives up the records from [`next_offset`](Self::next_offset) to the end of `lost`, if `lost`
+    /// Discards the records from [`next_offset`](Self::next_offset) to the end of `lost`, if `lost`
     /// contains that offset, and covers their offsets with empty batches. Returns those offsets.
     ///
     /// # Errors
@@ -292,8 +292,8 @@ impl<R: RepairRules> LogRepair<R> {
             || self.next > self.rules.offsets.start && !self.state.may_be_compacted()
     }
 
-    /// Whether the new segment has reached `segment.bytes`, so that the repair should be committed
-    /// and go on in another segment.
+    /// Returns whether the new segment has reached `segment.bytes`, so that the repair should be
+    /// committed and continue in another segment.
     #[must_use]
     pub fn is_segment_full(&self) -> bool {
         let limit = u64::from(self.state.config.load().segment_bytes);
@@ -347,7 +347,7 @@ impl<R: RepairRules> LogRepair<R> {
         let is_rebuild = matches!(self.scope, RepairScope::Log { .. });
         if is_rebuild {
             // The other replica may have compacted less. The checkpoint is lowered to 0 rather than
-            // removed, because it also tells that the log has gaps.
+            // removed, because it also indicates that the log has gaps.
             state.update_checkpoints(|marks| marks.first_dirty = Some(Offset::ZERO));
             state.write_checkpoint(CheckpointFile::FirstDirty, DurabilityLevel::PowerLoss)?;
         }
@@ -407,7 +407,7 @@ fn is_same_batch(remains: &[u8], batch: &Batch<'_>) -> bool {
             || is_equal(ATTRIBUTES_POSITION..remains.len()))
 }
 
-/// Adds an empty segment at `base` behind `previous`, for the records of a missing segment.
+/// Adds an empty segment at `base` after `previous`, for the records of a missing segment.
 fn insert_segment(
     state: &LogState,
     previous: &Arc<Segment>,

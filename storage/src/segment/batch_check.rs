@@ -17,7 +17,7 @@ use crate::index::leader_epochs::LeaderEpochHistory;
 /// The start of a header: base offset, length, leader epoch and magic.
 pub(crate) const PREFIX_BYTES: usize = MAGIC_POSITION + 1;
 
-/// What is wrong at the start of a damaged range.
+/// The kind of damage at the start of a damaged range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DamageKind {
     /// There is no valid batch header, or the disk cannot read it.
@@ -55,7 +55,7 @@ pub struct DamagedRange {
     pub bytes: Range<u64>,
     /// The offsets between the intact batches on both sides.
     pub offsets: Range<Offset>,
-    /// What is wrong.
+    /// The kind of damage.
     pub kind: DamageKind,
 }
 
@@ -96,14 +96,14 @@ impl BatchPrefix {
     }
 }
 
-/// What the intact batches so far say about the next one.
+/// The expectations for the next batch, derived from the intact batches so far.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct BatchCursor {
     pub(crate) next_offset: Offset,
     epoch: Option<LeaderEpoch>,
 }
 
-/// What the batches of one segment must satisfy.
+/// The constraints on the batches of one segment.
 #[derive(Clone, Debug)]
 pub(crate) struct BatchRules {
     /// From the segment's base offset to that of the next one.
@@ -112,12 +112,12 @@ pub(crate) struct BatchRules {
 }
 
 impl BatchRules {
-    /// The cursor for a batch whose predecessor is unknown.
+    /// Returns the cursor for a batch whose predecessor is unknown.
     pub(crate) fn start(&self) -> BatchCursor {
         BatchCursor { next_offset: self.offsets.start, epoch: None }
     }
 
-    /// Checks a batch and returns the cursor behind it. `following` are the bytes after the batch.
+    /// Checks a batch and returns the cursor after it. `following` holds the bytes after the batch.
     pub(crate) fn check(
         &self,
         cursor: BatchCursor,
@@ -130,12 +130,13 @@ impl BatchRules {
         let end = end.filter(|end| base < *end && *end <= self.offsets.end);
         let end = end.filter(|_| base >= cursor.next_offset).ok_or(DamageKind::BaseOffset)?;
         let next = BatchPrefix::decode(following);
-        // Without a gap before it, this batch is in place and an overlap is the next one's fault.
+        // With no gap before it, this batch's offset is correct and an overlap is the next batch's
+        // fault.
         if base > cursor.next_offset && next.is_some_and(|next| next.base_offset < end) {
             return Err(DamageKind::BaseOffset);
         }
         if !self.has_expected_epoch(batch) {
-            // The epoch file may be damaged itself, so it needs the support of both neighbours.
+            // The epoch file may itself be damaged, so both neighbours must agree with it.
             let previous = cursor.epoch.map(|epoch| (cursor.next_offset.plus(-1), epoch));
             let next = next.map(|next| (next.base_offset, next.epoch));
             let mut neighbours = previous.into_iter().chain(next);

@@ -16,7 +16,7 @@ use crate::segment::batch_check::{BatchRules, PREFIX_BYTES};
 use crate::segment::integrity::VerifiedRanges;
 
 impl Segment {
-    /// Has every byte so far verified again before it is served.
+    /// Forces all existing bytes to be verified again before they are served.
     pub(crate) fn distrust(&self) {
         self.checked_from.fetch_max(self.size(), Ordering::AcqRel);
         *self.verified.lock() = VerifiedRanges::default();
@@ -38,8 +38,8 @@ impl Segment {
         position as u64 >= self.checked_from.load(Ordering::Acquire)
     }
 
-    /// Where the batches of a range end that may be served: before the first damaged one. The
-    /// batches that the search for `from` passed are checked too, because a damaged offset would
+    /// Returns the end of the servable batches in a range, which is before the first damaged one.
+    /// Batches that the search for `from` skipped are checked too, because a damaged offset would
     /// have misled it.
     pub(crate) fn checked_end(
         &self,

@@ -111,8 +111,8 @@ impl Segment {
         self.has_failed_write.store(true, Ordering::Relaxed);
     }
 
-    /// Removes what a failed write left behind the published bytes: recovery expects zeros there.
-    /// The segment must have no writer.
+    /// Removes the bytes that a failed write left after the published ones, because recovery
+    /// expects zeros there. The segment must have no writer.
     pub(crate) fn remove_partial_batch(
         &self,
         environment: &DirectoryEnvironment,

@@ -14,7 +14,7 @@ use crate::segment::batch_check::{
     BatchCursor, BatchPrefix, BatchRules, DamageKind, DamagedRange, PREFIX_BYTES,
 };
 
-/// The most ranges of one file. The last one then reaches to the end of the file.
+/// The maximum number of ranges per file. The last one then extends to the end of the file.
 const MAX_RANGES: usize = 1024;
 /// A longer batch is only read if a header follows it: its length may be damaged.
 const LARGE_BATCH_BYTES: usize = 16 << 20;
@@ -45,7 +45,7 @@ pub(crate) struct ScanResult {
 }
 
 impl FileScan {
-    /// Begins to scan the first `size` bytes of a file.
+    /// Starts scanning the first `size` bytes of a file.
     pub(crate) fn open(
         path: &Path,
         size: u64,
@@ -88,7 +88,7 @@ impl FileScan {
         Ok(self.finish())
     }
 
-    /// The result, once [`step`](Self::step) has returned 0.
+    /// Returns the result, once [`step`](Self::step) has returned 0.
     pub(crate) fn finish(mut self) -> ScanResult {
         let end = self.rules.offsets.end;
         let has_gap = self.open.is_none() && self.cursor.next_offset < end;
@@ -144,7 +144,7 @@ impl FileScan {
         } else if let Some(len) = len
             && matches!(kind, DamageKind::BaseOffset | DamageKind::LeaderEpoch)
         {
-            // The checksum matches, so the length is right.
+            // The checksum matches, so the length is correct.
             self.position = start + len as u64;
             // After an overlap it is unknown which of the two batches has moved.
             if self.overlaps_next(start, len)? {

@@ -1,8 +1,8 @@
-//! What the files beside a segment say about records that it has lost.
+//! Detects records lost from a segment, using the files next to it.
 //!
-//! Compaction leaves gaps at the end of a segment, and writes its indexes anew. So a gap is damage
-//! if the log was never compacted, if an index points into the gap, or if the gap holds the indexes
-//! of a segment whose `.log` file is gone.
+//! Compaction leaves gaps at the end of a segment and rewrites its indexes. So a gap is damage if
+//! the log was never compacted, if an index points into the gap, or if the gap holds the indexes of
+//! a segment whose `.log` file is gone.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -78,7 +78,8 @@ pub(crate) fn prepare_directory(
     for base in suspects.extract_if(.., |base| !logs.contains(base)) {
         disk.remove_file(&marker_path(directory, base))?;
     }
-    // A kill has interrupted the removal of a segment. Its indexes would pass for a missing one's.
+    // A kill interrupted the removal of a segment. Its indexes would be mistaken for those of a
+    // missing one.
     for entry in entries {
         if let Some((base, SegmentFileKind::OffsetIndex | SegmentFileKind::TimeIndex)) =
             SegmentFileKind::parse(&entry.name)

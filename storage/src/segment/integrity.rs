@@ -7,10 +7,10 @@ use parking_lot::Mutex;
 
 use crate::segment::batch_check::{BatchCursor, DamagedRange};
 
-/// So many ranges of a segment are remembered as verified: one for each reader that reads on.
+/// The number of verified ranges remembered per segment: one for each sequential reader.
 const VERIFIED_RANGES: usize = 16;
-/// A read may begin so far before what is verified and still count as verified: a search begins at
-/// an index entry.
+/// How far before a verified range a read may start and still count as verified, because a search
+/// starts at an index entry.
 pub(crate) const VERIFIED_SLACK_BYTES: usize = 64 << 10;
 /// How long a range counts as verified. Its pages may be evicted and read again from the disk.
 const VERIFIED_SECONDS: u32 = 10;
@@ -22,7 +22,7 @@ pub(crate) struct SegmentIntegrity {
     pub(crate) is_suspect: AtomicBool,
     /// No records are missing between this sealed segment and the next one.
     pub(crate) is_end_checked: AtomicBool,
-    /// What the last scan found.
+    /// The damage found by the last scan.
     pub(crate) damage: Mutex<Vec<DamagedRange>>,
     /// The segment's size at the last tick of the sync thread.
     pub(crate) size_at_tick: AtomicU64,
@@ -35,7 +35,7 @@ impl SegmentIntegrity {
     }
 }
 
-/// Ranges of whole batches, apart from each other, the newest last.
+/// Disjoint ranges of whole batches, newest last.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct VerifiedRanges {
     /// Each with the cursor at its end.
@@ -54,7 +54,7 @@ impl VerifiedRanges {
         self
     }
 
-    /// Where the range ends that holds a position.
+    /// Returns the end of the range that contains a position.
     pub(crate) fn end_at(&self, position: usize) -> Option<(usize, BatchCursor)> {
         let found = self.ranges.iter().find(|(range, _)| range.contains(&position));
         found.map(|(range, cursor)| (range.end, *cursor))

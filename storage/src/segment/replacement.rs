@@ -1,7 +1,8 @@
-//! Putting one segment in the place of several, so that a crash leaves the ones or the other.
+//! Atomically replaces several segments with one, so that a crash leaves either the old ones or the
+//! new one.
 //!
-//! The protocol is Kafka's, so either side finishes what the other began. The new segment has the
-//! base offset of the first that it replaces.
+//! The protocol is Kafka's, so either broker can finish a swap that the other started. The new
+//! segment has the base offset of the first one it replaces.
 //!
 //! | step | names, B being the base offset | after a crash here |
 //! |---|---|---|
@@ -10,10 +11,10 @@
 //! | discard | files of the old become `.deleted`, and producer snapshots within | the rest of the old is removed |
 //! | finish | `B.log.swap` becomes `B.log`, then the indexes follow; the directory is synced | the rest is renamed |
 //!
-//! So if `B.log.swap` exists, files without a suffix are old if their offsets lie within the new
-//! segment, or between its last batch and the next log. That next log may be an old one too, which
-//! became empty or was not discarded yet. It stays, and so do those behind it: old segments are
-//! discarded in order, and replaced records do no harm beside the records that replaced them.
+//! So if `B.log.swap` exists, files without a suffix are old if their offsets are within the new
+//! segment, or between its last batch and the next log file. That next log file may be old too, if
+//! it became empty or was not discarded yet. It is kept, as are those after it: old segments are
+//! discarded in order, and superseded records are harmless next to the records that replaced them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -27,16 +28,16 @@ use crate::disk::map::SegmentMap;
 use crate::disk::{DirectoryEntry, Disk};
 use crate::segment::{SegmentFileKind, with_suffix};
 
-/// What the files of a new segment are called while they are written.
+/// The suffix of a new segment's files while they are written.
 pub(crate) const CLEANED_SUFFIX: &str = ".cleaned";
-/// What they are called from the commit on.
+/// Their suffix once the swap is committed.
 pub(crate) const SWAP_SUFFIX: &str = ".swap";
 
 /// The indexes of a segment; the log itself is renamed last before the commit and first after it.
 const INDEXES: [SegmentFileKind; 3] =
     [SegmentFileKind::OffsetIndex, SegmentFileKind::TimeIndex, SegmentFileKind::TransactionIndex];
 
-/// Commits a new segment: from here on it takes the place of the old, whatever happens.
+/// Commits a new segment. From here on it replaces the old ones, even after a crash.
 pub(crate) fn commit(disk: &dyn Disk, directory: &Path, base: Offset) -> io::Result<()> {
     let renamed = |kind: SegmentFileKind| {
         let path = kind.path(directory, base);
@@ -61,8 +62,8 @@ pub(crate) fn finish(disk: &dyn Disk, directory: &Path, base: Offset) -> io::Res
     disk.sync_directory(directory)
 }
 
-/// Removes a new segment that was not committed. The log goes last, for it tells what the others
-/// are.
+/// Removes a new segment that was not committed. The log file is removed last, because it
+/// determines the state of the others.
 pub(crate) fn undo(disk: &dyn Disk, directory: &Path, base: Offset) -> io::Result<()> {
     for suffix in [SWAP_SUFFIX, CLEANED_SUFFIX] {
         for kind in INDEXES.into_iter().chain([SegmentFileKind::Log]) {
@@ -72,8 +73,8 @@ pub(crate) fn undo(disk: &dyn Disk, directory: &Path, base: Offset) -> io::Resul
     Ok(())
 }
 
-/// Finishes or undoes a replacement that a crash interrupted in a log's directory, which has these
-/// files. Answers whether there was one.
+/// Completes or rolls back a swap that a crash interrupted, given the entries of a log's directory.
+/// Returns whether there was one.
 pub(crate) fn recover_swaps(
     disk: &dyn Disk,
     directory: &Path,
@@ -87,7 +88,7 @@ pub(crate) fn recover_swaps(
     }
     let found = SwapFiles::sort(names);
     let undone = |base: Offset| {
-        // While the old log is whole, either may stay; once it is not, only the new.
+        // While the old log file is intact, either may be kept; after that, only the new one.
         let mut begun = found.cleaned.range(..=base);
         begun.any(|cleaned| found.old.contains(&(*cleaned, SegmentFileKind::Log)))
     };
@@ -101,7 +102,7 @@ pub(crate) fn recover_swaps(
                 }
                 finish(disk, directory, *base)?;
             }
-            // Not what was committed: while there is an old log, it is the better one.
+            // The committed file is damaged, so prefer the old log file while it exists.
             None if found.old.contains(&(*base, SegmentFileKind::Log)) => {
                 undo(disk, directory, *base)?
             }
@@ -114,7 +115,7 @@ pub(crate) fn recover_swaps(
     Ok(true)
 }
 
-/// The names that matter here.
+/// The files that are relevant to swap recovery.
 #[derive(Default)]
 struct SwapFiles {
     cleaned: BTreeSet<Offset>,
@@ -140,16 +141,16 @@ impl SwapFiles {
         found
     }
 
-    /// Where the next log begins behind a new segment whose batches end at `end`; there if none
-    /// does.
+    /// Returns the base offset of the next log file after a new segment that ends at `end`, or
+    /// `end` if there is none.
     fn next_log(&self, base: Offset, end: Offset) -> Offset {
         let behind = self.old.range((end.max(base.plus(1)), SegmentFileKind::Log)..);
         let mut logs = behind.filter(|(_, kind)| *kind == SegmentFileKind::Log);
         logs.next().map_or(end, |(offset, _)| *offset)
     }
 
-    /// Removes what a new segment replaces. Its own first log goes first: once that is gone there
-    /// is no way back.
+    /// Removes the files that a new segment replaces. The log file with its base offset is removed
+    /// first; after that the swap cannot be undone.
     fn remove_old(
         &self,
         disk: &dyn Disk,
@@ -204,7 +205,7 @@ mod tests {
         builder.build().unwrap().to_vec()
     }
 
-    /// Files by name, each holding its own content, settled; what is there afterwards.
+    /// Creates the files, runs swap recovery and returns the remaining files.
     fn settled(files: &[(&str, &[u8])]) -> Vec<(String, Vec<u8>)> {
         let directory = tempfile::tempdir().unwrap();
         for (name, content) in files {
@@ -233,7 +234,7 @@ mod tests {
         assert_eq!(left, expected);
     }
 
-    /// Apache Kafka stops in the middle of a replacement and Milena goes on with half of each.
+    /// Milena must recover a swap that Apache Kafka left half done.
     #[test]
     fn what_kafka_leaves_is_settled() {
         let new = batch(10, 20);
@@ -245,7 +246,7 @@ mod tests {
             ("10.index.cleaned", b"new"),
         ]);
         is(&left, &[("10.index", b"old"), ("10.log", b"old")]);
-        // All are committed; the old ones are there in part.
+        // All files are committed; some of the old ones remain.
         let left = settled(&[
             ("10.index", b"old"),
             ("10.log.swap", &new),
@@ -260,13 +261,13 @@ mod tests {
             &left,
             &[("10.index", b"new"), ("10.log", &new), ("30.log", next), ("30.snapshot", next)],
         );
-        // The log has its name, the indexes do not have theirs.
+        // The log file has its final name, but the indexes do not.
         let left = settled(&[("10.log", &new), ("10.index.swap", b"new")]);
         is(&left, &[("10.index", b"new"), ("10.log", &new)]);
     }
 
-    /// A snapshot from within replaced segments would bring back a transaction whose marker is
-    /// gone, where nothing is left of the segment that held it.
+    /// A snapshot within the replaced segments must be removed even if nothing is left of its
+    /// segment, or it would resurrect a transaction whose marker is gone.
     #[test]
     fn what_lies_before_the_next_log_is_old() {
         let next: &[u8] = b"next";
@@ -282,7 +283,6 @@ mod tests {
         is(&left, kept);
     }
 
-    /// A damaged new segment would replace a good old one.
     #[test]
     fn a_damaged_swap_gives_way_to_the_old() {
         let new = batch(10, 20);

@@ -1,4 +1,4 @@
-//! What compaction leaves of a log.
+//! Tests of log compaction.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ fn budget() -> CompactionBudget {
     CompactionBudget::default()
 }
 
-/// Brings every segment but a new, empty one to its final form.
+/// Rolls the log and finalizes all sealed segments.
 fn settle(directory: &LogDirectory, log: &mut Log) {
     log.roll(NOW).unwrap();
     directory.maintain().unwrap();
@@ -35,7 +35,7 @@ fn compact(log: &Log, now: Timestamp) -> Option<CompactionStats> {
     log.compaction().compact(&budget(), now, &mut |_| true).unwrap()
 }
 
-/// Everything that can be compacted is, over and over, as a background task would.
+/// Compacts everything that can be compacted, as a background task would.
 fn settle_and_compact(directory: &LogDirectory, log: &mut Log, now: Timestamp) -> CompactionStats {
     // Something new, or there would be nothing to do.
     write(log, NO_PRODUCER, &[pair("settle", Some("x"))]);
@@ -92,8 +92,7 @@ impl CompactionFixture {
     }
 }
 
-/// The last value of a key would be lost, come at another offset or in another order, or old
-/// values would stay for ever.
+/// Also checks that order is preserved and that older values are removed.
 #[test]
 fn the_last_record_of_each_key_stays_at_its_offset() {
     for id in 0..5 {
@@ -135,7 +134,7 @@ fn the_last_record_of_each_key_stays_at_its_offset() {
     }
 }
 
-/// A consumer that reads while the log is compacted would get torn records or none.
+/// A consumer that reads during compaction must get intact records.
 #[test]
 fn views_of_the_old_segments_stay() {
     let mut world = world(compacted());
@@ -152,8 +151,8 @@ fn views_of_the_old_segments_stay() {
     assert_eq!(all(&world.log).len(), 2);
 }
 
-/// A deleted key would come back, or its tombstone would stay for ever, or be removed before all
-/// consumers could see it.
+/// A tombstone is retained long enough for consumers to see it, then removed without resurrecting
+/// its key.
 #[test]
 fn tombstones_stay_for_their_time_from_the_first_pass_on() {
     let mut world = world(compacted());
@@ -169,8 +168,8 @@ fn tombstones_stay_for_their_time_from_the_first_pass_on() {
     is(&all(&world.log), &[(1, "b"), (3, "c"), (6, "settle")]);
 }
 
-/// Aborted records would take the place of committed ones, or be kept for ever; a reader would
-/// take what is left of a transaction for an open one.
+/// Aborted records are removed and never supersede committed ones, and the remains of a transaction
+/// never look open.
 #[test]
 fn aborted_records_go_and_markers_follow() {
     let mut world = world(compacted());
@@ -222,8 +221,8 @@ fn aborted_records_go_and_markers_follow() {
     world.settle_and_compact(after(3010));
 }
 
-/// Clients that advance by records would begin anew where an open transaction follows what another
-/// one has aborted: an answer with an empty batch alone sends them back.
+/// A response with only an empty batch resets clients that advance by records. This could happen
+/// where an open transaction follows an aborted one.
 #[test]
 fn what_comes_before_an_open_transaction_ends_with_a_record() {
     let mut world = world(compacted());
@@ -241,7 +240,7 @@ fn what_comes_before_an_open_transaction_ends_with_a_record() {
     assert_eq!(shown(&consume(&world.log, Offset(0), 300, true)), [(0, "a".to_owned())]);
 }
 
-/// Reopens with nothing but the batches to go by.
+/// Reopens the log without its derived files.
 fn rebuilt(world: CompactionFixture) -> CompactionFixture {
     let log = world.root.path().join("orders-0");
     for file in std::fs::read_dir(log).unwrap() {
@@ -256,7 +255,7 @@ fn rebuilt(world: CompactionFixture) -> CompactionFixture {
     world.reopen(compacted())
 }
 
-/// A producer would be refused after a restart, or its retry be stored twice.
+/// Otherwise a producer is rejected after a restart, or its retry is stored twice.
 #[test]
 fn the_last_sequence_of_a_producer_survives() {
     let mut world = world(compacted());
@@ -282,7 +281,7 @@ fn the_last_sequence_of_a_producer_survives() {
     assert_eq!(Batch::parse(&batches(&world.log)[0]).unwrap().0.base_offset(), Offset(22));
 }
 
-/// A fenced producer could write again once its last marker was compacted and the broker restarted.
+/// A fenced producer must stay fenced after its last marker is compacted and the broker restarts.
 #[test]
 fn the_last_epoch_of_a_producer_survives() {
     let mut world = world(compacted());
@@ -309,8 +308,8 @@ fn the_last_epoch_of_a_producer_survives() {
     assert_eq!(epochs(&world), before);
 }
 
-/// Records would be compacted that a transaction may still abort, that may be lost with a leader,
-/// or that a consumer was promised to see for a while.
+/// Compaction skips records of open transactions, uncommitted records, and those within the minimum
+/// compaction lag.
 #[test]
 fn the_undecided_and_the_young_are_left_alone() {
     let lag = LogConfig { min_compaction_lag_ms: 500, ..compacted() };
@@ -337,7 +336,7 @@ fn the_undecided_and_the_young_are_left_alone() {
     assert_eq!(world.log.compaction().assess(after(999)), Ok(None));
 }
 
-/// An idle log's last records would stay beyond `max.compaction.lag.ms`.
+/// `max.compaction.lag.ms` also applies to the last records of an idle log.
 #[test]
 fn an_idle_log_is_compacted_in_time() {
     let config = LogConfig {
@@ -364,7 +363,6 @@ fn an_idle_log_is_compacted_in_time() {
     assert_eq!(segment_count(busy.root.path()), 2);
 }
 
-/// Records of a compacted log would go by age or size; or those of one that does both would not.
 #[test]
 fn time_and_size_only_count_where_the_policy_says_delete() {
     for delete in [false, true] {
@@ -391,7 +389,7 @@ fn time_and_size_only_count_where_the_policy_says_delete() {
     }
 }
 
-/// More keys than fit into memory would lose values, or never be compacted to the end.
+/// With more keys than fit into the map, compaction still completes and loses no value.
 #[test]
 fn a_small_map_takes_more_passes() {
     let mut world = world(compacted());
@@ -417,7 +415,7 @@ fn a_small_map_takes_more_passes() {
     assert_eq!(all(&world.log).len(), 101);
 }
 
-/// A restart would compact everything again, or take a checkpoint that means nothing for a fact.
+/// A restart resumes from a valid checkpoint and ignores an invalid one.
 #[test]
 fn the_checkpoint_is_kafkas_and_is_not_trusted() {
     let mut world = world(compacted());
@@ -438,18 +436,18 @@ fn the_checkpoint_is_kafkas_and_is_not_trusted() {
     let mut world = world.reopen(compacted());
     assert_eq!(assessment(&world).first_dirty_offset, Offset(0), "not whole");
     compact(&world.log, after(0)).unwrap();
-    // What is written in the place of what was cut is new.
+    // Records written after the truncation are dirty.
     world.log.truncate_to(Offset(1), NOW).unwrap();
     assert_eq!(assessment(&world).first_dirty_offset, Offset(1));
     assert_eq!(std::fs::read(&path).unwrap(), b"0\n1\norders 0 1\n");
 }
 
-/// A kill -9 after a compaction would have the next start read from the middle of a batch, and cut
-/// the log there.
+/// Otherwise recovery after a kill -9 would start in the middle of a batch and truncate the log
+/// there.
 #[test]
 fn a_tail_mark_into_a_replaced_segment_is_taken_back() {
     let mut world = world(compacted());
-    // The mark points behind a batch that goes, and those that follow are of another size.
+    // The mark points after a batch that is removed, and the following batches have another size.
     write(&mut world.log, NO_PRODUCER, &[pair("a", Some("1"))]);
     world.directory.maintain().unwrap();
     let path = world.root.path().join("milena-tail-checkpoint");
@@ -460,7 +458,7 @@ fn a_tail_mark_into_a_replaced_segment_is_taken_back() {
     }
     write(&mut world.log, NO_PRODUCER, &[pair("a", Some("2"))]);
     settle(&world.directory, &mut world.log);
-    // As if the process had come to the log, but not to the file.
+    // Simulate a kill after the log was updated but before the file was.
     std::fs::write(&path, mark).unwrap();
     compact(&world.log, after(0)).unwrap();
     let expected = all(&world.log);
@@ -470,7 +468,7 @@ fn a_tail_mark_into_a_replaced_segment_is_taken_back() {
     assert_eq!(all(&world.log), expected);
 }
 
-/// A damaged segment would be compacted into a good-looking one, or what is whole be thrown away.
+/// Compaction must neither hide the damage in a new segment nor discard intact data.
 #[test]
 fn a_damaged_segment_is_told_and_left() {
     let mut world = world(compacted());
@@ -496,7 +494,7 @@ fn a_damaged_segment_is_told_and_left() {
     assert!(!leftovers.into_iter().any(|f| is_left(&f.unwrap().file_name().to_string_lossy())));
 }
 
-/// A cleaner that is told to stop, or whose log is deleted, would go on or leave files behind.
+/// A cancelled pass, or one whose log is deleted, stops and leaves no files behind.
 #[test]
 fn a_pass_can_be_stopped_and_its_log_deleted() {
     let mut world = world(compacted());
@@ -532,8 +530,8 @@ fn a_pass_can_be_stopped_and_its_log_deleted() {
     assert!(!names.iter().any(|name| name.contains(".cleaned")), "{names:?}");
 }
 
-/// A truncation during a pass would remove the pass's new files as leftovers of a crash, and the
-/// pass would replace the old segments by nothing.
+/// A truncation must not remove a running pass's new files as crash leftovers, or the pass would
+/// replace the old segments with nothing.
 #[test]
 fn a_truncation_behind_a_pass_leaves_its_files_alone() {
     let mut world = world(compacted());
@@ -565,7 +563,7 @@ fn a_truncation_behind_a_pass_leaves_its_files_alone() {
     assert_eq!(all(&world.log), left);
 }
 
-/// Retention or truncation under a pass would be undone by it.
+/// A pass must not undo a concurrent retention or truncation.
 #[test]
 fn a_pass_gives_way_to_retention_and_truncation() {
     for truncates in [false, true] {
@@ -576,7 +574,7 @@ fn a_pass_gives_way_to_retention_and_truncation() {
         settle(&world.directory, &mut world.log);
         let compaction = world.log.compaction();
         let log = &mut world.log;
-        // Five segments are learnt, then the first is written.
+        // Five segments are mapped, then the first is written.
         let mut calls = 0;
         let disturbed = compaction.compact(&budget(), after(0), &mut |_| {
             calls += 1;
@@ -595,8 +593,8 @@ fn a_pass_gives_way_to_retention_and_truncation() {
     }
 }
 
-/// A reader that comes when segments are swapped would find another segment's bytes under the
-/// name of its own, take the directory offline for it, or be told a wrong end.
+/// A reader that races with a swap must not see another segment's bytes, take the directory offline
+/// or get a wrong end offset.
 #[test]
 fn readers_beside_a_compaction_see_every_last_value() {
     use std::sync::atomic::{AtomicBool, Ordering};
@@ -605,8 +603,8 @@ fn readers_beside_a_compaction_see_every_last_value() {
     let read = |from: Offset| {
         let mut at = from;
         let mut seen = std::collections::BTreeMap::new();
-        // Where the log ends is asked each time, as a fetch does: what lies before an older end may
-        // be gone by now, and what took its place begin behind it.
+        // Reload the end each time, as a fetch does: records before an older end may be gone by
+        // now, and their replacements may be after it.
         loop {
             let upper = reader.offsets().high_watermark;
             if at >= upper {
@@ -633,7 +631,7 @@ fn readers_beside_a_compaction_see_every_last_value() {
                     let mut known = 0;
                     while !is_over.load(Ordering::Acquire) {
                         let seen = read(Offset(0));
-                        // Keys come in order and never go.
+                        // Keys appear in order and never disappear.
                         assert!(seen.len() >= known, "{} keys after {known}", seen.len());
                         known = seen.len();
                         count += 1;
@@ -659,8 +657,8 @@ fn readers_beside_a_compaction_see_every_last_value() {
     assert!(!world.directory.is_offline());
 }
 
-/// A group would be told the age of a record that is gone, or of none: a batch with tombstones has
-/// another time in its header than that of its first record.
+/// A group's lag must use the next existing record. The header timestamp of a batch with tombstones
+/// is not that of its first record.
 #[test]
 fn the_record_at_a_hole_is_the_next_one() {
     let CompactionFixture { mut log, directory, root: _root } = world(compacted());

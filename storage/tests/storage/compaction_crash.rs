@@ -1,9 +1,9 @@
 //! A crash after every single write of a compaction.
 //!
-//! A log is prepared, with transactions, tombstones and an emptied producer, and is known to be on
-//! the medium. Then it is compacted again and again, with the fault one step later each time, until
-//! a compaction completes. After each crash consumers must read the same as before, and the next
-//! pass must compact the log.
+//! A durable log is prepared with transactions, tombstones and an emptied producer. It is then
+//! compacted repeatedly, with the fault one step later each time, until a compaction completes.
+//! After each crash, consumers must read the same as before, and the next pass must compact the
+//! log.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -23,7 +23,7 @@ fn config() -> LogConfig {
     LogConfig { segment_bytes: 1024, ..compacted() }
 }
 
-/// What must not change.
+/// The state that compaction must preserve.
 #[derive(Debug, PartialEq)]
 struct LogFingerprint {
     table: BTreeMap<Vec<u8>, Vec<u8>>,
@@ -46,7 +46,7 @@ fn seen(log: &Log) -> LogFingerprint {
     }
 }
 
-/// Two passes are needed to give a marker its horizon, a third takes it away.
+/// Two passes give a marker its horizon, and a third removes the marker.
 const ROUNDS: i64 = 3;
 
 fn prepare(directory: &LogDirectory, log: &mut Log) {
@@ -91,8 +91,8 @@ fn compact(log: &Log, now: Timestamp) -> Result<(), CompactError> {
     Ok(())
 }
 
-/// Prepares a log and compacts it for some rounds, with a fault in the last of them. Answers what
-/// was seen before that, and how the compaction ended.
+/// Prepares a log and compacts it for several rounds, with a fault in the last. Returns the state
+/// before that round and the result of the compaction.
 fn run(
     root: &Path,
     disk: &FaultDisk,
@@ -138,7 +138,7 @@ fn check(root: &Path, before: &LogFingerprint, rounds: i64, place: &str) {
     }
 }
 
-/// A kill -9 in a compaction would lose the last value of a key, or bring back an old one.
+/// A kill -9 must neither lose the last value of a key nor resurrect an old one.
 #[test]
 fn a_kill_at_any_step_leaves_the_old_or_the_new() {
     for (fault, rounds) in
@@ -157,7 +157,7 @@ fn a_kill_at_any_step_leaves_the_old_or_the_new() {
     }
 }
 
-/// A power cut in a compaction would leave a segment whose bytes never arrived.
+/// A power loss must not leave a segment with unsynced bytes.
 #[test]
 fn a_power_cut_at_any_step_leaves_the_old_or_the_new() {
     for rounds in [1, ROUNDS] {
@@ -166,7 +166,7 @@ fn a_power_cut_at_any_step_leaves_the_old_or_the_new() {
             let disk = FaultDisk::new();
             let (before, result) = run(root.path(), &disk, rounds, step, InjectedFault::Crash);
             disk.cut_power(root.path()).unwrap();
-            // The kernel is the same in a test; another would doubt this.
+            // A test cannot reboot, so remove the file that another kernel would ignore.
             let _ = std::fs::remove_file(root.path().join("milena-tail-checkpoint"));
             check(root.path(), &before, rounds, &format!("power cut in {rounds} at {step}"));
             if result.is_ok() {
@@ -176,7 +176,7 @@ fn a_power_cut_at_any_step_leaves_the_old_or_the_new() {
     }
 }
 
-/// A full disk would end the log, or a pass that it stopped would count as done.
+/// A full disk must not take the log offline, and an interrupted pass must not count as done.
 #[test]
 fn a_full_disk_leaves_the_old_and_is_tried_again() {
     for step in 1.. {

@@ -1,7 +1,7 @@
 //! Compaction against a plain list: random records, transactions, passes and restarts.
 //!
-//! The list holds every record that was ever written, with what became of it. After each operation
-//! the log has to be a part of the list that tells every kind of consumer the same.
+//! The list holds every record ever written, with its fate. After each operation the log must be a
+//! subset of the list that gives every kind of consumer the same result.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -37,7 +37,7 @@ struct ModelRecord {
     written_at: i64,
 }
 
-/// What should be.
+/// The expected state of the log.
 #[derive(Default)]
 struct CompactionModel {
     entries: BTreeMap<i64, ModelRecord>,
@@ -68,14 +68,15 @@ impl CompactionModel {
         open.map_or(self.end, |entry| entry.found.offset)
     }
 
-    /// The batches that lie wholly below an offset.
+    /// Returns the batches that are entirely below an offset.
     fn batches_below(&self, end: i64) -> BTreeSet<i64> {
         let cut = self.entries.get(&end).map(|entry| entry.batch);
         let batches = self.entries.range(..end).map(|(_, entry)| entry.batch);
         batches.filter(|batch| Some(*batch) != cut).collect()
     }
 
-    /// A pass went through everything below. A small map may have no room for expired tombstones.
+    /// Records that a pass covered everything below `first_dirty`. A small map may have no capacity
+    /// for expired tombstones.
     fn passed(&mut self, first_dirty: i64, retention: i64, has_small_map: bool) {
         self.first_dirty = first_dirty;
         self.last_pass_at = Some(self.now);
@@ -134,7 +135,7 @@ impl ModelFixture {
         self.log.as_mut().unwrap()
     }
 
-    /// Reopens; without what is derived from the batches, if they are all there is to go by.
+    /// Reopens the log, optionally without its derived files.
     fn restart(&mut self, from_batches: bool, random: &mut Random) {
         let before = producers(self.log());
         if from_batches {
@@ -142,7 +143,7 @@ impl ModelFixture {
             for file in std::fs::read_dir(self.root.path().join("orders-0")).unwrap() {
                 let path = file.unwrap().path();
                 let extension = path.extension().unwrap_or_default().to_str().unwrap().to_owned();
-                // Some snapshots may be left: what they say has to fit what is left of the batches.
+                // Some snapshots may remain, and must be consistent with the remaining batches.
                 let goes = match &extension[..] {
                     "snapshot" | "txnindex" | "txncheck" => random.below(2) == 0,
                     "index" | "timeindex" => true,
@@ -403,8 +404,8 @@ fn run(seed: u64, operations: usize) {
     assert!(world.model.first_dirty > 0, "seed {seed} never compacted anything");
 }
 
-/// Some order of writes, transactions, passes and restarts would lose the last value of a key, show
-/// an aborted one, move an offset or forget a producer.
+/// No sequence of writes, transactions, passes and restarts may lose the last value of a key,
+/// expose an aborted one, change an offset or lose a producer.
 #[test]
 fn any_order_of_operations_matches_a_list() {
     for seed in [1, 2, 3, 4, 5, 6] {

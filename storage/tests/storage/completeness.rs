@@ -1,4 +1,4 @@
-//! Logs that have less than they had, records that a truncation keeps, and symbolic links.
+//! Tests of lost-record detection, quarantine on truncation, and symbolic links.
 
 use std::fs;
 use std::os::unix::fs::symlink;

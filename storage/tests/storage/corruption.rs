@@ -1,7 +1,7 @@
-//! Flipped bits, cut files and missing files, in every kind of file that a log has.
+//! Tests with flipped bits, truncated files and missing files, for every kind of file in a log.
 //!
-//! What must hold: the log opens, nothing is shown whose checksum does not match, what is shown
-//! is what was written, and everything that can be derived is derived again.
+//! Invariants: the log opens, nothing with a bad checksum is served, everything served is what was
+//! written, and all derived files are rebuilt.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -56,7 +56,7 @@ fn files(root: &Path) -> Vec<PathBuf> {
     files
 }
 
-/// Opens the log and reads all that it shows; what it shows must be what was written.
+/// Opens the log and checks that everything it serves is what was written.
 fn check(root: &Path, written: &LogRecords, at: &str) -> usize {
     let directory = open_directory(root, Arc::new(RealDisk));
     let mut log = match directory.open_log(TOPIC, TOPIC_ID, PARTITION, config()) {
@@ -90,7 +90,8 @@ fn check(root: &Path, written: &LogRecords, at: &str) -> usize {
                 let found = batch.base_offset().plus(i64::from(record.offset_delta));
                 if found >= offset {
                     shown += 1;
-                    // The offset of a batch is not under its checksum: only its order tells.
+                    // The checksum does not cover a batch's offset, so only the order can reveal
+                    // damage.
                     let expected = written.iter().find(|(offset, _)| *offset == found);
                     if let Some((_, value)) = expected {
                         assert_eq!(record.value, Some(value.as_slice()), "{at} at {found}");
@@ -123,7 +124,7 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// Damages each file of a built log in some way and checks what comes of it.
+/// Damages each file of a prepared log and checks the result.
 fn damage(way: &str, rounds: u64, change: impl Fn(&Path, &mut Random) -> bool) {
     let original = tempfile::tempdir().unwrap();
     let written = build(original.path());
@@ -157,7 +158,7 @@ fn damage(way: &str, rounds: u64, change: impl Fn(&Path, &mut Random) -> bool) {
     }
 }
 
-/// A flipped bit would be shown, or would take whole records with it that it did not touch.
+/// Also checks that a flipped bit does not cost unaffected records.
 #[test]
 fn flipped_bits_are_never_shown() {
     damage("flip", 6, |file, random| {
@@ -172,7 +173,6 @@ fn flipped_bits_are_never_shown() {
     });
 }
 
-/// A file that can be derived would be needed.
 #[test]
 fn derived_files_can_be_deleted() {
     damage("delete", 1, |file, _| {
@@ -184,7 +184,7 @@ fn derived_files_can_be_deleted() {
     });
 }
 
-/// A file cut short, as by a power cut, would stop the log from opening.
+/// A file truncated by a power loss must not prevent the log from opening.
 #[test]
 fn files_can_be_cut_short() {
     damage("cut", 3, |file, random| {
@@ -195,7 +195,7 @@ fn files_can_be_cut_short() {
     });
 }
 
-/// Pages of a file that were never written, between ones that were.
+/// Covers unwritten pages between written ones.
 #[test]
 fn holes_are_found() {
     damage("hole", 3, |file, random| {
@@ -208,7 +208,7 @@ fn holes_are_found() {
     });
 }
 
-/// Acknowledged records would be lost without a message to the operator.
+/// The loss of acknowledged records must be reported to the operator.
 #[test]
 fn what_is_given_up_is_told() {
     let root = tempfile::tempdir().unwrap();
@@ -242,8 +242,8 @@ fn is_segment(path: &Path) -> bool {
     path.extension().is_some_and(|extension| extension == "log")
 }
 
-/// A partition that an operator puts back from a backup while the broker is down would be cut in
-/// the middle of a batch, where the log that it replaces ended.
+/// A partition restored from a backup while the broker is down must not be truncated mid-batch at
+/// the old log's end.
 #[test]
 fn a_log_from_a_backup_is_read_whole() {
     let (root, backup) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());

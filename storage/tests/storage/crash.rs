@@ -1,8 +1,8 @@
-//! A crash after every single write, and what is left of a log then.
+//! Tests of recovery from a crash after every single write.
 //!
-//! A script does everything that a log can do. It runs again and again, with the fault one step
-//! later each time, until it completes. After each run the directory is opened anew and compared
-//! with what was acknowledged.
+//! A script exercises every log operation. It runs repeatedly, with the fault one step later each
+//! time, until it completes. After each run the directory is reopened and compared with what was
+//! acknowledged.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -100,7 +100,7 @@ fn script(
     Ok(())
 }
 
-/// Deletes the topic and makes another of the same name, with nothing in it.
+/// Deletes the topic and recreates it empty.
 fn recreate(
     directory: &LogDirectory,
     log: &mut Log,
@@ -158,7 +158,7 @@ fn append_in(
     log.append_as_leader(&batch(values), context(epoch))
 }
 
-/// Runs the script with a fault; whether the fault came before the script's end.
+/// Runs the script with a fault and returns whether the fault occurred before its end.
 fn run(root: &Path, disk: &FaultDisk, step: u64, fault: InjectedFault) -> (AcknowledgedLog, bool) {
     let mut acknowledged = AcknowledgedLog::default();
     let directory = open_directory(root, Arc::new(disk.clone()));
@@ -170,7 +170,8 @@ fn run(root: &Path, disk: &FaultDisk, step: u64, fault: InjectedFault) -> (Ackno
     (acknowledged, stopped)
 }
 
-/// Opens the log of a topic as a broker does: what another topic of the name left is put aside.
+/// Opens a topic's log as a broker does, quarantining the log of an earlier topic with the same
+/// name.
 fn open_or_replace(directory: &LogDirectory, topic_id: Uuid, at: &str) -> Log {
     let open = || directory.open_log(TOPIC, topic_id, PARTITION, config());
     match open() {
@@ -182,7 +183,7 @@ fn open_or_replace(directory: &LogDirectory, topic_id: Uuid, at: &str) -> Log {
     }
 }
 
-/// Opens what is left twice and compares it with what must be there.
+/// Reopens the log twice and compares it with what must have survived.
 fn check(root: &Path, acknowledged: &AcknowledgedLog, must_keep: Offset, at: &str) {
     let mut previous: Option<Vec<(Offset, Vec<u8>)>> = None;
     for _ in 0..2 {
@@ -219,7 +220,6 @@ fn check(root: &Path, acknowledged: &AcknowledgedLog, must_keep: Offset, at: &st
     }
 }
 
-/// A kill -9 at some instant would lose an acknowledged record or leave a log that cannot open.
 #[test]
 fn a_kill_after_any_write_loses_nothing_acknowledged() {
     for fault in [InjectedFault::Crash, InjectedFault::Torn] {
@@ -237,7 +237,6 @@ fn a_kill_after_any_write_loses_nothing_acknowledged() {
     }
 }
 
-/// A power cut at some instant would lose a flushed record or leave a log that cannot open.
 #[test]
 fn a_power_cut_after_any_write_loses_nothing_flushed() {
     for step in 1.. {
@@ -245,7 +244,7 @@ fn a_power_cut_after_any_write_loses_nothing_flushed() {
         let disk = FaultDisk::new();
         let (acknowledged, stopped) = run(root.path(), &disk, step, InjectedFault::Crash);
         disk.cut_power(root.path()).unwrap();
-        // The kernel is the same in a test, so what only another kernel would doubt has to go.
+        // A test cannot reboot, so remove the file that another kernel would ignore.
         let _ = std::fs::remove_file(root.path().join("milena-tail-checkpoint"));
         let must_keep = acknowledged.flushed;
         check(root.path(), &acknowledged, must_keep, &format!("power cut at step {step}"));
@@ -255,7 +254,7 @@ fn a_power_cut_after_any_write_loses_nothing_flushed() {
     }
 }
 
-/// A failed write or sync would be tried again, and its data believed to be there.
+/// A failed write or sync must not be retried and then trusted.
 #[test]
 fn the_first_failure_takes_the_directory_offline() {
     for step in 1.. {
@@ -284,7 +283,7 @@ fn the_first_failure_takes_the_directory_offline() {
     ));
 }
 
-/// A full disk would end the process or the log instead of being refused until it heals.
+/// A full disk rejects appends until space is free, without stopping the process or the log.
 #[test]
 fn a_full_disk_refuses_and_heals() {
     let root = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! Logs that are deleted while the directory's threads are at work on them.
+//! Tests of deleting logs while background threads work on them.
 
 use std::sync::Arc;
 
@@ -8,14 +8,14 @@ use milena_storage::{
     DirectoryOptions, LogConfig, LogDirectory, ReadError, ReadLimit, RealDisk, StorageError,
 };
 
-/// A thread that saves or syncs a log while it is deleted would find its files gone and take the
-/// whole directory for broken, or write into the files of the next log of that name.
+/// A concurrent save or sync must neither take the directory offline over missing files nor write
+/// to the next log of that name.
 #[test]
 fn a_log_may_be_deleted_at_any_moment() {
     let root = tempfile::tempdir().unwrap();
     let options = DirectoryOptions { runs_threads: true, ..DirectoryOptions::new(NodeId(1)) };
     let directory = LogDirectory::open(root.path(), options, Arc::new(RealDisk)).unwrap();
-    // Small segments keep the saver busy, and a sync is asked for after every append.
+    // Small segments keep the save thread busy, and every append requests a sync.
     let config = LogConfig {
         segment_bytes: 4096,
         flush_ms: 0,
@@ -38,8 +38,7 @@ fn a_log_may_be_deleted_at_any_moment() {
     }
 }
 
-/// A start would destroy directories of other programs whose names happen to end like a deleted
-/// log's.
+/// Startup must not remove other programs' directories whose names end like a deleted log's.
 #[test]
 fn only_deleted_logs_are_removed_at_a_start() {
     let root = tempfile::tempdir().unwrap();
@@ -71,7 +70,7 @@ fn only_deleted_logs_are_removed_at_a_start() {
     assert_eq!(directory.quarantined(), expected);
 }
 
-/// Tools that read a removed file by its name would lose it before `file.delete.delay.ms`.
+/// Tools that read a removed file by name rely on `file.delete.delay.ms`.
 #[test]
 fn each_removed_file_waits_for_its_own_time() {
     let root = tempfile::tempdir().unwrap();
@@ -95,8 +94,8 @@ fn each_removed_file_waits_for_its_own_time() {
     assert!(is_there(0) && !is_there(1));
 }
 
-/// A reader of a deleted log would take the next log of that name, which is shorter, for a broken
-/// disk, and the whole directory out of service.
+/// The shorter file must not be mistaken for a disk failure, which would take the directory
+/// offline.
 #[test]
 fn a_reader_of_a_deleted_log_meets_a_shorter_one_of_its_name() {
     let root = tempfile::tempdir().unwrap();
@@ -118,7 +117,7 @@ fn a_reader_of_a_deleted_log_meets_a_shorter_one_of_its_name() {
     assert_eq!(new.log_end_offset(), Offset(0));
 }
 
-/// A file that another program cut would take the other logs of the directory offline.
+/// The other logs of the directory must stay online.
 #[test]
 fn a_file_that_another_program_cut_is_one_damaged_log() {
     let root = tempfile::tempdir().unwrap();

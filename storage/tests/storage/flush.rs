@@ -1,4 +1,4 @@
-//! When records reach the medium although no request waits for them.
+//! Tests of background syncs.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -7,7 +7,7 @@ use crate::support::*;
 use milena_protocol::ids::NodeId;
 use milena_storage::{DirectoryOptions, Log, LogConfig, LogDirectory, RealDisk};
 
-/// Rounds that the sync of every second would need far longer for than [`IN_TIME`].
+/// Enough rounds that the one-second periodic sync would take far longer than [`IN_TIME`].
 const ROUNDS: usize = 20;
 const IN_TIME: Duration = Duration::from_secs(10);
 
@@ -25,7 +25,7 @@ fn wait_synced(log: &Log) {
     }
 }
 
-/// A topic that asks for a sync every few messages would get one a second.
+/// `flush.messages` must trigger a sync before the periodic one.
 #[test]
 fn records_are_synced_when_there_are_enough_of_them() {
     let root = tempfile::tempdir().unwrap();
@@ -40,7 +40,7 @@ fn records_are_synced_when_there_are_enough_of_them() {
     assert!(began.elapsed() < IN_TIME);
 }
 
-/// A topic that bounds the time until a sync would wait for the sync of every second.
+/// `flush.ms` must trigger a sync before the periodic one.
 #[test]
 fn records_are_synced_when_they_have_waited_long_enough() {
     let root = tempfile::tempdir().unwrap();

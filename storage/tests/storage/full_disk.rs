@@ -1,4 +1,4 @@
-//! What a log goes through when the disk is full at the worst moment, and what it knows afterwards.
+//! Tests of a disk that is full at the worst moment, and of the log's state afterwards.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -21,8 +21,8 @@ fn start_after_restart(root: &Path) -> Offset {
     open_log(&directory, LogConfig::default()).log_start_offset()
 }
 
-/// DeleteRecords would be refused and show its effect all the same, until a restart takes it back
-/// and the log start offset falls.
+/// A failed DeleteRecords must have no visible effect, or the log start offset would move back
+/// after a restart.
 #[test]
 fn a_log_start_offset_is_written_before_it_is_shown() {
     for step in 1..=3 {
@@ -43,7 +43,7 @@ fn a_log_start_offset_is_written_before_it_is_shown() {
     }
 }
 
-/// On a full disk DeleteRecords would fail, although it makes room.
+/// DeleteRecords must work on a full disk, because it frees space.
 #[test]
 fn records_are_deleted_with_the_space_that_is_kept_for_it() {
     for step in 1..=3 {
@@ -122,8 +122,8 @@ fn append_until(log: &mut Log, number: i64) {
     }
 }
 
-/// What a save could not write would be taken for written: a search by time would pass over
-/// records after a restart, aborted records would be shown, producers be forgotten.
+/// If a failed save counted as written, a restart would skip records in timestamp searches, expose
+/// aborted records and lose producers.
 #[test]
 fn what_could_not_be_saved_is_saved_later() {
     let config = LogConfig {
@@ -167,8 +167,7 @@ fn what_could_not_be_saved_is_saved_later() {
     }
 }
 
-/// On a full disk deleted records would give their space back only after `file.delete.delay.ms`,
-/// and those of a log with one segment never.
+/// A full disk skips `file.delete.delay.ms`, and frees space even in a log with one segment.
 #[test]
 fn a_full_disk_gets_the_space_of_deleted_records_at_once() {
     let root = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! Reading a log with holes as consumers do that advance only by the records they are given.
+//! Tests of reading a log with gaps, for consumers that advance only by the records they receive.
 
 use std::sync::Arc;
 
@@ -48,8 +48,8 @@ fn offsets(found: &[Found]) -> Vec<i64> {
     found.iter().map(|found| found.offset).collect()
 }
 
-/// A segment that ends with an empty batch, as Kafka and older releases leave them, would hold such
-/// a consumer up for ever, and several in a row have it read garbage.
+/// Kafka and older releases leave segments that end with an empty batch. One would stall such a
+/// consumer forever, and several in a row would make it read garbage.
 #[test]
 fn every_offset_leads_to_the_next_record() {
     let segments: &[&[(i64, [bool; 2])]] = &[
@@ -81,8 +81,8 @@ fn every_offset_leads_to_the_next_record() {
     check(&log);
 }
 
-/// Clients that wait until their position has reached the end would wait for ever, or be told that
-/// there is nothing where a record comes next.
+/// Clients that wait for their position to reach the end must get there, and must not miss a
+/// following record.
 #[test]
 fn where_no_record_is_left_the_last_empty_batch_tells_the_end() {
     let root = tempfile::tempdir().unwrap();
@@ -102,7 +102,7 @@ fn where_no_record_is_left_the_last_empty_batch_tells_the_end() {
     assert_eq!(next(8, 8), [0; 0]);
 }
 
-/// A thread that serves many connections would wait for the disk on the way to the next segment.
+/// A thread that serves many connections must not block on the disk for the next segment.
 #[test]
 fn a_read_in_memory_does_not_go_on_to_a_cold_segment() {
     let root = tempfile::tempdir().unwrap();
@@ -123,8 +123,8 @@ fn a_read_in_memory_does_not_go_on_to_a_cold_segment() {
     assert_eq!(warm.first_offset, Offset(4));
 }
 
-/// The end of a quiet topic would hold up consumers that advance by records: nothing comes behind
-/// the deleted key, the aborted transaction or the marker that is due to go.
+/// Otherwise consumers that advance by records stall at the end of a quiet topic, where nothing
+/// follows the tombstone, aborted transaction or expired marker.
 #[test]
 fn the_last_record_before_the_bound_of_a_pass_stays() {
     let after = |millis| Timestamp(NOW.0 + millis);

@@ -1,4 +1,4 @@
-//! What one log does: append, read, roll, retain, truncate, restart.
+//! Tests of a single log: append, read, roll, retain, truncate, restart.
 
 use std::sync::Arc;
 
@@ -26,7 +26,6 @@ fn limit(upper: Offset, max_bytes: usize, at_least_one_batch: bool) -> ReadLimit
     ReadLimit { at_least_one_batch, ..ReadLimit::new(upper, max_bytes) }
 }
 
-/// Consumers would not get back what producers sent, at the offsets they were told.
 #[test]
 fn what_was_appended_is_read_back_across_segments() {
     let root = tempfile::tempdir().unwrap();
@@ -49,7 +48,7 @@ fn what_was_appended_is_read_back_across_segments() {
     assert!(logs.count() > 5);
 }
 
-/// Kafka's tools would make a missing index anew, and fail over it.
+/// Kafka's tools would recreate a missing index and then fail on it.
 #[test]
 fn a_sealed_segment_has_both_indexes_even_without_an_entry() {
     let root = tempfile::tempdir().unwrap();
@@ -64,7 +63,7 @@ fn a_sealed_segment_has_both_indexes_even_without_an_entry() {
     assert_eq!(file("00000000000000000000.timeindex").len(), 12);
 }
 
-/// Kafka would believe files that we changed, should the directory go back to it.
+/// Otherwise Kafka would trust files that Milena changed if it took the directory back.
 #[test]
 fn a_clean_shutdown_of_kafka_is_not_left_to_be_believed() {
     let root = tempfile::tempdir().unwrap();
@@ -108,7 +107,7 @@ fn every_offset_is_found() {
     }
 }
 
-/// A fetch would exceed its limits, or starve on a batch larger than them.
+/// A fetch stays within its limits but does not starve on a larger batch.
 #[test]
 fn limits_of_a_read_hold() {
     let root = tempfile::tempdir().unwrap();
@@ -139,7 +138,7 @@ fn limits_of_a_read_hold() {
     assert!(!reader.may_block(Offset(0), limit(Offset(10), 1 << 20, true)));
 }
 
-/// A view that a connection is still sending would change under it.
+/// A view must not change while a connection is sending it.
 #[test]
 fn views_survive_truncation_deletion_and_retention() {
     let root = tempfile::tempdir().unwrap();
@@ -169,7 +168,7 @@ fn views_survive_truncation_deletion_and_retention() {
     assert!(!root.path().join("orders-0").exists());
 }
 
-/// An acknowledged record would be gone after a kill, or an unknown one there.
+/// After a kill, the log holds exactly the acknowledged records.
 #[test]
 fn a_restart_finds_everything() {
     let root = tempfile::tempdir().unwrap();
@@ -190,7 +189,7 @@ fn a_restart_finds_everything() {
     }
 }
 
-/// The files would not be what Kafka's tools expect to find.
+/// Kafka's tools expect files without trailing padding.
 #[test]
 fn files_at_rest_hold_exactly_their_batches() {
     let root = tempfile::tempdir().unwrap();
@@ -219,7 +218,7 @@ fn files_at_rest_hold_exactly_their_batches() {
     assert_eq!(text, format!("version: 0\ntopic_id: {TOPIC_ID}\n"));
 }
 
-/// A retried batch would be stored twice; also after a restart, for the last batch.
+/// Also covers a retry of the last batch after a restart.
 #[test]
 fn retries_of_idempotent_producers_are_answered_not_stored() {
     let root = tempfile::tempdir().unwrap();
@@ -288,7 +287,7 @@ fn copy_tree(from: &std::path::Path, to: &std::path::Path) {
     }
 }
 
-/// A batch that consumers cannot read would be stored, or the client get a wrong code.
+/// Also checks the error codes.
 #[test]
 fn bad_batches_are_refused_and_nothing_is_stored() {
     let root = tempfile::tempdir().unwrap();
@@ -322,7 +321,6 @@ fn bad_batches_are_refused_and_nothing_is_stored() {
     ));
 }
 
-/// A topic's own clock or codec would not be applied.
 #[test]
 fn batches_are_stamped_and_recompressed_as_the_topic_says() {
     let root = tempfile::tempdir().unwrap();
@@ -347,7 +345,7 @@ fn batches_are_stamped_and_recompressed_as_the_topic_says() {
     assert_eq!((found.offset, found.timestamp), (Offset(0), NOW));
 }
 
-/// A group would be told a wrong age of what it has not read yet, or one of a marker.
+/// A group's lag must be based on its next unread record, not on a marker.
 #[test]
 fn the_record_at_an_offset_is_found() {
     let root = tempfile::tempdir().unwrap();
@@ -375,7 +373,7 @@ fn the_record_at_an_offset_is_found() {
     for (offset, timestamp) in records {
         assert_eq!(find(offset, 10), Some((offset, timestamp)));
     }
-    // Behind the last record come markers, which consumers do not see.
+    // Only markers follow the last record, and consumers do not see them.
     assert_eq!(find(6, 9), None);
     assert_eq!(find(6, 10).map(|found| found.0), Some(9));
     assert_eq!((find(10, 10), find(3, 3)), (None, None));
@@ -384,7 +382,6 @@ fn the_record_at_an_offset_is_found() {
     assert_eq!(found.map(|found| found.offset), Some(Offset(3)));
 }
 
-/// A search by time would find a wrong record.
 #[test]
 fn records_are_found_by_time() {
     let root = tempfile::tempdir().unwrap();
@@ -418,7 +415,7 @@ fn records_are_found_by_time() {
     check(&open_log(&directory, small()));
 }
 
-/// Retention would keep or remove other segments than Kafka does.
+/// Retention must remove the same segments as Kafka.
 #[test]
 fn retention_goes_by_start_size_and_time() {
     let root = tempfile::tempdir().unwrap();
@@ -462,7 +459,7 @@ fn retention_goes_by_start_size_and_time() {
     assert!(deleted.flatten().all(|f| !f.path().to_string_lossy().ends_with(".log.deleted")));
 }
 
-/// Old data that is replayed would end in one segment that time retention can never remove.
+/// Otherwise replayed old data ends up in one segment that time-based retention can never remove.
 #[test]
 fn segments_roll_by_the_records_own_time() {
     let root = tempfile::tempdir().unwrap();
@@ -482,7 +479,7 @@ fn segments_roll_by_the_records_own_time() {
     assert!(names[2].starts_with("00000000000000000006"), "{names:?}");
 }
 
-/// A follower would diverge from its leader.
+/// A follower must not diverge from its leader.
 #[test]
 fn followers_keep_bytes_and_cut_by_offset() {
     let root = tempfile::tempdir().unwrap();
@@ -516,7 +513,7 @@ fn followers_keep_bytes_and_cut_by_offset() {
     assert_eq!(follower.reader().epochs(), leader.reader().epochs());
 }
 
-/// Undecided or aborted records would be shown to readers of decided ones.
+/// `read_committed` consumers must not see open or aborted transactions.
 #[test]
 fn transactions_open_and_end() {
     let root = tempfile::tempdir().unwrap();
@@ -584,7 +581,7 @@ fn large_and_small_batches_mix() {
     assert!(read_all(&open_log(&directory, LogConfig::default()), 1 << 20) == expected);
 }
 
-/// A larger `segment.bytes` would find the map of the active segment too small.
+/// `segment.bytes` may grow beyond the active segment's mapping.
 #[test]
 fn settings_change_while_a_segment_is_mapped() {
     let root = tempfile::tempdir().unwrap();
@@ -604,7 +601,7 @@ fn settings_change_while_a_segment_is_mapped() {
     assert_eq!(read_all(&log, 1 << 20).len(), 32);
 }
 
-/// Sixteen waiters would pay for sixteen syncs, or be told of a sync that did not cover them.
+/// Sixteen waiters share syncs, and each returns only after a sync that covers it.
 #[test]
 fn concurrent_flushes_share_and_cover() {
     let root = tempfile::tempdir().unwrap();
@@ -625,7 +622,7 @@ fn concurrent_flushes_share_and_cover() {
     assert_eq!(flush.flushed_offset(), Offset(320));
 }
 
-/// Readers beside a writer, threads at work: a reader would see a torn batch or a gap.
+/// With background threads running, a reader must never see a torn batch or a gap.
 #[test]
 fn readers_beside_a_writer_see_whole_batches() {
     let root = tempfile::tempdir().unwrap();
@@ -660,8 +657,8 @@ fn readers_beside_a_writer_see_whole_batches() {
     assert!(!directory.is_offline());
 }
 
-/// A thread that serves others would wait for the disk and for checksums, on the first read after a
-/// restart or on every one.
+/// A thread that serves other connections must not block on the disk or on checksums, and later
+/// reads must not be classified as blocking.
 #[test]
 fn what_may_block_is_known_before_the_read() {
     let root = tempfile::tempdir().unwrap();
@@ -688,8 +685,8 @@ fn what_may_block_is_known_before_the_read() {
     assert!(reader.may_block(Offset(100), limit), "another segment");
 }
 
-/// A leader that wrote nothing would not know where the epoch before its own ended (KIP-101); as a
-/// follower it would refuse what the next leader kept of an older epoch.
+/// A leader that wrote nothing must know where the previous epoch ended (KIP-101), and as a
+/// follower must accept the next leader's records of an older epoch.
 #[test]
 fn an_epoch_begins_before_anything_is_written_in_it() {
     let root = tempfile::tempdir().unwrap();
@@ -714,7 +711,8 @@ fn an_epoch_begins_before_anything_is_written_in_it() {
     assert_eq!(reader.end_offset_for_epoch(next), Some((next, Offset(2))));
 }
 
-/// `preallocate` would have no effect, keep its blocks after the segment is full, or fill the disk.
+/// `preallocate` takes effect, releases its blocks once the segment is full, and does not fill the
+/// disk.
 #[test]
 fn a_segment_is_allocated_whole_where_that_is_asked_for() {
     use std::os::unix::fs::MetadataExt;
@@ -736,14 +734,14 @@ fn a_segment_is_allocated_whole_where_that_is_asked_for() {
     log.roll(NOW).unwrap();
     directory.maintain().unwrap();
     assert!(blocks(0) < 10_000, "{}", blocks(0));
-    // Where there is no room for all of it, there is for what is needed.
+    // If the whole segment does not fit, only the needed space is allocated.
     let kept_back = RealDisk.space(root.path()).unwrap().unwrap().reserved_bytes();
     disk.limit_space(Some(kept_back + 200_000));
     append(&mut log, &[vec![2; 100]]).unwrap();
     assert!(blocks(1) < 200_000, "{}", blocks(1));
 }
 
-/// Every fetch from the end of a quiet partition would go through a blocking thread.
+/// Otherwise every fetch at the end of a quiet partition goes through a blocking thread.
 #[test]
 fn a_fresh_batch_after_a_pause_is_read_without_blocking() {
     let root = tempfile::tempdir().unwrap();

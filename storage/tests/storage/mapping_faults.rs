@@ -178,7 +178,7 @@ fn the_cleaner_keeps_no_output_of_a_segment_that_is_truncated_under_it() {
     }
 }
 
-/// As on a copy-on-write file system, where allocated blocks promise nothing.
+/// Simulates a copy-on-write file system, where allocated blocks do not guarantee space.
 #[test]
 fn a_write_without_space_is_a_full_disk_and_leaves_nothing_behind() {
     let root = tempfile::tempdir().unwrap();

@@ -7,7 +7,7 @@ use crate::support::*;
 use milena_protocol::ids::{LeaderEpoch, Offset};
 use milena_storage::{Log, LogConfig, LogDirectory, RealDisk};
 
-/// What a log should hold.
+/// The expected contents of a log.
 #[derive(Default)]
 struct LogModel {
     records: BTreeMap<i64, Vec<u8>>,
@@ -181,7 +181,7 @@ fn check(world: &mut RestartableLog, model: &LogModel, random: &mut Random, at: 
     );
 }
 
-/// Some order of operations would lose, double or move a record.
+/// No sequence of operations may lose, duplicate or move a record.
 #[test]
 fn any_order_of_operations_matches_a_vector() {
     for seed in [1, 2, 3, 4, 5, 6, 7, 8] {

@@ -1,4 +1,4 @@
-//! What a log knows of its producers after a kill.
+//! Tests of producer state after a kill.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -22,8 +22,8 @@ fn send(log: &mut Log, sequence: i32) -> (Offset, bool) {
     (appended.base_offset, appended.duplicate)
 }
 
-/// A client whose last five requests were in flight when the broker was killed sends them all
-/// again: all but the last would be refused as out of order.
+/// A client resends all five requests that were in flight when the broker was killed. None may be
+/// rejected as out of order.
 #[test]
 fn all_five_batches_are_recognised_after_a_kill_at_any_step_of_a_save() {
     for step in 1.. {
@@ -32,7 +32,7 @@ fn all_five_batches_are_recognised_after_a_kill_at_any_step_of_a_save() {
         let (directory, mut log) = open(root.path(), Arc::new(disk.clone()));
         for sequence in 0..BATCHES {
             assert_eq!(send(&mut log, sequence), (Offset(sequence.into()), false));
-            // Behind a roll there are fewer than five batches to replay.
+            // After a roll there are fewer than five batches to replay.
             if sequence == BATCHES - 4 {
                 log.roll(NOW).unwrap();
                 directory.maintain().unwrap();
@@ -57,7 +57,7 @@ fn all_five_batches_are_recognised_after_a_kill_at_any_step_of_a_save() {
     }
 }
 
-/// Producers of a history that was given up would bind those of the one that took its place.
+/// Producer state from a truncated history must not constrain the records that replace it.
 #[test]
 fn producers_go_with_what_they_wrote() {
     let root = tempfile::tempdir().unwrap();

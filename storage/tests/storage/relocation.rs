@@ -19,7 +19,7 @@ struct Node {
 #[derive(Default)]
 struct Sent {
     values: Vec<Vec<u8>>,
-    /// How many of them count.
+    /// How many of them were acknowledged.
     acknowledged: usize,
 }
 
@@ -34,7 +34,7 @@ fn config() -> LogConfig {
 }
 
 impl Node {
-    /// Opens the log where it is, and makes it in the first directory if there is none.
+    /// Opens the log wherever it is, or creates it in the first directory.
     fn start(root: &Path, disk: Arc<dyn Disk>) -> Self {
         let open = |name| Arc::new(open_directory(&root.join(name), Arc::clone(&disk)));
         let directories = vec![open("a"), open("b")];
@@ -49,7 +49,7 @@ impl Node {
         Self { directories, log }
     }
 
-    /// The directories that have something of the log, by their names.
+    /// Lists the directories that hold the log or a copy of it.
     fn names(root: &Path) -> Vec<String> {
         let mut names = Vec::new();
         for directory in ["a", "b"] {
@@ -75,8 +75,8 @@ impl Node {
         is_written
     }
 
-    /// Moves the log from the first directory to the second, with a record after each piece.
-    /// Answers false where a disk refused.
+    /// Moves the log from the first directory to the second, appending a record after each step.
+    /// Returns false on a disk error.
     fn relocate(&mut self, sent: &mut Sent) -> bool {
         let [from, to] = &self.directories[..] else { panic!("two directories") };
         let Ok(mut moving) =
@@ -110,7 +110,7 @@ fn values(log: &Log) -> Vec<Vec<u8>> {
     read_all(log, 4096).into_iter().map(|(_, value)| value).collect()
 }
 
-/// A log could not move to another disk while it is written to, or readers would lose it.
+/// Also checks that readers follow the log.
 #[test]
 fn a_log_moves_while_it_is_written_to() {
     let root = tempfile::tempdir().unwrap();
@@ -140,7 +140,7 @@ fn begin(root: &Path) -> (Arc<FaultDisk>, Node, Sent) {
     (disk, node, Sent { acknowledged: values.len(), values })
 }
 
-/// A crash in the middle of a move would lose acknowledged records, or leave two logs of one
+/// A crash during a move must neither lose acknowledged records nor leave two logs for one
 /// partition.
 #[test]
 fn a_crash_at_any_step_leaves_one_whole_log() {
@@ -183,14 +183,14 @@ fn crash_at(step: u64, steps_of_move: u64) {
     if names.contains(&"b/orders-0".to_owned()) {
         return;
     }
-    // The next process goes on with the move.
+    // The next process resumes the move.
     sent = Sent { acknowledged: found.len(), values: found };
     assert!(node.relocate(&mut sent), "{context}");
     assert_eq!(values(&node.log), sent.values, "{context}");
     assert_eq!(Node::names(root.path()), ["b/orders-0"], "{context}");
 }
 
-/// The last copy of some records would be left aside because the disk that had the log is gone.
+/// If the source disk is gone, the copy holds the last remaining records.
 #[test]
 fn a_copy_takes_the_place_of_a_lost_log() {
     let root = tempfile::tempdir().unwrap();
@@ -211,7 +211,7 @@ fn a_copy_takes_the_place_of_a_lost_log() {
     assert_eq!(values(&log), sent.values);
 }
 
-/// A move would acknowledge a loss in the operator's place, and delete quarantined records.
+/// A move must not acknowledge a loss for the operator or delete quarantined records.
 #[test]
 fn reports_and_quarantined_records_move_with_the_log() {
     let root = tempfile::tempdir().unwrap();

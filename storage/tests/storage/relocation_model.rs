@@ -1,4 +1,4 @@
-//! Logs that move while they are compacted, cut and shortened: random steps, from seeds.
+//! Seeded random tests of logs that move while they are compacted, truncated and trimmed.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -13,15 +13,15 @@ use milena_storage::{CompactionBudget, Log, LogConfig, LogDirectory, LogRelocati
 
 type Table = BTreeMap<Vec<u8>, Vec<u8>>;
 
-/// Its syncs cost nothing.
+/// Opens two directories on a disk whose syncs are free.
 fn open_both(root: &Path) -> Vec<Arc<LogDirectory>> {
     ["a", "b"]
         .map(|name| Arc::new(open_directory(&root.join(name), Arc::new(FaultDisk::new()))))
         .into()
 }
 
-/// Moves a log with a step of `change` after each piece of the copy, and once the copy has its
-/// name. Answers the directories and the log in its new place.
+/// Moves a log, calling `change` after each copy step and once the copy is renamed. Returns the
+/// directories and the moved log.
 fn relocate(
     random: &mut Random,
     (directories, mut log): (Vec<Arc<LogDirectory>>, Log),
@@ -36,7 +36,7 @@ fn relocate(
         }
         change(random, &mut log);
         if step == steps / 2 && random.below(2) == 0 {
-            // The process ends, and the next one goes on.
+            // Simulate a restart that resumes the move.
             drop(moving);
             let (from, to) = (Arc::clone(&directories[0]), Arc::clone(&directories[1]));
             moving = LogRelocation::begin(&log.reader(), from, to).unwrap();
@@ -61,8 +61,7 @@ fn reopen(root: &Path, moved: (Vec<Arc<LogDirectory>>, Log), config: LogConfig) 
     found.directory.open_log(TOPIC, TOPIC_ID, PARTITION, config).unwrap()
 }
 
-/// Deleted keys and aborted transactions would come back with a log that was compacted while it
-/// moved.
+/// Deleted keys and aborted transactions must not reappear after the move.
 #[test]
 fn compaction_goes_on_during_a_move() {
     let mut passes = 0;
@@ -115,7 +114,7 @@ fn compaction_goes_on_during_a_move() {
     assert!(passes > 60, "{passes}");
 }
 
-/// A copy would keep records that another leader had cut off, or show deleted ones.
+/// A copy must not keep truncated records or expose deleted ones.
 #[test]
 fn a_copy_follows_what_is_cut_and_deleted() {
     for seed in (0..12).chain([seed()]) {

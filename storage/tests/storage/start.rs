@@ -1,4 +1,4 @@
-//! Moving a log's start beside its writer.
+//! Tests of advancing a log's start concurrently with its writer.
 
 use std::fs::File;
 use std::io;
@@ -13,10 +13,10 @@ use milena_storage::disk::{DirectoryEntry, DiskSpace, OpenMode};
 use milena_storage::{Disk, LogConfig, RealDisk};
 use parking_lot::Mutex;
 
-/// How long a rename waits to be let go on.
+/// How long a rename waits to be released.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// A disk whose renames of segments wait until the test lets them go on.
+/// A disk whose segment renames block until the test releases them.
 #[derive(Debug)]
 struct SlowDisk {
     begun: Sender<()>,
@@ -73,8 +73,8 @@ impl Disk for SlowDisk {
     }
 }
 
-/// Producers and consumers of a partition would wait for the disk while DeleteRecords and
-/// retention write names.
+/// Producers and consumers must not block on the disk while DeleteRecords and retention rename
+/// files.
 #[test]
 fn appends_go_on_while_the_start_moves() {
     let root = tempfile::tempdir().unwrap();

@@ -1,4 +1,5 @@
-//! The witness by which a process learns whether records were lost since the one before.
+//! Tests of the loss witness, from which a process learns whether records were lost since the
+//! previous one.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -18,7 +19,7 @@ fn first_process(root: &Path, disk: &FaultDisk, last: impl FnOnce(&LogDirectory)
     last(&directory);
 }
 
-/// A replica that lost nothing would leave the ISR at every restart.
+/// Otherwise a replica that lost nothing leaves the ISR on every restart.
 #[test]
 fn a_kill_alone_is_lossless() {
     let root = tempfile::tempdir().unwrap();
@@ -30,8 +31,8 @@ fn a_kill_alone_is_lossless() {
     assert_eq!(log.flushed_offset(), log.log_end_offset());
 }
 
-/// After a power cut that lost records, a process that ends before it registers would hide the loss
-/// from the next one, which has the same kernel.
+/// After a power loss, a process that exits before it registers must not hide the loss from the
+/// next one, which runs under the same kernel.
 #[test]
 fn what_another_kernel_lost_stays_lost() {
     let root = tempfile::tempdir().unwrap();
@@ -50,8 +51,8 @@ fn what_another_kernel_lost_stays_lost() {
     assert_eq!(third.previous_witness().unwrap().broker_epoch, BrokerEpoch(-1));
 }
 
-/// If the process ended before the controller's answer to its registration, the next one would
-/// count as one that lost records.
+/// Exiting before the controller's registration response must not make the next process count as
+/// having lost records.
 #[test]
 fn a_registration_without_an_answer_is_left_to_the_next_process() {
     let root = tempfile::tempdir().unwrap();
@@ -67,7 +68,7 @@ fn a_registration_without_an_answer_is_left_to_the_next_process() {
     assert_eq!(third.unconfirmed_incarnation(), None);
 }
 
-/// A replica whose disk failed would stay in the ISR without its records.
+/// Otherwise a replica whose disk failed stays in the ISR without its records.
 #[test]
 fn a_process_that_met_a_failure_leaves_no_witness() {
     let root = tempfile::tempdir().unwrap();
@@ -85,7 +86,7 @@ fn a_process_that_met_a_failure_leaves_no_witness() {
     assert!(!directory.is_lossless_restart());
 }
 
-/// A page that the kernel failed to write between two processes would count as synced.
+/// A page that the kernel failed to write between two processes must not count as synced.
 #[test]
 fn a_failure_between_two_processes_is_found() {
     let root = tempfile::tempdir().unwrap();
@@ -98,8 +99,8 @@ fn a_failure_between_two_processes_is_found() {
     assert!(directory.is_offline());
 }
 
-/// After a power cut the records of a deleted topic would be shown as those of the next of its
-/// name.
+/// After a power loss, a deleted topic's records must not be served as those of a new topic with
+/// the same name.
 #[test]
 fn whose_records_they_are_is_as_durable_as_the_records() {
     let root = tempfile::tempdir().unwrap();
@@ -117,7 +118,7 @@ fn whose_records_they_are_is_as_durable_as_the_records() {
     assert_eq!(read_all(&open_log(&directory, LogConfig::default()), 100).len(), 1);
 }
 
-/// Records of an unknown topic would be shown as those of any topic that gets the name.
+/// Records of an unknown topic must not be served as those of a topic that reuses the name.
 #[test]
 fn records_without_a_topic_id_are_given_to_no_topic() {
     let root = tempfile::tempdir().unwrap();
@@ -134,12 +135,12 @@ fn records_without_a_topic_id_are_given_to_no_topic() {
     std::fs::remove_file(root.path().join("orders-0/partition.metadata")).unwrap();
     std::fs::remove_file(root.path().join("orders-0/reached-offset")).unwrap();
     assert!(matches!(open(TOPIC_ID), Err(OpenLogError::TopicIdMissing { expected: TOPIC_ID })));
-    // The topic of the metadata always has the same id.
+    // The metadata topic always has the same id.
     assert_eq!(read_all(&open(Uuid::METADATA_TOPIC).unwrap(), 100).len(), 1);
 }
 
-/// A follower on a full disk would go on behind a hole, where a reader keeps its file from being
-/// cut.
+/// A follower on a full disk must not continue after a hole when a reader prevents its file from
+/// being truncated.
 #[test]
 fn a_log_that_cannot_be_cut_is_whole_or_offline() {
     let mut outcomes = [0, 0];
@@ -167,7 +168,7 @@ fn a_log_that_cannot_be_cut_is_whole_or_offline() {
     assert!(outcomes.iter().all(|count| *count > 0), "both happen: {outcomes:?}");
 }
 
-/// A slow consumer on a full disk would take all logs of the broker out of service.
+/// A slow consumer on a full disk must not take all of the broker's logs offline.
 #[test]
 fn a_log_with_a_reader_is_cut_once_there_is_room() {
     let root = tempfile::tempdir().unwrap();

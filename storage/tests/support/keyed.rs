@@ -1,4 +1,4 @@
-//! Logs of keys and values, their transactions, and what a consumer makes of them.
+//! Helpers for keyed logs, their transactions, and the consumer's view of them.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -19,7 +19,7 @@ use super::NOW;
 /// A key and a value; no value is a tombstone.
 pub type Pair = (Vec<u8>, Option<Vec<u8>>);
 
-/// A record as it stands in a log.
+/// A record read from a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Found {
     pub offset: i64,
@@ -27,7 +27,7 @@ pub struct Found {
     pub pair: Pair,
 }
 
-/// Who writes.
+/// The producer settings of a batch.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Writer {
     pub producer: i64,
@@ -120,8 +120,8 @@ fn records_of(batch: &Batch<'_>, from: Offset, found: &mut Vec<Found>) {
     assert!(!records.has_rest());
 }
 
-/// What a consumer sees that reads from `from` on, `max_bytes` at a time; committed records only,
-/// or all. A batch without records moves it on too.
+/// Reads like a consumer from `from` on, `max_bytes` at a time, returning either committed records
+/// or all. An empty batch also advances the position.
 pub fn consume(log: &Log, from: Offset, max_bytes: usize, committed_only: bool) -> Vec<Found> {
     let reader = log.reader();
     let offsets = reader.offsets();
@@ -162,8 +162,8 @@ pub fn consume(log: &Log, from: Offset, max_bytes: usize, committed_only: bool) 
     found
 }
 
-/// What a consumer sees below `upper` that advances only by the records that it is given, as many
-/// do, `max_bytes` at a time. It takes batches without records for an answer to nothing.
+/// Reads below `upper`, `max_bytes` at a time, like the many consumers that advance only by the
+/// records they receive. Empty batches count as an empty response.
 pub fn consume_by_records(log: &Log, from: Offset, max_bytes: usize, upper: Offset) -> Vec<Found> {
     let reader = log.reader();
     let (mut found, mut at) = (Vec::new(), from.max(log.log_start_offset()));

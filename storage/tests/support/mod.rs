@@ -1,4 +1,4 @@
-//! What the tests of the log share: batches, directories, reading a log back.
+//! Shared test helpers: batches, directories, reading a log back.
 
 #![allow(dead_code, reason = "each test binary uses its part")]
 
@@ -100,7 +100,7 @@ fn collect(batch: &Batch<'_>, from: Offset, records: &mut Vec<(Offset, Vec<u8>)>
     }
 }
 
-/// A small generator of numbers, so that a seed says everything.
+/// A seeded PRNG.
 pub struct Random(pub u64);
 
 impl Random {
@@ -133,7 +133,8 @@ pub fn seeds(fixed: &[u64]) -> Vec<u64> {
     if std::env::var_os("SEED").is_some() { vec![seed()] } else { fixed.to_vec() }
 }
 
-/// The seed of this run: `SEED`, or one drawn from the clock; printed, so that it can be given.
+/// Returns the seed of this run: `SEED`, or one taken from the clock. It is printed so that the run
+/// can be reproduced.
 pub fn seed() -> u64 {
     let seed = std::env::var("SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or_else(|| {
         std::time::UNIX_EPOCH.elapsed().map_or(1, |since| since.as_nanos() as u64 % 1_000_000)

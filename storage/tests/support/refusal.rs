@@ -1,5 +1,5 @@
-//! Threads, and the processes that they start, whose system calls are refused as an old kernel, a
-//! file system or a sandbox refuses them.
+//! Runs threads and their child processes with system calls denied, as on an old kernel, a limited
+//! file system or in a sandbox.
 
 #![allow(dead_code, reason = "each test binary uses its part")]
 
@@ -10,7 +10,7 @@ use seccompiler::{
     SeccompRule, apply_filter,
 };
 
-/// System calls that end with an error instead of being carried out.
+/// A set of system calls that fail with an error instead of running.
 #[derive(Clone, Debug)]
 pub struct Refusal {
     calls: BTreeMap<i64, Vec<SeccompRule>>,
@@ -18,12 +18,12 @@ pub struct Refusal {
 }
 
 impl Refusal {
-    /// These calls, whatever they ask for.
+    /// Denies these calls, regardless of their arguments.
     pub fn of(calls: impl IntoIterator<Item = i64>, error: i32) -> Self {
         Self { calls: calls.into_iter().map(|call| (call, Vec::new())).collect(), error }
     }
 
-    /// A call with this value for its third argument.
+    /// Denies a call whose third argument has this value.
     fn of_value(call: i64, value: u64, error: i32) -> Self {
         let is_value =
             SeccompCondition::new(2, SeccompCmpArgLen::Dword, SeccompCmpOp::Eq, value).unwrap();
@@ -32,10 +32,10 @@ impl Refusal {
     }
 }
 
-/// What is refused, by name.
+/// A named set of denied calls.
 pub type Case = (&'static str, Vec<Refusal>);
 
-/// Everything that a system may refuse to a new process that runs a broker.
+/// Returns every case of calls that a system may deny to a broker process.
 pub fn optional_calls_of_a_process() -> Vec<Case> {
     // The standard library finds out once for a process whether there is `statx`.
     let statx = Refusal::of([libc::SYS_statx], libc::EPERM);
@@ -47,15 +47,17 @@ pub fn optional_calls_of_a_process() -> Vec<Case> {
     cases
 }
 
-/// Everything that a system may refuse to a thread that uses storage; all of it comes last.
+/// Returns every case of calls that a system may deny to a storage thread. The last case combines
+/// them all.
 pub fn optional_calls() -> Vec<Case> {
-    // MADV_POPULATE_READ and MADV_POPULATE_WRITE are of Linux 5.14.
+    // MADV_POPULATE_READ and MADV_POPULATE_WRITE were added in Linux 5.14.
     let populate = || {
         let refused = |advice| Refusal::of_value(libc::SYS_madvise, advice, libc::EINVAL);
         vec![refused(22), refused(23)]
     };
     let one = |call, error| vec![Refusal::of([call], error)];
-    // From here on a number means the same on every machine; these came with Linux 5.1 and later.
+    // From here on, syscall numbers are the same on every architecture; these were added in Linux
+    // 5.1 and later.
     let first = libc::SYS_pidfd_send_signal;
     let recent = Refusal::of(first..=first + 60, libc::ENOSYS);
     let mut cases = vec![
@@ -74,7 +76,7 @@ pub fn optional_calls() -> Vec<Case> {
     cases
 }
 
-/// Does `work` on a thread that is refused these calls, as are the processes that it starts.
+/// Runs `work` on a thread that is denied these calls, as are its child processes.
 pub fn refused<T: Send>(refusals: &[Refusal], work: impl FnOnce() -> T + Send) -> T {
     let machine = std::env::consts::ARCH.try_into().unwrap();
     let work = || {

@@ -1,4 +1,4 @@
-//! What must hold between what clients were told and what is in the logs in the end.
+//! Invariants between what clients observed and the final contents of the logs.
 
 mod copies;
 
@@ -17,56 +17,53 @@ use milena_storage::{DirectoryOptions, LogConfig, LogDirectory, ReadLimit, RealD
 use crate::clients::{COPIES, PARTITIONS, TOPIC};
 use crate::history::{ClientObservations, PartitionNumber, RecordId};
 
-/// What a record is to transactions.
+/// The role of a record in a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecordKind {
-    /// It belongs to none.
+    /// A non-transactional record.
     Plain,
-    /// It belongs to one of a producer.
+    /// A transactional record from this producer.
     InTransaction(ProducerId),
-    /// It ends one.
+    /// A marker that ends a transaction.
     Marker {
-        /// Of this producer.
+        /// The producer that owns the transaction.
         producer: ProducerId,
-        /// By committing it.
+        /// True for a commit, false for an abort.
         is_commit: bool,
     },
 }
 
-/// A record of a log.
+/// A record read from a node's log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredRecord {
-    /// Its place.
     pub offset: i64,
-    /// The epoch that it was written in.
+    /// The leader epoch in which the record was written.
     pub leader_epoch: i32,
-    /// What it is to transactions.
     pub kind: RecordKind,
-    /// What it says.
     pub value: Vec<u8>,
 }
 
 /// The logs of a topic on a node, by partition.
 pub type PartitionLogs = BTreeMap<PartitionNumber, Vec<StoredRecord>>;
 
-/// What a node has of the topics that clients write.
+/// A node's replicas of the topics that clients produce to.
 #[derive(Debug, Default)]
 pub struct NodeLogs {
-    /// The topic of the writers.
+    /// The topic that the writers produce to.
     pub orders: PartitionLogs,
-    /// The topic of the copiers.
+    /// The topic that the copiers produce to.
     pub copies: PartitionLogs,
-    /// Where the logs of that one begin.
+    /// The log start offset of each partition of `copies`.
     pub copies_start: BTreeMap<PartitionNumber, i64>,
 }
 
-/// Why a log cannot be read.
+/// An error from reading a log.
 type LogReadError = Box<dyn std::error::Error>;
 
-/// Reads what a node that is not running has of the topics.
+/// Reads the logs of the client topics from a stopped node.
 ///
 /// # Errors
-/// When that cannot be read.
+/// Fails if a log cannot be read.
 pub fn logs(root: &Path, node: usize) -> Result<NodeLogs, LogReadError> {
     let id = NodeId(i32::try_from(node)? + 1);
     let options = DirectoryOptions { runs_threads: false, ..DirectoryOptions::new(id) };
@@ -103,7 +100,7 @@ fn records(log: &milena_storage::Log) -> Result<Vec<StoredRecord>, LogReadError>
             for record in Records::new(batch.records_bytes(), batch.record_count()) {
                 let record = record?;
                 let offset = batch.base_offset().0 + i64::from(record.offset_delta);
-                // A log may begin within a batch.
+                // The log start offset may be in the middle of a batch.
                 if offset >= start.0 {
                     kept.push(StoredRecord {
                         offset,
@@ -134,7 +131,7 @@ fn kind(batch: &Batch<'_>, key: Option<&[u8]>) -> RecordKind {
     }
 }
 
-/// What does not hold.
+/// A description of a violated invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InvariantViolation(pub String);
 
@@ -144,10 +141,10 @@ impl fmt::Display for InvariantViolation {
     }
 }
 
-/// Checks everything.
+/// Checks all invariants.
 ///
 /// # Errors
-/// The first thing that does not hold.
+/// Returns the first violation.
 pub fn check(seen: &ClientObservations, logs: &[NodeLogs]) -> Result<(), InvariantViolation> {
     copies::deleted_copies_stay_deleted(seen, logs)?;
     replicas_are_equal(TOPIC, logs.iter().map(|logs| &logs.orders).collect())?;
@@ -161,10 +158,10 @@ pub fn check(seen: &ClientObservations, logs: &[NodeLogs]) -> Result<(), Invaria
     copies::every_record_is_copied_once(seen, logs)
 }
 
-/// What holds even where replicas have not come to the same yet.
+/// Checks that no acknowledged record is lost. This must hold even before replicas have converged.
 ///
 /// # Errors
-/// The first record that was acknowledged and that no node has.
+/// Reports the first acknowledged record that no node has.
 pub fn acknowledged_records_survive(
     seen: &ClientObservations,
     logs: &[NodeLogs],
@@ -189,7 +186,7 @@ fn replicas_are_equal(topic: &str, logs: Vec<&PartitionLogs>) -> Result<(), Inva
     for (node, other) in logs.iter().enumerate().skip(1) {
         for partition in 0..PARTITIONS {
             let logs = [logs[0], other].map(|logs| logs.get(&partition).map_or(&[][..], |it| it));
-            // A deletion that was not answered may have reached some replicas only.
+            // A deletion that got no response may have reached only some replicas.
             let starts = logs.map(|log| log.first().map_or(0, |first| first.offset));
             let start = starts.into_iter().max().unwrap_or(0);
             let [one, other] =

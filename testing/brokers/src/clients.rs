@@ -1,6 +1,6 @@
-//! Clients of the cluster, each on a host of its own: writers and readers of a topic, copiers that
-//! write it to another one in transactions, auditors of that one, an administrator, and a watcher
-//! that waits for the cluster to be well.
+//! The simulated clients, each on its own host: writers and readers of a topic, copiers that copy
+//! it to a second topic in transactions, auditors that read the second topic, an administrator, and
+//! a watcher that waits for the cluster to become healthy.
 
 mod administrator;
 mod auditor;
@@ -31,57 +31,58 @@ pub use administrator::administer;
 pub use auditor::{AUDITORS, audit_leaders, audit_replicas};
 pub use copier::{COPIERS, copy};
 
-/// The topic that writers write.
+/// The topic that writers produce to.
 pub const TOPIC: &str = "orders";
-/// The topic that copiers write.
+/// The topic that copiers produce to.
 pub const COPIES: &str = "copies";
-/// The topics that clients write. Every broker has a replica of each in the end.
+/// The topics that clients produce to. By the end of a run, every broker has a replica of each.
 const CLIENT_TOPICS: [&str; 2] = [TOPIC, COPIES];
-/// The topics that coordinators write.
+/// The coordinators' internal topics.
 const COORDINATOR_TOPICS: [&str; 2] = ["__consumer_offsets", "__transaction_state"];
 const TOPIC_COUNT: usize = CLIENT_TOPICS.len() + COORDINATOR_TOPICS.len();
-/// The partitions of each.
+/// The number of partitions per topic.
 pub const PARTITIONS: i32 = 2;
-/// Those who write.
+/// The number of writers.
 pub const WRITERS: usize = 2;
-/// Those who read all along.
+/// The number of readers, which consume throughout the run.
 pub const READERS: usize = 2;
 
-/// Records of a writer that are on their way at once.
+/// The maximum number of in-flight records per writer.
 const MAX_IN_FLIGHT: usize = 32;
-/// The pace of a writer.
+/// The interval between a writer's records.
 const PACE: Duration = Duration::from_millis(30);
-/// How long a record is tried.
+/// How long a record is retried.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(20);
-/// The rest between two looks.
+/// The pause between two checks.
 const REST: Duration = Duration::from_millis(200);
-/// Polls of half a second that find nothing, until a reader believes that there is nothing more.
+/// The number of empty half-second polls after which a reader assumes that it has read everything.
 const MAX_EMPTY_POLLS: u32 = 10;
 
-/// How far the run is.
+/// The phase of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RunPhase {
-    /// The topic is not there yet.
+    /// The topic does not exist yet.
     Forming,
-    /// Faults happen.
+    /// Faults are being injected.
     Faulty,
-    /// No more: what is broken must heal.
+    /// Fault injection has stopped, and the cluster must recover.
     Healing,
-    /// Every broker is in, every replica in sync, every record acknowledged or given up.
+    /// Every broker has joined, every replica is in sync, and every record is acknowledged or
+    /// abandoned.
     Recovered,
 }
 
-/// How far the run is, for everybody.
+/// The progress of a run, shared by all clients.
 #[derive(Clone, Debug)]
 pub struct RunProgress {
     phase: Rc<Cell<RunPhase>>,
-    /// Writers that are not done.
+    /// The number of writers still running.
     writing: Rc<Cell<usize>>,
-    /// Copiers that are not done.
+    /// The number of copiers still running.
     copying: Rc<Cell<usize>>,
-    /// How far each auditor has read each partition.
+    /// The position of each auditor in each partition.
     audited: Rc<RefCell<[[i64; PARTITIONS as usize]; AUDITORS]>>,
-    /// When each node knew last that all are in sync.
+    /// When each node last reported all replicas in sync.
     sound_at: Rc<Cell<[Duration; NODES]>>,
 }
 
@@ -98,18 +99,16 @@ impl Default for RunProgress {
 }
 
 impl RunProgress {
-    /// How far the run is.
     #[must_use]
     pub fn phase(&self) -> RunPhase {
         self.phase.get()
     }
 
-    /// The run is that far.
     pub fn advance_to(&self, phase: RunPhase) {
         self.phase.set(phase);
     }
 
-    /// When a node knew last that all are in sync.
+    /// Returns when the node last reported all replicas in sync.
     #[must_use]
     pub fn last_in_sync_at(&self, node: usize) -> Duration {
         self.sound_at.get()[node]
@@ -125,7 +124,7 @@ impl RunProgress {
         self.copying.set(self.copying.get() - 1);
     }
 
-    /// Whether no copy is to come any more.
+    /// Returns whether all copiers have finished.
     fn is_all_copied(&self) -> bool {
         self.copying.get() == 0
     }
@@ -134,7 +133,7 @@ impl RunProgress {
         self.audited.borrow_mut()[auditor][partition as usize] = next;
     }
 
-    /// How far all auditors have read a partition.
+    /// Returns the offset up to which all auditors have read the partition.
     fn audited_up_to(&self, partition: PartitionNumber) -> i64 {
         let audited = self.audited.borrow();
         audited.iter().map(|next| next[partition as usize]).min().unwrap_or(0)
@@ -165,7 +164,7 @@ async fn connect() -> Client {
     }
 }
 
-/// Makes the topics once all brokers are in, and says when the cluster is well again.
+/// Creates the topics once all brokers have joined, and signals when the cluster has recovered.
 pub async fn watch(
     bug: Option<PlantedBug>,
     progress: RunProgress,
@@ -177,7 +176,8 @@ pub async fn watch(
             |name| NewTopic::new(name).partitions(PARTITIONS).replication_factor(NODES as i16);
         let brokers = admin.describe_cluster().await.map_or(0, |known| known.brokers.len());
         if brokers == NODES && set_elr_version(&admin, bug).await.is_ok() {
-            // Whether they are made, or were before, is seen by how they are.
+            // The health check shows whether the topics exist, no matter which attempt created
+            // them.
             let _ = admin.create_topics(&[topic(TOPIC), topic(COPIES)], false).await;
             // A broker creates the internal topics when a client looks up a coordinator.
             let _ = admin.client().coordinator(copier::GROUP).await;
@@ -206,8 +206,8 @@ pub async fn watch(
     Ok(())
 }
 
-/// Asks a node from time to time whether all are in sync. A node that came back without what it had
-/// says so only once it is in sync again: it speaks from metadata that knows its return.
+/// Polls a node for whether all replicas are in sync. A node that restarted with data loss reports
+/// this only once it is back in sync, because its metadata already reflects the restart.
 pub async fn monitor_isr(node: usize, progress: RunProgress) -> turmoil::Result {
     progress.wait_for(RunPhase::Faulty).await;
     let address = format!("{}:{PORT}", name(node));
@@ -231,7 +231,7 @@ pub async fn monitor_isr(node: usize, progress: RunProgress) -> turmoil::Result 
     Ok(())
 }
 
-/// Lets the cluster keep count of who had everything, which a promise about power rests on.
+/// Enables tracking of eligible leader replicas, on which the power-loss guarantee depends.
 async fn set_elr_version(admin: &Admin, bug: Option<PlantedBug>) -> Result<(), ClientError> {
     let level = i16::from(bug != Some(PlantedBug::NobodyIsEligible));
     let update = UpdateFeaturesUpdate {
@@ -261,7 +261,7 @@ async fn check_health(admin: &Admin) -> Result<(), String> {
     Ok(())
 }
 
-/// Writes at an even pace until the faults are over, and learns what becomes of each record.
+/// Produces at a steady rate until the faults end, and records the outcome of each record.
 pub async fn write(
     writer: usize,
     bug: Option<PlantedBug>,
@@ -319,7 +319,7 @@ fn note_abandoned(history: &RunHistory, written: RecordId, error: &ClientError) 
     history.note(None, format_args!("{} is given up: {error}", written.value()));
 }
 
-/// Reads everything from the beginning, as it comes, until the cluster is well and nothing is left.
+/// Consumes the topic from the beginning until the cluster has recovered and no records are left.
 pub async fn read(reader: usize, progress: RunProgress, history: RunHistory) -> turmoil::Result {
     let name = format!("reader {reader}");
     let isolation = Isolation::ReadUncommitted;
@@ -328,8 +328,8 @@ pub async fn read(reader: usize, progress: RunProgress, history: RunHistory) -> 
     read_topic(&name, TOPIC, isolation, &progress, &history, is_over, take).await
 }
 
-/// Reads a topic from the beginning and hands on each record with its partition and offset, until
-/// nothing more is to come and nothing is left.
+/// Consumes a topic from the beginning and passes each record on with its partition and offset,
+/// until producing has ended and no records are left.
 async fn read_topic(
     name: &str,
     topic: &str,
@@ -360,7 +360,7 @@ async fn read_topic(
                     continue 'anew;
                 }
             };
-            // The end that it knows may be that of a leader which is gone.
+            // The consumer's end offset may have come from a former leader.
             let is_silent = records.is_empty() && was_over && consumer.is_at_end();
             silences = if is_silent { silences + 1 } else { 0 };
             if silences == MAX_EMPTY_POLLS {

@@ -1,8 +1,8 @@
-//! One node: a broker and controller as it ships, on a disk of its own.
+//! A simulated node: the production broker and controller, with their own disk.
 //!
-//! A *kill* ends the process: what it wrote is there, synced or not, and its machine refuses
-//! connections. A *power cut* ends the machine: what was not synced is gone, the kernel is another
-//! one, and nobody answers at all.
+//! A *kill* terminates the process: its writes survive, synced or not, and its machine refuses
+//! connections. A *power cut* takes down the machine: unsynced writes are lost, the boot id
+//! changes, and the host does not respond at all.
 
 use std::cell::Cell;
 use std::path::{Path, PathBuf};
@@ -24,37 +24,36 @@ use crate::history::RunHistory;
 use crate::plan::NODES;
 use crate::planted::PlantedBug;
 
-/// Where brokers listen for clients and each other.
+/// The port for client and inter-broker traffic.
 pub const PORT: u16 = 9092;
 const CONTROLLER_PORT: u16 = 9093;
 const CLUSTER_ID: &str = "c2ltdWxhdGlvbi0wMDAwMA";
 const WITNESS: &str = "loss-witness";
 
-/// The name of a node on the network.
+/// Returns the host name of a node.
 #[must_use]
 pub fn name(node: usize) -> String {
     format!("broker-{}", node + 1)
 }
 
-/// What becomes of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum HostState {
     Up,
-    /// The process has ended, its machine is there.
+    /// The process has exited, but the machine is up.
     Killed,
     /// The machine is off.
     Off,
 }
 
-/// A node.
+/// A node in the simulation.
 pub struct SimulatedHost {
     node: usize,
     root: PathBuf,
-    /// The disk that fails on purpose.
+    /// The fault-injecting disk.
     pub disk: FaultDisk,
-    /// Whether its process may start.
+    /// Whether the process may start.
     starts: watch::Sender<bool>,
-    /// Whether its process is told to end.
+    /// Whether the process has been signalled to shut down.
     stops: watch::Sender<bool>,
     ended: Arc<AtomicBool>,
     life: HostState,
@@ -63,7 +62,7 @@ pub struct SimulatedHost {
 }
 
 impl SimulatedHost {
-    /// Sets a node up; its process starts at once.
+    /// Sets up a node and starts its process immediately.
     pub fn new(
         sim: &mut Sim<'_>,
         below: &Path,
@@ -94,13 +93,14 @@ impl SimulatedHost {
         Ok(Self { node, root, disk, starts, stops, ended, life, power_cuts: 0, bug })
     }
 
-    /// Where its data is.
+    /// Returns the data directory.
     #[must_use]
     pub fn root(&self) -> &Path {
         &self.root
     }
 
-    /// Whether its process ended by itself, or its disk ended the world, since anybody looked.
+    /// Reports whether the process has exited on its own, or its disk has crashed, since the last
+    /// call.
     pub fn take_exit(&mut self) -> Option<ProcessExit> {
         let has_ended = self.ended.swap(false, Ordering::SeqCst);
         match self.life {
@@ -110,23 +110,23 @@ impl SimulatedHost {
         }
     }
 
-    /// Tells the process to end, as a service manager does.
+    /// Signals the process to shut down, as a service manager does.
     pub fn stop(&self) {
         self.stops.send_replace(true);
     }
 
-    /// Ends the process.
+    /// Kills the process.
     pub fn kill(&mut self, sim: &mut Sim<'_>) {
         if self.life == HostState::Up {
             self.starts.send_replace(false);
             sim.crash(name(self.node));
-            // The machine is there: whoever connects is refused.
+            // The machine stays up, so connections are refused.
             sim.bounce(name(self.node));
             self.life = HostState::Killed;
         }
     }
 
-    /// Ends the machine.
+    /// Powers off the machine.
     pub fn cut_power(&mut self, sim: &mut Sim<'_>) -> std::io::Result<()> {
         if self.life == HostState::Off {
             return Ok(());
@@ -142,12 +142,12 @@ impl SimulatedHost {
         Ok(())
     }
 
-    /// Starts the process, and the machine where that is off.
+    /// Starts the process, powering on the machine if necessary.
     pub fn start(&mut self, sim: &mut Sim<'_>) {
         if self.life == HostState::Up && !*self.stops.borrow() {
             return;
         }
-        // One that takes too long to end is killed.
+        // A process that is too slow to shut down is killed.
         self.kill(sim);
         self.ended.store(false, Ordering::SeqCst);
         self.stops.send_replace(false);
@@ -159,16 +159,16 @@ impl SimulatedHost {
     }
 }
 
-/// Why a process is not there any more.
+/// The reason why a process exited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProcessExit {
-    /// It gave up.
+    /// The process exited on its own.
     Itself,
-    /// Its disk did, and its machine with it.
+    /// Its disk crashed and took the machine down.
     Disk,
 }
 
-/// What a process is made of, each time anew.
+/// The inputs of a broker process, recreated for each start.
 #[derive(Clone)]
 struct BrokerProcess {
     node: usize,
@@ -190,7 +190,8 @@ impl BrokerProcess {
                 let history = self.history.clone();
                 let ready = |_: &_| history.note(None, format_args!("{} serves", name(self.node)));
                 let asked = Cell::new(false);
-                // The node asks again while it hands over: a second signal would end it at once.
+                // The node waits for a signal again during controlled shutdown, and a second one
+                // would terminate it immediately.
                 let told = || {
                     let (must_stop, is_told) = (self.must_stop.clone(), asked.replace(true));
                     async move {
@@ -214,11 +215,11 @@ impl BrokerProcess {
 
 /// Waits for a flag that the simulation sets.
 async fn wait_until_set(mut flag: watch::Receiver<bool>) {
-    // Its sender is gone only with the simulation.
+    // The sender is only dropped when the simulation ends.
     let _ = flag.wait_for(|is_set| *is_set).await;
 }
 
-/// Whose a directory is, so that no id is drawn.
+/// Formats a data directory with fixed ids, so that the node generates no random one.
 fn format(disk: &FaultDisk, root: &Path, node: usize, seed: u64) -> std::io::Result<()> {
     std::fs::create_dir_all(root)?;
     let id = Uuid::from_u128((u128::from(seed) << 64) | 0x8000_0000_0000_0000 | (node as u128 + 1));
@@ -273,7 +274,7 @@ fn config(node: usize, root: &Path, bug: Option<PlantedBug>) -> Config {
         .expect("these settings are fine")
 }
 
-/// What a machine that was switched off cannot say of itself: its kernel is another one.
+/// Changes the boot id in the loss witness, as a real reboot would.
 fn forge_boot_id(witness: &Path, time: usize) -> std::io::Result<()> {
     let Ok(text) = std::fs::read_to_string(witness) else { return Ok(()) };
     let body = text.split_inclusive('\n').filter(|line| !line.starts_with("crc="));

@@ -1,17 +1,17 @@
-//! Whole brokers in one process: three nodes as they ship form a cluster on a simulated network, in
-//! virtual time, on disks that lose what was not synced. One seed says everything that happens to
-//! them (`docs/decisions/0006-whole-brokers-on-turmoil.md`).
+//! Simulates whole brokers in one process: three production nodes form a cluster on a simulated
+//! network, in virtual time, on disks that lose unsynced writes. One seed determines everything
+//! that happens to them (`docs/decisions/0006-whole-brokers-on-turmoil.md`).
 //!
-//! | Module | What it is for |
+//! | Module | Purpose |
 //! | --- | --- |
-//! | [`plan`] | which faults a seed stands for, and when |
-//! | [`host`] | one node with its disk, its life and its deaths |
-//! | [`clients`] | who writes, who reads, who waits for the cluster to be well |
-//! | [`history`] | what clients were told |
-//! | [`check`] | what must hold between that and the logs |
+//! | [`plan`] | the fault schedule of a seed |
+//! | [`host`] | one node with its disk, starts and crashes |
+//! | [`clients`] | writers, readers and the health watcher |
+//! | [`history`] | what clients observed |
+//! | [`check`] | invariants between the history and the logs |
 //! | [`planted`] | bugs that must be found |
-//! | [`rng`] | chance that follows from a seed, as in all simulations |
-//! | [`run`] | all of it together |
+//! | [`rng`] | the seeded PRNG, as in all simulations |
+//! | [`run`] | the simulation driver |
 #![forbid(unsafe_code)]
 
 pub mod check;

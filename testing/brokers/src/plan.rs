@@ -1,69 +1,68 @@
-//! Which faults a seed stands for, and when. The plan is made before anything runs, so it is the
-//! same however the run goes.
+//! Derives a fault schedule from a seed. The plan is made up front, so it does not depend on the
+//! course of the run.
 //!
-//! What is promised bounds what is done: `min.insync.replicas` − 1 losses at a time. Whether an
-//! earlier loss has been made good is known only while it runs (`run`), so a loss that would be one
-//! too many becomes a kill.
+//! Faults stay within the durability guarantee: at most `min.insync.replicas` − 1 nodes lose data
+//! at a time. Whether an earlier loss has been repaired is known only at run time (`run`), so a
+//! fault that would exceed the limit is downgraded to a kill.
 
 use std::time::Duration;
 
 use crate::rng::Rng;
 
-/// Nodes of a cluster.
+/// The number of nodes in the cluster.
 pub const NODES: usize = 3;
-/// How long faults go on.
+/// How long faults are injected.
 pub const FAULT_PERIOD: Duration = Duration::from_secs(25);
-/// How long a message takes at most, in milliseconds, where nothing is slow.
+/// The maximum latency of a healthy link, in milliseconds.
 pub const FAST_MILLIS: u64 = 8;
-/// How long a process is gone that is started again at once.
+/// The downtime of a process that is restarted immediately.
 const DOWN: Duration = Duration::from_millis(10);
-/// The cluster forms, and somebody writes, before the first fault.
+/// The delay before the first fault, which lets the cluster form and clients produce.
 const FIRST_AT: Duration = Duration::from_secs(2);
 
-/// A node, by its index.
 pub type NodeIndex = usize;
 
-/// What happens.
+/// A fault, or the repair of one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// The process ends; its machine refuses connections until it is back.
+    /// The process is killed. Its machine refuses connections until it restarts.
     Kill(NodeIndex),
-    /// The process is told to end, and hands over what it leads.
+    /// The process shuts down gracefully and hands over its leaderships.
     Stop(NodeIndex),
-    /// The machine ends with everything that was not synced, and says nothing until it is back.
+    /// The machine loses power and all unsynced writes, and does not respond until it restarts.
     CutPower(NodeIndex),
-    /// A process starts again.
+    /// The process restarts.
     Start(NodeIndex),
-    /// What two nodes send each other waits, as behind a cut that TCP survives.
+    /// Traffic between two nodes is held back, as in a network partition that TCP survives.
     Hold(NodeIndex, NodeIndex),
-    /// What waited is delivered.
+    /// The held traffic is delivered.
     Release(NodeIndex, NodeIndex),
-    /// A node is cut off from everybody, clients too.
+    /// A node is cut off from all nodes and clients.
     Isolate(NodeIndex),
-    /// It is back, and what waited is delivered.
+    /// The node is reconnected, and the held traffic is delivered.
     Rejoin(NodeIndex),
-    /// What two nodes send each other is lost.
+    /// Traffic between two nodes is dropped.
     Drop(NodeIndex, NodeIndex),
-    /// What the first sends the second is lost.
+    /// Traffic from the first node to the second is dropped.
     DropOneWay(NodeIndex, NodeIndex),
-    /// Messages arrive again.
+    /// Traffic is no longer dropped.
     Repair(NodeIndex, NodeIndex),
-    /// Messages between two nodes take as long as this, in milliseconds.
+    /// Messages between two nodes have this latency, in milliseconds.
     Slow(NodeIndex, NodeIndex, u64),
-    /// The disk of a node has no room.
+    /// The node's disk is full.
     Fill(NodeIndex),
-    /// It has.
+    /// The node's disk has free space again.
     Empty(NodeIndex),
-    /// A step of a node's disk fails, so many steps from now.
+    /// An operation on the node's disk fails after this many steps.
     FailStep(NodeIndex, u64),
-    /// A write of a node is torn, so many steps from now, and its power is gone then.
+    /// A write is torn after this many steps, and the node loses power.
     TearStep(NodeIndex, u64),
 }
 
-/// A fault with its time, from the moment at which the cluster serves.
+/// A fault and its time, measured from when the cluster starts serving.
 pub type ScheduledFault = (Duration, Fault);
 
-/// What a seed stands for.
+/// Returns the fault schedule of a seed.
 #[must_use]
 pub fn faults_for_seed(seed: u64) -> Vec<ScheduledFault> {
     let mut planner = FaultPlanner { rng: Rng::new(seed), plan: Vec::new() };
@@ -133,8 +132,8 @@ impl FaultPlanner {
         }
     }
 
-    /// All end within a moment, one of them without what it had not synced; and that one is the
-    /// first to come back.
+    /// Takes all nodes down almost at once. One of them loses its unsynced writes and restarts
+    /// first.
     fn add_cluster_outage(&mut self, at: Duration, until: Duration, node: NodeIndex) {
         let others = (0..NODES).filter(|other| *other != node);
         for other in others {
@@ -166,7 +165,6 @@ impl FaultPlanner {
 mod tests {
     use super::*;
 
-    /// A seed would not say what happened.
     #[test]
     fn a_seed_is_one_plan() {
         assert_eq!(faults_for_seed(7), faults_for_seed(7));

@@ -1,5 +1,6 @@
-//! Bugs that must be found. None is in a broker: each is a world that breaks a promise, or a client
-//! that is told more than it asked for, so that what ships is what is tested.
+//! Planted bugs that the checks must find. None of them changes the broker: each is an environment
+//! that violates an assumption, or a client that receives more than it should. The code under test
+//! is thus the code that ships.
 
 use std::collections::HashSet;
 use std::fs::File;
@@ -12,31 +13,29 @@ use milena_storage::Disk;
 use milena_storage::disk::{DirectoryEntry, DiskSpace, FaultDisk, OpenMode};
 use parking_lot::Mutex;
 
-/// A bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PlantedBug {
-    /// What the leader alone has is taken for acknowledged by all in sync.
+    /// Records that only the leader has are treated as acknowledged by the whole ISR.
     AcknowledgedByLeader,
-    /// A node that comes back without its unsynced records says that it has lost nothing.
+    /// A node that restarts without its unsynced records claims to have lost nothing.
     LossyRestartKeepsItsPlace,
-    /// Votes and metadata count although they are not on the disk. A cluster survives this.
+    /// Votes and metadata count although they are not on disk. A cluster survives this.
     UnsyncedMetadataCounts,
-    /// Whoever is there leads, whatever it has.
+    /// Any live replica may become leader, regardless of its log.
     UncleanElections,
-    /// What is sent again is written again.
+    /// Retries are appended as duplicates.
     RetriesWithoutSequences,
-    /// Nobody knows who had everything, besides those in sync (KIP-966).
+    /// Eligible leader replicas outside the ISR are not tracked (KIP-966).
     NobodyIsEligible,
-    /// Leaders show undecided and aborted records to clients that read committed ones.
+    /// Leaders return open and aborted transactions to read-committed consumers.
     UndecidedIsShown,
-    /// Any replica does, and leaders do not to ordinary consumers.
+    /// The same for fetches from any replica, while ordinary consumers of leaders are unaffected.
     UndecidedAtFollowers,
-    /// A node that starts again shows deleted records.
+    /// A restarted node serves deleted records.
     DeletedRecordsComeBack,
 }
 
 impl PlantedBug {
-    /// All of them.
     pub const ALL: [Self; 9] = [
         Self::AcknowledgedByLeader,
         Self::LossyRestartKeepsItsPlace,
@@ -49,14 +48,14 @@ impl PlantedBug {
         Self::DeletedRecordsComeBack,
     ];
 
-    /// Whether brokers defend themselves against it, so that no check can find it: a voter notices
-    /// that it has lost metadata, and does not vote before it has caught up.
+    /// Returns whether brokers tolerate the bug, so that no check can find it: a voter detects that
+    /// it has lost metadata, and does not vote until it has caught up.
     #[must_use]
     pub fn is_survived(self) -> bool {
         self == Self::UnsyncedMetadataCounts
     }
 
-    /// A seed that finds it soon, or would without the brokers' defence.
+    /// Returns a seed that exposes the bug quickly, or would if brokers did not tolerate it.
     #[must_use]
     pub fn revealing_seed(self) -> u64 {
         match self {
@@ -70,7 +69,7 @@ impl PlantedBug {
         }
     }
 
-    /// In words.
+    /// Returns a short description.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -87,7 +86,7 @@ impl PlantedBug {
     }
 }
 
-/// The disk as a node sees it.
+/// Returns the disk that a node uses under the given bug.
 pub(crate) fn disk(disk: &FaultDisk, bug: Option<PlantedBug>) -> Arc<dyn Disk> {
     match bug {
         Some(PlantedBug::UnsyncedMetadataCounts | PlantedBug::DeletedRecordsComeBack) => {
@@ -102,13 +101,13 @@ pub(crate) fn disk(disk: &FaultDisk, bug: Option<PlantedBug>) -> Arc<dyn Disk> {
     }
 }
 
-/// A disk that says of metadata that it is on the medium when it is not, or, instead, of the file
-/// that says where logs begin that it is replaced.
+/// A disk that only pretends to sync metadata or, with `forgets_log_start`, only pretends to
+/// replace the log start offset checkpoint.
 #[derive(Debug)]
 struct LyingDisk {
     disk: FaultDisk,
     forgets_log_start: bool,
-    /// The inodes of the metadata's files.
+    /// The inodes of the metadata log's files.
     metadata: Mutex<HashSet<u64>>,
 }
 

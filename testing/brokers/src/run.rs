@@ -1,4 +1,4 @@
-//! A seed from its beginning to its end.
+//! Runs the simulation of one seed.
 
 use std::cell::RefCell;
 use std::net::IpAddr;
@@ -18,42 +18,41 @@ use crate::host::{ProcessExit, SimulatedHost, name};
 use crate::plan::{self, FAULT_PERIOD, Fault, NODES, ScheduledFault};
 use crate::planted::PlantedBug;
 
-/// How much time goes by between two deliveries of the network.
+/// The interval between two network deliveries.
 const TICK: Duration = Duration::from_millis(2);
-/// How long the whole may take, in virtual time, until the cluster must be well.
+/// The virtual time limit of a run, by which the cluster must have recovered.
 const LONGEST: Duration = Duration::from_secs(180);
-/// When all simulations begin, in seconds since 1970.
+/// The start time of every simulation, in seconds since the Unix epoch.
 const EPOCH: u64 = 1_800_000_000;
 
-/// Set to anything, the directories of the nodes are kept, to be looked at.
+/// If this environment variable is set, the nodes' directories are kept for inspection.
 const KEEP: &str = "BROKERS_KEEP";
 
 thread_local! {
-    /// What panicked on this thread since a run began.
+    /// The panics on this thread since the run started.
     static PANICS: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
 }
 
-/// What came of a seed.
+/// The result of a run.
 #[derive(Debug)]
 pub struct SimulationOutcome {
-    /// What was seen.
     pub seen: ClientObservations,
-    /// What did not hold.
+    /// The violated invariant, if any.
     pub violation: Option<InvariantViolation>,
 }
 
-/// Plays a seed.
+/// Runs the simulation for a seed.
 ///
 /// # Errors
-/// When the machine that this runs on has no room.
+/// Fails if the host machine is out of space.
 pub fn play(seed: u64, bug: Option<PlantedBug>) -> std::io::Result<SimulationOutcome> {
     play_plan(seed, plan::faults_for_seed(seed), bug)
 }
 
-/// Plays a plan; the seed is left the network and whatever chance there is in brokers.
+/// Runs a given fault plan. The seed only drives the network and the brokers' randomness.
 ///
 /// # Errors
-/// When the machine that this runs on has no room.
+/// Fails if the host machine is out of space.
 pub fn play_plan(
     seed: u64,
     plan: Vec<ScheduledFault>,
@@ -105,14 +104,14 @@ fn check_run(
     check::check(seen, &logs)
 }
 
-/// On a file system in memory where there is one: nothing here needs a disk.
+/// Creates a temporary directory, in memory if possible, since no real disk is needed.
 fn directory() -> std::io::Result<tempfile::TempDir> {
     let memory = Path::new("/dev/shm");
     if memory.is_dir() { tempfile::tempdir_in(memory) } else { tempfile::tempdir() }
 }
 
-/// A bug in a broker is a panic, which would end its process. Within a task it ends the task only,
-/// so it is kept here.
+/// Records panics. A bug in a broker panics and would terminate a real process, but here it only
+/// ends one task.
 fn catch_panics() {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {
@@ -128,7 +127,7 @@ fn catch_panics() {
     PANICS.with_borrow_mut(Vec::clear);
 }
 
-/// Starts all clients, each on a host of its own; returns the names of these.
+/// Starts each client on its own host and returns the host names.
 fn start_clients(
     sim: &mut Sim<'_>,
     seed: u64,
@@ -166,7 +165,6 @@ fn start_clients(
     hosts.names
 }
 
-/// The hosts of clients.
 struct ClientHosts<'s, 'n> {
     sim: &'s mut Sim<'n>,
     names: Vec<String>,
@@ -179,21 +177,21 @@ impl ClientHosts<'_, '_> {
     }
 }
 
-/// Nodes, clients and what happens to them.
+/// The nodes, clients and fault schedule of a run.
 struct ClusterSimulation {
     hosts: Vec<SimulatedHost>,
     plan: Vec<ScheduledFault>,
     next_fault: usize,
     progress: RunProgress,
     history: RunHistory,
-    /// When the cluster began to serve.
+    /// When the cluster started serving.
     began_at: Option<Duration>,
-    /// Hosts of clients.
+    /// The clients' host names.
     clients: Vec<String>,
-    /// Who lost something last, or may yet, and when it came back: until it is in sync again nobody
-    /// else may lose anything.
+    /// The node that last lost data, or may still do so, and when it restarted. No other node may
+    /// lose data until it is back in sync.
     lossy_node: Option<(usize, Option<Duration>)>,
-    /// Links that drop, as who does not reach whom.
+    /// The links that drop traffic, as pairs of sender and receiver.
     dropping: Vec<(IpAddr, IpAddr)>,
 }
 
@@ -224,7 +222,7 @@ impl ClusterSimulation {
         })
     }
 
-    /// Runs until everybody is done, or the time is over.
+    /// Runs until all clients have finished or the time limit is reached.
     fn run(&mut self, sim: &mut Sim<'_>) -> std::io::Result<Result<(), String>> {
         loop {
             match sim.step() {
@@ -240,7 +238,7 @@ impl ClusterSimulation {
         }
     }
 
-    /// Ends what has ended.
+    /// Takes down the hosts whose process has exited or whose disk has crashed.
     fn handle_exits(&mut self, sim: &mut Sim<'_>) -> std::io::Result<()> {
         for (node, host) in self.hosts.iter_mut().enumerate() {
             match host.take_exit() {
@@ -284,7 +282,7 @@ impl ClusterSimulation {
         Ok(())
     }
 
-    /// What is done instead of a fault that would lose more than is promised to be survived.
+    /// Replaces a fault that would lose more data than the cluster guarantees to survive.
     fn limit_data_loss(&mut self, fault: Fault) -> Fault {
         let (Fault::CutPower(node) | Fault::TearStep(node, _) | Fault::FailStep(node, _)) = fault
         else {
@@ -301,7 +299,7 @@ impl ClusterSimulation {
     }
 
     fn start(&mut self, sim: &mut Sim<'_>, node: usize) {
-        // What was going to fail and has not fails no more: from here on nothing is lost.
+        // Disarm a disk fault that has not fired yet, so that nothing more is lost.
         self.hosts[node].disk.clear_fault();
         self.hosts[node].start(sim);
         if let Some((loser, back_at @ None)) = &mut self.lossy_node
@@ -353,7 +351,7 @@ impl ClusterSimulation {
         Ok(())
     }
 
-    /// Everybody but a node.
+    /// Returns the host names of all clients and all other nodes.
     fn others(&self, node: usize) -> impl Iterator<Item = String> {
         let nodes = (0..NODES).filter(move |other| *other != node).map(name);
         nodes.chain(self.clients.clone())
@@ -377,7 +375,7 @@ impl ClusterSimulation {
         });
     }
 
-    /// From here on nothing more happens to anybody.
+    /// Repairs all faults. No more are injected after this.
     fn heal(&mut self, sim: &mut Sim<'_>) {
         for one in 0..NODES {
             for other in self.others(one) {

@@ -1,4 +1,4 @@
-//! Log lines of brokers with the time of the simulation, and who says them.
+//! Prints broker logs with the simulation time and their source.
 
 use std::fmt;
 
@@ -14,13 +14,13 @@ impl FormatTime for VirtualTime {
     }
 }
 
-/// Shows what a filter lets through, such as `info,turmoil=warn`, from now on.
+/// Enables logging with a filter such as `info,turmoil=warn`.
 pub fn logs(filter: &str) {
     let shown = tracing_subscriber::fmt()
         .with_env_filter(EnvFilter::new(filter))
         .with_timer(VirtualTime)
         .with_ansi(false)
         .with_writer(std::io::stdout);
-    // Another test of this process may show them already.
+    // Another test in this process may have enabled logging already.
     let _ = shown.try_init();
 }

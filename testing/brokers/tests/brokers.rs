@@ -1,4 +1,4 @@
-//! Many seeds of whole brokers.
+//! Runs the whole-broker simulation with many seeds.
 
 use std::process::{Command, Stdio};
 
@@ -9,9 +9,8 @@ fn number(variable: &str) -> Option<u64> {
     std::env::var(variable).ok()?.parse().ok()
 }
 
-/// A seed that is played in a process of its own, as a person plays it again: within one process
-/// the numbers of tokio's tasks go on, and with them the order in which the sockets of a killed
-/// host close.
+/// Runs a seed in its own process, as a developer reproducing it would. Within one process, tokio's
+/// task ids keep increasing, which changes the order in which a killed host's sockets close.
 fn played(seed: u64, bug: Option<PlantedBug>) -> Vec<String> {
     let output = Command::new(std::env::current_exe().unwrap())
         .args([ONE, "--exact", "--nocapture"])
@@ -25,21 +24,20 @@ fn played(seed: u64, bug: Option<PlantedBug>) -> Vec<String> {
     lines.lines().filter(|line| line.starts_with(MARK)).map(str::to_owned).collect()
 }
 
-/// How long a play took in it, in milliseconds, and what it violated.
+/// Returns the simulated duration of a run in milliseconds, and its violation, if any.
 fn end_of(lines: &[String]) -> (u64, Option<&str>) {
     let end = lines.last().and_then(|line| line[MARK.len()..].split_once(" ms: "));
     let (ended_at, violation) = end.unwrap_or(("0", "the process ended"));
     (ended_at.parse().unwrap_or(0), Some(violation).filter(|violation| *violation != "-"))
 }
 
-/// The test that plays one seed.
+/// The name of the test that runs a single seed.
 const ONE: &str = "nothing_acknowledged_is_lost_whatever_happens";
-/// What the lines of a play begin with.
+/// The prefix of a run's output lines.
 const MARK: &str = "| ";
 
-/// An acknowledged record would be gone, be there twice or elsewhere, or be copied more or less
-/// than once by a group that copies in transactions; or a cluster would stay broken after its
-/// faults.
+/// Checks that no acknowledged record is lost, duplicated or moved, that a transactional group
+/// copies each record exactly once, and that the cluster recovers after its faults.
 #[test]
 fn nothing_acknowledged_is_lost_whatever_happens() {
     if let Some(seed) = number("BROKERS_SEED") {
@@ -70,10 +68,10 @@ fn nothing_acknowledged_is_lost_whatever_happens() {
     assert_eq!(violations, 0);
 }
 
-/// Schedules in which each bug must be found.
+/// The number of schedules within which each bug must be found.
 const BUG_SEEDS: u64 = 40;
 
-/// The checks would see nothing, and their silence mean nothing.
+/// Shows that the checks can fail, so that passing them means something.
 #[test]
 fn planted_bugs_are_found() {
     let seeds = number("BROKERS_BUG_SEEDS").unwrap_or(BUG_SEEDS);
@@ -109,11 +107,10 @@ fn a_cluster_survives_disks_that_do_not_sync_metadata() {
     assert_eq!(end_of(&played(bug.revealing_seed(), Some(bug))).1, None);
 }
 
-/// Lines of a transcript that have to come again. Later ones have differed by milliseconds;
-/// tokio's `watch` wakes its waiters in random order.
+/// The number of transcript lines that must be reproducible. Later lines have differed by
+/// milliseconds, because tokio's `watch` wakes its waiters in random order.
 const REPEATED_LINES: usize = 1000;
 
-/// A seed could not be looked at again.
 #[test]
 fn a_seed_begins_in_the_same_way_again() {
     let runs = [(); 3].map(|()| played(1, None));

@@ -5,7 +5,7 @@
 
 use crate::target::{FuzzInput, TargetKind};
 
-/// The corpus of a target.
+/// Returns the corpus of a target.
 #[must_use]
 pub fn corpus_inputs(kind: TargetKind) -> Vec<FuzzInput> {
     let text = match kind {

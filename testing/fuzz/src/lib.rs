@@ -1,11 +1,10 @@
-//! Fuzzes every decoder of bytes from the network or the disk, and everything that decides about
-//! logins.
+//! Fuzzes every decoder of network or disk data, and all authentication code.
 //!
-//! It needs no instrumented compiler. The first inputs are valid messages, made from their
-//! declarations. Seeded mutations damage them, and damaged inputs that still decode are damaged
-//! further. Each execution is checked for its result and for the memory that it took. The same seed
-//! gives the same executions. A panic prints the input and ends the process. Inputs that made a
-//! decoder fail are kept in `corpus/` and run first.
+//! No compiler instrumentation is needed. The initial inputs are valid messages generated from
+//! their declarations. Seeded mutations corrupt them, and corrupted inputs that still decode are
+//! mutated further. Each execution is checked for its result and its memory use. The same seed
+//! gives the same executions. A panic prints the input and terminates the process. Inputs that made
+//! a decoder fail are kept in `corpus/` and run first.
 //!
 //! The targets named `canary-*` have one planted bug each. A fuzzer that misses these would miss
 //! real bugs too.

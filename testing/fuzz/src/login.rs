@@ -1,4 +1,5 @@
-//! Messages that clients send before they have logged in, and the files that decide about logins.
+//! Messages that clients send before they are authenticated, and the files that configure
+//! authentication.
 
 use milena_auth::http::HttpAnswer;
 use milena_auth::jaas::JaasConfig;
@@ -15,10 +16,10 @@ use crate::target::FuzzInput;
 
 /// A key set, and tokens that were signed with its keys.
 const TOKENS: &str = include_str!("../../../auth/tests/fixtures/jose4j-tokens.txt");
-/// A trust store in PKCS12 that is not encrypted.
+/// An unencrypted PKCS12 truststore.
 const OPEN_TRUST_STORE: &[u8] = include_bytes!("../../../auth/tests/fixtures/open-trust.p12");
 const PRIVATE_KEY: &str = "-----BEGIN PRIVATE KEY-----\nMAA=\n-----END PRIVATE KEY-----\n";
-/// A certificate that names an authority.
+/// A CA certificate.
 const CERTIFICATE: &[u8] = include_bytes!("../../../auth/tests/fixtures/authority.pem");
 const JAAS: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required // comment\n\
                     username=admin password='a\\101' /* more */ user_admin=\"a\\\"b\";";
@@ -27,13 +28,13 @@ const TOKEN_TIME_MS: i64 = 1_500_000;
 const MECHANISM: ScramMechanism = ScramMechanism::Sha256;
 const SCRAM_FIRST: &[u8] = b"n,,n=alice,r=client";
 
-/// Reads a message and returns whether it was accepted. It fails if that was wrong.
+/// Reads a message and returns whether it was accepted. Fails if it was wrongly accepted.
 type ReadMessage = fn(&LoginState, &[u8]) -> Result<bool, String>;
 
-/// How messages are read. The index of an input is a place here.
+/// The message readers, indexed by an input's message index.
 const MESSAGES: [ReadMessage; 6] =
     [plain_login, scram_first, scram_proof, oauthbearer_login, signed_token, unsigned_token];
-/// How files are read, in the same way.
+/// The file readers, indexed in the same way.
 const FILES: [fn(&[u8]) -> bool; 6] = [
     |bytes| std::str::from_utf8(bytes).is_ok_and(|text| JaasConfig::read(text).is_ok()),
     |bytes| Identity::read(bytes, bytes).is_ok(),
@@ -43,17 +44,17 @@ const FILES: [fn(&[u8]) -> bool; 6] = [
     |bytes| HttpAnswer::read(bytes, true).is_ok(),
 ];
 
-/// What a server knows about its users.
+/// A server's authentication state.
 pub struct LoginState {
     keys: KeySet,
     rules: TokenRules,
     credential: ScramCredential,
-    /// The only proof that is right for [`SCRAM_FIRST`].
+    /// The only valid proof for [`SCRAM_FIRST`].
     proof: Vec<u8>,
 }
 
 impl LoginState {
-    /// A server with the user `alice`, whose password is `pencil`.
+    /// Creates the state of a server with the user `alice`, whose password is `pencil`.
     ///
     /// # Panics
     /// When the fixtures are broken.
@@ -80,7 +81,7 @@ impl LoginState {
         Ok(ScramServer::challenge(MECHANISM, &first, self.credential.clone(), "server"))
     }
 
-    /// Valid messages.
+    /// Returns valid messages as initial inputs.
     #[must_use]
     pub fn messages(&self) -> Vec<FuzzInput> {
         let unsigned = "eyJhbGciOiJub25lIn0.eyJzdWIiOiJhbGljZSIsImV4cCI6MjAwMH0.";
@@ -160,7 +161,7 @@ fn unsigned_token(_: &LoginState, message: &[u8]) -> Result<bool, String> {
     Ok(UnsafeUnsignedTokens::default().check(token, TOKEN_TIME_MS).is_ok())
 }
 
-/// Valid files.
+/// Returns valid files as initial inputs.
 #[must_use]
 pub fn files() -> Vec<FuzzInput> {
     let keys = TOKENS.lines().next().unwrap_or_default();

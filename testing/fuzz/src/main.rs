@@ -1,4 +1,4 @@
-//! The command `milena-fuzz`. It first runs the canaries, then the other targets.
+//! The `milena-fuzz` command. Runs the canaries first, then the other targets.
 
 #![forbid(unsafe_code)]
 
@@ -10,19 +10,19 @@ use milena_fuzz::runner::{self, FuzzFinding, FuzzReport};
 use milena_fuzz::target::TargetKind;
 use milena_fuzz::{corpus, sample::Random, security};
 
-/// Executions within which a canary must be found.
+/// The number of executions within which a canary's bug must be found.
 const CANARY_EXECUTIONS: u64 = 200_000;
 
 /// Fuzzes the decoders. Fails if it finds a bug, or misses a planted one.
 #[derive(Parser)]
 struct Arguments {
-    /// The number of executions, shared by the targets and threads.
+    /// The total number of executions, divided among targets and threads.
     #[arg(long, default_value_t = 1_000_000)]
     execs: u64,
-    /// The seed of all that is random.
+    /// The random seed.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Only this target: frame, requests, responses, metadata-records, other-records, batches,
+    /// Run only this target: frame, requests, responses, metadata-records, other-records, batches,
     /// codecs, login-frames, login-messages, login-files, canary-panic, canary-memory or
     /// canary-change.
     #[arg(long)]
@@ -32,10 +32,10 @@ struct Arguments {
     /// jwt, jwt-signed and jwks.
     #[arg(long, conflicts_with = "target")]
     security: bool,
-    /// The number of threads; by default one for each processor.
+    /// The number of threads. Defaults to one per CPU.
     #[arg(long)]
     threads: Option<usize>,
-    /// Run one input, in the form in which findings are printed.
+    /// Run a single input, given in the format in which findings are printed.
     #[arg(long, requires = "target")]
     replay: Option<String>,
 }
@@ -90,7 +90,8 @@ fn fuzz(arguments: &Arguments) -> Result<(), String> {
     Ok(())
 }
 
-/// The share of a target. The codecs are slow and come from well-tested libraries, so they get few.
+/// Returns a target's share of the executions. The codecs get few, because they are slow and come
+/// from well-tested libraries.
 fn execution_budget(kind: TargetKind, executions: u64) -> u64 {
     match kind {
         TargetKind::Codecs => executions / 50,
@@ -102,7 +103,7 @@ fn execution_budget(kind: TargetKind, executions: u64) -> u64 {
     }
 }
 
-/// Checks that every planted bug is found. The one that panics runs in a process of its own.
+/// Checks that every planted bug is found. The one that panics runs in a separate process.
 fn check_canaries(seed: u64) -> Result<(), String> {
     for kind in TargetKind::CANARIES {
         let found = if kind == TargetKind::CanaryPanic {

@@ -1,9 +1,9 @@
-//! Damages inputs: flips bits, writes extreme numbers and wrong lengths, and removes or repeats
-//! pieces.
+//! Mutates inputs: flips bits, writes extreme numbers and wrong lengths, and removes or repeats
+//! chunks.
 
 use crate::sample::Random;
 
-/// The largest size of an input.
+/// The maximum size of an input.
 const MAX_BYTES: usize = 4096;
 /// The encoded numbers at which length checks are most likely to fail.
 const EXTREMES: &[&[u8]] = &[
@@ -27,7 +27,7 @@ const EXTREMES: &[&[u8]] = &[
     &[0x80, 0, 0, 0, 0, 0, 0, 0],
 ];
 
-/// Damages `bytes` one to four times. Pieces of `other`, another input, may be copied in.
+/// Applies one to four mutations to `bytes`. Chunks of `other`, another input, may be spliced in.
 pub fn mutate(bytes: &mut Vec<u8>, other: &[u8], random: &mut Random) {
     for _ in 0..=random.below(4) {
         mutate_once(bytes, other, random);

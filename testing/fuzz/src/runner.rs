@@ -8,32 +8,29 @@ use crate::mutate::mutate;
 use crate::sample::Random;
 use crate::target::{FuzzInput, FuzzTarget, TargetKind};
 
-/// The most inputs that a pool keeps besides the first ones.
+/// The maximum number of inputs that a pool keeps in addition to the initial ones.
 const POOL_GROWTH: usize = 1000;
 /// One in this many executions does not mutate its input.
 const UNCHANGED_EVERY: usize = 64;
 
-/// The figures of a run.
+/// The statistics of a run.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct FuzzReport {
-    /// Executions.
     pub executions: u64,
-    /// Those whose input was accepted.
+    /// The number of executions whose input was accepted.
     pub accepted: u64,
     /// A hash over all inputs and results: equal for equal seeds.
     pub trace: u64,
-    /// The duration.
+    /// The duration of the run.
     pub took: Duration,
 }
 
-/// A bug, with the input that shows it.
+/// A bug and the input that triggers it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FuzzFinding {
-    /// The target.
     pub kind: TargetKind,
-    /// What is wrong.
+    /// A description of the bug.
     pub what: String,
-    /// The input.
     pub input: FuzzInput,
 }
 
@@ -41,7 +38,7 @@ thread_local! {
     static CURRENT: RefCell<Option<(TargetKind, FuzzInput)>> = const { RefCell::new(None) };
 }
 
-/// From now on, a panic also prints the current input. Call this once per process.
+/// Installs a panic hook that also prints the current input. Call this once per process.
 pub fn print_input_on_panic() {
     let previous = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |info| {
@@ -54,7 +51,7 @@ pub fn print_input_on_panic() {
     }));
 }
 
-/// An input as one line of a corpus file: the index of the message, and its bytes in hex.
+/// Formats an input as one line of a corpus file: the message index, then the bytes in hex.
 #[must_use]
 pub fn format_input(input: &FuzzInput) -> String {
     input.bytes.iter().fold(format!("{} ", input.message_index), |mut line, byte| {
@@ -67,7 +64,7 @@ pub fn format_input(input: &FuzzInput) -> String {
 /// Runs one input; returns whether it was accepted.
 ///
 /// # Errors
-/// When it shows a bug.
+/// Returns a finding if the input triggers a bug.
 pub fn replay(kind: TargetKind, input: &FuzzInput) -> Result<bool, FuzzFinding> {
     execute(&mut FuzzTarget::new(kind), kind, input)
 }
@@ -92,7 +89,7 @@ fn execute(
 /// Executes a target this many times.
 ///
 /// # Errors
-/// When it finds a bug.
+/// Returns the first bug found.
 pub fn run(kind: TargetKind, seed: u64, executions: u64) -> Result<FuzzReport, FuzzFinding> {
     let started = Instant::now();
     let mut target = FuzzTarget::new(kind);
@@ -102,7 +99,7 @@ pub fn run(kind: TargetKind, seed: u64, executions: u64) -> Result<FuzzReport, F
     let mut report = FuzzReport::default();
     let mut input = FuzzInput { message_index: 0, bytes: Vec::new() };
     while report.executions < executions {
-        // Half of the executions start from the first, valid inputs, however large the pool grows.
+        // Half of the executions start from the valid initial inputs, however large the pool grows.
         let choice = if random.one_in(2) { seeds } else { pool.len() };
         let Some(parent) = pool.get(random.below(choice)) else { break };
         input.message_index = parent.message_index;
@@ -119,7 +116,7 @@ pub fn run(kind: TargetKind, seed: u64, executions: u64) -> Result<FuzzReport, F
             .trace
             .wrapping_mul(31)
             .wrapping_add(input.bytes.len() as u64 * 2 + u64::from(accepted));
-        // Damaged inputs that still decode are a good start for further damage. Some are kept.
+        // Mutated inputs that still decode are a good basis for further mutation, so keep some.
         if accepted && random.one_in(32) {
             if pool.len() < seeds + POOL_GROWTH {
                 pool.push(input.clone());

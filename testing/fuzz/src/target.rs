@@ -1,4 +1,4 @@
-//! The targets. Each makes its first inputs and checks one execution.
+//! The fuzz targets. Each generates its initial inputs and checks one execution.
 
 use bytes::Bytes;
 use milena_protocol::api::header::{RequestHeader, ResponseHeader};
@@ -24,39 +24,38 @@ use crate::security::{self, SecurityParser};
 const FIXED_BYTES: usize = 4 * 1024;
 /// The limit for decompressed data.
 const PLAIN_LIMIT_BYTES: usize = 64 * 1024;
-/// The memory of a codec itself. The window of Zstandard, of at most 8 MiB, does not count here:
-/// its library has its own allocator.
+/// The memory allowed for a codec's own state. Zstandard's window of up to 8 MiB is not counted,
+/// because its library has its own allocator.
 const CODEC_BYTES: usize = 256 * 1024;
-/// The memory that a parser of texts may allocate for each byte of its input.
+/// The memory that a text parser may allocate per input byte.
 const TEXT_FACTOR: usize = 64;
-/// The memory that a parser of texts may allocate besides.
+/// The additional fixed amount that a text parser may allocate.
 const TEXT_FIXED_BYTES: usize = 16 * 1024;
-/// The memory of an iteration over compressed records.
+/// The memory allowed for iterating over compressed records.
 const WALK_BYTES: usize = 256 * 1024;
-/// The number of first inputs for each message and version.
+/// The number of initial inputs per message and version.
 const SAMPLES: u64 = 4;
-/// Two metrics of one client: a gauge about a broker, and a sum of changes.
+/// Two metrics of one client: a gauge about a broker, and a delta sum.
 const CLIENT_METRICS: &[u8] = b"\
     \x0aB\x0a\x11\x0a\x0f\x0a\x08group_id\x12\x03\x0a\x01g\x12-\x12+\x0a\x07latency* \
     \x0a\x1e!\x00\x00\x00\x00\x00\x00\xf0?:\x13\x0a\x07node_id\x12\x08\x0a\x06node-1\x0a\
     /\x0a\x11\x0a\x0f\x0a\x08group_id\x12\x03\x0a\x01g\x12\x1a\x12\x18\x0a\x05total:\x0f\
     \x0a\x091\x07\x00\x00\x00\x00\x00\x00\x00\x10\x01\x18\x01";
-/// One in this many accepted inputs is also encoded again.
+/// One in this many accepted inputs is also re-encoded.
 const RECODE_EVERY: usize = 4;
 
-/// An input: bytes, and the message as which they are decoded.
+/// An input: bytes, and the message type to decode them as.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FuzzInput {
     /// An index into the target's messages.
     pub message_index: usize,
-    /// The bytes.
     pub bytes: Vec<u8>,
 }
 
 /// What a target fuzzes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TargetKind {
-    /// A frame without its length: header and body of a request.
+    /// A request frame without its length prefix: header and body.
     Frame,
     /// The body of every request in every version.
     Requests,
@@ -64,27 +63,27 @@ pub enum TargetKind {
     Responses,
     /// Framed records of the metadata log.
     MetadataRecords,
-    /// Control records, coordinators' records and the classic consumer's protocol.
+    /// Control records, coordinator records and the classic consumer protocol.
     OtherRecords,
     /// Record batches: parsed, validated, and read record by record.
     Batches,
-    /// The codecs, with a limit for their output.
+    /// The compression codecs, with an output limit.
     Codecs,
-    /// Metrics that clients send, in OpenTelemetry's binary form.
+    /// Client metrics in OpenTelemetry's binary format.
     ClientMetrics,
-    /// Frames of the requests that clients may send before they have logged in.
+    /// Frames of the requests that clients may send before authenticating.
     LoginFrames,
     /// The messages of SASL mechanisms, and tokens.
     LoginMessages,
-    /// Texts and stores that decide about logins.
+    /// Configuration text, keystores and truststores used for authentication.
     LoginFiles,
     /// One parser of secrets, credentials or certificates.
     Security(&'static SecurityParser),
     /// A planted bug: a slice out of bounds.
     CanaryPanic,
-    /// A planted bug: memory is allocated for a length that is only declared.
+    /// A planted bug: memory is allocated for an unchecked declared length.
     CanaryMemory,
-    /// A planted bug: a message changes when it is read and written.
+    /// A planted bug: a message changes in a decode and encode round trip.
     CanaryChange,
 }
 
@@ -106,7 +105,7 @@ impl TargetKind {
     /// The targets with a planted bug.
     pub const CANARIES: [Self; 3] = [Self::CanaryPanic, Self::CanaryMemory, Self::CanaryChange];
 
-    /// The name on the command line.
+    /// Returns the name used on the command line.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -128,7 +127,6 @@ impl TargetKind {
         }
     }
 
-    /// The target with this name.
     #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
         Self::without_canaries().chain(Self::CANARIES).find(|kind| kind.name() == name)
@@ -176,7 +174,7 @@ impl FuzzTarget {
         Self { kind, messages, scratch: Scratch::default(), accepted_messages: 0, login }
     }
 
-    /// The first inputs, all valid.
+    /// Returns the initial inputs, which are all valid.
     #[must_use]
     pub fn seeds(&self, seed: u64) -> Vec<FuzzInput> {
         let mut random = Random(seed);
@@ -230,7 +228,7 @@ impl FuzzTarget {
     /// Runs one input; returns whether it was accepted.
     ///
     /// # Errors
-    /// When it shows a bug, with a description.
+    /// Returns a description if the input triggers a bug.
     pub fn run(&mut self, input: &FuzzInput) -> Result<bool, String> {
         match self.kind {
             TargetKind::Frame | TargetKind::LoginFrames => frame(&input.bytes),
@@ -320,7 +318,7 @@ fn with_allocation_limit<T>(limit_bytes: usize, decode: impl FnOnce() -> T) -> R
     }
 }
 
-/// Checks that a message which was read and written once does not change when that is repeated.
+/// Checks that a message is stable after one round trip: a second one must not change it.
 fn check_round_trip(
     bytes: Bytes,
     recode: impl Fn(Bytes) -> Result<Bytes, String>,
@@ -491,7 +489,7 @@ fn codec(input: &FuzzInput) -> Result<bool, String> {
     })
 }
 
-/// Reads metrics, and checks that they have the same values after they were passed on.
+/// Reads metrics, and checks that forwarding them preserves their values.
 fn client_metrics(input: &FuzzInput) -> Result<bool, String> {
     let values = |metrics: &[u8]| {
         let (mut count, mut sum) = (0, 0_u64);

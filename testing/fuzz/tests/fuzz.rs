@@ -1,5 +1,5 @@
-//! The fuzzer finds planted bugs and gives the same result for a seed. Wrong lengths allocate
-//! nothing.
+//! Checks that the fuzzer finds planted bugs and is deterministic, and that wrong lengths cause no
+//! allocation.
 
 use std::process::Command;
 
@@ -11,7 +11,6 @@ use milena_fuzz::{corpus, runner};
 use milena_protocol::api;
 use milena_protocol::codec::{MEMORY_FACTOR, MEMORY_SLACK_BYTES};
 
-/// The fuzzer could not find bugs.
 #[test]
 fn planted_bugs_are_found() {
     assert!(run(TargetKind::CanaryMemory, 1, 200_000).unwrap_err().what.contains("memory"));
@@ -24,7 +23,7 @@ fn planted_bugs_are_found() {
     assert!(String::from_utf8_lossy(&output.stderr).contains("panic in canary-panic: 0 "));
 }
 
-/// A finding could not be reproduced from its seed.
+/// A finding must be reproducible from its seed.
 #[test]
 fn the_same_seed_does_the_same() {
     for kind in TargetKind::DECODERS {
@@ -35,7 +34,7 @@ fn the_same_seed_does_the_same() {
     }
 }
 
-/// Mutations would start from invalid inputs, and would not get past the first checks.
+/// Mutations of invalid inputs would not get past the first checks.
 #[test]
 fn valid_inputs_are_accepted() {
     for kind in TargetKind::without_canaries() {
@@ -55,7 +54,7 @@ fn security_parsers_survive_damaged_input() {
     }
 }
 
-/// A bug that was fixed could come back.
+/// Guards against regressions of fixed bugs.
 #[test]
 fn the_corpus_is_harmless() {
     assert!(corpus::corpus_inputs(TargetKind::Frame).len() >= 7);
@@ -68,8 +67,8 @@ fn the_corpus_is_harmless() {
     }
 }
 
-/// A few bytes could make the broker allocate as much memory as they declare. The test writes wrong
-/// lengths to every position of every request.
+/// Writes wrong lengths to every position of every request. A few bytes must not make the broker
+/// allocate the size that they declare.
 #[test]
 fn hostile_lengths_do_not_allocate() {
     const LENGTHS: &[&[u8]] = &[
@@ -102,7 +101,7 @@ fn hostile_lengths_do_not_allocate() {
     assert!(frames > 500);
 }
 
-/// The line that a finding prints could not be replayed.
+/// The line that a finding prints must be replayable.
 #[test]
 fn lines_are_read_as_they_are_written() {
     let input = FuzzInput { message_index: 12, bytes: vec![0, 0xff, 0x1a] };

@@ -2,8 +2,8 @@
 
 use std::sync::LazyLock;
 
-/// The path of the `milena` binary: `MILENA_BIN` if that is set, otherwise the one that Cargo
-/// built for the running test.
+/// Returns the path of the `milena` binary: `MILENA_BIN` if set, otherwise the one that Cargo built
+/// for the running test.
 pub fn milena() -> &'static str {
     static PATH: LazyLock<String> = LazyLock::new(|| {
         std::env::var("MILENA_BIN").unwrap_or_else(|_| {

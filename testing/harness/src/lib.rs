@@ -1,7 +1,6 @@
 //! Starts real `milena` processes and talks to them, for the whole-node tests in `cli/tests`.
 //!
 //! Every function panics on failure, with a message for the test's output.
-#![allow(missing_docs, reason = "most fields and accessors of test helpers explain themselves")]
 
 mod binary;
 pub mod group_client;

@@ -13,13 +13,13 @@ pub trait DesignModel: Model {
     /// The protocol that it models.
     const MODEL: &'static str;
 
-    /// The design, for reports.
+    /// Returns the name of the design, for reports.
     fn design(&self) -> String;
 
-    /// The scope to which it is explored, for reports.
+    /// Describes the explored scope, for reports.
     fn scope(&self) -> String;
 
-    /// The property that a wrong design violates; none for the right design.
+    /// Returns the property that a faulty design violates, or `None` for the correct design.
     fn refuted_by(&self) -> Option<&'static str>;
 }
 
@@ -30,7 +30,7 @@ pub enum ModelVerdict {
     Holds,
     /// A property is violated.
     Broken {
-        /// The property.
+        /// The violated property.
         property: &'static str,
         /// The actions that lead to the violation, and the state that they lead to.
         path: Vec<String>,
@@ -38,36 +38,33 @@ pub enum ModelVerdict {
     /// No property is violated, but an event that must be possible never happens, so the model
     /// proves less than it claims.
     Vacuous {
-        /// The event.
+        /// The event that never happens.
         property: &'static str,
     },
 }
 
-/// The result of an exploration, with its figures.
+/// The result of an exploration, with statistics.
 #[derive(Clone, Debug)]
 pub struct ExplorationReport {
     /// The protocol that was modelled.
     pub model: &'static str,
-    /// The design.
     pub design: String,
     /// The scope to which it was explored.
     pub scope: String,
     /// The property that the design is expected to violate.
     pub refuted_by: Option<&'static str>,
-    /// The number of different states.
+    /// The number of distinct states.
     pub states: usize,
-    /// The number of steps between them.
+    /// The number of transitions between them.
     pub steps: usize,
-    /// The largest number of steps that a state needs at least.
+    /// The length of the longest shortest path to a state.
     pub depth: usize,
-    /// The duration.
     pub elapsed: Duration,
-    /// The result.
     pub verdict: ModelVerdict,
 }
 
 impl ExplorationReport {
-    /// The result in a few words.
+    /// Summarises the result in a few words.
     #[must_use]
     pub fn outcome(&self) -> String {
         match &self.verdict {
@@ -79,7 +76,7 @@ impl ExplorationReport {
         }
     }
 
-    /// Whether the right design holds, or a wrong one violates the expected property.
+    /// Returns whether the correct design holds, or a faulty one violates the expected property.
     #[must_use]
     pub fn is_as_claimed(&self) -> bool {
         match (&self.verdict, self.refuted_by) {

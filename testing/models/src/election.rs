@@ -12,10 +12,10 @@
 //! - **Time, pre-vote, check-quorum, the common coin.** They make elections rarer. Here any voter
 //!   may become a candidate at any time, which includes all runs with them.
 //! - **The network.** A request that was sent may arrive at any later time, any number of times, or
-//!   never. This covers loss, delay, duplicates and reordering. The answer to a fetch arrives
-//!   together with its request or not at all. Later arrivals add no run: a follower accepts an
-//!   answer only while its epoch and the end of its log are those of its request, and what a leader
-//!   has after an offset does not change within an epoch.
+//!   never. This covers loss, delay, duplicates and reordering. The response to a fetch arrives
+//!   together with its request or not at all. Later arrivals add no run: a follower accepts a
+//!   response only while its epoch and log end offset match its request, and a leader's records
+//!   after an offset do not change within an epoch.
 //! - **Single votes.** They are counted together once there are enough.
 //! - **High watermarks of followers.** They are older values of the leader's.
 //! - **A kill that loses no data.** It equals a sync followed by a crash.
@@ -28,9 +28,9 @@ use stateright::{Model, Property};
 use crate::check::DesignModel;
 use crate::log::{Log, Record};
 
-/// The most voters of a scope.
+/// The maximum number of voters in a scope.
 const MAX_VOTERS: usize = 5;
-/// The most epochs of a scope.
+/// The maximum number of epochs in a scope.
 const MAX_EPOCHS: usize = 6;
 
 const ONE_LEADER: &str = "an epoch has one leader";
@@ -42,7 +42,7 @@ const SOME_TRUNCATION: &str = "a follower cuts its log";
 const SOME_LOSS: &str = "a crash loses records";
 const SOME_CHANGE: &str = "a change of voters commits";
 
-/// The right rules, and designs that break one of them.
+/// The correct rules, and designs that break one of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ElectionDesign {
     /// The rules of KRaft.
@@ -59,7 +59,7 @@ pub enum ElectionDesign {
     UnsyncedCounts,
     /// A leader does not check whether a fetching follower's log matches its own.
     UnvalidatedFetch,
-    /// A change of voters begins before the previous one is committed.
+    /// A voter change starts before the previous one is committed.
     OverlappingChange,
     /// Voters change before the leader has committed a record of its own epoch.
     EarlyChange,
@@ -68,28 +68,24 @@ pub enum ElectionDesign {
 /// The limits of an exploration.
 #[derive(Clone, Copy, Debug)]
 pub struct ElectionScope {
-    /// The first voters.
+    /// The number of initial voters.
     pub voters: u8,
-    /// Nodes that may become voters.
+    /// The number of nodes that may become voters.
     pub others: u8,
-    /// Epochs.
     pub epochs: u8,
-    /// Records, besides the first one of each epoch.
+    /// The number of records, not counting the first one of each epoch.
     pub records: u8,
-    /// Crashes.
     pub crashes: u8,
-    /// Changes of voters.
+    /// The number of voter changes.
     pub changes: u8,
 }
 
 /// The quorum with one design, within a scope.
 #[derive(Clone, Debug)]
 pub struct ElectionModel {
-    /// The design.
     pub design: ElectionDesign,
-    /// The limits.
     pub scope: ElectionScope,
-    /// Steps with which every run begins, to reach states that are too many steps away otherwise.
+    /// The steps that every run starts with, to reach states that would otherwise be too deep.
     pub opening: Vec<ElectionAction>,
 }
 
@@ -98,9 +94,8 @@ pub struct ElectionModel {
 pub enum QuorumRole {
     /// Follows a leader, or knows none.
     Follower,
-    /// Asks for votes.
+    /// Requests votes.
     Candidate,
-    /// Leads.
     Leader,
     /// Led this epoch before a crash, and never leads it again.
     Resigned,
@@ -114,7 +109,7 @@ pub struct QuorumNode {
     role: QuorumRole,
     log: Log,
     synced: u8,
-    /// Leaders only: the end of each node's log, as far as the leader knows.
+    /// Leaders only: the log end offset of each node, as known to the leader.
     ends: [u8; MAX_VOTERS],
     /// Leaders only: all records below it are committed.
     high_watermark: u8,
@@ -125,13 +120,13 @@ pub struct QuorumNode {
 /// A request. It stays in the network for ever.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum QuorumMessage {
-    /// A candidate asks for votes.
+    /// A candidate requests votes.
     Vote {
         /// The candidate.
         from: u8,
-        /// Its epoch.
+        /// The candidate's epoch.
         epoch: u8,
-        /// Epoch and end of its log.
+        /// The last epoch and end offset of the follower's log.
         log_end: (u8, u8),
     },
     /// A voter grants its vote.
@@ -140,7 +135,6 @@ pub enum QuorumMessage {
         from: u8,
         /// The candidate.
         to: u8,
-        /// The epoch.
         epoch: u8,
     },
     /// A follower fetches.
@@ -149,9 +143,8 @@ pub enum QuorumMessage {
         from: u8,
         /// The leader.
         to: u8,
-        /// The epoch.
         epoch: u8,
-        /// Epoch and end of its log.
+        /// The last epoch and end offset of the follower's log.
         log_end: (u8, u8),
     },
 }
@@ -178,23 +171,23 @@ pub struct ElectionState {
 /// A step of one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ElectionAction {
-    /// It becomes a candidate.
+    /// The node becomes a candidate.
     Stand(u8),
-    /// It receives a candidate's request.
+    /// The node receives a vote request.
     Vote(u8, QuorumMessage),
-    /// It has enough votes and becomes the leader.
+    /// The node has enough votes and becomes the leader.
     Lead(u8),
-    /// It syncs its log.
+    /// The node syncs its log.
     Sync(u8),
-    /// It fetches from a leader.
+    /// The node fetches from a leader.
     Fetch(u8, u8),
-    /// A leader receives a fetch. The flag says whether its answer arrives.
+    /// A leader receives a fetch. The flag says whether the response arrives.
     Serve(QuorumMessage, bool),
     /// A leader appends a record.
     Append(u8),
     /// A leader appends a new set of voters, one bit each.
     Change(u8, u8),
-    /// It crashes and loses all records that it has not synced.
+    /// The node crashes and loses all unsynced records.
     Crash(u8),
 }
 
@@ -206,13 +199,13 @@ impl ElectionModel {
         }
     }
 
-    /// The latest voters in a log, committed or not.
+    /// Returns the latest voter set in a log, committed or not.
     fn voters(&self, log: &Log) -> u8 {
         let named = log.records().iter().rev().find(|record| record.value > 1);
         named.map_or((1 << self.scope.voters) - 1, |record| record.value >> 1)
     }
 
-    /// The offset of the latest change of voters in a leader's log.
+    /// Returns the offset of the latest voter change in a leader's log.
     fn changed_at(log: &Log) -> Option<u8> {
         log.records().iter().rposition(|record| record.value > 1).map(|at| at as u8)
     }
@@ -224,7 +217,7 @@ impl ElectionModel {
             && (is_settled || self.design == ElectionDesign::OverlappingChange)
     }
 
-    /// A leader commits the records that a majority has, once one of them is of its own epoch.
+    /// Commits the records that a majority has, once one of them is from the leader's own epoch.
     fn advance_high_watermark(&self, state: &mut ElectionState, leader: usize) {
         let node = &mut state.nodes[leader];
         let counts_unsynced = self.design == ElectionDesign::UnsyncedCounts;

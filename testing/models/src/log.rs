@@ -1,20 +1,20 @@
-//! A log of a few records. It is small and can be copied, since the models have millions of them.
+//! A log of a few records. It is small and `Copy`, since the models hold millions of them.
 
 use std::fmt;
 
-/// The most records that a log of a model holds.
+/// The maximum number of records in a log.
 const CAPACITY: usize = 6;
 
 /// A record, which consists of its leader epoch and a value.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Record {
-    /// The leader epoch in which it was appended, from 1 on.
+    /// The leader epoch in which the record was appended, starting at 1.
     pub epoch: u8,
-    /// The value, which differs for the records of an epoch.
+    /// A value that is unique within the epoch.
     pub value: u8,
 }
 
-/// A log that begins at offset 0.
+/// A log that starts at offset 0.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Log {
     end_offset: u8,
@@ -23,25 +23,24 @@ pub struct Log {
 }
 
 impl Log {
-    /// The offset after the last record.
+    /// Returns the offset after the last record.
     #[must_use]
     pub fn end_offset(&self) -> u8 {
         self.end_offset
     }
 
-    /// The epoch of the last record; 0 if the log is empty.
+    /// Returns the epoch of the last record, or 0 if the log is empty.
     #[must_use]
     pub fn last_epoch(&self) -> u8 {
         self.records().last().map_or(0, |record| record.epoch)
     }
 
-    /// All records.
     #[must_use]
     pub fn records(&self) -> &[Record] {
         &self.records[..usize::from(self.end_offset)]
     }
 
-    /// The record at an offset.
+    /// Returns the record at an offset.
     #[must_use]
     pub fn get(&self, offset: u8) -> Option<Record> {
         self.records().get(usize::from(offset)).copied()
@@ -64,7 +63,7 @@ impl Log {
         self.records[usize::from(self.end_offset)..].fill(Record::default());
     }
 
-    /// The records below an offset.
+    /// Returns the records below an offset.
     #[must_use]
     pub fn prefix(&self, end_offset: u8) -> Self {
         let mut prefix = *self;
@@ -72,29 +71,29 @@ impl Log {
         prefix
     }
 
-    /// Whether the log begins with all records of another.
+    /// Returns whether `other` is a prefix of this log.
     #[must_use]
     pub fn starts_with(&self, other: &Self) -> bool {
         self.records().starts_with(other.records())
     }
 
-    /// The highest epoch in the log that is not above the given one, and its end offset.
+    /// Returns the highest epoch in the log that is not above the given one, and its end offset.
     #[must_use]
     pub fn end_of(&self, epoch: u8) -> (u8, u8) {
         let below = self.records().iter().take_while(|record| record.epoch <= epoch);
         below.fold((0, 0), |(_, end_offset), record| (record.epoch, end_offset + 1))
     }
 
-    /// Whether a log with this last epoch and end offset is a prefix of this one, as far as its
-    /// epochs show.
+    /// Returns whether a log with this last epoch and end offset is a prefix of this one, judging
+    /// by epochs alone.
     #[must_use]
     pub fn continues(&self, last_epoch: u8, end_offset: u8) -> bool {
         let (epoch, end) = self.end_of(last_epoch);
         epoch == last_epoch && end_offset <= end
     }
 
-    /// Truncates a log that has diverged from another one: to the offset at which the other one
-    /// ends the last epoch of this one, or an earlier epoch.
+    /// Truncates a log that has diverged from `other` to the offset at which this log's last epoch,
+    /// or an earlier one, ends in `other`.
     pub fn truncate_to_branch(&mut self, other: &Self) {
         let (epoch, end_offset) = other.end_of(self.last_epoch());
         let (_, own_end_offset) = self.end_of(epoch);

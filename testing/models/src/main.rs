@@ -8,10 +8,10 @@ use milena_models::consensus::{CoinKind, MessageScheduler, mean_rounds};
 use milena_models::runs::{self, ExplorationSize};
 use serde_json::json;
 
-/// Explores the models of Milena's protocols, with the right designs and with wrong ones.
+/// Explores the models of Milena's protocols, with both correct and faulty designs.
 #[derive(Parser)]
 struct Arguments {
-    /// Explore the right designs only to the scope of `cargo test`.
+    /// Limit the correct designs to the small scope that `cargo test` uses.
     #[arg(long)]
     small: bool,
     /// Explore only models whose name, design and scope contain this text, such as "Right: 3
@@ -27,8 +27,8 @@ struct Arguments {
     /// Print the steps of each counterexample.
     #[arg(long)]
     paths: bool,
-    /// Instead, simulate this many runs of each variant of Ben-Or's consensus and print the mean
-    /// number of rounds.
+    /// Instead of exploring, simulate this many runs of each variant of Ben-Or's consensus and
+    /// print the mean number of rounds.
     #[arg(long, value_name = "RUNS")]
     rounds: Option<u64>,
 }

@@ -11,7 +11,7 @@ use crate::election::{
 use crate::replication::{self, ReplicationModel};
 use crate::transaction::{self, TransactionModel};
 
-/// The size of the scopes for the right designs.
+/// The size of the scopes for the correct designs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExplorationSize {
     /// Takes seconds; for `cargo test`.
@@ -21,7 +21,7 @@ pub enum ExplorationSize {
 }
 
 /// Explores all models whose name, design and scope contain a text, and passes on each report as
-/// soon as it is there.
+/// soon as it is ready.
 pub fn run(
     size: ExplorationSize,
     threads: usize,
@@ -56,7 +56,7 @@ fn explore<M>(
     }
 }
 
-/// Elections with the right rules.
+/// Returns the election models with the correct rules.
 #[must_use]
 pub fn elections(size: ExplorationSize) -> Vec<ElectionModel> {
     let three =
@@ -73,7 +73,7 @@ pub fn elections(size: ExplorationSize) -> Vec<ElectionModel> {
     runs
 }
 
-/// Elections with wrong rules, each with a scope that shows the fault.
+/// Returns the faulty election models, each with a scope that exposes the fault.
 #[must_use]
 pub fn wrong_elections() -> Vec<ElectionModel> {
     let three =
@@ -98,8 +98,8 @@ pub fn wrong_elections() -> Vec<ElectionModel> {
     ]
 }
 
-/// Raft's figure 8 up to (b): node 0 leads epoch 1 and node 1 leads epoch 2, each with a record
-/// that no other node has.
+/// Returns the steps of Raft's figure 8 up to (b): node 0 leads epoch 1 and node 1 leads epoch 2,
+/// each with a record that no other node has.
 fn figure_8() -> Vec<ElectionAction> {
     let first = QuorumMessage::Vote { from: 0, epoch: 1, log_end: (0, 0) };
     let second = QuorumMessage::Vote { from: 1, epoch: 2, log_end: (0, 0) };
@@ -116,9 +116,9 @@ fn figure_8() -> Vec<ElectionAction> {
     ]
 }
 
-/// Two overlapping changes of the voters 0 to 3 (Ongaro, 2015): node 0 leads epoch 1 and adds voter
-/// 4, which only voter 4 has learned; node 1 leads epoch 2 and removes voter 0, which only node 1
-/// knows.
+/// Returns the steps of two overlapping changes of voters 0 to 3 (Ongaro, 2015): node 0 leads epoch
+/// 1 and adds voter 4, which only voter 4 has learned; node 1 leads epoch 2 and removes voter 0,
+/// which only node 1 knows.
 fn two_changes_at_once() -> Vec<ElectionAction> {
     let first = QuorumMessage::Vote { from: 0, epoch: 1, log_end: (0, 0) };
     let second = QuorumMessage::Vote { from: 1, epoch: 2, log_end: (0, 0) };
@@ -148,7 +148,7 @@ fn two_changes_at_once() -> Vec<ElectionAction> {
     ]
 }
 
-/// Replication with the right rules.
+/// Returns the replication models with the correct rules.
 #[must_use]
 pub fn replications(size: ExplorationSize) -> Vec<ReplicationModel> {
     let right = |scope| ReplicationModel {
@@ -182,7 +182,7 @@ pub fn replications(size: ExplorationSize) -> Vec<ReplicationModel> {
     runs
 }
 
-/// Replication with wrong rules, each with a scope that shows the fault.
+/// Returns the faulty replication models, each with a scope that exposes the fault.
 #[must_use]
 pub fn wrong_replications() -> Vec<ReplicationModel> {
     use replication::{ReplicationDesign, ReplicationScope};
@@ -227,8 +227,8 @@ fn two_replicas() -> replication::ReplicationScope {
     }
 }
 
-/// The right rules, from the state in which both replicas have acknowledged a record and the leader
-/// is killed.
+/// Returns the correct model, starting from the state in which both replicas have acknowledged a
+/// record and the leader is killed.
 fn leader_killed(scope: replication::ReplicationScope) -> ReplicationModel {
     use replication::{ReplicationAction, ReplicationDesign, ReplicationMessage};
     let mut opening = vec![ReplicationAction::Append(0)];
@@ -241,7 +241,8 @@ fn leader_killed(scope: replication::ReplicationScope) -> ReplicationModel {
     ReplicationModel { design: ReplicationDesign::Right, scope, opening }
 }
 
-/// Enough steps for the last replica in sync to lose its log and hand over.
+/// Returns a scope large enough for the last in-sync replica to lose its log and hand over
+/// leadership.
 fn one_damaged_log() -> replication::ReplicationScope {
     replication::ReplicationScope {
         min_insync: 1,
@@ -292,7 +293,7 @@ fn truncated_and_back() -> Vec<replication::ReplicationAction> {
     ]
 }
 
-/// Transactions with the right rules.
+/// Returns the transaction models with the correct rules.
 #[must_use]
 pub fn transactions(size: ExplorationSize) -> Vec<TransactionModel> {
     let right = |(producers, transactions, crashes)| TransactionModel {
@@ -306,7 +307,7 @@ pub fn transactions(size: ExplorationSize) -> Vec<TransactionModel> {
     scopes.iter().copied().map(right).collect()
 }
 
-/// Transactions with wrong rules, each with a scope that shows the fault.
+/// Returns the faulty transaction models, each with a scope that exposes the fault.
 #[must_use]
 pub fn wrong_transactions() -> Vec<TransactionModel> {
     use transaction::{TransactionDesign, TransactionScope};
@@ -324,7 +325,7 @@ pub fn wrong_transactions() -> Vec<TransactionModel> {
     ]
 }
 
-/// Ben-Or's consensus with the right rules.
+/// Returns the models of Ben-Or's consensus with the correct rules.
 #[must_use]
 pub fn consensuses(size: ExplorationSize) -> Vec<ConsensusModel> {
     let rounds = if size == ExplorationSize::Small { 2 } else { 3 };
@@ -336,7 +337,7 @@ pub fn consensuses(size: ExplorationSize) -> Vec<ConsensusModel> {
     vec![right(CoinKind::Local), right(CoinKind::Common)]
 }
 
-/// Ben-Or's consensus with wrong rules.
+/// Returns the faulty models of Ben-Or's consensus.
 #[must_use]
 pub fn wrong_consensuses() -> Vec<ConsensusModel> {
     use consensus::ConsensusDesign;

@@ -1,9 +1,9 @@
-//! The run that `nemesis kill9` makes: one node under one idempotent producer, killed again as soon
-//! as it has served for a moment.
+//! The `nemesis kill9` run: a single node with one idempotent producer, killed repeatedly as soon
+//! as it has served briefly.
 //!
-//! Topics come and go, and segments are small, so that some kills hit the creation or deletion of a
-//! topic, or the roll of a segment. The producer is patient: every record must be acknowledged with
-//! its offset in the end.
+//! Topics are created and deleted and segments are small, so that some kills hit a topic creation,
+//! a topic deletion or a segment roll. The producer keeps retrying: every record must eventually be
+//! acknowledged with its offset.
 
 use std::path::PathBuf;
 
@@ -14,16 +14,16 @@ use crate::run::{FaultPace, RunPlan};
 use crate::workload::clients::ClientCounts;
 use crate::workload::foreign::ProducerCommand;
 
-/// Records that the producer sends in a second.
+/// The produce rate, in records per second.
 const RATE: u64 = 20_000;
-/// Bytes of a record.
+/// The record size in bytes.
 const SIZE: usize = 100;
-/// Partitions of the topic.
+/// The number of partitions.
 const PARTITIONS: u32 = 4;
 /// Small segments: each partition rolls every few seconds.
 const SEGMENT: &str = "log.segment.bytes=1048576";
 
-/// Plans so many kills of a node under the producer of a foreign client, or under librdkafka.
+/// Plans `rounds` kills of a node, using the `foreign` producer or else librdkafka.
 #[must_use]
 pub fn plan(
     broker: BrokerProgram,

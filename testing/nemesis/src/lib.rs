@@ -2,16 +2,16 @@
 //!
 //! | Module | Contents |
 //! | --- | --- |
-//! | [`history`] | operations of clients, the checker, history files |
-//! | [`cluster`] | nodes as processes, and the cluster's state as they report it |
+//! | [`history`] | client operations, the checker, history files |
+//! | [`cluster`] | node processes, and the cluster state that they report |
 //! | [`network`] | proxies or virtual cables between the nodes |
 //! | [`fault`] | the faults and their schedules |
 //! | [`workload`] | the clients |
 //! | [`report`] | the outcome of a run |
-//! | [`run`] | a run from the start of the cluster to the verdict |
+//! | [`run`] | a run from cluster startup to the verdict |
 //! | [`runner`] | one round of faults, and the recovery from it |
-//! | [`kill9`] | the run of `nemesis kill9` |
-//! | [`namespace`], [`tool`] | kernel namespaces, and programs of the system |
+//! | [`kill9`] | the `nemesis kill9` run |
+//! | [`namespace`], [`tool`] | kernel namespaces and system tools |
 #![forbid(unsafe_code)]
 
 pub mod cluster;

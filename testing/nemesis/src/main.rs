@@ -34,13 +34,14 @@ struct Line {
 enum Command {
     /// Start brokers, inject faults under load, and check what clients saw.
     Run(Box<Run>),
-    /// Kill one node again and again, also while it starts, under an idempotent producer.
+    /// Kill one node repeatedly, including during startup, while an idempotent producer writes to
+    /// it.
     Kill9(Kill9),
-    /// Check a history: a file with one operation in each line.
+    /// Check a history file, which has one operation per line.
     Check(Check),
-    /// Write a history of a correct log, to test the checker.
+    /// Generate a history of a correct log, to test the checker.
     Model(Model),
-    /// Become a program that ends when its parent does.
+    /// Exec a program that is killed when its parent exits.
     #[command(hide = true)]
     Under {
         /// The process id of the parent.
@@ -69,7 +70,7 @@ struct Run {
     /// The broker under test.
     #[arg(long, value_enum, default_value = "milena")]
     broker: BrokerName,
-    /// The number of nodes, each broker and controller.
+    /// The number of nodes. Each is both broker and controller.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=7))]
     nodes: u8,
     /// Run the nodes with --secure. Clients reach them through TLS gateways.
@@ -78,38 +79,38 @@ struct Run {
     /// Fail if any record of a producer is not acknowledged with its offset.
     #[arg(long)]
     confirm_all: bool,
-    /// The kinds of faults.
+    /// The kinds of faults to inject.
     #[arg(long, value_enum, value_delimiter = ',', default_value = "kill")]
     faults: Vec<Kind>,
-    /// The share of rounds with two faults at once, in percent.
+    /// The percentage of rounds with two simultaneous faults.
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u64).range(0..=100))]
     overlap: u64,
-    /// The kinds of damage for the fault `damage`; by default all.
+    /// The kinds of damage that the `damage` fault applies. Defaults to all.
     #[arg(long, value_enum, value_delimiter = ',')]
     damages: Vec<Damage>,
-    /// The binary of the previous release, for the fault `rollback`. It forms the cluster, which is
-    /// then upgraded under load.
+    /// The binary of the previous release, for the `rollback` fault. The cluster starts on this
+    /// release and is then upgraded under load.
     #[arg(long, required_if_eq("faults", "rollback"))]
     previous: Option<PathBuf>,
-    /// What connects the nodes.
+    /// How the nodes are connected.
     #[arg(long, value_enum, default_value = "auto")]
     network: Wish,
-    /// For how many seconds faults go on.
+    /// How long to inject faults, in seconds.
     #[arg(long, default_value_t = 60)]
     seconds: u64,
-    /// The largest number of faults.
+    /// The maximum number of faults.
     #[arg(long, default_value_t = usize::MAX)]
     rounds: usize,
-    /// The seed of all that is random; by default from the clock.
+    /// The random seed. Defaults to one derived from the clock.
     #[arg(long)]
     seed: Option<u64>,
-    /// Records that all producers together send in a second.
+    /// The total produce rate, in records per second.
     #[arg(long, default_value_t = 1_000)]
     rate: u64,
-    /// Bytes of a record.
+    /// The record size in bytes.
     #[arg(long, default_value_t = 100)]
     size: usize,
-    /// Partitions of the topic.
+    /// The number of partitions of the topic.
     #[arg(long, default_value_t = 6)]
     partitions: u32,
     /// The number of idempotent producers.
@@ -121,39 +122,39 @@ struct Run {
     /// The number of members of a consumer group.
     #[arg(long, default_value_t = 2)]
     members: u64,
-    /// The number of members of a share group, which take all records as from a queue.
+    /// The number of share group members, which consume all records as a queue.
     #[arg(long, default_value_t = 0)]
     share_members: u64,
     /// The number of transactional clients.
     #[arg(long, default_value_t = 1)]
     movers: u64,
-    /// Also a producer of each of these clients; needs their compilers.
+    /// Add one producer for each of these clients. Requires their compilers.
     #[arg(long, value_enum, value_delimiter = ',')]
     foreign: Vec<Language>,
-    /// Also create and delete topics all the time.
+    /// Also create and delete topics continuously.
     #[arg(long)]
     churn: bool,
-    /// Also write a compacted topic, and check that no deleted or aborted value returns.
+    /// Also write a compacted topic, and check that no deleted or aborted value reappears.
     #[arg(long)]
     compacted: bool,
     /// How long a fault lasts, in seconds.
     #[arg(long, default_value = "1..5", value_parser = span)]
     fault_seconds: DurationRange,
-    /// How long the cluster is left alone before a fault, in seconds.
+    /// The pause before each fault, in seconds.
     #[arg(long, default_value = "1..3", value_parser = span)]
     rest_seconds: DurationRange,
-    /// Have brokers sync each record before they acknowledge it.
+    /// Make brokers sync each record before they acknowledge it.
     #[arg(long)]
     durable: bool,
     /// The size of a node's disk in MiB, for `disk-full`.
     #[arg(long, default_value_t = 1_024)]
     disk_mib: u64,
-    /// A setting of the nodes, as KEY=VALUE.
+    /// A configuration override for the nodes, as KEY=VALUE.
     #[arg(long)]
     set: Vec<String>,
     #[command(flatten)]
     programs: Programs,
-    /// Where the nodes keep their files; by default a temporary directory.
+    /// The directory for the nodes' files. Defaults to a temporary directory.
     #[arg(long)]
     directory: Option<PathBuf>,
     /// Write the history to a file.
@@ -166,36 +167,36 @@ struct Run {
 
 #[derive(Args, Debug)]
 struct Kill9 {
-    /// How often the node is killed.
+    /// How many times to kill the node.
     #[arg(long, default_value_t = 10)]
     rounds: usize,
-    /// The seed of the moments; by default from the clock.
+    /// The random seed for the kill times. Defaults to one derived from the clock.
     #[arg(long)]
     seed: Option<u64>,
-    /// The client of the producer. Several are tested one after the other, each with a new node.
+    /// The producer client. If several are given, each is tested in turn against a new node.
     #[arg(long = "client", value_enum, default_values = ["librdkafka", "java"])]
     clients: Vec<ProducerName>,
     #[command(flatten)]
     programs: Programs,
-    /// Where the nodes keep their files, and histories are written; by default a temporary
-    /// directory.
+    /// The directory for the nodes' files and the histories. Defaults to a temporary directory.
     #[arg(long)]
     directory: Option<PathBuf>,
 }
 
 #[derive(Args, Debug)]
 struct Programs {
-    /// The program of Milena; by default `MILENA_BIN`, or else what was built.
+    /// The `milena` binary. Defaults to `MILENA_BIN`, or else to the local build.
     #[arg(long)]
     binary: Option<PathBuf>,
-    /// The jars of Apache Kafka; by default those that `cargo xtask interop` installs.
+    /// The directory of Apache Kafka's jars. Defaults to the one that `cargo xtask interop`
+    /// installs.
     #[arg(long)]
     jars: Option<PathBuf>,
 }
 
 #[derive(Args, Debug)]
 struct Check {
-    /// The history.
+    /// The history file to check.
     file: PathBuf,
     /// Print JSON.
     #[arg(long)]
@@ -209,7 +210,7 @@ struct Model {
     /// The number of operations.
     #[arg(long, default_value_t = 100_000)]
     operations: usize,
-    /// The seed of all that is random.
+    /// The random seed.
     #[arg(long, default_value_t = 1)]
     seed: u64,
 }
@@ -234,7 +235,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// `A..B`, or one number for both.
+/// Parses `A..B`, or a single number for both bounds.
 fn span(text: &str) -> Result<DurationRange, String> {
     let (least, most) = text.split_once("..").unwrap_or((text, text));
     let seconds = |text: &str| {
@@ -261,7 +262,7 @@ impl Programs {
     }
 }
 
-/// Decides what connects the nodes. If the faults need namespaces, this process starts again in
+/// Selects the network mode. If the faults need namespaces, this process re-executes itself in
 /// them.
 fn select_network(run: &Run) -> Result<NetworkMode, CommandError> {
     if namespace::has_network() {
@@ -273,7 +274,7 @@ fn select_network(run: &Run) -> Result<NetworkMode, CommandError> {
     let wiring = NetworkMode::choose(run.network, &run.faults, namespace::check_network)?;
     let has_network = wiring == NetworkMode::Namespaces;
     if has_network {
-        // The new network has no way to the outside, and builds need their dependencies.
+        // The new network namespace has no outside access, so fetch the build dependencies first.
         run.foreign.iter().try_for_each(|language| foreign::fetch(*language))?;
     }
     if has_network || run.faults.contains(&Kind::DiskFull) {
@@ -348,7 +349,7 @@ fn run_nemesis(run: &Run) -> Result<bool, CommandError> {
     Ok(outcome.is_good())
 }
 
-/// Keeps the files of a run that failed: a rare violation may not come again.
+/// Keeps the files of a failed run, because a rare violation may not recur.
 fn keep_evidence(scratch: TempDir, plan: &RunPlan) {
     if plan.directory == scratch.path() {
         drop(scratch.keep());

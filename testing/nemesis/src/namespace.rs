@@ -1,5 +1,5 @@
-//! Kernel namespaces. Mounts and networks in them are invisible to other processes, and the kernel
-//! removes them with the last process that lives there.
+//! Kernel namespaces. Their mounts and networks are invisible to other processes, and the kernel
+//! removes them when their last process exits.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::File;
@@ -12,28 +12,28 @@ use rustix::mount::{UnmountFlags, unmount as detach};
 
 use crate::tool;
 
-/// The variable that tells a restarted process which namespaces it has.
+/// The environment variable that records which namespaces a re-executed process has.
 const MARK: &str = "NEMESIS_NAMESPACES";
-/// Its value for a process with mounts of its own.
+/// The value for a process with its own mount namespace.
 const MOUNTS: &str = "mounts";
-/// Its value for a process that also has a network of its own.
+/// The value for a process that also has its own network namespace.
 const MOUNTS_AND_NETWORK: &str = "mounts,network";
-/// Links of both kinds that a network of nodes needs, as `ip` takes them.
+/// The `ip` commands that create both link types that the nodes' network needs.
 const PARTS: &str = "link add name bridge type bridge\nlink add name node type veth";
 
-/// Whether this process was started by [`enter`].
+/// Returns whether this process was started by [`enter`].
 #[must_use]
 pub fn is_entered() -> bool {
     std::env::var_os(MARK).is_some()
 }
 
-/// Whether this process has an empty network of its own.
+/// Returns whether this process has its own, empty network namespace.
 #[must_use]
 pub fn has_network() -> bool {
     std::env::var_os(MARK).is_some_and(|mark| mark == OsStr::new(MOUNTS_AND_NETWORK))
 }
 
-/// Checks whether this machine allows a network of its own.
+/// Checks whether this machine allows network namespaces.
 ///
 /// # Errors
 /// When it does not, with the message of the kernel or its tools.
@@ -41,8 +41,8 @@ pub fn check_network() -> io::Result<()> {
     tool::run(&mut before(unshare(true), &ip()), PARTS)
 }
 
-/// Starts this process again with mounts of its own, and with a network if wanted. Returns only
-/// when that fails.
+/// Re-executes this process in a new mount namespace and, optionally, a new network namespace.
+/// Returns only on failure.
 #[must_use]
 pub fn enter(with_network: bool) -> io::Error {
     let program = match std::env::current_exe() {
@@ -55,11 +55,11 @@ pub fn enter(with_network: bool) -> io::Error {
     io::Error::other(format!("namespaces need `unshare`: {}", command.exec()))
 }
 
-/// Makes a network and sets it up by lines as `ip` takes them. It is bound to a file, so that it
-/// exists before and after the processes that live in it.
+/// Creates a network namespace and configures it with `ip` commands. It is bound to a file, so that
+/// it exists before and after the processes in it.
 ///
 /// # Errors
-/// When the kernel refuses, or `ip` does not understand a line.
+/// When the kernel rejects an operation, or `ip` cannot parse a line.
 pub fn make_network(file: &Path, lines: &[String]) -> io::Result<()> {
     File::create(file)?;
     let mut unshare = tool::find("unshare");
@@ -67,7 +67,7 @@ pub fn make_network(file: &Path, lines: &[String]) -> io::Result<()> {
     tool::run(&mut before(unshare, &ip()), &lines.join("\n"))
 }
 
-/// The command that runs a program in the network of a file.
+/// Wraps a command so that it runs in the network namespace bound to `file`.
 #[must_use]
 pub fn inside(file: &Path, program: &Command) -> Command {
     let mut nsenter = tool::find("nsenter");
@@ -75,10 +75,10 @@ pub fn inside(file: &Path, program: &Command) -> Command {
     before(nsenter, program)
 }
 
-/// Changes the network of this process, or that of a file, by lines as `ip` takes them.
+/// Runs `ip` commands in this process's network namespace, or in the one bound to `file`.
 ///
 /// # Errors
-/// When the kernel refuses, or `ip` does not understand a line.
+/// When the kernel rejects an operation, or `ip` cannot parse a line.
 pub fn change_network(file: Option<&Path>, lines: &[String]) -> io::Result<()> {
     let mut command = file.map_or_else(ip, |file| inside(file, &ip()));
     tool::run(&mut command, &lines.join("\n"))
@@ -86,11 +86,11 @@ pub fn change_network(file: Option<&Path>, lines: &[String]) -> io::Result<()> {
 
 /// Unmounts a file or directory.
 pub fn unmount(place: &Path) {
-    // If that fails, the kernel unmounts it when this process ends.
+    // If this fails, the kernel unmounts it when this process exits.
     let _ = detach(place, UnmountFlags::DETACH);
 }
 
-/// `unshare` with root rights in the new namespaces.
+/// Builds an `unshare` command with root privileges in the new namespaces.
 fn unshare(with_network: bool) -> Command {
     let mut unshare = tool::find("unshare");
     unshare.args(["--mount", "--propagation", "private"]);
@@ -103,14 +103,14 @@ fn unshare(with_network: bool) -> Command {
     unshare
 }
 
-/// `ip`, which reads its commands from its input.
+/// Builds an `ip` command that reads its commands from stdin.
 fn ip() -> Command {
     let mut ip = tool::find("ip");
     ip.args(["-batch", "-"]);
     ip
 }
 
-/// The option by which `unshare` and `nsenter` take the network of a file.
+/// Returns the option that points `unshare` and `nsenter` to a network namespace file.
 fn option(file: &Path) -> OsString {
     let mut option = OsString::from("--net=");
     option.push(file);
@@ -127,7 +127,7 @@ fn before(mut command: Command, program: &Command) -> Command {
 mod tests {
     use super::*;
 
-    /// A node would live in the network of the clients, where its cable cannot be cut.
+    /// A node in the clients' network namespace could not be cut off.
     #[test]
     fn a_program_is_started_in_the_network_of_its_file() {
         let mut program = Command::new("/bin/milena");

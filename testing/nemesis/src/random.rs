@@ -1,4 +1,4 @@
-//! Random numbers from a seed.
+//! A seeded PRNG.
 
 /// SplitMix64: the same seed gives the same numbers.
 #[derive(Clone, Debug)]
@@ -7,13 +7,13 @@ pub struct SeededRng {
 }
 
 impl SeededRng {
-    /// The numbers of a seed.
+    /// Creates a generator from a seed.
     #[must_use]
     pub fn of(seed: u64) -> Self {
         Self { state: seed }
     }
 
-    /// Any number.
+    /// Returns the next random number.
     pub fn number(&mut self) -> u64 {
         self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.state;
@@ -22,22 +22,22 @@ impl SeededRng {
         mixed ^ (mixed >> 31)
     }
 
-    /// A number below `end`; 0 if `end` is 0.
+    /// Returns a number below `end`, or 0 if `end` is 0.
     pub fn below(&mut self, end: u64) -> u64 {
         self.number().checked_rem(end).unwrap_or(0)
     }
 
-    /// True once in so many times on average.
+    /// Returns true with a probability of one in `times`.
     pub fn one_in(&mut self, times: u64) -> bool {
         self.below(times) == 0
     }
 
-    /// An index into a list of this length; 0 if it is empty.
+    /// Returns a random index into a list of this length, or 0 if it is empty.
     pub fn position(&mut self, length: usize) -> usize {
         usize::try_from(self.below(length as u64)).unwrap_or(0)
     }
 
-    /// Another generator, seeded by this one.
+    /// Returns a new generator seeded from this one.
     pub fn fork(&mut self) -> Self {
         Self { state: self.number() }
     }

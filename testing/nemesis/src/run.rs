@@ -1,5 +1,5 @@
 //! A run: starts a cluster and clients, injects rounds of faults, reads everything at the end, and
-//! judges the history.
+//! checks the history.
 
 use std::error::Error;
 use std::path::{Path, PathBuf};
@@ -42,11 +42,11 @@ use crate::workload::queue::{finish, setup};
 use crate::workload::settings::{ClientSettings, TOPIC};
 use crate::workload::{churn, final_read, topics};
 
-/// Why a run could not be made.
+/// An error that prevents a run from completing.
 pub type RunError = Box<dyn Error + Send + Sync>;
 
 /// Settings for runs with damage or a compacted topic: many sealed segments, and a cleaner and a
-/// scrubber that come to them within a round.
+/// scrubber that reach them within a round.
 const BUSY_STORAGE: [&str; 4] = [
     "log.roll.ms=10000",
     "log.cleaner.backoff.ms=200",
@@ -57,23 +57,23 @@ const BUSY_STORAGE: [&str; 4] = [
 /// last one.
 const CALM: Duration = Duration::from_secs(2);
 
-/// When faults come, and how long they last.
+/// When faults occur, and how long they last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FaultPace {
-    /// Each lasts for a time, and the cluster rests before it.
+    /// Each fault lasts for a while and follows a pause.
     Rests {
         /// How long a fault lasts.
         lasting: DurationRange,
-        /// How long the cluster is left alone before it.
+        /// The pause before each fault.
         rest: DurationRange,
-        /// The share of rounds with two faults at once.
+        /// The percentage of rounds with two simultaneous faults.
         overlap_percent: u64,
     },
     /// A node is killed again as soon as it has served for a moment: see [`KillSchedule`].
     Rapid,
 }
 
-/// What is to be run.
+/// The configuration of a run.
 #[derive(Clone, Debug)]
 pub struct RunPlan {
     /// The broker under test.
@@ -84,47 +84,47 @@ pub struct RunPlan {
     pub is_secure: bool,
     /// The number of nodes.
     pub nodes: usize,
-    /// What connects them.
+    /// How the nodes are connected.
     pub wiring: NetworkMode,
-    /// The kinds of faults.
+    /// The kinds of faults to inject.
     pub faults: Vec<Kind>,
     /// The kinds of damage to files.
     pub damages: Vec<Damage>,
-    /// When the faults come.
+    /// The timing of the faults.
     pub pace: FaultPace,
-    /// For how many seconds they go on; without it, until all rounds are done.
+    /// How long to inject faults, in seconds. If `None`, until all rounds are done.
     pub seconds: Option<u64>,
-    /// The largest number of faults.
+    /// The maximum number of faults.
     pub rounds: usize,
-    /// The seed of all that is random.
+    /// The random seed.
     pub seed: u64,
-    /// Records that all producers together send in a second.
+    /// The total produce rate, in records per second.
     pub rate: u64,
-    /// Partitions of the topic.
+    /// The number of partitions of the topic.
     pub partitions: u32,
-    /// Bytes of a record.
+    /// The record size in bytes.
     pub size: usize,
-    /// The clients.
+    /// The number of clients of each kind.
     pub counts: ClientCounts,
-    /// Whether topics are created and deleted all the time.
+    /// Whether topics are created and deleted continuously.
     pub has_topic_churn: bool,
     /// Whether a compacted topic is written and audited.
     pub has_compacted_topic: bool,
-    /// Whether every record that a producer sends must be acknowledged, and with its offset.
+    /// Whether every produced record must be acknowledged with its offset.
     pub must_confirm_all: bool,
     /// Whether brokers sync each record before they acknowledge it.
     pub is_durable: bool,
     /// The size of a node's disk in MiB, if the disk is to fill up.
     pub disk_mib: u64,
-    /// More settings of the nodes, as `KEY=VALUE`.
+    /// Additional node settings, as `KEY=VALUE`.
     pub settings: Vec<String>,
     /// Where the nodes keep their files.
     pub directory: PathBuf,
-    /// Where the history is written. Without it, that of a run that fails goes into `directory`.
+    /// Where to write the history. If `None`, the history of a failed run goes into `directory`.
     pub history: Option<PathBuf>,
 }
 
-/// Makes a run. Every process that it started has ended when it returns.
+/// Executes a run. Every process that it started has exited when it returns.
 ///
 /// # Errors
 /// When the cluster does not start, or this machine cannot inject a fault.
@@ -214,7 +214,7 @@ pub fn run(plan: &RunPlan) -> Result<RunOutcome, RunError> {
     Ok(outcome)
 }
 
-/// Makes the nodes and what connects them, and starts none.
+/// Creates the nodes and their network, without starting any node.
 fn prepare(
     plan: &RunPlan,
     runtime: &Handle,
@@ -239,7 +239,7 @@ fn prepare(
     }
     let spare = nodes.split_off(plan.nodes).pop();
     let members = members(plan, nodes, spare, clients)?;
-    // A seed must give the same faults whatever connects the nodes.
+    // A seed must give the same faults in every network mode.
     let is_disturbed = plan.faults.iter().any(|kind| kind.is_of_network());
     let mut chance = if is_disturbed { random.fork() } else { random.clone() };
     let proxies = is_behind_proxies.then(|| ProxyNetwork::begin(runtime, &members, &mut chance));
@@ -290,14 +290,14 @@ fn members(
     Ok(NodeProcesses::prepare(options, nodes, spare)?)
 }
 
-/// Says why the cluster did not start, with the last lines that each node printed.
+/// Describes why the cluster did not start, with the last lines of each node's output.
 fn startup_failure(members: &NodeProcesses, why: &str) -> String {
     let words = |node: &ClusterNode| format!("node {}:\n{}", node.id.0, members.log_tail(node.id));
     let words: Vec<String> = members.nodes().iter().map(words).collect();
     format!("the cluster did not start: {why}\n{}", words.join("\n"))
 }
 
-/// Upgrades the nodes of a cluster that the previous release has formed, one after the other.
+/// Performs a rolling upgrade of a cluster that was formed by the previous release.
 fn upgrade_all(runner: &mut FaultRunner) -> Result<(), RunError> {
     for node in runner.injector.node_ids() {
         runner.injector.switch_release(node, false)?;

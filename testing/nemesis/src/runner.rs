@@ -23,11 +23,11 @@ const HEALTH_PAUSE: Duration = Duration::from_millis(200);
 pub struct FaultRunner {
     /// The nodes and their faults.
     pub injector: FaultInjector,
-    /// What the nodes report.
+    /// The nodes' views of the cluster.
     pub watch: ClusterWatcher,
     /// The clock of the history.
     pub recorder: HistoryRecorder,
-    /// Whether recovery includes that `milena cluster health` succeeds.
+    /// Whether recovery also requires `milena cluster health` to succeed.
     pub checks_health: bool,
 }
 
@@ -64,13 +64,13 @@ impl FaultRunner {
         Ok(rounds)
     }
 
-    /// Waits until every replica is in sync, for at most the time that a recovery may take.
+    /// Waits until every replica is in sync, up to the recovery timeout.
     pub fn await_full_replication(&self) {
         self.poll_until(|| self.is_fully_replicated());
     }
 
-    /// Waits until this many partitions have a record. The recovery times of an earlier fault would
-    /// include the time that clients take to start.
+    /// Waits until this many partitions have a record. Otherwise, the first fault's recovery times
+    /// would include client startup.
     pub fn await_records(&self, partitions: u32) {
         self.poll_until(|| self.recorder.acknowledged().len() >= partitions as usize);
     }
@@ -86,7 +86,7 @@ impl FaultRunner {
         self.watch.is_fully_replicated(self.injector.members.nodes().len())
     }
 
-    /// The node of a target, or another one if that is `taken`.
+    /// Resolves a target to a node, choosing another one if that node is `taken`.
     fn choose_victim(&self, target: FaultTarget, taken: Option<NodeId>) -> NodeId {
         let nodes = self.injector.members.nodes();
         let wanted = match target {
@@ -174,7 +174,7 @@ impl FaultRunner {
     }
 }
 
-/// One line about a fault, for the progress of a run.
+/// Formats a one-line progress message for a fault.
 #[must_use]
 pub fn describe_round(round: &FaultRound) -> String {
     let seconds = |from: u64, to: u64| to.saturating_sub(from) as f64 / 1e9;

@@ -1,14 +1,14 @@
-//! Runs short programs of the system.
+//! Runs short-lived system tools.
 
 use std::fmt::Display;
 use std::io::{self, Write};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
-/// Directories of programs that are in the `PATH` of root only.
+/// Directories that are usually only in root's `PATH`.
 const PLACES_OF_ROOT: [&str; 2] = ["/usr/sbin", "/sbin"];
 
-/// The command of a program, also if it is in the `PATH` of root only.
+/// Builds the command for a tool, even if it is only in root's `PATH`.
 #[must_use]
 pub fn find(name: &str) -> Command {
     let path = std::env::var_os("PATH").unwrap_or_default();
@@ -17,10 +17,10 @@ pub fn find(name: &str) -> Command {
     Command::new(found.unwrap_or_else(|| PathBuf::from(name)))
 }
 
-/// Runs a program to its end with a text as its input.
+/// Runs a tool to completion with `text` on stdin.
 ///
 /// # Errors
-/// When it cannot be run, or fails; then with what it printed.
+/// When it cannot be run or fails. The error includes its output.
 pub fn run(command: &mut Command, text: &str) -> io::Result<()> {
     let name = command.get_program().to_owned();
     let failed = |why: &dyn Display| io::Error::other(format!("{}: {why}", name.display()));
@@ -42,7 +42,7 @@ pub fn run(command: &mut Command, text: &str) -> io::Result<()> {
 mod tests {
     use super::*;
 
-    /// Forbidden namespaces would count as allowed, or the reason would be lost.
+    /// The namespace check depends on the failure and its message being reported.
     #[test]
     fn a_program_that_fails_says_why() {
         run(&mut find("cat"), "text").unwrap();

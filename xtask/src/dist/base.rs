@@ -1,4 +1,4 @@
-//! Adds a shell, small tools and CA certificates to the image, from packages of Debian.
+//! Adds a shell, small tools and CA certificates to the image, from Debian packages.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,7 +10,7 @@ use crate::interop::check::{TaskError, TaskResult};
 use crate::interop::program::ExternalProgram;
 
 const LIMIT: Duration = Duration::from_secs(300);
-/// The packages, each with its program and the path of that in the image.
+/// Each package, its executable, and the executable's path in the image.
 const PROGRAMS: [(&str, &str, &str); 2] = [
     ("busybox-static", "bin/busybox", "usr/bin/busybox"),
     ("bash-static", "bin/bash-static", "usr/bin/bash"),
@@ -21,7 +21,7 @@ const PROGRAMS: [(&str, &str, &str); 2] = [
 /// # Errors
 /// When the packages cannot be downloaded.
 pub fn add(tree: &mut FileTree, product: &ReleaseBuild) -> TaskResult {
-    // The old paths lead to the merged /usr.
+    // The legacy paths link to the merged /usr.
     for name in ["bin", "sbin", "lib"] {
         tree.link(name, &format!("usr/{name}"));
     }
@@ -41,8 +41,8 @@ pub fn add(tree: &mut FileTree, product: &ReleaseBuild) -> TaskResult {
     add_ca_bundle(tree, product)
 }
 
-/// Adds the certificates with which a node verifies identity providers and collectors. Debian joins
-/// them into one file when it installs their package.
+/// Adds the CA certificates with which a node verifies identity providers and collectors. Debian
+/// concatenates them into one file when it installs their package.
 fn add_ca_bundle(tree: &mut FileTree, product: &ReleaseBuild) -> TaskResult {
     let files = download_package("ca-certificates", &product.out)?;
     let folder = files.join("usr/share/ca-certificates/mozilla");

@@ -1,4 +1,4 @@
-//! `cargo xtask dist`: writes all packages, and tries them on request.
+//! `cargo xtask dist`: builds all packages and optionally tests them.
 
 use std::path::{Path, PathBuf};
 
@@ -6,7 +6,6 @@ use super::product::ReleaseBuild;
 use super::{debian, image, tarball, trial};
 use crate::interop::check::{TaskError, TaskResult};
 
-/// The usage of the command.
 pub const USAGE: &str = "usage: cargo xtask dist [--binary FILE] [--try]";
 
 /// Writes one kind of package and returns its path.

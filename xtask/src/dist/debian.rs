@@ -1,5 +1,4 @@
-//! Writes the Debian package, which runs the program as a service with its own user and
-//! directories.
+//! Writes the Debian package, which runs `milena` as a service with its own user and directories.
 
 use std::path::PathBuf;
 
@@ -67,7 +66,7 @@ fn append_ar_member(archive: &mut Vec<u8>, name: &str, changed_at: u64, bytes: &
         format!("{name:<16}{changed_at:<12}{:<6}{:<6}{:<8}{:<10}`\n", 0, 0, 100_644, bytes.len());
     archive.extend_from_slice(header.as_bytes());
     archive.extend_from_slice(bytes);
-    // Members begin at even positions.
+    // Members start at even offsets.
     if !bytes.len().is_multiple_of(2) {
         archive.push(b'\n');
     }

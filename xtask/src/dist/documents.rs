@@ -1,4 +1,4 @@
-//! The licences and the manual, as every package holds them.
+//! The licences and the manual that every package includes.
 
 use std::fs;
 use std::path::Path;
@@ -24,7 +24,7 @@ pub fn add(tree: &mut FileTree, product: &ReleaseBuild, folder: &str) -> TaskRes
     Ok(())
 }
 
-/// The paths of the documents in the sources, which are also their paths in the package.
+/// Returns the documents' paths, which are the same in the sources and in the package.
 fn names(root: &Path) -> TaskResult<Vec<String>> {
     let mut names =
         ["LICENSE", "README.md", "CHANGELOG.md", "SECURITY.md"].map(str::to_owned).to_vec();
@@ -39,7 +39,7 @@ fn names(root: &Path) -> TaskResult<Vec<String>> {
     Ok(names)
 }
 
-/// The text of a document with links to missing files as plain text.
+/// Turns a document's links to missing files into plain text.
 fn without_links(document: &str, text: &str, is_missing: impl Fn(&str) -> bool) -> String {
     let mut written = String::with_capacity(text.len());
     let mut rest = text;
@@ -63,7 +63,7 @@ fn without_links(document: &str, text: &str, is_missing: impl Fn(&str) -> bool) 
     written
 }
 
-/// The path in the sources of the file to which a link in a document leads.
+/// Resolves a link in a document to a path in the sources.
 fn linked_file(document: &str, target: &str) -> String {
     let path = target.split_once('#').map_or(target, |(path, _)| path);
     if path.is_empty() {
@@ -80,8 +80,6 @@ fn linked_file(document: &str, target: &str) -> String {
 mod tests {
     use super::*;
 
-    /// A reader of a package would follow links to files that it does not hold, or miss links that
-    /// work.
     #[test]
     fn only_links_to_missing_files_become_text() {
         let text = "[figures](../benches/RESULTS.md), [why](decisions/0001.md#a), [here](#disk), \

@@ -93,7 +93,7 @@ impl OciLayout {
     }
 }
 
-/// The path of a descriptor's blob.
+/// Returns the path of a descriptor's blob.
 fn blob(descriptor: &Value) -> String {
     format!("blobs/{}", descriptor["digest"].as_str().unwrap_or_default().replace(':', "/"))
 }

@@ -1,4 +1,4 @@
-//! Collects the licences of all crates in the program, which must come with it.
+//! Collects the licences of all crates in the binary, which must be distributed with it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
@@ -27,7 +27,7 @@ struct CargoPackage {
     name: String,
     version: String,
     license: Option<String>,
-    /// Its registry; none for the crates of this workspace.
+    /// The crate's registry, or `None` for the crates of this workspace.
     source: Option<String>,
     manifest_path: String,
 }
@@ -55,7 +55,7 @@ struct DependencyKind {
     kind: Option<String>,
 }
 
-/// A text with all foreign crates in the program for a target, and their licences.
+/// Lists all third-party crates in the binary for a target, with their licences.
 ///
 /// # Errors
 /// When Cargo cannot list them.
@@ -90,7 +90,7 @@ pub fn of(root: &Path, target: &str) -> TaskResult<String> {
 }
 
 impl CargoMetadata {
-    /// The ids of all packages that are part of the program.
+    /// Returns the ids of all packages that are linked into the binary.
     fn linked_packages(&self) -> BTreeSet<&str> {
         let nodes: BTreeMap<&str, &ResolvedNode> =
             self.resolve.nodes.iter().map(|node| (node.id.as_str(), node)).collect();
@@ -117,7 +117,7 @@ impl CargoPackage {
         format!("{} {} ({license})", self.name, self.version)
     }
 
-    /// The texts of its licence files.
+    /// Returns the contents of the package's licence files.
     fn text(&self) -> String {
         let folder = Path::new(&self.manifest_path).parent().unwrap_or(Path::new("."));
         let entries = fs::read_dir(folder).into_iter().flatten().filter_map(Result::ok);

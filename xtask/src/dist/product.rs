@@ -15,26 +15,25 @@ const BUILD_LIMIT: Duration = Duration::from_secs(3600);
 /// How long any other command may take.
 const LIMIT: Duration = Duration::from_secs(120);
 
-/// The program that is packaged.
+/// The binary to package, and its metadata.
 #[derive(Debug)]
 pub struct ReleaseBuild {
     /// The root of the sources.
     pub root: PathBuf,
-    /// The directory of the packages.
+    /// The output directory for the packages.
     pub out: PathBuf,
-    /// Its version.
     pub version: String,
-    /// The static program.
+    /// The contents of the static binary.
     pub binary: Vec<u8>,
-    /// The licences of all crates in it.
+    /// The licences of all crates in the binary.
     pub notices: String,
-    /// The modification time of all files, in seconds since 1970: `SOURCE_DATE_EPOCH`, or else the
-    /// time of the last commit.
+    /// The modification time of all files, in seconds since the Unix epoch: `SOURCE_DATE_EPOCH`, or
+    /// else the time of the last commit.
     pub changed_at: u64,
 }
 
 impl ReleaseBuild {
-    /// Takes this static binary, or builds one.
+    /// Uses the given static binary, or builds one.
     ///
     /// # Errors
     /// When a compiler is missing or fails.
@@ -62,7 +61,7 @@ impl ReleaseBuild {
         })
     }
 
-    /// A file of the sources as text.
+    /// Reads a source file as text.
     ///
     /// # Errors
     /// When it cannot be read.
@@ -83,7 +82,7 @@ impl ReleaseBuild {
     }
 }
 
-/// The name of the architecture in Debian packages and images.
+/// Returns the architecture name used in Debian packages and images.
 #[must_use]
 pub fn architecture() -> &'static str {
     match std::env::consts::ARCH {
@@ -93,7 +92,7 @@ pub fn architecture() -> &'static str {
     }
 }
 
-/// Builds the program without dynamic libraries and returns its path.
+/// Builds the statically linked binary and returns its path.
 fn build(root: &Path) -> TaskResult<PathBuf> {
     let target = target();
     packages::musl()?;
@@ -103,7 +102,7 @@ fn build(root: &Path) -> TaskResult<PathBuf> {
     let variable = format!("CARGO_TARGET_{}_RUSTFLAGS", target.to_uppercase().replace('-', "_"));
     let cargo_home = std::env::var("CARGO_HOME")
         .unwrap_or_else(|_| format!("{}/.cargo", std::env::var("HOME").unwrap_or_default()));
-    // With the paths of this machine, the same sources would give different bytes.
+    // Remap local paths, which would make the build non-reproducible.
     let flags = format!(
         "--remap-path-prefix={cargo_home}=cargo --remap-path-prefix={}=milena",
         root.display()
@@ -121,7 +120,7 @@ fn target() -> String {
     format!("{}-unknown-linux-musl", std::env::consts::ARCH)
 }
 
-/// The path of the program, from the messages of Cargo.
+/// Extracts the binary's path from Cargo's messages.
 fn executable(messages: &str) -> TaskResult<PathBuf> {
     let path = |line: &str| {
         let message: serde_json::Value = serde_json::from_str(line).ok()?;

@@ -1,4 +1,4 @@
-//! Writes the tarball: the program with its documents, for any Linux.
+//! Writes the tarball: the binary and its documentation, for any Linux distribution.
 
 use std::path::PathBuf;
 
@@ -15,7 +15,7 @@ pub fn write(product: &ReleaseBuild) -> TaskResult<PathBuf> {
     let name = format!("milena-{}-linux-{}", product.version, std::env::consts::ARCH);
     let mut tree = FileTree::default();
     tree.file(&format!("{name}/milena"), 0o755, product.binary.clone());
-    // A program that is installed by hand belongs below /usr/local.
+    // A manually installed binary belongs under /usr/local.
     let unit = product.text("packaging/milena.service")?.replace("/usr/bin/", "/usr/local/bin/");
     tree.file(&format!("{name}/milena.service"), 0o644, unit);
     tree.copy(

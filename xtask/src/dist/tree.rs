@@ -13,7 +13,7 @@ use crate::interop::check::{TaskError, TaskResult};
 /// The owner of most files: root.
 const ROOT: u64 = 0;
 
-/// Files, directories and links by their paths, without the first slash.
+/// Files, directories and links by path, without the leading slash.
 #[derive(Debug, Default)]
 pub struct FileTree {
     /// Sorted by path, so that each directory comes before its content.
@@ -36,22 +36,22 @@ enum EntryContent {
 }
 
 impl FileTree {
-    /// Adds a directory, and those above it that are missing.
+    /// Adds a directory and any missing parents.
     pub fn directory(&mut self, path: &str, mode: u32) {
         self.add(path, mode, EntryContent::Directory);
     }
 
-    /// Adds a file, and the directories above it that are missing.
+    /// Adds a file and any missing parent directories.
     pub fn file(&mut self, path: &str, mode: u32, bytes: impl Into<Vec<u8>>) {
         self.add(path, mode, EntryContent::File(bytes.into()));
     }
 
-    /// Adds a symbolic link, and the directories above it that are missing.
+    /// Adds a symbolic link and any missing parent directories.
     pub fn link(&mut self, path: &str, target: &str) {
         self.add(path, 0o777, EntryContent::Link(target.to_owned()));
     }
 
-    /// Adds a file of this machine.
+    /// Adds a copy of a local file.
     ///
     /// # Errors
     /// When it cannot be read.
@@ -62,7 +62,6 @@ impl FileTree {
         Ok(())
     }
 
-    /// Whether a path exists.
     #[must_use]
     pub fn contains_path(&self, path: &str) -> bool {
         self.entries.contains_key(path)
@@ -78,7 +77,7 @@ impl FileTree {
         }
     }
 
-    /// Gives the group of root the permissions that the owner has on a path.
+    /// Gives the root group the owner's permissions on a path.
     pub fn share_with_root_group(&mut self, path: &str) {
         if let Some(entry) = self.entries.get_mut(path) {
             entry.group = ROOT;
@@ -86,7 +85,7 @@ impl FileTree {
         }
     }
 
-    /// The size of all files.
+    /// Returns the total size of all files.
     #[must_use]
     pub fn bytes(&self) -> usize {
         let size = |entry: &TreeEntry| match &entry.content {
@@ -96,7 +95,8 @@ impl FileTree {
         self.entries.values().map(size).sum()
     }
 
-    /// The tar archive. All files have this modification time, in seconds since 1970.
+    /// Builds the tar archive. All files get this modification time, in seconds since the Unix
+    /// epoch.
     ///
     /// # Errors
     /// When a path is too long.
@@ -142,7 +142,7 @@ impl FileTree {
     }
 }
 
-/// Compresses bytes with gzip, without a name and a time.
+/// Compresses bytes with gzip, without a file name or timestamp.
 ///
 /// # Errors
 /// Never, since it writes to memory.
@@ -156,7 +156,7 @@ pub fn gzip(bytes: &[u8]) -> TaskResult<Vec<u8>> {
 mod tests {
     use super::*;
 
-    /// The same commit would give different packages.
+    /// The same commit must give identical packages.
     #[test]
     fn the_order_of_additions_does_not_matter() {
         let mut one = FileTree::default();
@@ -171,7 +171,7 @@ mod tests {
         assert_eq!(packed(&one), packed(&other));
     }
 
-    /// The broker could not write its data directory, or every user could read it.
+    /// The broker must be able to write its data directory, and other users must not read it.
     #[test]
     fn modes_and_owners_are_kept() {
         let mut tree = FileTree::default();

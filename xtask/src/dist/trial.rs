@@ -10,7 +10,7 @@ use crate::interop::program::ExternalProgram;
 /// How long one package may take.
 const LIMIT: Duration = Duration::from_secs(120);
 
-/// Tests packages, each given with the name of its trial, in namespaces of their own. The kernel
+/// Tests packages, each given with the name of its trial, in separate namespaces. The kernel
 /// removes their mounts, networks and processes afterwards.
 ///
 /// # Errors

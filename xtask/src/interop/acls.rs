@@ -1,5 +1,5 @@
-//! Suite `acls`: `kafka-acls` against a broker with an authorizer, and what its entries give to
-//! users.
+//! Suite `acls`: runs `kafka-acls` against a broker with an authorizer, and checks the permissions
+//! that its ACLs grant.
 
 use super::check::{CheckReporter, TaskResult};
 use super::classes::ACLS;
@@ -8,7 +8,7 @@ use super::place::TestEnvironment;
 use super::server::{TestServer, TestedBroker};
 use super::tools::{KafkaToolSession, collapse_whitespace};
 
-/// The tools do not log in, so the administrator is anonymous.
+/// The tools do not authenticate, so the anonymous user is the super user.
 const GUARDED: [&str; 2] = [
     "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "super.users=User:ANONYMOUS",

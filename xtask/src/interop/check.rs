@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::time::{Duration, Instant};
 
-/// How many characters of a long text are shown, at its beginning and at its end.
+/// The number of characters printed from each end of a long text.
 const SHOWN_CHARS: usize = 800;
 
 /// The time between two attempts.
@@ -17,13 +17,12 @@ pub struct TaskError(String);
 pub type TaskResult<T = ()> = Result<T, TaskError>;
 
 impl TaskError {
-    /// An error with this message.
     #[must_use]
     pub fn new(what: impl Into<String>) -> Self {
         Self(what.into())
     }
 
-    /// Adds to any error what was being done.
+    /// Prefixes an error with a description of the failed step.
     pub fn context<E: Display>(what: impl Display) -> impl FnOnce(E) -> Self {
         move |error| Self(format!("{what}: {error}"))
     }
@@ -44,19 +43,20 @@ pub struct CheckReporter {
 }
 
 impl CheckReporter {
-    /// A reporter for a suite that runs at the same time as others.
+    /// Creates a reporter for a suite that runs concurrently with others.
     #[must_use]
     pub fn of(suite: &str) -> Self {
         Self { passed: 0, prefix: format!("{suite}: ") }
     }
 
-    /// The number of checks that passed.
+    /// Returns the number of checks that passed.
     #[must_use]
     pub fn passed(&self) -> usize {
         self.passed
     }
 
-    /// Prints a line of a program with checks of its own. Lines that start with `ok: ` count.
+    /// Prints a line from a program that runs its own checks. Lines that start with `ok: ` count as
+    /// passed checks.
     pub fn take_line(&mut self, line: &str) {
         self.passed += usize::from(line.starts_with("ok: "));
         println!("{}{line}", self.prefix);
@@ -114,7 +114,7 @@ impl CheckReporter {
     }
 }
 
-/// Calls `ask` until it returns the expected value or the time is over; returns the last value. An
+/// Calls `ask` until it returns the expected value or times out, and returns the last value. An
 /// error counts as a value.
 pub fn poll_until(
     expected: &str,

@@ -15,7 +15,6 @@ const LIMIT: Duration = Duration::from_secs(60);
 const GROUPS_LIMIT: Duration = Duration::from_secs(400);
 /// How long its build may take.
 const BUILD_LIMIT: Duration = Duration::from_secs(600);
-/// All codecs.
 const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
 
 /// Runs the commands.
@@ -43,7 +42,7 @@ pub fn run(
 /// Runs groups and transactions of the client through a program, since no command covers them.
 ///
 /// # Errors
-/// When a check does not hold.
+/// When a check fails.
 pub fn groups(
     place: &TestEnvironment,
     subject: TestedBroker,

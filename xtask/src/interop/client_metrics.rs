@@ -1,12 +1,11 @@
-//! Subscriptions to the metrics of clients with Apache Kafka's tool, as a part of the suite
-//! `tools`.
+//! Tests client metrics subscriptions with Apache Kafka's tool, as part of the `tools` suite.
 
 use super::check::TaskResult;
 use super::classes::CLIENT_METRICS;
 use super::tools::KafkaToolSession;
 
 impl KafkaToolSession<'_> {
-    /// Makes, shows, changes and deletes a subscription.
+    /// Creates, describes, alters and deletes a subscription.
     pub(super) fn client_metrics(&mut self) -> TaskResult {
         let name = ["--name", "orders"];
         let wanted =

@@ -1,4 +1,4 @@
-//! Suites of foreign clients. Each is a program with checks of its own, written for that client.
+//! Suites for third-party clients. Each is a program written for that client, with its own checks.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use super::{java, packages};
 
 /// How long a suite may take.
 const LIMIT: Duration = Duration::from_secs(180);
-/// How long a suite may take that waits for sessions and timeouts.
+/// The time limit for suites that wait for sessions and timeouts to expire.
 const LONG_LIMIT: Duration = Duration::from_secs(400);
 /// Lets the log cleaner run often, for suites that wait for compaction.
 const EAGER_CLEANER: [&str; 1] = ["log.cleaner.backoff.ms=500"];
@@ -20,7 +20,7 @@ const EAGER_CLEANER: [&str; 1] = ["log.cleaner.backoff.ms=500"];
 /// Suite `kcat`. The script starts its own broker, because it also kills it.
 ///
 /// # Errors
-/// When a check does not hold.
+/// When a check fails.
 pub fn kcat(place: &TestEnvironment, _: TestedBroker, checks: &mut CheckReporter) -> TaskResult {
     packages::kcat(place)?;
     ExternalProgram::new("bash", LIMIT)
@@ -34,7 +34,7 @@ pub fn kcat(place: &TestEnvironment, _: TestedBroker, checks: &mut CheckReporter
 /// Suite `java`: the Java producer, consumer and Admin.
 ///
 /// # Errors
-/// When a check does not hold.
+/// When a check fails.
 pub fn java(
     place: &TestEnvironment,
     subject: TestedBroker,
@@ -51,7 +51,7 @@ pub fn java(
 /// Suite `java-groups`: groups of the Java consumer, and the Admin's view of them.
 ///
 /// # Errors
-/// When a check does not hold.
+/// When a check fails.
 pub fn java_groups(
     place: &TestEnvironment,
     subject: TestedBroker,
@@ -63,7 +63,7 @@ pub fn java_groups(
 /// Suite `java-queues`: the Java consumer of share groups, and the Admin's view of them.
 ///
 /// # Errors
-/// When a check does not hold.
+/// When a check fails.
 pub fn java_queues(
     place: &TestEnvironment,
     subject: TestedBroker,
@@ -75,7 +75,7 @@ pub fn java_queues(
 /// Suite `java-transactions`: the transactional Java producer, and the Admin's view of it.
 ///
 /// # Errors
-/// When a check does not hold.
+/// When a check fails.
 pub fn java_transactions(
     place: &TestEnvironment,
     subject: TestedBroker,
@@ -98,7 +98,7 @@ fn java_program(
 /// Suite `schemas`: the requests of a schema registry.
 ///
 /// # Errors
-/// When a check does not hold.
+/// When a check fails.
 pub fn schemas(
     place: &TestEnvironment,
     subject: TestedBroker,
@@ -109,10 +109,11 @@ pub fn schemas(
     programs.program("Schemas", LIMIT).arg(server.address()).run_checks(checks)
 }
 
-/// Suite `streams`: Kafka Streams with both protocols, with its stores in a directory of its own.
+/// Suite `streams`: Kafka Streams with both protocols, with its state stores in a separate
+/// directory.
 ///
 /// # Errors
-/// When a check does not hold.
+/// When a check fails.
 pub fn streams(
     place: &TestEnvironment,
     subject: TestedBroker,
@@ -135,7 +136,7 @@ pub fn streams(
 /// Suite `python`: kafka-python and confluent-kafka.
 ///
 /// # Errors
-/// When a check does not hold.
+/// When a check fails.
 pub fn python(
     place: &TestEnvironment,
     subject: TestedBroker,
@@ -147,7 +148,7 @@ pub fn python(
 /// Suite `coordinator-kill9`: transactions of confluent-kafka after kill -9 of a group coordinator.
 ///
 /// # Errors
-/// When a check does not hold.
+/// When a check fails.
 pub fn coordinator_kill9(
     place: &TestEnvironment,
     _: TestedBroker,
@@ -168,7 +169,7 @@ pub fn coordinator_kill9(
 /// Suite `aiokafka`.
 ///
 /// # Errors
-/// When a check does not hold.
+/// When a check fails.
 pub fn aiokafka(
     place: &TestEnvironment,
     subject: TestedBroker,
@@ -199,7 +200,7 @@ fn python_scripts(
 /// Suite `go`: franz-go, and Prometheus' parsers for `/metrics`.
 ///
 /// # Errors
-/// When a check does not hold.
+/// When a check fails.
 pub fn go(
     place: &TestEnvironment,
     subject: TestedBroker,

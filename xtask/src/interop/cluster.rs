@@ -19,7 +19,7 @@ pub struct MilenaCluster {
 }
 
 impl MilenaCluster {
-    /// Starts all nodes below a directory, and waits until they serve.
+    /// Starts all nodes under a directory, and waits until they serve.
     ///
     /// # Errors
     /// When one does not start.
@@ -55,12 +55,12 @@ impl MilenaCluster {
         Ok(Self { addresses: addresses.join(","), nodes })
     }
 
-    /// The process ids, in the order of the node ids.
+    /// Returns the process ids, in node id order.
     pub fn process_ids(&self) -> impl Iterator<Item = u32> {
         self.nodes.iter().map(MilenaNode::process_id)
     }
 
-    /// The number of nodes, which is also the default replication factor.
+    /// Returns the number of nodes, which is also the default replication factor.
     #[must_use]
     pub fn node_count(&self) -> usize {
         self.nodes.len()

@@ -21,7 +21,7 @@ use super::server::{TestServer, TestedBroker};
 
 /// How long a change may take: a worker starts, or the group waits for a dead one.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// How long a worker may take to answer.
+/// How long a worker may take to respond.
 const ANSWER: Duration = Duration::from_secs(20);
 /// The number of lines that are written at once.
 const LINES: usize = 2000;
@@ -50,7 +50,7 @@ scheduled.rebalance.max.delay.ms=500
 /// Suite `connect`: a standalone worker.
 ///
 /// # Errors
-/// When a check does not hold.
+/// When a check fails.
 pub fn standalone(
     place: &TestEnvironment,
     subject: TestedBroker,
@@ -98,7 +98,7 @@ pub fn standalone(
 /// Suite `connect-group`: distributed workers.
 ///
 /// # Errors
-/// When a check does not hold.
+/// When a check fails.
 pub fn distributed(
     place: &TestEnvironment,
     subject: TestedBroker,
@@ -196,7 +196,7 @@ pub fn distributed(
 /// The result of [`ConnectWorker::connector_states`] when both connectors and their tasks run.
 const RUNNING: &str = "source: RUNNING RUNNING, sink: RUNNING RUNNING";
 
-/// A connector with its settings, one in each line.
+/// A connector with its settings, one per line.
 struct ConnectorConfig {
     name: &'static str,
     settings: String,
@@ -251,7 +251,7 @@ impl ConnectorFiles {
         ConnectorConfig { name: "sink", settings }
     }
 
-    /// All lines that were written to the source so far.
+    /// Returns all lines written to the source so far.
     fn expected_lines(&self) -> String {
         (0..self.lines).map(|number| format!("line {number}\n")).collect()
     }
@@ -268,13 +268,13 @@ impl ConnectorFiles {
             .map_err(TaskError::context("cannot write the source's file"))
     }
 
-    /// The lines in the sink.
+    /// Reads the lines in the sink.
     fn read(&self) -> TaskResult<String> {
         fs::read_to_string(self.named("output"))
             .map_err(TaskError::context("cannot read the sink's file"))
     }
 
-    /// The lines in the sink, without repetitions.
+    /// Reads the lines in the sink, without duplicates.
     fn read_deduplicated(&self) -> TaskResult<String> {
         let text = self.read()?;
         let mut seen = std::collections::BTreeSet::new();
@@ -282,7 +282,7 @@ impl ConnectorFiles {
     }
 }
 
-/// A process of Connect; killed when it is dropped.
+/// A Connect worker process, killed on drop.
 struct ConnectWorker {
     child: Child,
     address: String,
@@ -313,7 +313,7 @@ impl ConnectWorker {
         Ok(Self { child, address })
     }
 
-    /// Asks the worker over HTTP; returns the answer.
+    /// Sends an HTTP GET request to the worker and returns the response.
     fn http_get(&self, path: &str) -> TaskResult<String> {
         self.curl(&[], path)
     }
@@ -336,7 +336,7 @@ impl ConnectWorker {
         self.curl(&["-X", "DELETE"], &format!("connectors/{connector}"))
     }
 
-    /// The states of both connectors and their tasks, with the reason if one failed.
+    /// Returns the states of both connectors and their tasks, with the reason if one failed.
     fn connector_states(&self) -> TaskResult<String> {
         let mut all = Vec::new();
         for name in ["source", "sink"] {
@@ -348,7 +348,7 @@ impl ConnectWorker {
         Ok(all.join(", "))
     }
 
-    /// The number of workers with a running task.
+    /// Returns the number of workers with a running task.
     fn active_worker_count(&self) -> TaskResult<String> {
         let mut workers = std::collections::BTreeSet::new();
         for name in ["source", "sink"] {
@@ -361,7 +361,7 @@ impl ConnectWorker {
         Ok(format!("{} workers", workers.len()))
     }
 
-    /// Stops it orderly, so that it commits its offsets.
+    /// Stops the worker gracefully, so that it commits its offsets.
     fn stop(mut self) -> TaskResult {
         kafka::terminate(&mut self.child, "a worker of Connect")
     }
@@ -375,7 +375,7 @@ impl Drop for ConnectWorker {
     }
 }
 
-/// The values of a key in an answer.
+/// Extracts the values of a key from a JSON response.
 fn values<'t>(json: &'t str, key: &str) -> Vec<&'t str> {
     json.split(&format!("\"{key}\":\"")).skip(1).filter_map(|rest| rest.split('"').next()).collect()
 }

@@ -20,13 +20,12 @@ const RECORDS: &str = "10000";
 const RECORDS_WITH_KILLS: &str = "400000";
 /// The session timeout of a classic group in milliseconds, as short as brokers allow by default.
 const SESSION: &str = "6000";
-/// How long a broker serves before it is killed. As in Apache Kafka, the timeouts of a group start
-/// again with the broker. They must all be shorter than this time, or the groups would never
-/// continue.
+/// How long a broker serves before it is killed. As in Apache Kafka, a group's timeouts restart
+/// with the broker. They must all be shorter than this, or the groups would never make progress.
 const LIFE: Duration = Duration::from_secs(3);
 /// The session timeout while the broker is killed, in milliseconds.
 const SESSION_WITH_KILLS: &str = "1500";
-/// Settings that make all timeouts of groups shorter than a broker's life.
+/// Settings that make all group timeouts shorter than a broker's uptime.
 const SHORT_WAITS: [&str; 6] = [
     "group.initial.rebalance.delay.ms=0",
     "group.min.session.timeout.ms=1500",
@@ -39,7 +38,7 @@ const SHORT_WAITS: [&str; 6] = [
 /// Suite `java-copies`.
 ///
 /// # Errors
-/// When a check does not hold.
+/// When a check fails.
 pub fn run(
     place: &TestEnvironment,
     subject: TestedBroker,
@@ -56,7 +55,7 @@ pub fn run(
 /// Suite `java-copies-kill9`.
 ///
 /// # Errors
-/// When a check does not hold.
+/// When a check fails.
 pub fn run_with_kills(
     place: &TestEnvironment,
     _: TestedBroker,

@@ -1,4 +1,4 @@
-//! Suite `tokens`: `kafka-delegation-tokens`, and clients that log in with its tokens.
+//! Suite `tokens`: `kafka-delegation-tokens`, and clients that authenticate with its tokens.
 
 use std::path::Path;
 use std::time::Duration;
@@ -102,7 +102,7 @@ impl KafkaToolSession<'_> {
         self.checks.expect_contains("an expired token is refused", &expected, &said)
     }
 
-    /// Writes the properties with which a user logs in, and returns their path.
+    /// Writes the client properties with a user's credentials, and returns their path.
     fn login(&self, user: &str, password: &str, more: &str) -> TaskResult<String> {
         let module = "org.apache.kafka.common.security.scram.ScramLoginModule";
         let text = format!(

@@ -76,7 +76,7 @@ impl IdleBroker {
             &said,
         )?;
         let decoder = ["--cluster-metadata-decoder"];
-        // The log begins after its snapshot, which holds the earlier records.
+        // The log starts after its snapshot, which holds the earlier records.
         let begins = ["Log starting offset: "];
         let records = ["\"TOPIC_RECORD\"", "\"name\":\"dumped\"", "\"PARTITION_RECORD\""];
         for (name, extension, expected) in
@@ -107,7 +107,7 @@ pub fn check_sealed_segments(
     check_absent(checks, "Kafka finds every batch valid", &said, "isvalid: false")
 }
 
-/// The files of a directory with an extension, sorted.
+/// Lists the files with an extension in a directory, sorted.
 ///
 /// # Errors
 /// When it cannot be listed.
@@ -133,7 +133,7 @@ fn wait_for(what: &str, mut has_come: impl FnMut() -> TaskResult<bool>) -> TaskR
     Ok(())
 }
 
-/// Whether the last segment of a partition has no preallocated space.
+/// Returns whether the last segment of a partition has no preallocated space.
 fn is_preallocation_trimmed(partition: &Path) -> TaskResult<bool> {
     let segments = files_with_extension(partition, "log")?;
     let last = segments.last().map(fs::read).transpose();
@@ -142,7 +142,7 @@ fn is_preallocation_trimmed(partition: &Path) -> TaskResult<bool> {
     Ok(bytes.last_chunk::<64>().is_some_and(|end| end.iter().any(|byte| *byte != 0)))
 }
 
-/// The output of Kafka's dump tool for these files.
+/// Runs Kafka's dump tool on these files and returns its output.
 ///
 /// # Errors
 /// When it fails.

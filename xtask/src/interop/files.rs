@@ -21,7 +21,7 @@ use super::records::{
 };
 use super::server::TestedBroker;
 
-/// The file by which Apache Kafka knows that it was stopped orderly and needs no recovery.
+/// The file that marks a clean shutdown, after which Apache Kafka needs no recovery.
 const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 
 /// Runs the suite.
@@ -114,7 +114,7 @@ fn to_kafka(place: &TestEnvironment, tools: &KafkaTools, checks: &mut CheckRepor
     create(tools, &kafka.address, "moved")?;
     kafka.stop()?;
     replace(&ours.join("moved-0"), &data.join("moved-0"))?;
-    // Milena was killed, so Kafka must recover as after a crash of its own.
+    // Milena was killed, so Kafka must recover as if it had crashed itself.
     fs::remove_file(data.join(CLEAN_SHUTDOWN))
         .map_err(TaskError::context(format!("cannot remove {CLEAN_SHUTDOWN}")))?;
     let kafka = KafkaNode::start(tools, &data, &[])?;

@@ -13,7 +13,7 @@ use super::server::{TestServer, TestedBroker};
 
 /// How long the tests may take, with their compilation and with three replicas.
 const LIMIT: Duration = Duration::from_secs(700);
-/// When Go ends the tests and reports which of them still run.
+/// The timeout after which Go aborts the tests and reports those still running.
 const GO_LIMIT: &str = "600s";
 /// The package with the tests.
 const PACKAGE: &str = "github.com/twmb/franz-go/pkg/kgo";
@@ -58,7 +58,7 @@ const TESTS: [&str; 34] = [
 ];
 /// What Go prints before the name of a test that passed.
 const PASSED: &str = "--- PASS: ";
-/// The beginnings of lines that do not say why a test failed.
+/// The prefixes of lines that do not explain a failure.
 const PROGRESS: [&str; 4] = ["=== ", PASSED, "PASS", "ok "];
 
 /// Runs the tests.
@@ -95,12 +95,12 @@ pub fn run(
     Err(TaskError::new(format!("did not pass: {missing}\n{why}\n{}", words.stderr)))
 }
 
-/// The name of a test that passed, without its duration.
+/// Extracts the name of a passed test, without its duration.
 fn passed_test_name(line: &str) -> Option<&str> {
     line.trim_start().strip_prefix(PASSED)?.split(' ').next()
 }
 
-/// The tests that did not pass: they failed, were skipped, or do not exist.
+/// Returns the tests that did not pass: they failed, were skipped, or do not exist.
 fn missing_tests(passed: &[&str]) -> Vec<&'static str> {
     TESTS.into_iter().filter(|name| !passed.contains(name)).collect()
 }
@@ -115,7 +115,7 @@ mod tests {
 
     #[test]
     fn only_tests_that_held_count() {
-        // A test that failed or was skipped would count as passed.
+        // A failed or skipped test must not count as passed.
         let said = "=== RUN   TestPing\n--- PASS: TestPing (0.01s)\n\
                     --- FAIL: TestTxnEtl (2.00s)\n    --- PASS: TestTxnEtl/range (1.00s)\n\
                     --- SKIP: TestGroupETL (0.00s)\nFAIL\n";

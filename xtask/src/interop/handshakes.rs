@@ -1,5 +1,5 @@
-//! How clients of Apache Kafka begin a connection: since 4.4 they say which node they mean to reach
-//! (ApiVersions 5). This matters where one address leads to several nodes.
+//! Tests the connection handshake of Apache Kafka's clients. Since 4.4 they name the node that they
+//! intend to reach (ApiVersions 5), which matters when one address leads to several nodes.
 //!
 //! The clients reach the brokers through a relay in `testing/interop/java/Relay.java`, whose
 //! address the brokers advertise.
@@ -16,13 +16,13 @@ use super::server::TestedBroker;
 
 /// How long the clients may take.
 const LIMIT: Duration = Duration::from_secs(120);
-/// Brokers behind one address.
+/// The number of brokers behind one address.
 const BALANCED: usize = 2;
 
 /// Runs the clients against one node, and against several behind one address.
 ///
 /// # Errors
-/// When a check does not hold.
+/// When a check fails.
 pub fn run(place: &TestEnvironment, _: TestedBroker, checks: &mut CheckReporter) -> TaskResult {
     let programs = java::programs(place, "java")?;
     let scratch = place.scratch("handshakes")?;
@@ -41,7 +41,7 @@ pub fn run(place: &TestEnvironment, _: TestedBroker, checks: &mut CheckReporter)
 /// Nodes that advertise the address of a relay to clients, and reach each other without it.
 struct RelayedNodes {
     relay_port: u16,
-    /// Where the relay reaches them, with commas between.
+    /// The comma-separated addresses at which the relay reaches the nodes.
     addresses: String,
     _nodes: Vec<MilenaNode>,
 }
@@ -78,7 +78,7 @@ impl RelayedNodes {
             let directory: PathBuf = data.with_extension((index + 1).to_string());
             nodes.push(MilenaNode::spawn(place, &directory, *client, &settings)?);
         }
-        // With several voters none comes up alone.
+        // With several voters, no node becomes ready alone.
         for node in &mut nodes {
             node.wait_until_ready()?;
         }

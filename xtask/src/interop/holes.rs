@@ -2,9 +2,9 @@
 //!
 //! They read from offset 0 and from offsets inside the holes. A hole is a range of offsets without
 //! a record for the consumer. Compaction, aborted transactions and transaction markers leave holes,
-//! as does a log that begins in the middle of a batch. Clients must get past them, even if an
-//! answer contains no record at all. `testing/interop/java/Holes.java` creates the logs; all
-//! clients read them at the same time.
+//! as does a log that starts in the middle of a batch. Clients must get past them, even if a
+//! response contains no records. `testing/interop/java/Holes.java` creates the logs; all clients
+//! read them at the same time.
 
 use std::thread;
 use std::time::Duration;
@@ -17,13 +17,13 @@ use super::{java, packages};
 
 /// How long the creation of the logs may take, and how long all clients may read.
 const LIMIT: Duration = Duration::from_secs(120);
-/// Lets the log cleaner run often, and groups start at once.
+/// Makes the log cleaner run often, and groups start immediately.
 const SETTINGS: [&str; 2] = ["log.cleaner.backoff.ms=200", "group.initial.rebalance.delay.ms=0"];
 
 /// Creates the logs and lets every client read them.
 ///
 /// # Errors
-/// When a client reads other records than expected, or takes too long.
+/// When a client reads unexpected records or takes too long.
 pub fn run(
     place: &TestEnvironment,
     subject: TestedBroker,

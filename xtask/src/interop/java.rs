@@ -20,10 +20,10 @@ const LIMIT: Duration = Duration::from_secs(300);
 /// The topic that the tools use while their classes are recorded.
 const TOPIC: &str = "any";
 
-/// Has Java use its own archive.
+/// Makes Java use its default archive.
 const DEFAULT_CLASS_ARCHIVE: &str = "-Xshare:auto";
 
-/// Kafka's tools.
+/// Installs and returns Kafka's tools.
 ///
 /// # Errors
 /// When they cannot be installed.
@@ -33,7 +33,7 @@ pub fn tools(place: &TestEnvironment) -> TaskResult<KafkaTools> {
     Ok(KafkaTools::new(class_path, class_archive_flag(&archive)))
 }
 
-/// The same tools, with the classes of a directory of our Java sources.
+/// Returns the same tools, with the classes compiled from a directory of our Java sources.
 ///
 /// # Errors
 /// When they cannot be installed or compiled.
@@ -42,7 +42,7 @@ pub fn programs(place: &TestEnvironment, folder: &str) -> TaskResult<KafkaTools>
     Ok(KafkaTools::new(packages::java_classes(place, folder)?, class_archive_flag(&archive)))
 }
 
-/// The option for the archive. Without an archive, Java uses its default one.
+/// Returns the JVM option for the archive. Without an archive, Java uses its default one.
 fn class_archive_flag(archive: &Path) -> String {
     if archive.exists() {
         format!("-XX:SharedArchiveFile={}", archive.display())

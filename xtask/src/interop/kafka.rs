@@ -27,31 +27,31 @@ const FAST_STARTUP_FLAGS: [&str; 4] =
 #[derive(Clone, Debug)]
 pub struct KafkaTools {
     class_path: String,
-    /// The option of Java for the archive of classes: it reads one, or records the classes for it.
+    /// The JVM option for the class archive: it either reads one or records the classes for it.
     archive: String,
 }
 
 impl KafkaTools {
-    /// Programs with this class path and this option for the archive of classes.
+    /// Creates a launcher with this class path and class archive option.
     #[must_use]
     pub fn new(class_path: String, archive: String) -> Self {
         Self { class_path, archive }
     }
 
-    /// A tool by its class.
+    /// Prepares a tool by its main class.
     #[must_use]
     pub fn tool(&self, class: &str) -> ExternalProgram {
         self.program(class, TOOL_LIMIT)
     }
 
-    /// A program by its class, with a time limit.
+    /// Prepares a program by its main class, with a time limit.
     #[must_use]
     pub fn program(&self, class: &str, limit: Duration) -> ExternalProgram {
         let name = class.rsplit('.').next().unwrap_or(class);
         ExternalProgram::new("java", limit).args(self.arguments(class)).display_name(name)
     }
 
-    /// The command of a program, by its class, that runs until it is stopped.
+    /// Builds the command for a long-running program by its main class.
     #[must_use]
     pub fn service(&self, class: &str) -> Command {
         let mut command = Command::new("java");
@@ -75,7 +75,7 @@ pub struct KafkaNode {
     child: Child,
     /// The address for clients.
     pub address: String,
-    /// Its data directory.
+    /// The data directory.
     pub data: PathBuf,
 }
 
@@ -112,7 +112,7 @@ impl KafkaNode {
     /// `features` (`NAME=LEVEL`) replace Kafka's default levels.
     ///
     /// # Errors
-    /// When Kafka refuses.
+    /// When Kafka's formatting tool fails.
     pub fn format(
         tools: &KafkaTools,
         data: &Path,
@@ -154,10 +154,10 @@ impl KafkaNode {
         Ok(Self { child, address: format!("127.0.0.1:{port}"), data: data.to_owned() })
     }
 
-    /// Waits until it listens, which it does once it is ready.
+    /// Waits until the node listens, which it does once it is ready.
     ///
     /// # Errors
-    /// When it ends before that, or takes too long.
+    /// When it exits first or takes too long.
     pub fn wait_until_ready(&mut self) -> TaskResult {
         let deadline = Instant::now() + NODE_LIMIT;
         while TcpStream::connect(&self.address).is_err() {
@@ -171,18 +171,18 @@ impl KafkaNode {
         Ok(())
     }
 
-    /// Stops it orderly, so that its files need no recovery.
+    /// Stops the node gracefully, so that its files need no recovery.
     ///
     /// # Errors
-    /// When it does not end.
+    /// When it does not exit.
     pub fn stop(mut self) -> TaskResult {
         terminate(&mut self.child, "Apache Kafka")
     }
 
-    /// kill -9, and waits for the end.
+    /// Kills the node with SIGKILL and waits for it to exit.
     ///
     /// # Errors
-    /// When it has already ended by itself.
+    /// When it has already exited on its own.
     pub fn kill(mut self) -> TaskResult {
         let ended = self
             .child
@@ -200,16 +200,16 @@ impl KafkaNode {
 
 impl Drop for KafkaNode {
     fn drop(&mut self) {
-        // It may have ended already.
+        // It may have exited already.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
-/// Stops a process with SIGTERM and waits for its end.
+/// Stops a process with SIGTERM and waits for it to exit.
 ///
 /// # Errors
-/// When it does not end.
+/// When it does not exit.
 pub fn terminate(child: &mut Child, name: &str) -> TaskResult {
     ExternalProgram::new("kill", TOOL_LIMIT)
         .args(["-TERM", &child.id().to_string()])

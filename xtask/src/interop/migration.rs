@@ -32,7 +32,7 @@ const READERS: [&str; 2] = ["billing", "payments"];
 /// Migrates from Kafka to Milena and back.
 ///
 /// # Errors
-/// When a broker does not continue where the other one ended.
+/// When a broker does not resume where the other one stopped.
 pub fn run(place: &TestEnvironment, _: TestedBroker, checks: &mut CheckReporter) -> TaskResult {
     packages::kcat(place)?;
     let tools = java::tools(place)?;
@@ -72,7 +72,7 @@ pub fn run(place: &TestEnvironment, _: TestedBroker, checks: &mut CheckReporter)
     start_on_formatted(place, &tools, checks)
 }
 
-/// Milena begins a cluster on a directory that Kafka's tool has only formatted.
+/// Checks that Milena bootstraps a cluster on a directory that Kafka's tool has only formatted.
 fn start_on_formatted(
     place: &TestEnvironment,
     tools: &KafkaTools,

@@ -14,7 +14,7 @@ pub struct MilenaNode {
     child: Child,
     /// The address for clients.
     pub address: String,
-    /// Its data directory.
+    /// The data directory.
     pub data: PathBuf,
 }
 
@@ -38,7 +38,7 @@ impl MilenaNode {
     /// Starts a broker without waiting for it.
     ///
     /// # Errors
-    /// When the program cannot be run.
+    /// When the binary cannot be run.
     pub fn spawn(
         place: &TestEnvironment,
         data: &Path,
@@ -90,7 +90,7 @@ impl MilenaNode {
     /// Waits until the broker prints its listener and that it has started.
     ///
     /// # Errors
-    /// When it ends before that.
+    /// When it exits first.
     pub fn wait_until_ready(&mut self) -> TaskResult {
         let Some(screen) = self.child.stdout.take() else {
             return Ok(());
@@ -110,24 +110,23 @@ impl MilenaNode {
         Err(TaskError::new(format!("the broker did not start:\n{log}")))
     }
 
-    /// The process id.
     #[must_use]
     pub fn process_id(&self) -> u32 {
         self.child.id()
     }
 
-    /// Stops it orderly.
+    /// Stops the broker gracefully.
     ///
     /// # Errors
-    /// When it does not end.
+    /// When it does not exit.
     pub fn stop(mut self) -> TaskResult {
         super::kafka::terminate(&mut self.child, "the broker")
     }
 
-    /// kill -9, and waits for the end.
+    /// Kills the broker with SIGKILL and waits for it to exit.
     ///
     /// # Errors
-    /// When it has already ended by itself, which is a fault.
+    /// When it has already exited on its own, which is a bug.
     pub fn kill(mut self) -> TaskResult {
         let ended = self
             .child

@@ -1,10 +1,9 @@
 //! `cargo xtask interop`: tests Milena with clients and tools of other projects.
 //!
 //! `cargo xtask interop [NAME…]` runs the suites of [`suite::SUITES`] against the release build.
-//! Each suite starts a broker on free ports and in a new directory, and installs the programs that
-//! it needs below `target/interop`. With `--on kafka` the same suites run against Apache Kafka,
-//! which shows whether their expectations are right, and with `--on cluster` against three Milena
-//! nodes.
+//! Each suite starts a broker on free ports in a new directory, and installs the programs that it
+//! needs under `target/interop`. With `--on kafka` the same suites run against Apache Kafka, which
+//! validates their expectations, and with `--on cluster` against three Milena nodes.
 
 mod acls;
 pub mod check;

@@ -19,8 +19,8 @@ use super::tools::{KafkaToolSession, collapse_whitespace, find_row};
 const STAYING: [i32; 3] = [1, 2, 3];
 /// The nodes that are killed. Kafka's tool unregisters one, its Admin the other.
 const DYING: [i32; 2] = [4, 5];
-/// The settings of all nodes: they do not become voters by themselves, and the session of a dead
-/// node expires soon.
+/// The settings of all nodes: they do not join the quorum automatically, and a dead node's session
+/// expires quickly.
 const SETTINGS: [&str; 3] = [
     "controller.quorum.auto.join.enable=false",
     "broker.session.timeout.ms=3000",
@@ -34,7 +34,7 @@ const LIMIT: Duration = Duration::from_secs(180);
 /// Runs the tools, and then the Admin.
 ///
 /// # Errors
-/// When a check does not hold.
+/// When a check fails.
 pub fn run(place: &TestEnvironment, _: TestedBroker, checks: &mut CheckReporter) -> TaskResult {
     let tools = java::tools(place)?;
     let programs = java::programs(place, "java")?;
@@ -56,7 +56,7 @@ pub fn run(place: &TestEnvironment, _: TestedBroker, checks: &mut CheckReporter)
         .run_checks(session.checks)
 }
 
-/// Starts all nodes below a directory. The first one forms a cluster, which the others join.
+/// Starts all nodes under a directory. The first one forms a cluster, which the others join.
 fn start(place: &TestEnvironment, directory: &Path) -> TaskResult<Vec<MilenaNode>> {
     let mut nodes: Vec<MilenaNode> = Vec::new();
     for id in STAYING.into_iter().chain(DYING) {
@@ -70,7 +70,7 @@ fn start(place: &TestEnvironment, directory: &Path) -> TaskResult<Vec<MilenaNode
     Ok(nodes)
 }
 
-/// The id of a node's data directory.
+/// Reads the id of a node's data directory.
 fn directory_id(node: &MilenaNode) -> TaskResult<String> {
     let path = node.data.join("meta.properties");
     let text = fs::read_to_string(&path)
@@ -80,7 +80,7 @@ fn directory_id(node: &MilenaNode) -> TaskResult<String> {
 }
 
 impl KafkaToolSession<'_> {
-    /// Kafka's tool adds voters and removes one.
+    /// Adds voters and removes one with Kafka's tool.
     fn voters(&mut self, nodes: &[MilenaNode]) -> TaskResult {
         let [_, second, third] = nodes else {
             return Err(TaskError::new(format!("{} nodes stay, not three", nodes.len())));
@@ -101,7 +101,7 @@ impl KafkaToolSession<'_> {
 
         let (own, other) = (directory_id(third)?, directory_id(second)?);
         let remove = ["remove-controller", "--controller-id=3"];
-        // An id may begin with a dash.
+        // An id may start with a dash.
         let of = |directory: &str| format!("--controller-directory-id={directory}");
         let said =
             self.run_expecting_failure(QUORUM, &[&remove[..], &[of(&other).as_str()]].concat())?;
@@ -121,7 +121,7 @@ impl KafkaToolSession<'_> {
         self.checks.expect_equal(name, expected, found)
     }
 
-    /// Kafka's tool adds a voter, by the settings of its node.
+    /// Adds a voter with Kafka's tool, using the node's settings.
     fn add_controller(&mut self, id: i32, node: &MilenaNode) -> TaskResult {
         let settings = self.settings(id, node)?;
         let expected = format!(
@@ -148,8 +148,8 @@ impl KafkaToolSession<'_> {
         self.file(&format!("controller-{id}.properties"), &text)
     }
 
-    /// Checks that Kafka's tool makes a change. It is repeated, since it is refused until the node
-    /// has caught up and the previous change is committed.
+    /// Checks that Kafka's tool makes a change. It retries, since the change is rejected until the
+    /// node has caught up and the previous change is committed.
     fn check_quorum_change(
         &mut self,
         name: &str,
@@ -162,7 +162,7 @@ impl KafkaToolSession<'_> {
         self.checks.expect_equal(name, expected, said)
     }
 
-    /// Kafka's tool shows a dead broker, and unregisters it.
+    /// Lists a dead broker with Kafka's tool, and unregisters it.
     fn unregister_dead_broker(&mut self, id: &str, address: &str) -> TaskResult {
         let expected = format!("{id} {} null fenced broker", address.replace(':', " "));
         let found = poll_until(&expected, PATIENCE, || self.endpoint(id));
@@ -178,13 +178,13 @@ impl KafkaToolSession<'_> {
         self.checks.expect_equal("the broker is no longer listed", "", found)
     }
 
-    /// The line of Kafka's tool for a broker, fenced or not.
+    /// Returns the line that Kafka's tool prints for a broker, fenced or not.
     fn endpoint(&self, id: &str) -> TaskResult<String> {
         Ok(find_row(&self.cluster_tool("list-endpoints", &["--include-fenced-brokers"])?, id))
     }
 }
 
-/// The voters in the output of `kafka-metadata-quorum describe --status`.
+/// Extracts the voters from the output of `kafka-metadata-quorum describe --status`.
 fn voter_ids(status: &str) -> String {
     let voters = status.lines().find_map(|line| line.strip_prefix("CurrentVoters:"));
     let ids = voters.unwrap_or_default().split("\"id\": ").skip(1);
@@ -197,7 +197,6 @@ mod tests {
 
     #[test]
     fn observers_are_no_voters() {
-        // An observer would count as a voter.
         let said = "LeaderId:               1\n\
                     CurrentVoters:          [{\"id\": 1, \"directoryId\": \"a\", \"endpoints\": \
                     [\"PLAINTEXT://127.0.0.1:1\"]}, {\"id\": 2, \"directoryId\": null}]\n\

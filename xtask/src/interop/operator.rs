@@ -19,7 +19,7 @@ use super::tools::{KafkaToolSession, collapse_whitespace, find_row};
 const PATIENCE: Duration = Duration::from_secs(60);
 /// How long the program that leaves transactions open may take.
 const LIMIT: Duration = Duration::from_secs(60);
-/// Turns the verification of transactions off. With it, no hanging transaction can be created.
+/// Disables transaction verification, which would prevent creating a hanging transaction.
 const UNVERIFIED: [&str; 1] = ["transaction.partition.verification.enable=false"];
 /// The records of a topic that are visible once no transaction is open.
 const ALL_COMMITTED: &str = "before behind";
@@ -69,7 +69,7 @@ impl Drop for BackgroundTool {
 }
 
 impl KafkaToolSession<'_> {
-    /// The records that a console consumer reads from the first partition of a topic.
+    /// Reads the first partition of a topic with a console consumer.
     fn read_values(&self, topic: &str, level: &str) -> TaskResult<String> {
         let which = ["--topic", topic, "--partition", "0", "--offset", "earliest"];
         let how = ["--isolation-level", level, "--timeout-ms", "5000"];
@@ -79,12 +79,12 @@ impl KafkaToolSession<'_> {
         Ok(values.collect::<Vec<_>>().join(" "))
     }
 
-    /// The same, once no transaction is open any more, which may take a moment.
+    /// Reads the committed records, retrying until no transaction is open any more.
     fn read_until_committed(&self, topic: &str) -> String {
         poll_until(ALL_COMMITTED, PATIENCE, || self.read_values(topic, "read_committed"))
     }
 
-    /// The state of a transactional id.
+    /// Returns the state of a transactional id.
     fn transaction_state(&self, id: &str) -> TaskResult<String> {
         let said = self.run(TRANSACTIONS, &["list"])?;
         Ok(find_row(&said, id).split(' ').next_back().unwrap_or_default().to_owned())
@@ -156,7 +156,7 @@ impl KafkaToolSession<'_> {
         self.run(GROUPS, &[&["--group", group], arguments].concat())
     }
 
-    /// Tools on a group with an active member.
+    /// Tests the tools on a group with an active member.
     fn active_group(&mut self, protocol: &str) -> TaskResult {
         let group = format!("at-work-{protocol}");
         let mut member = BackgroundTool(
@@ -201,7 +201,7 @@ impl KafkaToolSession<'_> {
         self.checks.expect_contains("it is empty once its member has left", &["Empty"], &said)
     }
 
-    /// Offsets that are reset by a plan in a file.
+    /// Tests resetting offsets from a plan file.
     fn reset_offsets_from_plan(&mut self, protocol: &str) -> TaskResult {
         let group = format!("at-work-{protocol}");
         let reset = ["--reset-offsets", "--all-topics", "--export"];
@@ -281,8 +281,8 @@ impl KafkaToolSession<'_> {
         self.checks.expect_equal("kafka-consumer-perf-test", 1, columns.count())
     }
 
-    /// Kafka's tool that compares the replicas of a topic up to the high watermark. It runs until
-    /// it is stopped.
+    /// Runs Kafka's tool that compares the replicas of a topic up to the high watermark. It runs
+    /// until it is stopped.
     fn replicas(&mut self) -> TaskResult {
         let report = self.files.join("replicas");
         let keeping = || TaskError::context("cannot keep what kafka-replica-verification says");
@@ -301,7 +301,7 @@ impl KafkaToolSession<'_> {
         let expected = "max lag is 0 for partition verified-0 at offset 1000 among 1 partitions";
         let found = poll_until(expected, PATIENCE, || {
             let text = said()?;
-            // The line begins with the time.
+            // The line starts with a timestamp.
             let last = text.lines().next_back().and_then(|line| line.split_once(": "));
             Ok(last.map(|(_, news)| news.to_owned()).unwrap_or_default())
         });
@@ -314,7 +314,7 @@ impl KafkaToolSession<'_> {
         self.checks.expect_equal("it finds no difference", false, said()?.contains("match"))
     }
 
-    /// The exactly-once copier of Kafka's system tests.
+    /// Runs the exactly-once copier from Kafka's system tests.
     fn copier(&mut self) -> TaskResult {
         let from =
             ["--input-topic", "verified", "--input-partition", "0", "--max-messages", "1000"];

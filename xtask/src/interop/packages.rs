@@ -1,7 +1,7 @@
 //! Installs the programs that suites need.
 //!
-//! Packages in pinned versions go below `target/interop`, tools come from the distribution.
-//! Installed ones are used again.
+//! Pinned packages are installed under `target/interop`, and tools come from the distribution.
+//! Existing installations are reused.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -14,7 +14,7 @@ use super::program::ExternalProgram;
 /// How long an installation may take.
 const LIMIT: Duration = Duration::from_secs(600);
 
-/// The jars of Apache Kafka, as a class path.
+/// Installs Apache Kafka's jars and returns their class path.
 ///
 /// # Errors
 /// When Maven is missing or cannot fetch them.
@@ -32,13 +32,13 @@ pub fn kafka(place: &TestEnvironment) -> TaskResult<String> {
     Ok(format!("{}/*", jars.display()))
 }
 
-/// The file that pins the versions of Kafka and its jars.
+/// Returns the file that pins the versions of Kafka and its jars.
 #[must_use]
 pub fn pom(place: &TestEnvironment) -> PathBuf {
     place.sources("kafka").join("pom.xml")
 }
 
-/// A Python environment with the client libraries.
+/// Installs a Python environment with the client libraries.
 ///
 /// # Errors
 /// When there is no Python with `venv`, or the packages cannot be fetched.
@@ -59,7 +59,7 @@ pub fn python(place: &TestEnvironment) -> TaskResult<PathBuf> {
     Ok(python)
 }
 
-/// kcat, from the distribution if it is missing.
+/// Installs kcat from the distribution if it is missing.
 ///
 /// # Errors
 /// When it cannot be installed.
@@ -70,7 +70,7 @@ pub fn kcat(place: &TestEnvironment) -> TaskResult {
     if is_there { Ok(()) } else { apt_install("kcat") }
 }
 
-/// The headers of RapidJSON. Without them some tests of librdkafka are not compiled.
+/// Installs the RapidJSON headers, without which some of librdkafka's tests are not compiled.
 ///
 /// # Errors
 /// When they cannot be installed.
@@ -80,7 +80,7 @@ pub fn rapidjson(place: &TestEnvironment) -> TaskResult {
     if is_there { Ok(()) } else { apt_install("rapidjson-dev") }
 }
 
-/// The C compiler for static programs, from the distribution if it is missing.
+/// Installs the C compiler for static binaries from the distribution if it is missing.
 ///
 /// # Errors
 /// When it cannot be installed.
@@ -88,7 +88,7 @@ pub fn musl() -> TaskResult {
     ensure_program("musl-gcc", "musl-tools")
 }
 
-/// Tools that unpack and run images, and boot a system from a directory.
+/// Installs the tools that unpack and run images, and boot a system from a directory.
 ///
 /// # Errors
 /// When it cannot be installed.
@@ -117,7 +117,7 @@ fn apt_install(package: &str) -> TaskResult {
 /// Compiles a directory of Java sources; returns the class path with Kafka's jars.
 ///
 /// # Errors
-/// When there is no Java compiler or it refuses them.
+/// When there is no Java compiler or compilation fails.
 pub fn java_classes(place: &TestEnvironment, folder: &str) -> TaskResult<String> {
     let jars = kafka(place)?;
     let classes = place.installed.join("classes").join(folder);
@@ -135,7 +135,7 @@ pub fn java_classes(place: &TestEnvironment, folder: &str) -> TaskResult<String>
             .args(&sources)
             .run_for_stdout()
     })?;
-    // Java uses its archive of classes only if the jars come first.
+    // Java uses its class archive only if the jars come first.
     Ok(format!("{jars}:{}", classes.display()))
 }
 
@@ -154,7 +154,7 @@ pub fn go_program(place: &TestEnvironment, folder: &str) -> TaskResult<PathBuf> 
     Ok(program)
 }
 
-/// A directory with our programs for Node.js and the packages that they use.
+/// Prepares a directory with our Node.js programs and their dependencies.
 ///
 /// # Errors
 /// When there is no npm, or the packages cannot be fetched.
@@ -177,8 +177,8 @@ pub fn node(place: &TestEnvironment) -> TaskResult<PathBuf> {
     Ok(folder)
 }
 
-/// Installs into a directory, unless its mark shows that the same versions or sources (`wanted`)
-/// are installed. Only one installation runs at a time, since suites may run at the same time.
+/// Installs into a directory, unless its marker shows that the same versions or sources (`wanted`)
+/// are installed. Installations are serialised, since suites may run concurrently.
 ///
 /// # Errors
 /// When it cannot be installed.
@@ -201,7 +201,7 @@ pub fn install_if_changed(
     fs::write(&mark, wanted).map_err(doing("mark"))
 }
 
-/// The files of a directory, sorted by name.
+/// Lists the files of a directory, sorted by name.
 fn files(folder: &Path) -> TaskResult<Vec<PathBuf>> {
     let listing = fs::read_dir(folder)
         .map_err(TaskError::context(format!("cannot list {}", folder.display())))?;

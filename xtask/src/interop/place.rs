@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::check::{TaskError, TaskResult};
 
-/// The variable that names the broker under test, instead of the release build.
+/// The environment variable that names the broker under test, instead of the release build.
 const BINARY_VARIABLE: &str = "MILENA_BIN";
 
 /// The paths that suites use.
@@ -21,7 +21,7 @@ pub struct TestEnvironment {
 }
 
 impl TestEnvironment {
-    /// The paths for a source tree.
+    /// Resolves the paths for a source tree.
     ///
     /// # Errors
     /// When there is no broker to test.
@@ -40,7 +40,7 @@ impl TestEnvironment {
         Ok(Self { root: root.to_owned(), binary, installed })
     }
 
-    /// The directory of a suite's programs and settings.
+    /// Returns the directory of a suite's programs and settings.
     #[must_use]
     pub fn sources(&self, suite: &str) -> PathBuf {
         self.root.join("testing/interop").join(suite)
@@ -49,7 +49,7 @@ impl TestEnvironment {
     /// Creates an empty directory.
     ///
     /// # Errors
-    /// When it cannot be made.
+    /// When it cannot be created.
     pub fn scratch(&self, name: &str) -> TaskResult<ScratchDirectory> {
         static MADE: AtomicUsize = AtomicUsize::new(0);
         let (process, number) = (std::process::id(), MADE.fetch_add(1, Ordering::Relaxed));
@@ -70,7 +70,6 @@ pub struct ScratchDirectory {
 }
 
 impl ScratchDirectory {
-    /// Where it is.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
@@ -79,7 +78,7 @@ impl ScratchDirectory {
 
 impl Drop for ScratchDirectory {
     fn drop(&mut self) {
-        // Files that stay do no harm: the next directory has another name.
+        // Leftover files are harmless, because the next directory has another name.
         let _ = fs::remove_dir_all(&self.path);
     }
 }

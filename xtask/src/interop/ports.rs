@@ -5,18 +5,18 @@ use std::sync::atomic::{AtomicU16, Ordering};
 
 use super::check::{TaskError, TaskResult};
 
-/// The first port. The range is below the one that the system uses for connections and for port 0,
-/// since a program may take seconds until it listens.
+/// The first port. The range is below the ephemeral range, which connections and port 0 use, since
+/// a program may take seconds to start listening.
 const FIRST: u16 = 20_000;
 const COUNT: u16 = 12_000;
 
-/// A free port that no other suite of this process gets.
+/// Returns a free port that no other suite in this process gets.
 ///
 /// # Errors
 /// When all are taken.
 pub fn free_port() -> TaskResult<u16> {
     static GIVEN: AtomicU16 = AtomicU16::new(0);
-    // Two processes begin far from each other, even if they start at the same time.
+    // Spread the starting points of processes, even if they start at the same time.
     let begin = (std::process::id().wrapping_mul(1009) % u32::from(COUNT)) as u16;
     for _ in 0..COUNT {
         let place = GIVEN.fetch_add(1, Ordering::Relaxed) % COUNT;
@@ -28,7 +28,7 @@ pub fn free_port() -> TaskResult<u16> {
     Err(TaskError::new("no free port"))
 }
 
-/// Several free ports.
+/// Returns `count` free ports.
 ///
 /// # Errors
 /// When all are taken.

@@ -1,4 +1,4 @@
-//! Runs foreign programs with a time limit and captures their output.
+//! Runs external programs with a time limit and captures their output.
 
 use std::ffi::OsStr;
 use std::io::{BufRead, BufReader, Write};
@@ -13,7 +13,7 @@ const STOPPED: i32 = 124;
 /// The exit code of `timeout` when the program does not exist.
 const MISSING: i32 = 127;
 
-/// A program to run. It is stopped when its time limit is over.
+/// A program to run. It is stopped when it exceeds its time limit.
 #[derive(Debug)]
 pub struct ExternalProgram {
     command: Command,
@@ -24,11 +24,8 @@ pub struct ExternalProgram {
 /// The output of a program.
 #[derive(Debug)]
 pub struct ProgramOutput {
-    /// Whether it succeeded.
     pub is_success: bool,
-    /// Its standard output.
     pub stdout: String,
-    /// Its standard error.
     pub stderr: String,
 }
 
@@ -41,7 +38,7 @@ impl std::ops::AddAssign for ProgramOutput {
 }
 
 impl ProgramOutput {
-    /// Both outputs, shortened.
+    /// Returns stdout and stderr, shortened.
     #[must_use]
     pub fn summary(&self) -> String {
         format!("{}\n{}", abbreviate(&self.stdout), abbreviate(&self.stderr))
@@ -49,7 +46,7 @@ impl ProgramOutput {
 }
 
 impl ExternalProgram {
-    /// A program with a time limit.
+    /// Prepares a program with a time limit.
     pub fn new(program: impl AsRef<OsStr>, limit: Duration) -> Self {
         let name = Path::new(&program).file_name().unwrap_or(program.as_ref());
         let mut command = Command::new("timeout");
@@ -71,14 +68,14 @@ impl ExternalProgram {
         self
     }
 
-    /// Sets a variable of its environment.
+    /// Sets an environment variable.
     #[must_use]
     pub fn env(mut self, name: &str, value: impl AsRef<OsStr>) -> Self {
         self.command.env(name, value);
         self
     }
 
-    /// Runs it in a directory.
+    /// Sets the working directory.
     #[must_use]
     pub fn current_dir(mut self, directory: &Path) -> Self {
         self.command.current_dir(directory);
@@ -92,7 +89,7 @@ impl ExternalProgram {
         self
     }
 
-    /// Runs it and returns its output, even if it fails.
+    /// Runs the program and returns its output, even if it fails.
     ///
     /// # Errors
     /// When it cannot be started or has to be stopped.
@@ -100,7 +97,7 @@ impl ExternalProgram {
         self.output_with_input("")
     }
 
-    /// The same, with an input.
+    /// Runs the program with `input` on stdin and returns its output, even if it fails.
     ///
     /// # Errors
     /// When it cannot be started or has to be stopped.
@@ -114,10 +111,11 @@ impl ExternalProgram {
             .map_err(TaskError::context(format!("cannot run {}", self.name)))?;
         let pipe = child.stdin.take();
         let output = std::thread::scope(|scope| {
-            // On a thread of its own: a program may write before it has read all of its input.
+            // Use a separate thread, because a program may write before it has read all of its
+            // input.
             scope.spawn(move || {
                 if let Some(mut pipe) = pipe {
-                    // A program may end without reading all of it. Its exit code tells whether it
+                    // A program may exit without reading all of it. Its exit code shows whether it
                     // failed.
                     let _ = pipe.write_all(input.as_bytes());
                 }
@@ -145,7 +143,7 @@ impl ExternalProgram {
         Ok(words)
     }
 
-    /// Runs it and returns its standard output.
+    /// Runs the program and returns its stdout.
     ///
     /// # Errors
     /// When it fails.

@@ -5,7 +5,7 @@
 //! paths that they expect. Tests with librdkafka's mock broker are left out.
 //!
 //! Most tests run in the runner's quick mode, which sends fewer records. In this mode some tests
-//! leave out parts, or everything, and still count as passed; these run without it.
+//! skip parts, or everything, and still count as passed; these run without it.
 
 use std::fmt::{self, Display};
 use std::fs;
@@ -29,7 +29,7 @@ const VERSION: &str = "4.4.0";
 /// Options that build librdkafka without TLS and the like.
 const WITHOUT: [&str; 5] =
     ["--disable-ssl", "--disable-gssapi", "--disable-sasl", "--disable-curl", "--disable-zstd"];
-/// The functions by which they create a topic; see `three_copies.c`.
+/// The functions with which the tests create a topic; see `three_copies.c`.
 const WRAPPED: [&str; 3] =
     ["test_create_topic", "test_create_topic_wait_exists", "test_admin_create_topic"];
 /// The settings of the nodes, as in librdkafka's own scripts.
@@ -79,13 +79,13 @@ const WHOLE: &str = "0018,0019,0022,0026,0030,0050,0061,0082,0089,0098,0102,0113
 /// name before those that match a regular expression, which Apache Kafka resolves later. Milena
 /// assigns all at once.
 const WHOLE_IF_CLASSIC: &str = "0045";
-/// Tests that run alone: some manipulate sockets, also those of other tests, and others measure
-/// milliseconds. They are incomplete in quick mode too.
+/// Tests that run alone: some manipulate sockets, including those of other tests, and others are
+/// timing-sensitive. They are incomplete in quick mode too.
 const ALONE: &str = "0049,0068,0075,0076,0086,0088,0094,0127";
 /// The test of the Admin client. Only parts of it run: the others need an authorizer, or
 /// credentials in the metadata.
 const ADMIN: &str = "0081";
-/// The parts that run, by the beginning of their names.
+/// The name prefixes of the parts that run.
 const ADMIN_PARTS: [&str; 18] = [
     "test_unclean_destroy",
     "test_CreateTopics",
@@ -106,15 +106,15 @@ const ADMIN_PARTS: [&str; 18] = [
     "test_AlterConsumerGroupOffsets",
     "test_ListConsumerGroupOffsets",
 ];
-/// The runner's word for a test that passed.
+/// The runner's status for a test that passed.
 const PASSED: &str = "PASSED";
-/// The beginning of the runner's message about a failure.
+/// The prefix of the runner's failure message.
 const COMPLAINT: &str = "### Test ";
-/// The runner's word for a test that did not run.
+/// The runner's status for a test that did not run.
 const LEFT_OUT: &str = "SKIPPED";
-/// The reason for a test that needs no broker: `-L` leaves it out.
+/// The skip reason for a test that needs no broker, which `-L` excludes.
 const NEEDS_NO_BROKER: &str = "negative test flags";
-/// The reason for a test that runs separately.
+/// The skip reason for a test that runs separately.
 const ELSEWHERE: &str = "included in TESTS_SKIP list";
 
 /// One run of the tests.
@@ -168,7 +168,7 @@ pub fn run(place: &TestEnvironment, _: TestedBroker, checks: &mut CheckReporter)
 }
 
 impl LibrdkafkaTestRun {
-    /// Makes the run on a new cluster.
+    /// Executes the run on a new cluster.
     fn run(
         &self,
         place: &TestEnvironment,
@@ -248,12 +248,12 @@ impl LibrdkafkaTestRun {
 struct TestSummaryRow<'a> {
     name: &'a str,
     state: &'a str,
-    /// Why it failed or was skipped, if the runner says so.
+    /// Why the test failed or was skipped, if the runner reports it.
     why: &'a str,
 }
 
 impl<'a> TestSummaryRow<'a> {
-    /// Parses a row: `| NAME | STATE | SECONDS | WHY`, in colours.
+    /// Parses a row, `| NAME | STATE | SECONDS | WHY`, which may contain colour codes.
     fn read(line: &'a str) -> Option<Self> {
         let mut cells = line.strip_prefix('|')?.split('|');
         let mut cell = || Some(cells.next()?.trim());
@@ -311,12 +311,12 @@ fn build_tests(place: &TestEnvironment) -> TaskResult<PathBuf> {
     Ok(tests)
 }
 
-/// A step of the compilation.
+/// Prepares one step of the compilation.
 fn step(program: &str) -> ExternalProgram {
     ExternalProgram::new(program, BUILD_LIMIT)
 }
 
-/// The directory in which Cargo keeps librdkafka's source. It downloads it if necessary.
+/// Returns the directory in which Cargo keeps librdkafka's source, downloading it if necessary.
 fn sources(place: &TestEnvironment) -> TaskResult<PathBuf> {
     let described = ExternalProgram::new("cargo", BUILD_LIMIT)
         .args(["metadata", "--locked", "--format-version", "1"])
@@ -356,7 +356,6 @@ mod tests {
 
     #[test]
     fn a_test_that_failed_or_never_ended_is_no_test_that_held() {
-        // The suite would pass although tests failed.
         let said = "| <MAIN>                     |     PASSED |  65.799s |\n\
                     |\u{1b}[32m 0001_multiobj  |     PASSED |   1.150s \u{1b}[0m|\n\
                     |\u{1b}[31m 0005_order     |     FAILED |   0.137s \u{1b}[0m| too late\n\

@@ -35,7 +35,7 @@ pub fn create(tools: &KafkaTools, address: &str, topic: &str) -> TaskResult {
 /// Sends records with every codec and an idempotent producer.
 ///
 /// # Errors
-/// When one is refused.
+/// When one is rejected.
 pub fn fill(tools: &KafkaTools, address: &str, topic: &str) -> TaskResult {
     send(tools, address, topic, "enable.idempotence=true")
 }
@@ -44,7 +44,7 @@ pub fn fill(tools: &KafkaTools, address: &str, topic: &str) -> TaskResult {
 /// collide.
 ///
 /// # Errors
-/// When one is refused.
+/// When one is rejected.
 pub fn fill_without_idempotence(tools: &KafkaTools, address: &str, topic: &str) -> TaskResult {
     send(tools, address, topic, "enable.idempotence=false")
 }
@@ -84,7 +84,7 @@ fn kcat(address: &str) -> ExternalProgram {
     ExternalProgram::new("kcat", LIMIT).args(["-b", address])
 }
 
-/// Offset, timestamp, key, headers and value of every record.
+/// Reads the offset, timestamp, key, headers and value of every record.
 ///
 /// # Errors
 /// When the partition cannot be read.
@@ -94,16 +94,16 @@ pub fn read(address: &str, topic: &str) -> TaskResult<String> {
         .run_for_stdout()
 }
 
-/// The offset for a timestamp.
+/// Looks up the offset for a timestamp.
 ///
 /// # Errors
-/// When it cannot be asked for.
+/// When the lookup fails.
 pub fn offset_for_timestamp(address: &str, topic: &str, time: &str) -> TaskResult<String> {
     let said = kcat(address).args(["-Q", "-t", &format!("{topic}:0:{time}")]).run_for_stdout()?;
     Ok(said.rsplit(' ').next().unwrap_or_default().trim().to_owned())
 }
 
-/// The timestamp of the first record in the output of [`read`].
+/// Returns the timestamp of the first record in the output of [`read`].
 ///
 /// # Errors
 /// When there is none.
@@ -112,13 +112,13 @@ pub fn first_timestamp(text: &str) -> TaskResult<&str> {
     words.nth(1).ok_or_else(|| TaskError::new("there is no first record"))
 }
 
-/// The lines of the records from the first call of [`fill`].
+/// Returns the lines of the records from the first call of [`fill`].
 #[must_use]
 pub fn first_filling(text: &str) -> String {
     text.split_inclusive('\n').take(FILLING).collect()
 }
 
-/// A short form of a text for comparisons: its length and its hash.
+/// Summarises a text as its length and hash, for comparisons.
 #[must_use]
 pub fn digest(text: &str) -> String {
     // FNV-1a, 64 bits.

@@ -14,7 +14,6 @@ pub enum TestedBroker {
     Milena,
     /// A cluster of three Milena nodes, with three replicas by default.
     Cluster,
-    /// Apache Kafka.
     Kafka,
 }
 
@@ -68,7 +67,6 @@ impl TestServer {
         Ok(Self { process, _scratch: scratch })
     }
 
-    /// The default replication factor.
     #[must_use]
     pub fn default_replication_factor(&self) -> usize {
         match &self.process {
@@ -77,7 +75,7 @@ impl TestServer {
         }
     }
 
-    /// The bootstrap servers.
+    /// Returns the bootstrap servers.
     #[must_use]
     pub fn address(&self) -> &str {
         match &self.process {

@@ -13,14 +13,11 @@ use super::{
 };
 use crate::side;
 
-/// The usage of the command.
 const USAGE: &str = "usage: cargo xtask interop [--list] [--on milena|cluster|kafka] \
                      [--at-a-time N] [NAME…]";
 
-/// A suite.
 #[derive(Clone, Copy)]
 pub struct InteropSuite {
-    /// Its name.
     pub name: &'static str,
     /// What it tests.
     pub about: &'static str,
@@ -279,7 +276,7 @@ struct InteropRequest {
 /// Runs `cargo xtask interop` with its arguments.
 ///
 /// # Errors
-/// When a suite fails. The others run all the same.
+/// When a suite fails. The other suites still run.
 pub fn command(root: &Path, arguments: &[String]) -> TaskResult {
     let request = InteropRequest::parse(arguments)?;
     let suites = request.suites()?;
@@ -349,7 +346,7 @@ impl InteropRequest {
         Ok(request)
     }
 
-    /// The requested suites: all that can run if none is named.
+    /// Returns the requested suites, or all that can run if none is named.
     fn suites(&self) -> TaskResult<Vec<InteropSuite>> {
         let known = |name: &String| SUITES.iter().find(|suite| suite.name == name);
         if let Some(name) = self.names.iter().find(|name| known(name).is_none()) {
@@ -363,7 +360,7 @@ impl InteropRequest {
             let is_named = self.names.iter().any(|name| name == suite.name);
             is_named || self.names.is_empty() && !suite.is_on_request
         };
-        // The other suites start nodes of their own to kill them or to read their files.
+        // The other suites start their own nodes, to kill them or to read their files.
         let can_run = |suite: &&InteropSuite| {
             self.tested_broker == TestedBroker::Milena || suite.runs_on_kafka
         };

@@ -57,7 +57,7 @@ pub(super) struct KafkaToolSession<'s> {
 }
 
 impl<'s> KafkaToolSession<'s> {
-    /// Tools for this server.
+    /// Creates a session for this server.
     pub(super) fn new(
         tools: KafkaTools,
         server: &TestServer,
@@ -73,7 +73,7 @@ impl<'s> KafkaToolSession<'s> {
         )
     }
 
-    /// Tools for this number of brokers at these addresses.
+    /// Creates a session for this number of brokers at these addresses.
     pub(super) fn with_addresses(
         tools: KafkaTools,
         addresses: &str,
@@ -84,12 +84,12 @@ impl<'s> KafkaToolSession<'s> {
         Self { tools, address: addresses.to_owned(), replication_factor: copies, files, checks }
     }
 
-    /// Runs a tool that must succeed; returns both outputs.
+    /// Runs a tool that must succeed, and returns its stdout and stderr.
     pub(super) fn run(&self, class: &str, arguments: &[&str]) -> TaskResult<String> {
         self.run_with_input(class, arguments, "")
     }
 
-    /// The same, with an input.
+    /// Runs a tool that must succeed, with input on stdin.
     pub(super) fn run_with_input(
         &self,
         class: &str,
@@ -108,7 +108,7 @@ impl<'s> KafkaToolSession<'s> {
         Err(TaskError::new(format!("{class} {arguments:?} failed:\n{}", words.summary())))
     }
 
-    /// Runs a tool that must fail; returns both outputs.
+    /// Runs a tool that must fail, and returns its stdout and stderr.
     pub(super) fn run_expecting_failure(
         &self,
         class: &str,
@@ -229,7 +229,7 @@ impl<'s> KafkaToolSession<'s> {
         Ok(())
     }
 
-    /// The rates for throttled replicas are shown only while they are set.
+    /// Checks that the replication throttle rates are listed only while they are set.
     fn throttle_rates(&mut self) -> TaskResult {
         let broker = ["--entity-type", "brokers", "--entity-name", "1"];
         let shown = || self.run(CONFIGS, &[&broker[..], &["--describe", "--all"]].concat());
@@ -335,7 +335,8 @@ impl<'s> KafkaToolSession<'s> {
         }
     }
 
-    /// Moves a replica with a throttle, which the tool removes once it has verified the move.
+    /// Reassigns a replica with a throttle, which the tool removes once it has verified the
+    /// reassignment.
     fn throttled_move(&mut self) -> TaskResult {
         self.run(TOPICS, &["--create", "--topic", "moved", "--replica-assignment", "1:2"])?;
         let load = ["--topic", "moved", "--num-records", "20000", "--record-size", "200"];
@@ -608,7 +609,7 @@ impl<'s> KafkaToolSession<'s> {
             listed.count(),
         )?;
         let said = self.run(API_VERSIONS, &[])?;
-        // The nodes of a cluster are in racks (see `cluster`); one node is in none.
+        // The nodes of a cluster have racks (see `cluster`); a single node has none.
         let rack = if self.replication_factor == 1 { "null" } else { "RACK1" };
         let first = format!("(id: 1 rack: {rack} isFenced: false)");
         let expected =
@@ -644,7 +645,7 @@ impl<'s> KafkaToolSession<'s> {
     }
 }
 
-/// The numbers of replicas and of replicas in sync, from the line of a partition.
+/// Parses the replica count and the ISR size from a partition's line.
 fn replica_and_isr_counts(line: &str) -> Option<Vec<usize>> {
     let count = |name: &str| {
         let list = line.split_once(name)?.1.split('\t').next()?;
@@ -653,12 +654,12 @@ fn replica_and_isr_counts(line: &str) -> Option<Vec<usize>> {
     ["Replicas: ", "Isr: "].map(count).into_iter().collect()
 }
 
-/// The words of a line, with single spaces between them.
+/// Joins the words of a line with single spaces.
 pub(super) fn collapse_whitespace(line: &str) -> String {
     line.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-/// The first row of a table for this group.
+/// Returns the first row of a table for this group.
 pub(super) fn find_row(table: &str, group: &str) -> String {
     table
         .lines()

@@ -1,11 +1,11 @@
-//! Users and quotas with Apache Kafka's tools, as a part of the suite `tools`.
+//! Tests users and quotas with Apache Kafka's tools, as part of the `tools` suite.
 
 use super::check::TaskResult;
 use super::classes::CONFIGS;
 use super::tools::KafkaToolSession;
 
 impl KafkaToolSession<'_> {
-    /// Sets, shows and removes the password of a user.
+    /// Sets, describes and removes a user's password.
     pub(super) fn users(&mut self) -> TaskResult {
         let alice = ["--entity-type", "users", "--entity-name", "alice"];
         let add = ["--alter", "--add-config", "SCRAM-SHA-256=[iterations=8192,password=secret]"];

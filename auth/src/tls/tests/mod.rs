@@ -9,7 +9,7 @@ mod revocation;
 use authority::{Authority, P256};
 
 // Made by Java 17 with `keytool -storepass changeit`.
-/// `-genkeypair -keyalg EC`. Java leaves out the public key of elliptic curves.
+/// `-genkeypair -keyalg EC`. Java omits the public key of elliptic curve keys.
 const JAVA17: &[u8] = include_bytes!("../../../tests/fixtures/java17.p12");
 /// `-genkeypair -keyalg RSA -J-Dkeystore.pkcs12.legacy`, with the ciphers of Java 8.
 const JAVA8: &[u8] = include_bytes!("../../../tests/fixtures/java8.p12");
@@ -35,7 +35,7 @@ fn handshake(server: &ServerTls, client: &ClientTls, host: &str) -> Result<Optio
     Ok(certificate.and_then(|certificate| subject(certificate)))
 }
 
-/// Connections would be made with a version that is switched off, or none could be made.
+/// Exactly the enabled versions can be negotiated.
 #[test]
 fn versions_are_those_that_are_named() {
     let both = TlsVersions::default();
@@ -50,7 +50,7 @@ fn versions_are_those_that_are_named() {
     }
 }
 
-/// Clients would trust a wrong server, or servers an unknown client.
+/// Clients reject untrusted servers, and servers reject untrusted clients.
 #[test]
 fn both_ends_check_each_other() {
     let (ours, foreign) = (Authority::new(), Authority::new());
@@ -83,7 +83,7 @@ fn both_ends_check_each_other() {
     assert!(matches!(server_config(&server), Err(TlsError::NoAuthorities)));
 }
 
-/// Users could not take the stores that they have for Kafka.
+/// Users can keep the stores that they use with Kafka.
 #[test]
 fn stores_of_keytool_and_openssl_are_read() {
     let authority = Authority::new();
@@ -120,7 +120,7 @@ fn stores_of_keytool_and_openssl_are_read() {
     }
 }
 
-/// Whether a listener can use a key and its certificate.
+/// Checks that a listener can use a key and its certificate.
 fn server_of(identity: Identity) -> Result<(), String> {
     let settings = ServerTls {
         identity,

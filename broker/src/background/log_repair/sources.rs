@@ -1,7 +1,7 @@
 //! Fetches a damaged range from the other replicas of a partition.
 //!
-//! The requests are those of a tool (replica id -2), which leaders and followers of every release
-//! and of Apache Kafka serve. `milena_storage` decides which batches are accepted.
+//! The requests use the debugging replica id (-2), which leaders and followers of every release and
+//! of Apache Kafka serve. `milena_storage` decides which batches are accepted.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -19,15 +19,15 @@ use crate::peers::{BrokerConnector, PeerPurpose};
 use crate::replicas::partition::Partition;
 use crate::system::blocking;
 
-/// The replica id of a tool, which may read any replica up to the end of its log.
+/// The debugging replica id, which may read any replica up to its log end offset.
 const DEBUGGING_REPLICA: NodeId = NodeId(-2);
 const FETCH_BYTES: i32 = 1 << 20;
 
-/// What became of a damaged range.
+/// The result of an attempt to repair a damaged range.
 pub(super) enum RepairOutcome {
     /// These offsets are intact again.
     Repaired { offsets: Range<Offset>, source: String },
-    /// These offsets were given up.
+    /// These offsets were skipped.
     Skipped(Range<Offset>),
     /// The log has changed, and must be inspected again.
     Disturbed,
@@ -56,7 +56,7 @@ impl<'a> RepairSources<'a> {
         Self { broker, partition, connections: BTreeMap::new() }
     }
 
-    /// Repairs a range, or a first part of it. Offsets in `skip` are given up if there is no copy.
+    /// Repairs a range or a prefix of it. Offsets in `skip` are skipped if no replica has them.
     pub(super) async fn repair(
         &mut self,
         range: &DamagedRange,
@@ -108,7 +108,7 @@ impl<'a> RepairSources<'a> {
         Ok(skipped.await?.map_or_else(|| no_copy(&failures), RepairOutcome::Skipped))
     }
 
-    /// The other replicas, those in sync first.
+    /// Returns the other replicas, in-sync replicas first.
     fn replicas(&self) -> Vec<NodeId> {
         let image = self.broker.replicas.image();
         let Some(partition) = image.partition(self.partition.topic_id(), self.partition.index())

@@ -1,4 +1,4 @@
-//! Notices when the wall clock jumps, and when this process did not run at all.
+//! Detects wall clock jumps and pauses of the whole process.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant, SystemTime};
@@ -6,35 +6,35 @@ use std::time::{Duration, Instant, SystemTime};
 use crate::telemetry::stalls::Stall;
 use crate::text::duration::shown_duration;
 
-/// A clock that is corrected in smaller steps does not jump.
+/// Smaller clock corrections do not count as a jump.
 const JUMP: Duration = Duration::from_secs(1);
-/// A process that woke up so much too late did not run in between.
+/// A wake-up that is this late means that the process was paused.
 const PAUSE: Duration = Duration::from_secs(1);
-/// How long a jump is shown.
+/// How long a jump is reported.
 const JUMP_SHOWN: Duration = Duration::from_secs(300);
-/// How long a pause is shown.
+/// How long a pause is reported.
 const PAUSE_SHOWN: Duration = Duration::from_secs(60);
-/// Pauses that are remembered.
+/// The maximum number of pauses to remember.
 const MAX_PAUSES: usize = 100;
 
-/// Both clocks at one moment.
+/// A simultaneous reading of both clocks.
 #[derive(Clone, Copy, Debug)]
 pub struct Clocks {
-    /// The time of day, which someone may change.
+    /// The wall clock, which can be adjusted.
     pub wall: SystemTime,
-    /// The time that always goes on.
+    /// The monotonic clock.
     pub steady: Instant,
 }
 
 impl Clocks {
-    /// The clocks as they are.
+    /// Reads both clocks.
     #[must_use]
     pub fn now() -> Self {
         Self { wall: SystemTime::now(), steady: Instant::now() }
     }
 }
 
-/// The last look at the clocks, and what was odd since.
+/// The last clock reading, and recent jumps and pauses.
 #[derive(Debug)]
 pub struct ClockWatch {
     last: Clocks,
@@ -43,13 +43,12 @@ pub struct ClockWatch {
 }
 
 impl ClockWatch {
-    /// Begins to watch.
     #[must_use]
     pub fn new(now: Clocks) -> Self {
         Self { last: now, jump: None, pauses: VecDeque::new() }
     }
 
-    /// Looks again, after a sleep of `slept`. Returns what is odd.
+    /// Takes a new reading after a sleep of `slept`, and returns the anomalies.
     pub fn look(&mut self, now: Clocks, slept: Duration) -> Vec<Stall> {
         let passed = now.steady - self.last.steady;
         let expected = self.last.wall + passed;
@@ -94,7 +93,8 @@ impl ClockWatch {
     }
 }
 
-/// What a jump from the expected time to another means; none if they are close.
+/// Describes the effect of a jump from the expected time to `now`, or returns `None` if they are
+/// close.
 fn jump(expected: SystemTime, now: SystemTime) -> Option<String> {
     let (word, by, means) = match now.duration_since(expected) {
         Ok(ahead) => (
@@ -128,7 +128,7 @@ mod tests {
         stalls.iter().map(|stall| stall.what.clone()).collect::<Vec<_>>().join("\n")
     }
 
-    /// Retention would delete records because of a wrong clock, and the log would not say so.
+    /// A wrong clock can make retention delete records, so the log must warn of it.
     #[test]
     fn a_jump_is_told_with_its_consequence() {
         let start = Clocks::now();
@@ -150,7 +150,7 @@ mod tests {
         assert_eq!(watch.look(at(200, 0), TURN * 196), []);
     }
 
-    /// A node that is stopped again and again would look healthy to itself.
+    /// A node that is paused repeatedly must not consider itself healthy.
     #[test]
     fn pauses_are_counted() {
         let start = Clocks::now();

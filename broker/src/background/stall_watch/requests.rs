@@ -1,4 +1,4 @@
-//! Notices requests that are not answered although nothing in them says that they may wait.
+//! Detects requests that get no response although they are not expected to wait.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -12,26 +12,27 @@ use crate::text::counts::counted;
 use crate::text::names::{Name, NameKind};
 use crate::traffic::recorder::{OpenRequest, Stage};
 
-/// A request that keeps a thread for longer, or whose records do not count by then, stands still.
+/// A request is stalled if it occupies a thread, or its records stay uncommitted, for longer than
+/// this.
 const TOO_LONG: Duration = Duration::from_secs(3);
-/// A request that waits for others longer stands still.
+/// A request is stalled if it waits on other work for longer than this.
 const WAITS_TOO_LONG: Duration = Duration::from_secs(10);
 
-/// Whether a request should have been answered. `before` are those of the last look.
+/// Whether a request's response is overdue. `before` holds the open requests of the previous check.
 fn stands_still(request: &OpenRequest, before: &[OpenRequest]) -> bool {
     match request.stage {
-        // One that is polled now and then is not seen running twice.
+        // A request that is only polled occasionally is not seen running twice.
         Stage::Running => {
             request.age >= TOO_LONG && before.iter().any(|it| it.mark == request.mark)
         }
         Stage::Waiting if request.api == ApiKey::Produce => request.age >= TOO_LONG,
         Stage::Waiting => request.age >= WAITS_TOO_LONG && !may_wait(request.api),
-        // That is up to the client.
+        // Sending depends on how fast the client reads.
         Stage::Sending => false,
     }
 }
 
-/// Whether a client may ask to wait for something that others do.
+/// Whether requests of this API may legitimately wait for other clients.
 fn may_wait(api: ApiKey) -> bool {
     use ApiKey::{
         ConsumerGroupHeartbeat, Fetch, JoinGroup, ShareAcknowledge, ShareFetch,
@@ -50,7 +51,7 @@ fn may_wait(api: ApiKey) -> bool {
     )
 }
 
-/// The stalls among the open requests, one for each API and stage.
+/// Returns the stalls among the open requests, one per API and stage.
 #[must_use]
 pub fn stalls(
     open: &[OpenRequest],
@@ -85,7 +86,8 @@ pub fn stalls(
     groups.into_iter().filter_map(told).collect()
 }
 
-/// Why produces are not acknowledged: the followers that lack records, the slowest first.
+/// Explains why produce requests are not acknowledged: lists the lagging followers, the slowest
+/// first.
 fn awaited(replicas: &ReplicaManager) -> String {
     let mut nodes: BTreeMap<NodeId, (usize, Duration)> = BTreeMap::new();
     for partition in replicas.all() {
@@ -111,8 +113,7 @@ mod tests {
     use super::*;
     use crate::traffic::recorder::RequestMark;
 
-    /// Every consumer that waits for records would be a problem, or a producer whose records are
-    /// not acknowledged none.
+    /// A waiting consumer is not a stall, but an unacknowledged produce request is.
     #[test]
     fn long_polls_are_no_stall() {
         let request = |api, stage, seconds| OpenRequest {

@@ -1,4 +1,4 @@
-//! Notices threads that hold a partition's lock, or wait for the disk, and do not move.
+//! Detects threads that stall while holding a partition lock or waiting for the disk.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -11,20 +11,21 @@ use crate::telemetry::stalls::Stall;
 use crate::text::counts::counted;
 use crate::text::names::{Name, NameKind};
 
-/// A lock is held for microseconds; this is the next look.
+/// A lock is normally held for microseconds, so one that is still held at the next check has
+/// stalled.
 const LOCKED_TOO_LONG: Duration = Duration::from_millis(1500);
-/// A disk may need a second or two for all that it has to write.
+/// A disk may need a second or two to write its backlog.
 const ON_DISK_TOO_LONG: Duration = Duration::from_secs(3);
 
-/// How a sentence about a disk that hangs begins.
+/// The prefix of messages about a hung disk.
 const THE_DISK: &str = "the disk";
 
-/// What threads did at the last look, and since when.
+/// What each thread was doing at the last check, and since when.
 #[derive(Debug, Default)]
 pub struct ThreadWatch(BTreeMap<(u32, WorkKind), (ThreadWork, Instant)>);
 
 impl ThreadWatch {
-    /// Looks again. Returns the work that stands still, with when it was first seen.
+    /// Updates the state and returns the stalled work, with the time it was first seen.
     pub fn look(&mut self, works: Vec<ThreadWork>, now: Instant) -> Vec<(ThreadWork, Instant)> {
         let before = std::mem::take(&mut self.0);
         for work in works {
@@ -43,8 +44,8 @@ impl ThreadWatch {
     }
 }
 
-/// The stalls behind work that stands still, those of disks first, since locks are held because of
-/// them. Threads that wait for a lock are counted with it.
+/// Converts stalled work into stalls. Disk stalls come first, since they cause locks to be held.
+/// Threads that wait for a lock are counted in that lock's stall.
 #[must_use]
 pub fn stalls(standing: &[(ThreadWork, Instant)], replicas: &ReplicaManager) -> Vec<Stall> {
     let is_waiting = |work: &ThreadWork| work.work == Work::Wait;
@@ -70,8 +71,8 @@ pub fn stalls(standing: &[(ThreadWork, Instant)], replicas: &ReplicaManager) -> 
     told
 }
 
-/// Describes a thread that holds the lock of a partition. Records are written into memory that
-/// belongs to a file: where the disk hangs, so does the thread, without any call to the disk.
+/// Describes a thread that holds a partition lock. Records are written to a memory-mapped file, so
+/// a hung disk blocks the thread even without a system call.
 #[must_use]
 pub fn locked(work: &ThreadWork, waiting: usize, replicas: &ReplicaManager) -> String {
     let all = replicas.all();
@@ -116,7 +117,7 @@ pub fn on_disk(work: &ThreadWork) -> String {
     format!("{THE_DISK} does not answer: {thread} waits for it to {what}{file}")
 }
 
-/// The path of a file, with its directory and its topic marked.
+/// Formats a file path with its directory and topic marked as names.
 fn marked_path(path: &Path) -> String {
     let text = |part: Option<&std::ffi::OsStr>| {
         part.map(|it| it.to_string_lossy().into_owned()).unwrap_or_default()
@@ -134,7 +135,7 @@ fn marked_path(path: &Path) -> String {
     }
 }
 
-/// A thread of this process by name and id.
+/// Formats the name and id of a thread of this process.
 #[must_use]
 pub fn thread_name(id: u32) -> String {
     let name = std::fs::read_to_string(format!("/proc/self/task/{id}/comm")).unwrap_or_default();
@@ -146,7 +147,7 @@ mod tests {
     use super::*;
     use crate::text::names::{rewrite_names, with_names};
 
-    /// A lock that is busy would be reported as a hang, or a hang only as long as it is fresh.
+    /// A busy lock is not a stall, and a real stall is reported for as long as it lasts.
     #[test]
     fn only_what_does_not_change_stands_still() {
         let (begin, look) = (Instant::now(), |after| Instant::now() + Duration::from_secs(after));
@@ -166,7 +167,7 @@ mod tests {
         assert_eq!(watch.look(Vec::new(), look(12)), []);
     }
 
-    /// A report for strangers would have a topic's name in the path of its log.
+    /// A report for outsiders must not leak a topic name through the path of its log.
     #[test]
     fn paths_are_marked() {
         for (path, hidden) in [

@@ -1,4 +1,4 @@
-//! Requests that a broker makes to the active controller on its own account.
+//! Requests that a broker sends to the active controller on its own behalf.
 
 use milena_cluster::controller::ControllerError;
 use milena_cluster::controller::topics::NewTopic;
@@ -21,7 +21,7 @@ impl ActiveController {
     /// Creates a topic, unless it exists.
     ///
     /// # Errors
-    /// The controller's refusal, or that no active controller answers.
+    /// When the controller rejects the request or no active controller responds.
     pub async fn create_topic(&self, topic: NewTopic) -> Result<(), ControllerError> {
         let code = |code: ErrorCode| ControllerError::new(code, code.to_string());
         let refused = if self.local().is_active() {
@@ -45,11 +45,11 @@ impl ActiveController {
             .map_or(Ok(()), Err)
     }
 
-    /// Has the active controller decide on a request, on this node or another one.
+    /// Submits a request to the active controller, on this node or another one.
     ///
     /// # Errors
-    /// NOT_CONTROLLER or BROKER_NOT_AVAILABLE where no answer came. The controller may have decided
-    /// all the same.
+    /// NOT_CONTROLLER or BROKER_NOT_AVAILABLE if no response arrived. The controller may still have
+    /// applied the request.
     pub async fn decided<R>(&self, request: R) -> Result<R::Response, ErrorCode>
     where
         R: ControllerApi + Send + 'static,
@@ -64,10 +64,10 @@ impl ActiveController {
         self.local().call_for_node(decide).await
     }
 
-    /// Allocates a block of producer ids to this broker: its first id, and its end (KIP-730).
+    /// Allocates a block of producer ids to this broker and returns its start and end (KIP-730).
     ///
     /// # Errors
-    /// The controller's refusal, or that no active controller answers.
+    /// When the controller rejects the request or no active controller responds.
     pub async fn allocate_producer_ids(&self, epoch: BrokerEpoch) -> Result<(i64, i64), ErrorCode> {
         let request = producer_ids_request(self.local().node(), epoch);
         producer_ids(&self.decided(request).await?)

@@ -1,4 +1,4 @@
-//! Decisions of the controller: made, checked, and handed to the quorum.
+//! Runs controller decisions, validates their records and proposes them to the quorum.
 
 use milena_cluster::controller::{Controller, ControllerDecision, MetadataProposal};
 use milena_cluster::quorum::QuorumInput;
@@ -11,7 +11,7 @@ use super::error::FatalError;
 use super::handle::{DecisionContext, DecisionJob, DecisionReply, ReplyTiming};
 
 impl ControllerDriver {
-    /// Lets the controller decide and appends the records, which the next
+    /// Runs a controller decision and appends its records, which the next
     /// [`ControllerDriver::commit`] syncs.
     ///
     /// # Errors
@@ -36,15 +36,14 @@ impl ControllerDriver {
         self.append(proposal)
     }
 
-    /// Makes the decision that a task of this node asked for. The reply follows once it is
-    /// committed.
+    /// Runs a decision requested by a task of this node. The reply is sent once it is committed.
     pub(super) fn run_job(
         &mut self,
         job: DecisionJob,
         timing: ReplyTiming,
     ) -> Result<(), FatalError> {
         let now = self.quorum.now();
-        // Without an active controller here the job is dropped, which tells the caller.
+        // If this controller is not active, the job is dropped, which notifies the caller.
         let Some(duties) = self.duties.as_mut() else { return Ok(()) };
         let controller = self.quorum.store.controller();
         let (records, reply) =
@@ -59,7 +58,7 @@ impl ControllerDriver {
         Ok(())
     }
 
-    /// Raises the level of `kraft.version`, from which on the voters are in the log.
+    /// Raises `kraft.version` to a level at which the voters are stored in the log.
     pub(super) fn upgrade_kraft_version(
         &mut self,
         level: i16,
@@ -78,7 +77,7 @@ impl ControllerDriver {
         Ok(())
     }
 
-    /// Replies once everything that is appended by now is committed, which it may be already.
+    /// Replies once everything appended so far is committed, which may be immediately.
     fn reply_when_committed(&mut self, timing: ReplyTiming, reply: DecisionReply) {
         let end = self.quorum.member.log_end_offset();
         self.quorum.decisions.push(end, timing, reply);
@@ -91,7 +90,7 @@ impl ControllerDriver {
         &self,
         records: Vec<MetadataRecord>,
     ) -> Result<Result<MetadataProposal, ErrorCode>, FatalError> {
-        // Only a field of the request that is too long makes a record that cannot be encoded.
+        // Encoding fails only if a field of the request is too long.
         let Ok(proposal) = self.encode(records) else { return Ok(Err(ErrorCode::INVALID_REQUEST)) };
         let log = &self.quorum.store.log;
         if let Err(code) = proposal.check_size(log.config().segment_bytes as usize) {

@@ -1,4 +1,4 @@
-//! The controller with its quorum member, step by step. Tests step it themselves; on a node the
+//! Steps the controller and its quorum member. Tests step it directly; on a node the controller
 //! thread does.
 
 use std::sync::Arc;
@@ -25,10 +25,10 @@ use super::snapshot_schedule::SnapshotRules;
 use super::work_queue::{self, WorkReceiver};
 use crate::system::environment::NodeEnvironment;
 
-/// The longest pause between two looks at whether a snapshot is due.
+/// The maximum interval between checks for a due snapshot.
 const SNAPSHOT_CHECK_INTERVAL: Duration = Duration::from_secs(10);
-/// The longest wait of a follower, so that it can tell its own pause from a silent leader. A
-/// leader that runs responds sooner, so this adds no wake-ups.
+/// A follower's maximum sleep, so that it can distinguish its own pause from a silent leader. A
+/// running leader responds sooner, so this adds no wake-ups.
 const FOLLOWER_WAKE_INTERVAL: Duration = Duration::from_millis(600);
 
 /// When the active controller appends and syncs.
@@ -36,7 +36,7 @@ const FOLLOWER_WAKE_INTERVAL: Duration = Duration::from_millis(600);
 pub struct AppendTiming {
     /// How long records wait for others that share their sync.
     pub linger: Duration,
-    /// How long the log may stay the same before it gets an empty record; none if it never does.
+    /// How long the log may be idle before a no-op record is appended; `None` disables this.
     pub idle_interval: Option<Duration>,
 }
 
@@ -50,7 +50,7 @@ pub struct ControllerDriver {
     idle_interval: Option<Duration>,
     /// The records with which the directory was formatted for a new cluster, if there are any.
     pub(super) first_records: Vec<MetadataRecord>,
-    /// Further records for a new cluster, if this node begins one.
+    /// Additional records for a new cluster, if this node bootstraps one.
     initial_records: Vec<MetadataRecord>,
     pub(super) environment: NodeEnvironment,
     inbox: ControllerInbox,
@@ -60,7 +60,8 @@ pub struct ControllerDriver {
 }
 
 impl ControllerDriver {
-    /// A driver that has not begun; `member` was restored at the instant 0 of its own clock.
+    /// Creates a driver that has not started yet; `member` was restored at instant 0 of its own
+    /// clock.
     pub(super) fn new(
         member: KraftMember,
         store: MetadataStore,
@@ -85,8 +86,8 @@ impl ControllerDriver {
         }
     }
 
-    /// Adds records to those with which a new cluster begins. They are dropped where the cluster
-    /// exists, or another node begins it.
+    /// Adds records to a new cluster's bootstrap records. They are dropped if the cluster exists or
+    /// another node bootstraps it.
     pub fn begin_cluster_with(&mut self, records: Vec<MetadataRecord>) {
         self.initial_records = records;
     }
@@ -112,13 +113,13 @@ impl ControllerDriver {
         self.quorum.store.image()
     }
 
-    /// The controller, with everything replayed that was appended.
+    /// The controller, with all appended records replayed.
     #[must_use]
     pub fn controller(&self) -> &Controller {
         self.quorum.store.controller()
     }
 
-    /// Whether this node leads the quorum, so that its controller decides.
+    /// Whether this node leads the quorum, which makes its controller the active one.
     #[must_use]
     pub fn is_leading(&self) -> bool {
         self.quorum.is_leading()
@@ -130,13 +131,13 @@ impl ControllerDriver {
         self.quorum.view()
     }
 
-    /// Delivers messages to this driver once its thread runs.
+    /// Returns a sender that delivers messages to this driver once its thread runs.
     #[must_use]
     pub fn inbox(&self) -> ControllerInbox {
         self.inbox.clone()
     }
 
-    /// Gives the quorum its first step. A node that is the only voter elects itself.
+    /// Runs the quorum's first step. A node that is the only voter elects itself.
     ///
     /// # Errors
     /// [`FatalError`].
@@ -144,7 +145,7 @@ impl ControllerDriver {
         self.step(QuorumInput::Tick).map(drop)
     }
 
-    /// Lets the quorum act if one of its timeouts has passed.
+    /// Steps the quorum if one of its timeouts has expired.
     ///
     /// # Errors
     /// [`FatalError`].
@@ -155,7 +156,7 @@ impl ControllerDriver {
         Ok(())
     }
 
-    /// Takes another member's answer.
+    /// Handles another member's response.
     ///
     /// # Errors
     /// [`FatalError`].
@@ -164,7 +165,7 @@ impl ControllerDriver {
         self.step(QuorumInput::Receive(envelope)).map(drop)
     }
 
-    /// Takes a request of another member, or of a client. The answer may come later.
+    /// Handles a request from another member or a client. The response may be sent later.
     ///
     /// # Errors
     /// [`FatalError`].
@@ -180,7 +181,7 @@ impl ControllerDriver {
         self.step(input).map(drop)
     }
 
-    /// Syncs the log, and lets what that commits take effect.
+    /// Syncs the log and applies the records that this commits.
     ///
     /// # Errors
     /// [`FatalError`].
@@ -216,8 +217,8 @@ impl ControllerDriver {
         Ok(())
     }
 
-    /// Steps the quorum, then begins or ends the duties of the active controller if this node began
-    /// or ceased to lead. Returns whether the quorum took the input.
+    /// Steps the quorum, then starts or stops the active controller's duties if this node gained or
+    /// lost leadership. Returns whether the quorum accepted the input.
     pub(super) fn step(&mut self, input: QuorumInput) -> Result<bool, FatalError> {
         let is_taken = self.quorum.step(input)?;
         self.follow_role()?;
@@ -240,7 +241,7 @@ impl ControllerDriver {
         self.duties = leads_in.map(|epoch| LeaderDuties::begin(epoch, now, controller, idle_log));
         let is_new_cluster = controller.image().feature(features::METADATA_VERSION) == 0;
         if leads_in.is_some() && is_new_cluster {
-            // They are kept, for this node may lose the leadership before they are committed.
+            // Keep the records, because this node may lose leadership before they are committed.
             let mut records = if self.first_records.is_empty() {
                 controller.bootstrap()
             } else {
@@ -252,7 +253,7 @@ impl ControllerDriver {
         Ok(())
     }
 
-    /// How long nothing has to be done, if no event comes.
+    /// Returns how long the driver can sleep if no event arrives.
     pub(super) fn idle_time(&self) -> Duration {
         let duties = self.duties.as_ref().map(LeaderDuties::deadline);
         let deadlines = [self.quorum.member.deadline(), duties, self.linger.deadline()];

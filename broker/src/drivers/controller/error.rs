@@ -1,7 +1,7 @@
-//! The error that ends the controller's thread.
+//! The error that terminates the controller thread.
 
-/// The driver cannot go on: the disk no longer holds what the machines believe, or a machine got an
-/// input that cannot be.
+/// An unrecoverable error: the disk no longer matches the state machines, or a state machine
+/// received an impossible input.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct FatalError(pub String);

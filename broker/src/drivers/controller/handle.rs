@@ -1,4 +1,4 @@
-//! How the tasks of this node reach the controller and the quorum's member.
+//! The handle through which this node's tasks reach the controller and the quorum member.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,17 +23,18 @@ use super::work_queue::WorkSender;
 use crate::telemetry::stages;
 use crate::telemetry::state::QuorumPerformance;
 
-/// What a decision of the active controller is based on.
+/// The inputs to a decision of the active controller.
 pub struct DecisionContext<'a> {
-    /// The controller, with everything replayed that was appended.
+    /// The controller, with all appended records replayed.
     pub controller: &'a Controller,
-    /// When each broker was last heard of.
+    /// The time of each broker's last contact.
     pub sessions: &'a mut BrokerSessions,
     /// The time of the decision.
     pub now: ClockReading,
 }
 
-/// Makes a decision on the controller's thread: returns its records, and what sends the reply.
+/// A decision to run on the controller thread. Returns its records and the callback that sends the
+/// reply.
 pub(super) type DecisionJob =
     Box<dyn FnOnce(DecisionContext<'_>) -> (Vec<MetadataRecord>, DecisionReply) + Send>;
 
@@ -51,29 +52,29 @@ pub(super) type DecisionReply = Box<dyn FnOnce(Result<(), ErrorCode>) + Send>;
 
 /// An event for the controller's thread.
 pub(super) enum ControllerEvent {
-    /// A task asks for a decision, which only the active controller makes.
+    /// A task requests a decision, which only the active controller makes.
     Decide(DecisionJob, ReplyTiming),
-    /// A task asks to raise the level of `kraft.version`.
+    /// A task requests an upgrade of `kraft.version`.
     Upgrade(i16, DecisionReply),
     /// Another member, or a client, sends a request to the quorum.
     Ask(QuorumRequest, oneshot::Sender<QuorumResponse>),
-    /// Another member answers a request of this one.
+    /// Another member responded to a request.
     Answered(QuorumEnvelope),
-    /// Another member does not answer a request of this one.
+    /// Another member did not respond to a request.
     Unanswered(NodeId, CorrelationId),
-    /// The process of another node has ended.
+    /// Another node's process has exited.
     ProcessEnded(NodeId),
-    /// A broker is frozen or cut off.
+    /// A broker is frozen or partitioned.
     BrokerUnresponsive(NodeId),
     /// A voter was found at these endpoints.
     Located(ReplicaKey, Vec<QuorumEndpoint>),
-    /// A task asks for the committed metadata.
+    /// A task requests the committed metadata.
     ReadCommitted(oneshot::Sender<Arc<MetadataImage>>),
     /// The metadata log or a snapshot is damaged on the disk.
     ReplaceDamagedMetadata,
-    /// This node stops, and hands over if it leads.
+    /// This node is shutting down, and hands over leadership if it has it.
     Resign,
-    /// The thread ends, and lets go of the metadata log.
+    /// The thread must exit and release the metadata log.
     Stop,
 }
 
@@ -106,7 +107,7 @@ pub struct QuorumView {
     pub has_leader_contact: bool,
     /// Whether this node started on an empty disk and has not caught up with a leader since.
     pub is_catching_up: bool,
-    /// The level of `kraft.version`: from 1 on the voters are in the log.
+    /// The level of `kraft.version`. From level 1, the voters are stored in the log.
     pub kraft_version: i16,
 }
 
@@ -131,7 +132,7 @@ impl QuorumView {
         }
     }
 
-    /// The state on a node that has heard of no quorum.
+    /// Returns the view of a node that knows of no quorum.
     #[must_use]
     pub fn unknown() -> Self {
         Self {
@@ -158,24 +159,24 @@ impl QuorumView {
 pub struct ControllerInbox(pub(super) WorkSender<ControllerEvent>);
 
 impl ControllerInbox {
-    /// Another member answers a request of this one.
+    /// Delivers another member's response.
     pub fn answered(&self, envelope: QuorumEnvelope) {
         // The thread is gone only when the process ends.
         let _ = self.0.send(ControllerEvent::Answered(envelope));
     }
 
-    /// Another member does not answer a request of this one.
+    /// Reports that another member did not respond to a request.
     pub fn unanswered(&self, node: NodeId, correlation: CorrelationId) {
         let _ = self.0.send(ControllerEvent::Unanswered(node, correlation));
     }
 
-    /// The process of another node has ended.
+    /// Reports that another node's process has exited.
     pub fn gone(&self, node: NodeId) {
         let _ = self.0.send(ControllerEvent::ProcessEnded(node));
     }
 }
 
-/// Access to the controller on this node. Clones reach the same one.
+/// A handle to the controller on this node. Clones refer to the same controller.
 #[derive(Clone)]
 pub struct ControllerHandle {
     pub(super) inbox: ControllerInbox,
@@ -187,7 +188,7 @@ pub struct ControllerHandle {
 }
 
 impl ControllerHandle {
-    /// Access to no controller.
+    /// Creates a handle that is not connected to a controller.
     #[cfg(test)]
     pub fn disconnected(node: NodeId) -> Self {
         let (work, _) = super::work_queue::open(crate::system::environment::ThreadingMode::Own);
@@ -208,20 +209,19 @@ impl ControllerHandle {
         self.log.as_deref()
     }
 
-    /// Has the controller write a snapshot of the metadata in memory, and delete the log and the
-    /// snapshots before it.
+    /// Requests that the controller snapshot the in-memory metadata and delete the preceding log
+    /// and snapshots.
     pub fn replace_damaged_metadata(&self) {
         // A controller that has stopped has nothing to replace.
         let _ = self.inbox.0.send(ControllerEvent::ReplaceDamagedMetadata);
     }
 
-    /// This node.
     #[must_use]
     pub fn node(&self) -> NodeId {
         self.node
     }
 
-    /// Lets the controller decide. Returns its answer once the decision is committed and has taken
+    /// Runs a decision on the controller. Returns its result once it is committed and has taken
     /// effect on this node's broker.
     ///
     /// # Errors
@@ -245,9 +245,9 @@ impl ControllerHandle {
         self.decided(decide, ReplyTiming::InEffect).await
     }
 
-    /// As [`ControllerHandle::call_with`], for requests of brokers and controllers: returns as soon
-    /// as the decision is committed. Another node need not wait while this one opens logs, and
-    /// sends no further heartbeat before the answer.
+    /// As [`ControllerHandle::call_with`], for requests from brokers and controllers: returns as
+    /// soon as the decision is committed. Another node should not wait while this one opens logs,
+    /// since it sends no further heartbeat until it has the response.
     ///
     /// # Errors
     /// As [`ControllerHandle::call`].
@@ -288,10 +288,10 @@ impl ControllerHandle {
         answer
     }
 
-    /// Puts a request of another member, or of a client, to this node's quorum member.
+    /// Submits a request from another member or a client to this node's quorum member.
     ///
     /// # Errors
-    /// BROKER_NOT_AVAILABLE if it does not answer.
+    /// BROKER_NOT_AVAILABLE if it does not respond.
     pub async fn ask(&self, request: QuorumRequest) -> Result<QuorumResponse, ErrorCode> {
         let (sender, receiver) = oneshot::channel();
         let work = ControllerEvent::Ask(request, sender);
@@ -299,10 +299,11 @@ impl ControllerHandle {
         receiver.await.map_err(|_| ErrorCode::BROKER_NOT_AVAILABLE)
     }
 
-    /// The newest metadata that this node knows to be committed. It may not have taken effect yet.
+    /// Returns the latest metadata that this node knows to be committed. It may not have taken
+    /// effect yet.
     ///
     /// # Errors
-    /// NOT_CONTROLLER if the controller's thread has ended.
+    /// NOT_CONTROLLER if the controller thread has exited.
     pub async fn committed(&self) -> Result<Arc<MetadataImage>, ErrorCode> {
         let (sender, receiver) = oneshot::channel();
         self.inbox
@@ -318,7 +319,7 @@ impl ControllerHandle {
         &self.detector
     }
 
-    /// Has an unresponsive broker demoted, if this node's controller is the active one.
+    /// Demotes an unresponsive broker, if this node's controller is the active one.
     pub fn report_unresponsive_broker(&self, broker: NodeId) {
         // The thread is gone only when the process ends.
         let _ = self.inbox.0.send(ControllerEvent::BrokerUnresponsive(broker));
@@ -351,7 +352,6 @@ impl ControllerHandle {
         let _ = self.inbox.0.send(ControllerEvent::Located(voter, endpoints));
     }
 
-    /// The level of `kraft.version`.
     #[must_use]
     pub fn kraft_version(&self) -> i16 {
         self.view.borrow().kraft_version
@@ -381,14 +381,13 @@ impl ControllerHandle {
         self.view.borrow().is_leading
     }
 
-    /// Gives up the lead of the quorum if this node has it, and waits up to `timeout` for another
-    /// leader.
+    /// Resigns as quorum leader if this node leads, and waits up to `timeout` for a successor.
     pub async fn resign(&self, timeout: Duration) {
         if self.inbox.0.send(ControllerEvent::Resign).is_ok() {
             let mut view = self.watch();
             let has_successor =
                 |view: &QuorumView| view.leader != self.node && view.leader != NodeId::NONE;
-            // No other member may be able to lead.
+            // It is possible that no other member can lead.
             let _ = tokio::time::timeout(timeout, view.wait_for(has_successor)).await;
         }
     }
@@ -398,17 +397,17 @@ impl ControllerHandle {
     pub async fn known_to_all(&self, end: Offset, timeout: Duration) {
         let mut view = self.watch();
         let is_known = |view: &QuorumView| !view.is_leading || view.known_high_watermark >= end;
-        // A node that has just died does not answer. The others have the change.
+        // A node that has just died will not respond. The others have the change.
         let _ = tokio::time::timeout(timeout, view.wait_for(is_known)).await;
     }
 
-    /// Ends the controller's thread. Only a program that goes on without this node needs that.
+    /// Stops the controller thread. Only needed if the process outlives the node.
     pub fn stop(&self) {
-        // The thread may have ended before.
+        // The thread may have exited already.
         let _ = self.inbox.0.send(ControllerEvent::Stop);
     }
 
-    /// The state of the quorum, with every change of it.
+    /// Subscribes to the state of the quorum.
     #[must_use]
     pub fn watch(&self) -> watch::Receiver<QuorumView> {
         self.view.clone()

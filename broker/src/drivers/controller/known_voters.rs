@@ -1,6 +1,6 @@
-//! `quorum-voters`, a file beside the metadata log's directory: the node ids of the voters, with
-//! commas. A node that loses its log learns from it that it is not the only voter, and must not
-//! begin the cluster again. A node that never knew another voter has no such file.
+//! `quorum-voters`, a file next to the metadata log's directory with the comma-separated node ids
+//! of the voters. A node that loses its log learns from it that it is not the only voter and must
+//! not bootstrap the cluster again. A node that never knew another voter has no such file.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use milena_storage::{Disk, LogDirectory};
 
 const NAME: &str = "quorum-voters";
 
-/// The voters as they were last written down.
+/// The voters as last persisted.
 #[derive(Debug)]
 pub(super) struct KnownVoters {
     path: PathBuf,
@@ -39,7 +39,7 @@ impl KnownVoters {
         self.ids.iter().any(|id| *id != self.node)
     }
 
-    /// Writes the voters down if they have changed.
+    /// Persists the voters if they have changed.
     pub(super) fn update(&mut self, voters: &VoterSet) {
         let is_alone = self.ids.is_empty() && voters.ids().all(|id| id == self.node);
         if is_alone || voters.ids().eq(self.ids.iter().copied()) {

@@ -1,5 +1,5 @@
-//! What the active controller does without being asked: it fences brokers whose sessions have
-//! expired, looks for partitions that need another leader, and removes expired tokens.
+//! The active controller's periodic duties: fencing brokers whose sessions have expired, finding
+//! partitions that need a new leader, and removing expired tokens.
 
 use std::time::Duration;
 
@@ -8,19 +8,19 @@ use milena_cluster::time::{ClockReading, MonotonicTime};
 use milena_protocol::ids::{LeaderEpoch, Offset};
 use milena_protocol::metadata_record::MetadataRecord;
 
-/// The duties of the active controller, from the start of its epoch on.
+/// The state of the active controller's duties during one epoch.
 pub(super) struct LeaderDuties {
     epoch: LeaderEpoch,
-    /// When each broker was last heard of.
+    /// The time of each broker's last contact.
     pub(super) sessions: BrokerSessions,
     next_leader_check: MonotonicTime,
     next_token_check: MonotonicTime,
-    /// None if an idle log gets no empty records.
+    /// `None` if no-op records are disabled.
     idle_log: Option<IdleLogWatch>,
 }
 
 impl LeaderDuties {
-    /// Begins the duties in an epoch. Every broker gets a whole session.
+    /// Starts the duties for an epoch. Every broker gets a full session timeout.
     pub(super) fn begin(
         epoch: LeaderEpoch,
         now: MonotonicTime,
@@ -41,24 +41,24 @@ impl LeaderDuties {
         self.epoch
     }
 
-    /// When something is due.
+    /// Returns when the next duty is due.
     pub(super) fn deadline(&self) -> MonotonicTime {
         let idle_until = self.idle_log.as_ref().map(IdleLogWatch::deadline);
         let others = [self.sessions.deadline(), idle_until].into_iter().flatten();
         others.fold(self.next_leader_check.min(self.next_token_check), Ord::min)
     }
 
-    /// Whether the log has been idle for so long that it needs an empty record.
+    /// Whether the log has been idle long enough to need a no-op record.
     pub(super) fn needs_empty_record(&mut self, end_offset: Offset, now: MonotonicTime) -> bool {
         self.idle_log.as_mut().is_some_and(|watch| watch.is_due(end_offset, now))
     }
 
-    /// Gives all brokers more time after this node could not hear them.
+    /// Extends all broker sessions after this node was unable to receive heartbeats.
     pub(super) fn extend_sessions(&mut self, now: MonotonicTime, stall: Duration) {
         self.sessions.extend_sessions(now, stall);
     }
 
-    /// The records that fence the next broker whose session has expired; none where no session has.
+    /// Returns the records that fence the next broker whose session has expired, if any.
     pub(super) fn fence_next(
         &self,
         now: MonotonicTime,
@@ -75,7 +75,7 @@ impl LeaderDuties {
         Some(records)
     }
 
-    /// The records that give partitions better leaders; none where the check is not due.
+    /// Returns the records that elect better partition leaders, if the check is due.
     pub(super) fn check_leaders(
         &mut self,
         now: MonotonicTime,
@@ -92,7 +92,7 @@ impl LeaderDuties {
         records
     }
 
-    /// The records that remove expired delegation tokens; none where the check is not due.
+    /// Returns the records that remove expired delegation tokens, if the check is due.
     pub(super) fn remove_expired_tokens(
         &mut self,
         now: ClockReading,

@@ -1,4 +1,4 @@
-//! A metadata log that has less than it had.
+//! Handles a metadata log that has lost records.
 
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp, Uuid};
 use milena_protocol::record::run::Batches;
@@ -14,15 +14,15 @@ pub(super) fn has_had_metadata(directory: &LogDirectory, voters: &KnownVoters) -
     was_registered || !voters.ids().is_empty()
 }
 
-/// Lets a log that should be there and is not open as an incomplete one.
+/// Replaces a missing log, so that it opens as an incomplete one.
 pub(super) fn replace_missing_log(directory: &LogDirectory) -> Result<(), FatalError> {
     directory
         .replace_missing_log(metadata_log::TOPIC, Uuid::METADATA_TOPIC, PartitionIndex(0))
         .map_err(|error| FatalError(error.to_string()))
 }
 
-/// Removes what cannot be replayed on the snapshot that ends at `snapshot_end`, because segments
-/// before it are missing. The other voters have these records.
+/// Truncates the records that cannot be replayed on the snapshot ending at `snapshot_end` because
+/// earlier segments are missing. The other voters have these records.
 pub(super) fn truncate_at_gap(
     log: &mut Log,
     snapshot_end: Offset,
@@ -40,8 +40,8 @@ pub(super) fn truncate_at_gap(
     Ok(())
 }
 
-/// Truncates the log before its first damaged batch behind the snapshot, as [`truncate_at_gap`]
-/// does. Returns whether there is one.
+/// Truncates the log before the first damaged batch after the snapshot, as [`truncate_at_gap`]
+/// does. Returns whether there was one.
 pub(super) fn truncate_at_damage(
     log: &mut Log,
     snapshot_end: Offset,
@@ -60,7 +60,7 @@ pub(super) fn truncate_at_damage(
     let path = log.path().display().to_string();
     tracing::error!(path, %error, "the metadata log is damaged; it is fetched again from there");
     log.mark_incomplete()?;
-    // The last intact batch goes too: a truncation has to read the header at which it cuts.
+    // The last intact batch is removed too: truncation must read the header at the cut.
     log.quarantine_from(last_intact.unwrap_or(snapshot_end), now)?;
     match last_intact {
         Some(offset) => log.truncate_to(offset, now)?,
@@ -69,7 +69,7 @@ pub(super) fn truncate_at_damage(
     Ok(true)
 }
 
-/// Logs what a node does whose metadata log is incomplete.
+/// Logs how the node handles an incomplete metadata log.
 pub(super) fn log_incomplete(log: &Log, cause: IncompleteLog) {
     tracing::warn!(
         path = %log.path().display(),
@@ -80,8 +80,8 @@ pub(super) fn log_incomplete(log: &Log, cause: IncompleteLog) {
     );
 }
 
-/// Clears the mark of a log that has caught up, or that leads with the records up to `led_from`
-/// because no voter had more.
+/// Clears the incomplete mark of a log that has caught up, or that leads with the records up to
+/// `led_from` because no voter had more.
 pub(super) fn complete(log: &mut Log, led_from: Option<Offset>) -> Result<(), StorageError> {
     let expected_end = log.incomplete().and_then(|incomplete| incomplete.expected_end);
     if let (Some(from), Some(end)) = (led_from, expected_end)

@@ -1,5 +1,5 @@
-//! The metadata of this node on disk, in the log and its snapshots, and in memory, in the ledger of
-//! `milena_cluster`. Every change is made to both.
+//! This node's metadata, on disk (the log and its snapshots) and in memory (the ledger of
+//! `milena_cluster`). Every change is applied to both.
 
 use std::cell::Cell;
 use std::error::Error;
@@ -41,7 +41,7 @@ pub(super) struct MetadataStore {
 }
 
 impl MetadataStore {
-    /// A log with its snapshots, and the metadata that was read from them.
+    /// Creates a store from a log, its snapshots and the metadata read from them.
     pub fn new(
         log: Log,
         files: QuorumFiles,
@@ -67,13 +67,12 @@ impl MetadataStore {
         self.metadata.controller()
     }
 
-    /// Keeps the records that the quorum will have appended next.
+    /// Holds the records that the quorum will append next.
     pub fn propose(&mut self, records: Vec<MetadataRecord>) {
         self.proposed = Some(records);
     }
 
-    /// Appends a batch of this node, which leads the quorum. On a full disk it waits for at most
-    /// `space_timeout`.
+    /// Appends a batch as the quorum leader. On a full disk, waits for at most `space_timeout`.
     pub fn append(
         &mut self,
         append: &LeaderBatch,
@@ -124,7 +123,7 @@ impl MetadataStore {
 
     /// Truncates the log.
     pub fn truncate(&mut self, end: Offset, now: Timestamp) -> Result<(), FatalError> {
-        // It refuses to remove committed records, so it comes before the log.
+        // This comes before the log, because it fails on an attempt to remove committed records.
         self.metadata.truncate(end).map_err(fatal)?;
         self.log
             .truncate_to(end, now)
@@ -141,7 +140,7 @@ impl MetadataStore {
         self.metadata.commit(high_watermark).map_err(fatal)
     }
 
-    /// The batches between two offsets: at most `max_bytes`, but at least one batch.
+    /// Reads the batches between two offsets: at most `max_bytes`, but at least one batch.
     pub fn batches(
         &self,
         from: Offset,
@@ -168,7 +167,7 @@ impl MetadataStore {
         batch::decode_replicated_batches(&records).map_err(|error| fatal(&error))
     }
 
-    /// Fills in a piece of a snapshot; false if there is no such snapshot.
+    /// Fills in a snapshot chunk. Returns false if there is no such snapshot.
     pub fn fill(&self, piece: &mut SnapshotChunk, max_bytes: usize) -> bool {
         match self.files.read_piece(piece.snapshot, piece.position, max_bytes) {
             Ok(Some((size, bytes))) => {
@@ -186,10 +185,10 @@ impl MetadataStore {
     }
 
     /// Writes a snapshot of the committed metadata. Returns its id, and the id of the older
-    /// snapshot at which the log may begin from now on, if there is one.
+    /// snapshot at which the log may now start, if any.
     ///
     /// # Errors
-    /// When the disk refuses.
+    /// When the write fails.
     pub fn write_snapshot(
         &mut self,
         membership: &QuorumMembership,
@@ -197,8 +196,8 @@ impl MetadataStore {
         now: Timestamp,
     ) -> io::Result<(SnapshotId, Option<SnapshotId>)> {
         let newest = self.files.write_snapshot(self.metadata.image(), membership, now)?;
-        // Only whole segments are removed, so a new one begins here. If the disk refuses, more of
-        // the log stays.
+        // Only whole segments are removed, so roll a new one. If that fails, more of the log is
+        // retained.
         let _ = self.log.roll(now);
         if self.is_damaged.get() {
             self.trim(newest.end_offset, now)
@@ -213,8 +212,8 @@ impl MetadataStore {
             end = snapshot.id.end_offset;
         }
         let kept = retention.kept(&stored, self.log.log_start_offset(), now);
-        // The log must not begin at the newest snapshot, because replicas that lag a little need
-        // the records before it.
+        // The log must not start at the newest snapshot, because slightly lagging replicas need the
+        // records before it.
         let base = kept.first().map(|oldest| oldest.id).filter(|base| *base != newest);
         Ok((newest, base))
     }
@@ -222,7 +221,7 @@ impl MetadataStore {
     /// Removes the log and the snapshots below an offset.
     ///
     /// # Errors
-    /// When the disk refuses; the log then only stays longer than necessary.
+    /// On a disk error. The only consequence is that the log is retained for longer.
     pub fn trim(&mut self, start_offset: Offset, now: Timestamp) -> Result<(), Box<dyn Error>> {
         self.log.advance_log_start_offset(start_offset)?;
         self.log.apply_retention(now)?;
@@ -230,8 +229,8 @@ impl MetadataStore {
         Ok(self.files.remove_snapshots_before(start_offset)?)
     }
 
-    /// Replaces the log by a snapshot that the leader sent. Returns the voters in the snapshot and
-    /// the changes of the image, or none if the snapshot is damaged.
+    /// Replaces the log with a snapshot from the leader. Returns the snapshot's voters and the
+    /// image changes, or `None` if the snapshot is damaged.
     pub fn install(
         &mut self,
         id: SnapshotId,
@@ -254,7 +253,7 @@ impl MetadataStore {
                 return Ok(None);
             }
         };
-        // The snapshot comes first: after a kill in between the next start finds it, and truncates
+        // The snapshot comes first: after a crash in between, the next start finds it and truncates
         // the log that it replaces.
         self.files.keep_download(id).map_err(|error| fatal(&error))?;
         self.log.truncate_fully_and_start_at(id.end_offset, now).map_err(|error| fatal(&error))?;

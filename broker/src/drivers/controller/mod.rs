@@ -1,9 +1,10 @@
-//! The controller's thread. It lets the controller decide, has the quorum order the decisions,
-//! writes them to the metadata log, and publishes what is committed. It holds no rules.
+//! The controller thread. It runs the controller's decisions, orders them through the quorum,
+//! writes them to the metadata log, and publishes what is committed. It contains no rules of its
+//! own.
 //!
-//! Requests that arrive during a sync share the next one. Decisions for clients are answered once
-//! they are committed and this broker has applied them. While another node leads the quorum, the
-//! same thread appends what the leader sends, and publishes what that commits.
+//! Requests that arrive during a sync share the next one. Clients get their response once the
+//! decision is committed and this broker has applied it. While another node leads the quorum, the
+//! same thread appends the leader's records and publishes those that are committed.
 
 mod decisions;
 mod driver;

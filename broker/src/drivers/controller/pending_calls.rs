@@ -1,14 +1,14 @@
-//! Requests of other members and of clients that the quorum has not answered yet.
+//! Requests from other members and clients that await the quorum's response.
 
 use std::collections::BTreeMap;
 
 use milena_cluster::quorum::{CorrelationId, QuorumResponse};
 use tokio::sync::oneshot;
 
-/// The number of open calls from which on calls whose callers have gone are removed.
+/// The number of pending calls at which abandoned ones are removed.
 const CLEAN_UP_AT: usize = 256;
 
-/// Calls that wait for their answer.
+/// Calls that await their response.
 #[derive(Default)]
 pub(super) struct PendingCalls {
     count: u64,
@@ -16,7 +16,7 @@ pub(super) struct PendingCalls {
 }
 
 impl PendingCalls {
-    /// Adds a call, and returns the id under which the quorum answers it.
+    /// Adds a call and returns the correlation id of its response.
     pub(super) fn open(&mut self, reply: oneshot::Sender<QuorumResponse>) -> CorrelationId {
         if self.waiting.len() >= CLEAN_UP_AT {
             self.waiting.retain(|_, reply| !reply.is_closed());
@@ -27,7 +27,7 @@ impl PendingCalls {
         correlation
     }
 
-    /// Answers a call.
+    /// Completes a call with its response.
     pub(super) fn answer(&mut self, correlation: CorrelationId, response: QuorumResponse) {
         if let Some(reply) = self.waiting.remove(&correlation) {
             // The caller may have stopped waiting.

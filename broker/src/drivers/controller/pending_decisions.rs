@@ -1,4 +1,4 @@
-//! Decisions that are appended to the metadata log and not answered yet.
+//! Decisions that are appended to the metadata log and await their reply.
 
 use std::sync::Arc;
 
@@ -10,10 +10,10 @@ use milena_protocol::ids::Offset;
 use super::handle::{DecisionReply, ReplyTiming};
 use super::publish_queue::{CommittedUpdate, PublishQueue};
 
-/// Decisions that wait to be committed, and some of them to take effect on this node after that.
+/// Decisions that wait to be committed and, in some cases, to take effect on this node.
 #[derive(Default)]
 pub(super) struct PendingDecisions {
-    /// Where the records of each decision end, in the order of the log.
+    /// The end offset of each decision's records, in log order.
     waiting: Vec<(Offset, ReplyTiming, DecisionReply)>,
     publish_queue: PublishQueue,
 }
@@ -29,7 +29,7 @@ impl PendingDecisions {
         self.waiting.push((end, timing, reply));
     }
 
-    /// Answers the decisions below the high watermark, or has them answered once `update` has taken
+    /// Replies to the decisions below the high watermark, immediately or once `update` has taken
     /// effect. `update` is the committed image and its changes, if it is new.
     pub(super) fn commit(
         &mut self,
@@ -47,8 +47,8 @@ impl PendingDecisions {
         self.publish_queue.push(CommittedUpdate { image: update, answers });
     }
 
-    /// Answers all decisions with NOT_CONTROLLER. The next leader may still commit them; callers
-    /// that try again learn from that leader.
+    /// Fails all decisions with NOT_CONTROLLER. The next leader may still commit them; callers that
+    /// retry learn the result from it.
     pub(super) fn give_up(&mut self) {
         for (.., reply) in self.waiting.drain(..) {
             reply(Err(ErrorCode::NOT_CONTROLLER));

@@ -11,11 +11,11 @@ use super::handle::DecisionReply;
 use super::work_queue::{self, WorkReceiver, WorkSender};
 use crate::system::environment::ThreadingMode;
 
-/// How long the quorum waits for settings of groups to take effect. The leader believes that a node
-/// which knows of them uses them.
+/// How long the quorum waits for group settings to take effect. The leader assumes that a node
+/// which knows of them also uses them.
 const GROUP_SETTINGS_WAIT: Duration = Duration::from_millis(100);
 
-/// Lets a committed image take effect on this broker.
+/// Applies a committed image to this broker.
 pub type PublishCallback = Box<dyn FnMut(&Arc<MetadataImage>, &MetadataChanges) + Send>;
 
 /// Committed metadata, and the replies that are due once it has taken effect.
@@ -27,7 +27,7 @@ pub(super) struct CommittedUpdate {
     pub answers: Vec<DecisionReply>,
 }
 
-/// The queue of the thread; none where committed metadata has no effect, as in tests.
+/// The publisher thread's queue; `None` if committed metadata is not applied, as in tests.
 #[derive(Default)]
 pub(super) struct PublishQueue(Option<WorkSender<CommittedUpdate>>);
 
@@ -61,7 +61,7 @@ impl PublishQueue {
         let changes = update.image.as_ref().map(|(_, changes)| changes);
         let is_awaited = changes.is_some_and(MetadataChanges::is_only_about_groups);
         match &self.0 {
-            // The thread ends only with the process.
+            // The thread exits only with the process.
             Some(sender @ WorkSender::Thread(_)) if is_awaited => {
                 let (done, in_effect) = mpsc::channel();
                 update.answers.push(Box::new(move |_| {

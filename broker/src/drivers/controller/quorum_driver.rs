@@ -1,4 +1,4 @@
-//! Steps this node's quorum member and executes its outputs in their order.
+//! Steps this node's quorum member and executes its outputs in order.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ use super::pending_decisions::PendingDecisions;
 use super::quorum_meter::QuorumMeter;
 use super::snapshot_schedule::{SnapshotRules, SnapshotSchedule};
 
-/// Sends a request to another member, without waiting. The quorum repeats requests that are lost.
+/// Sends a request to another member, without waiting. The quorum retries lost requests.
 pub type QuorumOutbox = Box<dyn FnMut(OutgoingRequest) + Send>;
 
 /// A request to another member.
@@ -33,9 +33,8 @@ pub struct OutgoingRequest {
     pub to: NodeId,
     /// The receiver's endpoints, as far as the quorum knows them.
     pub endpoints: Vec<QuorumEndpoint>,
-    /// Identifies the answer.
+    /// Matches the response to this request.
     pub correlation: CorrelationId,
-    /// The request.
     pub request: QuorumRequest,
 }
 
@@ -58,7 +57,7 @@ pub(super) struct QuorumDriver {
 }
 
 impl QuorumDriver {
-    /// A driver for a member that was restored at the instant 0 of its clock.
+    /// Creates a driver for a member that was restored at instant 0 of its clock.
     pub(super) fn new(
         member: KraftMember,
         store: MetadataStore,
@@ -99,7 +98,7 @@ impl QuorumDriver {
         self.view.borrow().clone()
     }
 
-    /// The state of the quorum, with every change of it.
+    /// Subscribes to the state of the quorum.
     pub(super) fn watch(&self) -> watch::Receiver<QuorumView> {
         self.view.subscribe()
     }
@@ -108,7 +107,8 @@ impl QuorumDriver {
         &self.meter
     }
 
-    /// The input that puts a request to the member. `reply` gets the answer, which may come later.
+    /// Returns the input that submits a request to the member. `reply` receives the response,
+    /// possibly later.
     pub(super) fn open_call(
         &mut self,
         request: QuorumRequest,
@@ -125,7 +125,7 @@ impl QuorumDriver {
         outline.flushed() == outline.end()
     }
 
-    /// Syncs the log. Returns the input that tells the member, if there was anything to sync.
+    /// Syncs the log. Returns the input that notifies the member, if there was anything to sync.
     pub(super) fn flush(&mut self) -> Result<Option<QuorumInput>, FatalError> {
         if self.is_synced() {
             return Ok(None);
@@ -138,10 +138,10 @@ impl QuorumDriver {
         Ok(Some(QuorumInput::Flushed(generation, self.store.log.log_end_offset())))
     }
 
-    /// Writes a snapshot if one is due. Returns the input that tells the member.
+    /// Writes a snapshot if one is due. Returns the input that notifies the member.
     pub(super) fn write_due_snapshot(&mut self) -> Option<QuorumInput> {
         let end_offset = self.store.image().offset().plus(1);
-        // A member that has heard of no commit yet has nothing to write a snapshot of.
+        // A member that knows of no commit yet has nothing to snapshot.
         let is_committed =
             end_offset > Offset::ZERO && self.member.high_watermark() >= Some(end_offset);
         let is_due = self.snapshots.is_due(self.store.bytes_since_snapshot);
@@ -166,13 +166,13 @@ impl QuorumDriver {
         }
     }
 
-    /// Answers decisions that are committed, and publishes `changes` of the committed image.
+    /// Replies to committed decisions and publishes the `changes` to the committed image.
     pub(super) fn answer_committed(&mut self, changes: Option<MetadataChanges>) {
         let update = changes.map(|changes| (Arc::clone(self.store.image()), changes));
         self.decisions.commit(self.member.high_watermark(), update);
     }
 
-    /// Steps the member and executes its outputs. Returns whether the member took the input.
+    /// Steps the member and executes its outputs. Returns whether the member accepted the input.
     pub(super) fn step(&mut self, input: QuorumInput) -> Result<bool, FatalError> {
         let mut is_taken = true;
         let mut next = Some(input);
@@ -183,7 +183,7 @@ impl QuorumDriver {
             for output in outputs {
                 is_taken &= !matches!(output, QuorumOutput::Reject);
                 if let Some(input) = self.execute(output)? {
-                    // The installation of a snapshot: it is the last of the outputs.
+                    // This follows a snapshot installation, which is always the last output.
                     next = Some(input);
                 }
             }
@@ -192,8 +192,8 @@ impl QuorumDriver {
         Ok(is_taken)
     }
 
-    /// Once the member's log is complete, clears its mark and keeps the voters written down.
-    /// `end_before` is where the log ended before the last step.
+    /// Once the member's log is complete, clears its incomplete mark and persists the voters.
+    /// `end_before` is the log end offset before the last step.
     fn note_completeness(&mut self, end_before: Offset) -> Result<(), FatalError> {
         if self.member.is_incomplete() {
             return Ok(());
@@ -259,7 +259,7 @@ impl QuorumDriver {
                     tracing::warn!(%error, "cannot trim the metadata log");
                 }
             }
-            // The caller of `step` hears of it.
+            // `step` reports this to its caller.
             QuorumOutput::Reject => {}
             QuorumOutput::Send(envelope) => self.send(envelope)?,
             QuorumOutput::SendBatches(envelope, from, to, max_bytes) => {
@@ -295,7 +295,7 @@ impl QuorumDriver {
         Ok(())
     }
 
-    /// Puts batches of the log into the answer to a fetch.
+    /// Adds log batches to a fetch response.
     fn with_batches(
         &self,
         mut envelope: QuorumEnvelope,
@@ -313,7 +313,7 @@ impl QuorumDriver {
         Ok(envelope)
     }
 
-    /// Puts a piece of a snapshot into the answer to a FetchSnapshot.
+    /// Adds a snapshot chunk to a FetchSnapshot response.
     fn with_piece(&self, mut envelope: QuorumEnvelope, max_bytes: usize) -> QuorumEnvelope {
         if let QuorumMessage::Response(QuorumResponse {
             error,

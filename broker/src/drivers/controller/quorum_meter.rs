@@ -1,7 +1,7 @@
 //! Rates and latencies of the metadata quorum over the last minute, as Kafka measures them.
 //!
-//! A figure covers the last whole [`SPAN`] and the part of the next one that has passed. A rate is
-//! divided by these seconds, even before the first span has passed, as in Kafka.
+//! A metric covers the last complete [`SPAN`] plus the elapsed part of the current one. As in
+//! Kafka, a rate is divided by that duration even before the first span has passed.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -12,9 +12,9 @@ use tokio::time::Instant;
 
 use crate::telemetry::state::{LatencyStats, QuorumPerformance};
 
-/// Half of the time that a figure covers at most.
+/// Half of the longest window that a metric covers.
 const SPAN: Duration = Duration::from_secs(30);
-/// Uncommitted appends whose latency is measured; further ones are left out.
+/// The maximum number of uncommitted appends whose latency is measured; further ones are skipped.
 const MAX_MEASURED_APPENDS: usize = 1024;
 
 /// Measures a member of the quorum.
@@ -43,33 +43,33 @@ impl Default for QuorumMeter {
 }
 
 impl QuorumMeter {
-    /// The figures now.
+    /// Returns the current metrics.
     #[must_use]
     pub fn pace(&self) -> QuorumPerformance {
         self.gauges.lock().pace(self.started_at.elapsed())
     }
 
-    /// This node appended `count` records as the leader; the log then ended at `end`.
+    /// Records that this node, as leader, appended `count` records up to `end`.
     pub(super) fn appended(&self, count: i64, end: Offset) {
         self.gauges.lock().append(self.started_at.elapsed(), count, end);
     }
 
-    /// This node fetched `count` records from the leader.
+    /// Records that this node fetched `count` records from the leader.
     pub(super) fn fetched(&self, count: i64) {
         self.gauges.lock().fetched.add(self.started_at.elapsed(), count as f64);
     }
 
-    /// Everything below the high watermark is committed.
+    /// Records that everything below the high watermark is committed.
     pub(super) fn committed(&self, high_watermark: Offset) {
         self.gauges.lock().commit(self.started_at.elapsed(), high_watermark);
     }
 
-    /// This node has ceased to lead: its uncommitted records may never be committed.
+    /// Records that this node lost leadership: its uncommitted records may never be committed.
     pub(super) fn resigned(&self) {
         self.gauges.lock().uncommitted.clear();
     }
 
-    /// This member has a role now, by Kafka's name.
+    /// Records this member's current role, by Kafka's name.
     pub(super) fn is(&self, role: &'static str) {
         self.gauges.lock().is(self.started_at.elapsed(), role);
     }
@@ -182,7 +182,6 @@ mod tests {
         Duration::from_secs(seconds)
     }
 
-    /// A dashboard would show a busy quorum as idle, or one that was busy long ago as busy.
     #[test]
     fn rates_are_of_the_last_minute() {
         let mut gauges = QuorumGauges::default();
@@ -196,7 +195,6 @@ mod tests {
         assert_eq!(gauges.pace(at(515)).append_records_rate, 0.0);
     }
 
-    /// A slow disk or network of the quorum would not show in its latency.
     #[test]
     fn a_commit_takes_from_the_append_to_the_high_watermark() {
         let mut gauges = QuorumGauges::default();
@@ -212,7 +210,6 @@ mod tests {
         assert_eq!(gauges.pace(at(6)).commit_latency, expected, "another leader appended it");
     }
 
-    /// Long elections would not show in the metrics.
     #[test]
     fn an_election_takes_until_there_is_a_leader() {
         let mut gauges = QuorumGauges::default();

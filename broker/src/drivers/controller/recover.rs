@@ -1,9 +1,9 @@
-//! Recovers the metadata after the majority of voters is lost for good: a remaining node, which is
-//! not running, becomes the only voter with the log that it has.
+//! Recovers the metadata after a majority of voters is permanently lost: a surviving, stopped node
+//! becomes the only voter, with the log that it has.
 //!
-//! Committed records that this log lacks are lost. Records in this log count from then on, whether
-//! they were committed or not. Old voters cannot follow the new epoch with their logs, so they can
-//! only return with empty directories.
+//! Committed records that this log lacks are lost. All records in this log take effect, whether or
+//! not they were committed. Old voters cannot follow the new epoch with their logs, so they can
+//! only rejoin with empty directories.
 
 use std::time::Duration;
 
@@ -36,7 +36,7 @@ pub struct OfflineMetadata {
 }
 
 impl OfflineMetadata {
-    /// Reads the metadata of a directory, and changes nothing there.
+    /// Reads a directory's metadata without modifying it.
     ///
     /// # Errors
     /// When it cannot be read.
@@ -73,7 +73,7 @@ impl OfflineMetadata {
         Ok(Self { log, files, state, image, last_epoch, voters, key })
     }
 
-    /// The metadata with everything that the log holds.
+    /// The metadata image with the whole log applied.
     #[must_use]
     pub fn image(&self) -> &MetadataImage {
         &self.image
@@ -86,8 +86,7 @@ impl OfflineMetadata {
     }
 
     /// The epoch of the last record. Of two logs, the one with the higher epoch has the committed
-    /// records, even if the other one is longer: an old leader that was cut off may have gone on
-    /// appending.
+    /// records, even if the other is longer: a partitioned old leader may have kept appending.
     #[must_use]
     pub fn last_epoch(&self) -> LeaderEpoch {
         self.last_epoch
@@ -102,11 +101,11 @@ impl OfflineMetadata {
     /// nodes, so that this one leads the partitions of which it has an in-sync replica.
     ///
     /// # Errors
-    /// When the disk refuses, or the highest epoch is reached.
+    /// When a write fails or the maximum epoch is reached.
     pub fn make_only_voter(mut self, now: Timestamp) -> Result<(), FatalError> {
         let epoch = self.epoch().0.checked_add(1).map(LeaderEpoch);
         let epoch = epoch.ok_or_else(|| FatalError("the highest epoch is reached".to_owned()))?;
-        // The state comes first: a kill in between leaves an epoch without a leader, which is
+        // The state comes first: a crash in between leaves an epoch without a leader, which is
         // harmless.
         let state = QuorumState { leader_epoch: epoch, ..QuorumState::default() };
         self.files.write_state(&state).map_err(|error| fatal(&error))?;

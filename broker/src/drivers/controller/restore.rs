@@ -1,4 +1,4 @@
-//! Restores the driver from the disk: the snapshot, the log behind it, and the quorum's member.
+//! Restores the driver from disk: the snapshot, the log after it, and the quorum member.
 
 use std::fmt;
 use std::time::Duration;
@@ -29,9 +29,8 @@ use crate::drivers::metadata_log::{self, QuorumFiles};
 use crate::drivers::replay::each_batch;
 use crate::system::environment::NodeEnvironment;
 
-/// What a driver needs besides what is on the disk.
+/// The inputs that a driver needs besides its state on disk.
 pub struct RestoreOptions<'a> {
-    /// This node.
     pub node: NodeId,
     /// The cluster's id, from which the quorum derives the order in which voters stand for
     /// election.
@@ -44,11 +43,11 @@ pub struct RestoreOptions<'a> {
     pub segment_span: Duration,
     /// This node as a voter, with its endpoints.
     pub me: Voter,
-    /// The configured voters, who count until the log names others.
+    /// The configured voters, which apply until the log names others.
     pub voters: VoterSet,
     /// The quorum's timeouts.
     pub timing: QuorumTimeouts,
-    /// The seed of the quorum's random timeouts, another one at each start.
+    /// The seed of the quorum's random timeouts, different at each start.
     pub seed: u64,
     /// The broker's own configuration.
     pub static_values: &'a StaticValues,
@@ -58,17 +57,16 @@ pub struct RestoreOptions<'a> {
     pub rules: SnapshotRules,
     /// When the active controller appends and syncs.
     pub append_timing: AppendTiming,
-    /// The wall clock.
     pub clock: fn() -> Timestamp,
-    /// What this node runs on.
+    /// The environment in which this node runs.
     pub machine: NodeEnvironment,
 }
 
-/// Replays snapshot and log, and restores the quorum's member. The committed image is that of the
-/// snapshot, until the quorum says how much of the log behind it is committed.
+/// Replays the snapshot and the log, and restores the quorum member. The committed image is the
+/// snapshot's until the quorum reports how much of the later log is committed.
 ///
 /// # Errors
-/// When something on the disk cannot be read, or the parts do not fit together.
+/// When something on disk cannot be read or is inconsistent.
 pub fn restore(options: RestoreOptions<'_>) -> Result<ControllerDriver, FatalError> {
     let damaged = |error: &dyn fmt::Display| FatalError(error.to_string());
     let directory = options.directory;
@@ -106,7 +104,7 @@ pub fn restore(options: RestoreOptions<'_>) -> Result<ControllerDriver, FatalErr
         tail = read_tail(&log.reader(), &image);
     }
     let MetadataTail { batches, epochs, control } = tail.map_err(FatalError)?;
-    // Records that a kill left in the page cache must be durable before the quorum counts them.
+    // Records that a crash left in the page cache must be durable before the quorum counts them.
     log.flush().map_err(|error| damaged(&error))?;
     // An incomplete log has a stricter rule, which also knows the voters.
     let is_catching_up = log.log_end_offset() == Offset::ZERO && log.incomplete().is_none();
@@ -141,7 +139,7 @@ pub fn restore(options: RestoreOptions<'_>) -> Result<ControllerDriver, FatalErr
     Ok(driver)
 }
 
-/// The metadata log of a directory.
+/// Opens the metadata log of a directory.
 pub(super) fn open_log(
     directory: &LogDirectory,
     segment_bytes: u32,
@@ -163,9 +161,9 @@ pub(super) fn open_log(
     Ok(log)
 }
 
-/// Starts the log anew at the end of the snapshot if the log does not continue it: a kill came
-/// after the snapshot had arrived and before the old log was truncated. Returns the snapshot's id,
-/// if there is a snapshot.
+/// Restarts the log at the snapshot's end if it does not continue the snapshot, which happens after
+/// a crash between receiving a snapshot and truncating the old log. Returns the snapshot's id, if
+/// there is one.
 pub(super) fn reconcile(
     log: &mut Log,
     snapshot: &MetadataSnapshot,
@@ -198,10 +196,10 @@ fn continues(log: &Log, snapshot: SnapshotId) -> Result<bool, ReadError> {
     Ok(Batches::new(&read.records).last().is_none_or(|batch| batch.leader_epoch() == epoch))
 }
 
-/// The part of the log behind a snapshot.
+/// The part of the log after a snapshot.
 pub(super) struct MetadataTail {
     pub batches: Vec<AppendedBatch>,
-    /// The epochs in it, and where they begin.
+    /// Its epochs and their start offsets.
     pub epochs: Vec<EpochStart>,
     /// Its control records about the voters.
     pub control: Vec<(Offset, MembershipRecord)>,
@@ -221,7 +219,8 @@ pub(super) fn read_tail(reader: &LogReader, image: &MetadataImage) -> Result<Met
     let reached = each_batch(reader, next, |found| {
         let (base, epoch) = (found.base_offset(), found.leader_epoch());
         let records = batch::decode_records(found).map_err(|error| error.to_string())?;
-        // Snapshots end between batches, so a batch that begins before the end is part of it.
+        // Snapshots end at batch boundaries, so a batch that starts before the end is already
+        // included.
         if base >= next {
             let end_offset = found.next_offset();
             batches.push(AppendedBatch { base_offset: base, end_offset, epoch, records });

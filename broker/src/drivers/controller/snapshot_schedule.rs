@@ -1,4 +1,4 @@
-//! When a snapshot of the metadata is due.
+//! Decides when a metadata snapshot is due.
 
 use std::time::Duration;
 
@@ -23,24 +23,24 @@ pub(super) struct SnapshotSchedule {
 }
 
 impl SnapshotSchedule {
-    /// A schedule that begins now.
+    /// Creates a schedule whose interval starts now.
     pub(super) fn new(rules: SnapshotRules) -> Self {
         Self { rules, last_at: Instant::now() }
     }
 
-    /// Whether a snapshot is due after so many bytes of new records.
+    /// Whether a snapshot is due after `new_bytes` of new records.
     pub(super) fn is_due(&self, new_bytes: u64) -> bool {
         new_bytes >= self.rules.max_bytes
             || new_bytes > 0
                 && self.rules.max_interval.is_some_and(|most| self.last_at.elapsed() >= most)
     }
 
-    /// What is kept after a snapshot.
+    /// The retention of snapshots and of the log.
     pub(super) fn retention(&self) -> SnapshotRetention {
         self.rules.retention
     }
 
-    /// Counts the interval from now on.
+    /// Restarts the interval.
     pub(super) fn restart(&mut self) {
         self.last_at = Instant::now();
     }

@@ -25,13 +25,13 @@ use super::{
 use crate::drivers::metadata_log::DIRECTORY;
 use crate::system::environment::NodeEnvironment;
 
-/// How long anything may take before a test gives up.
+/// The timeout of any wait in these tests.
 const PATIENCE: Duration = Duration::from_secs(30);
 const NODES: i32 = 3;
 
 type SharedMailbox = Arc<Mutex<VecDeque<(NodeId, OutgoingRequest)>>>;
 
-/// A request that was delivered, and the answer on its way back.
+/// A delivered request that awaits its response.
 struct UnderWay {
     asker: NodeId,
     asked: NodeId,
@@ -46,7 +46,7 @@ struct DriverCluster {
     snapshot_bytes: u64,
     drivers: BTreeMap<NodeId, ControllerDriver>,
     mailbox: SharedMailbox,
-    /// Requests that were delivered and not answered yet.
+    /// Delivered requests that await a response.
     calls: Vec<UnderWay>,
     /// Nodes whose messages are lost.
     cut_off: BTreeSet<NodeId>,
@@ -153,7 +153,7 @@ impl DriverCluster {
         }
     }
 
-    /// Delivers the answers that are ready.
+    /// Delivers the responses that are ready.
     fn answer(&mut self) {
         for mut call in std::mem::take(&mut self.calls) {
             match call.answer.try_recv() {
@@ -180,7 +180,7 @@ impl DriverCluster {
         }
     }
 
-    /// The leader that other nodes can hear, once there is one.
+    /// Waits for a leader that is not partitioned from the others.
     fn leader(&mut self) -> NodeId {
         let leads = |cluster: &Self| {
             let mut heard = cluster.drivers.iter().filter(|(id, _)| !cluster.cut_off.contains(id));
@@ -190,7 +190,7 @@ impl DriverCluster {
         leads(self).unwrap()
     }
 
-    /// Has a node create a topic; returns the topic's id.
+    /// Creates a topic on a node and returns its id.
     fn decide(&mut self, node: NodeId) -> Uuid {
         self.topics += 1;
         let topic_id = Uuid::from_u128(self.topics << 64);
@@ -217,7 +217,7 @@ impl DriverCluster {
     }
 }
 
-/// A request as it arrives over the wire.
+/// Round-trips a request through its wire format.
 fn carried(request: &QuorumRequest) -> QuorumRequest {
     fn over<M: WireMessage>(message: &M) -> M {
         let Ok(arrived) = M::from_api_request(message.to_api_request(&link()), &link()) else {
@@ -236,7 +236,7 @@ fn carried(request: &QuorumRequest) -> QuorumRequest {
     }
 }
 
-/// An answer as it arrives over the wire.
+/// Round-trips a response through its wire format.
 fn carried_answer(response: &QuorumResponse) -> QuorumResponse {
     use milena_cluster::quorum as q;
     fn over<M: WireMessage>(response: &QuorumResponse) -> QuorumResponse {
@@ -256,7 +256,6 @@ fn link() -> WireContext {
     WireContext { cluster_id: "cluster".into(), listener: "CONTROLLER".into() }
 }
 
-/// Nodes would hold different metadata.
 #[test]
 fn all_nodes_learn_what_the_leader_decides() {
     let mut cluster = DriverCluster::new(u64::MAX);
@@ -268,7 +267,7 @@ fn all_nodes_learn_what_the_leader_decides() {
     cluster.agree();
 }
 
-/// Committed metadata would be lost with its leader, or uncommitted metadata would come back.
+/// Committed metadata survives its leader, and uncommitted metadata does not come back.
 #[test]
 fn an_isolated_leader_loses_its_uncommitted_records() {
     let mut cluster = DriverCluster::new(u64::MAX);
@@ -290,7 +289,6 @@ fn an_isolated_leader_loses_its_uncommitted_records() {
     }
 }
 
-/// A node that was killed would come back with another history.
 #[test]
 fn a_node_that_was_down_catches_up() {
     let mut cluster = DriverCluster::new(u64::MAX);
@@ -308,7 +306,6 @@ fn a_node_that_was_down_catches_up() {
     assert!(cluster.has(leader, before) && cluster.has(leader, meanwhile));
 }
 
-/// A node that starts after the log was trimmed would never have what was in it.
 #[test]
 fn a_late_node_gets_a_snapshot_for_the_trimmed_log() {
     let mut cluster = DriverCluster::new(1_000);
@@ -329,7 +326,7 @@ fn a_late_node_gets_a_snapshot_for_the_trimmed_log() {
     cluster.agree();
 }
 
-/// A node that was killed right after its snapshot had arrived would not start any more.
+/// A node that is killed right after receiving a snapshot can still start.
 #[test]
 fn a_snapshot_without_its_log_is_enough_to_start() {
     let mut cluster = DriverCluster::new(1_000);
@@ -351,8 +348,8 @@ fn a_snapshot_without_its_log_is_enough_to_start() {
     assert!(topics.iter().all(|topic| cluster.has(victim, *topic)));
 }
 
-/// Users and levels with which `kafka-storage format` has prepared a cluster would be lost, or be
-/// unknown to nodes whose directories it has not formatted.
+/// Users and feature levels from `kafka-storage format` are kept, and reach nodes whose directories
+/// it did not format.
 #[test]
 fn a_cluster_begins_as_its_directory_was_formatted() {
     let by_43 = include_bytes!("../../../tests/fixtures/formatted-by-kafka-4.3.checkpoint");

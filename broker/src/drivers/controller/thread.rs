@@ -1,4 +1,4 @@
-//! The thread that steps the driver: events that wait are handled together and share one sync.
+//! The thread that steps the driver. Queued events are handled in batches that share one sync.
 
 use std::sync::mpsc::Receiver;
 use std::time::Duration;
@@ -14,22 +14,23 @@ use super::error::FatalError;
 use super::handle::{ControllerEvent, ControllerHandle};
 use super::work_queue::{self, ReceiveOutcome, WorkReceiver};
 
-/// Events that share one sync.
+/// The maximum number of events that share one sync.
 const MAX_BATCH: usize = 256;
-/// A thread that took no events for so long was held up, by a disk or with its whole process.
+/// A thread that handled no events for this long has stalled, on the disk or with its whole
+/// process.
 const STALL_THRESHOLD: Duration = Duration::from_secs(1);
 
-/// Measures for how long the thread took no events.
+/// Measures how long the thread handled no events.
 #[derive(Clone, Copy, Debug, Default)]
 struct StallDetector {
     /// How long the last batch took.
     last_batch: Duration,
-    /// When the thread meant to look at its queue again, whether events came or not.
+    /// When the thread was due to check its queue again, with or without events.
     next_look: MonotonicTime,
 }
 
 impl StallDetector {
-    /// How long the thread took no events before `now`, if that was too long.
+    /// Returns how long the thread handled no events before `now`, if that exceeds the threshold.
     fn stall(&self, now: MonotonicTime) -> Option<Duration> {
         let stall = self.last_batch + now.since(self.next_look);
         Some(stall).filter(|stall| *stall >= STALL_THRESHOLD)
@@ -70,7 +71,7 @@ impl ControllerDriver {
         Ok(handle)
     }
 
-    /// Ends the process after an error. The next start recovers from what is on the disk.
+    /// Terminates the process after an error. The next start recovers from disk.
     fn end_process_on_error(&self, result: Result<(), FatalError>) {
         if let Err(error) = result {
             tracing::error!(
@@ -118,7 +119,7 @@ impl ControllerDriver {
         }
     }
 
-    /// Does what is due, then handles the events, then syncs once for all of them.
+    /// Runs due work, handles the events, then syncs once for all of them.
     fn process_batch(
         &mut self,
         events: impl Iterator<Item = ControllerEvent>,
@@ -126,7 +127,7 @@ impl ControllerDriver {
     ) -> Result<(), FatalError> {
         let began = self.quorum.now().instant;
         if let Some(stall) = stalls.stall(began) {
-            // Heartbeats, fetches and responses of this time are still in the queue.
+            // Heartbeats, fetches and responses from the stall are still in the queue.
             if let Some(duties) = &mut self.duties {
                 let stalled_ms = stall.as_millis();
                 tracing::warn!(stalled_ms, "the controller's thread was held up");

@@ -20,15 +20,15 @@ pub(super) enum WorkReceiver<T> {
     Task(UnboundedReceiver<T>),
 }
 
-/// The receiver has ended.
+/// The receiver was dropped.
 #[derive(Debug)]
 pub(super) struct QueueClosed;
 
-/// How a wait ended.
+/// The result of waiting for an item.
 pub(super) enum ReceiveOutcome<T> {
-    /// An item came.
+    /// An item arrived.
     Work(T),
-    /// No item came in time.
+    /// The wait timed out.
     Nothing,
     /// All senders are gone.
     Closed,

@@ -2,8 +2,8 @@
 
 use milena_protocol::error_code::ErrorCode;
 
-/// The code for clients, from the partition's own. As in Kafka, it says whether to ask again later
-/// or to look for another coordinator.
+/// Maps a partition's error code to the one for clients. As in Kafka, it indicates whether to retry
+/// later or to look for another coordinator.
 pub(super) fn coordinator_code(code: ErrorCode) -> ErrorCode {
     match code {
         ErrorCode::UNKNOWN_TOPIC_OR_PARTITION

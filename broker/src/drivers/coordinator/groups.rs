@@ -1,4 +1,4 @@
-//! The coordinators of groups.
+//! The group coordinators.
 
 use std::sync::Arc;
 
@@ -13,8 +13,8 @@ use super::shard::CoordinatorShard;
 use super::shards::CoordinatorShards;
 use crate::config::Config;
 
-/// The coordinators of groups on this broker. None is loaded yet. `change_states` has the share
-/// coordinators change states, and must not wait.
+/// Creates this broker's group coordinators, without loading any. `change_states` passes state
+/// changes to the share coordinators and must not block.
 #[must_use]
 pub fn group_coordinators(
     config: &Config,

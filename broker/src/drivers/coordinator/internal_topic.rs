@@ -1,4 +1,4 @@
-//! The topics that coordinators write. They are created when a client first asks for a coordinator.
+//! The coordinators' internal topics. They are created when a client first looks up a coordinator.
 
 use std::time::Duration;
 
@@ -15,22 +15,20 @@ use crate::system::entropy::new_uuid;
 /// A topic that coordinators write.
 #[derive(Clone, Debug)]
 pub struct InternalTopic {
-    /// Its name.
     pub name: &'static str,
     /// The number of partitions to create it with.
     pub partitions: i32,
-    /// The number of replicas of each partition, if there are enough brokers.
+    /// The replication factor, if there are enough brokers.
     pub replication_factor: i16,
-    /// Its configuration.
     pub configs: Vec<(&'static str, String)>,
     /// The codec of its batches.
     pub compression: Compression,
-    /// How long an answer may wait until its records are committed.
+    /// How long a response may wait for its records to be committed.
     pub commit_timeout: Duration,
 }
 
 impl InternalTopic {
-    /// The number of partitions that the topic has; none if there is no such topic.
+    /// Returns the topic's partition count, or `None` if it does not exist.
     #[must_use]
     pub fn count(&self, resources: &CoordinatorResources) -> Option<usize> {
         let image = resources.metadata.image();
@@ -53,7 +51,8 @@ impl InternalTopic {
         if let Some(count) = self.count(resources) {
             return Ok(count);
         }
-        // A cluster with fewer brokers than the default replication factor has groups all the same.
+        // Groups must also work in a cluster with fewer brokers than the default replication
+        // factor.
         let image = resources.metadata.image_owned();
         let brokers = image.brokers().filter(|broker| Self::may_be_on(broker)).count();
         let brokers = i16::try_from(brokers.max(1)).unwrap_or(i16::MAX);
@@ -71,7 +70,8 @@ impl InternalTopic {
         };
         match resources.controller.create_topic(topic).await {
             Ok(()) => {
-                // A controller on another node answers before this broker has read the metadata.
+                // A controller on another node responds before this broker has applied the
+                // metadata.
                 let is_here = resources.metadata.until(|image| image.topic(self.name).is_some());
                 let _ = tokio::time::timeout(self.commit_timeout, is_here).await;
                 self.count(resources).ok_or(ErrorCode::COORDINATOR_NOT_AVAILABLE)

@@ -1,5 +1,5 @@
-//! Drives the coordinators of groups, transactions and share partitions: loads their partitions,
-//! appends their records, and sends their answers once these are committed. The rules are in
+//! Drives the group, transaction and share coordinators: loads their partitions, appends their
+//! records, and sends their responses once the records are committed. The rules are in
 //! `milena_cluster`.
 
 mod append_error;

@@ -1,4 +1,4 @@
-//! One coordinator: its machine, its partition, and the requests that wait for answers.
+//! One coordinator: its state machine, its partition, and the requests that await a response.
 //!
 //! The coordinator's lock is held while the machine decides and its records are copied into the
 //! log. The partition's lock is taken inside it, never the other way round.
@@ -29,7 +29,7 @@ use crate::system::clock::WallClock;
 use crate::system::yielding_lock::YieldingMutex;
 use crate::telemetry::stages;
 
-/// Executes what a kind of coordinator wants besides appends and answers. It must not wait.
+/// Executes a coordinator's effects other than appends and responses. It must not block.
 pub type EffectHandler<M> =
     Arc<dyn Fn(&Arc<CoordinatorShard<M>>, <M as CoordinatorMachine>::Effect) + Send + Sync>;
 
@@ -41,9 +41,9 @@ pub struct CoordinatorShard<M: CoordinatorMachine> {
     /// The leader epoch in which the partition was replayed.
     epoch: LeaderEpoch,
     state: YieldingMutex<ShardState<M>>,
-    /// The next timeout comes earlier than before, or the coordinator has stopped.
+    /// Signals that the next timeout has moved earlier, or that the coordinator has stopped.
     changed: Notify,
-    /// The coordinator has stopped: effects that wait for a commit are dropped.
+    /// Signals that the coordinator has stopped, which drops the effects that await a commit.
     stopped: Notify,
     context: ShardContext<M>,
     clock: WallClock,
@@ -57,7 +57,7 @@ pub(super) struct ShardContext<M: CoordinatorMachine> {
     pub effects: EffectHandler<M>,
     /// The codec of the batches that are written.
     pub compression: Compression,
-    /// How long an answer may wait until its records are committed.
+    /// How long a response may wait for its records to be committed.
     pub commit_timeout: Duration,
     /// The instant 0 of the machines' clock.
     pub started_at: tokio::time::Instant,
@@ -67,11 +67,11 @@ struct ShardState<M: CoordinatorMachine> {
     machine: M,
     waiting: BTreeMap<RequestTicket, ShardReplySender<M::Answer>>,
     next_ticket: u64,
-    /// When the last append counts as committed. Answers wait for it.
+    /// The condition under which the last append is committed. Responses wait for it.
     appended: AckRequirement,
     /// When the timer fires next.
     next_timer_at: Option<MonotonicTime>,
-    /// Whether the coordinator has stopped and takes no more requests.
+    /// Whether the coordinator has stopped accepting requests.
     is_stopped: bool,
 }
 
@@ -82,7 +82,7 @@ enum DeferredOutput<M: CoordinatorMachine> {
 }
 
 impl<M: CoordinatorMachine> CoordinatorShard<M> {
-    /// A coordinator whose partition was replayed into `machine` in this leader epoch.
+    /// Starts a coordinator whose partition was replayed into `machine` in this leader epoch.
     pub(super) fn begin(
         partition: Arc<Partition>,
         epoch: LeaderEpoch,
@@ -124,13 +124,13 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
         self.partition.is_leading() && self.partition.leader_epoch() == self.epoch
     }
 
-    /// Whether it has stopped and takes no more requests.
+    /// Whether it has stopped accepting requests.
     #[must_use]
     pub fn is_stopped(&self) -> bool {
         self.state.lock().is_stopped
     }
 
-    /// Handles a request. Returns the answer once its records are committed.
+    /// Handles a request. Returns the response once its records are committed.
     ///
     /// # Errors
     /// NOT_COORDINATOR if the coordinator has stopped, else the reason why its records were not
@@ -181,14 +181,14 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
         Ok(placed)
     }
 
-    /// Stops the coordinator. Requests that wait are answered with NOT_COORDINATOR.
+    /// Stops the coordinator. Pending requests fail with NOT_COORDINATOR.
     pub fn end(&self) {
         self.stop(&mut self.state.lock());
     }
 
     fn stop(&self, state: &mut ShardState<M>) {
         state.is_stopped = true;
-        // Dropping the senders answers the requests.
+        // Dropping the senders fails the requests.
         state.waiting.clear();
         self.changed.notify_one();
         self.stopped.notify_waiters();
@@ -221,7 +221,7 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
         });
     }
 
-    /// Executes the machine's outputs in their order.
+    /// Executes the state machine's outputs in order.
     fn execute(self: &Arc<Self>, state: &mut ShardState<M>, outputs: CoordinatorOutputs<M>) {
         let mut refused = None;
         let mut releases = Vec::new();
@@ -293,9 +293,9 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
 
     /// Releases outputs at once if the records before them are committed, else as soon as they are.
     ///
-    /// Answers wait for a limited time. Effects wait as long as it takes: the machine counts on
-    /// records that may still be committed, and does not repeat their effects. One task waits for
-    /// all outputs of a step.
+    /// Responses time out, but effects wait indefinitely: the state machine relies on records that
+    /// may still be committed, and does not repeat their effects. One task waits for all outputs of
+    /// a step.
     fn release(self: &Arc<Self>, appended: AckRequirement, releases: Vec<DeferredOutput<M>>) {
         if releases.is_empty() {
             return;
@@ -362,7 +362,7 @@ fn tolerate_isr_shrink(why: NotAcknowledged) -> Result<(), NotAcknowledged> {
     }
 }
 
-/// Answers all requests with an error. Returns the effects.
+/// Fails all requests with an error and returns the effects.
 fn refuse<M: CoordinatorMachine>(
     releases: Vec<DeferredOutput<M>>,
     code: ErrorCode,
@@ -380,7 +380,7 @@ fn refuse<M: CoordinatorMachine>(
     effects
 }
 
-/// Lets the machine act on its timeouts until the coordinator stops.
+/// Fires the state machine's timeouts until the coordinator stops.
 async fn run_timers<M: CoordinatorMachine>(shard: Arc<CoordinatorShard<M>>) {
     loop {
         let next_at = {

@@ -29,7 +29,7 @@ use crate::telemetry::stages;
 type MachineFactory<M> = Box<dyn Fn(&Partition) -> M + Send + Sync>;
 type ShardSlot<M> = Arc<OnceCell<Arc<CoordinatorShard<M>>>>;
 
-/// How long after a failed load the next one is tried. Requests in between are refused at once.
+/// The backoff after a failed load. Requests in between are rejected immediately.
 const LOAD_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The coordinators of one kind on this broker.
@@ -47,7 +47,6 @@ pub struct CoordinatorShards<M: CoordinatorMachine> {
     started_at: tokio::time::Instant,
 }
 
-/// A load that failed.
 struct FailedLoad {
     topic_id: Uuid,
     tried_at: tokio::time::Instant,
@@ -72,7 +71,7 @@ pub struct LoadedShards<M: CoordinatorMachine> {
 }
 
 impl<M: CoordinatorMachine> CoordinatorShards<M> {
-    /// Coordinators of which none is loaded yet.
+    /// Creates the set, without loading any coordinator.
     #[must_use]
     pub fn new(
         topic: InternalTopic,
@@ -190,8 +189,8 @@ impl<M: CoordinatorMachine> CoordinatorShards<M> {
         Ok(Arc::clone(shard))
     }
 
-    /// All coordinators on this broker; those that are not loaded yet are loaded. One that fails
-    /// does not keep the others from being returned.
+    /// Returns all coordinators on this broker, loading them as needed. One that fails to load does
+    /// not affect the others.
     pub async fn all(&self) -> LoadedShards<M> {
         let mut all = LoadedShards { shards: Vec::new(), missing: None };
         for index in 0..self.topic.count(&self.resources).unwrap_or(0) {
@@ -225,8 +224,8 @@ impl<M: CoordinatorMachine> CoordinatorShards<M> {
         });
     }
 
-    /// The slot for a partition's coordinator. A coordinator that has stopped, belonged to a
-    /// deleted topic of the same name, or has the keys of another placement, is removed from it.
+    /// Returns the slot for a partition's coordinator. Evicts a coordinator that has stopped,
+    /// belonged to a deleted topic of the same name, or has the keys of another placement.
     fn slot(
         &self,
         index: PartitionIndex,

@@ -1,4 +1,4 @@
-//! The coordinators of the states of share partitions.
+//! The share coordinators, which store the state of share partitions.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::config::Config;
 use crate::replicas::partition::Partition;
 use crate::system::blocking;
 
-/// The coordinators of the states of share partitions on this broker. None is loaded yet.
+/// Creates this broker's share coordinators, without loading any.
 #[must_use]
 pub fn share_coordinators(
     config: &Config,
@@ -29,7 +29,7 @@ pub fn share_coordinators(
         replication_factor: config
             .get(broker_keys::SHARE_COORDINATOR_STATE_TOPIC_REPLICATION_FACTOR),
         configs: vec![
-            // The coordinator deletes what it does not need. Compaction would remove updates.
+            // The coordinator deletes obsolete records itself. Compaction would remove updates.
             ("cleanup.policy", "delete".to_owned()),
             ("compression.type", "producer".to_owned()),
             ("min.insync.replicas", min_isr.to_string()),

@@ -1,4 +1,4 @@
-//! The coordinators of transactions.
+//! The transaction coordinators.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,11 +18,11 @@ use super::shards::CoordinatorShards;
 use crate::config::Config;
 use crate::replicas::partition::Partition;
 
-/// How long an answer may wait until its records are committed.
+/// How long a response may wait for its records to be committed.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The coordinators of transactions on this broker. None is loaded yet. `write_markers` writes the
-/// markers of a transaction that has ended, and must not wait.
+/// Creates this broker's transaction coordinators, without loading any. `write_markers` writes the
+/// markers of an ended transaction and must not block.
 #[must_use]
 pub fn transaction_coordinators(
     config: &Config,

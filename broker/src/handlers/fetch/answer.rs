@@ -1,4 +1,4 @@
-//! The answer: all partitions, or in a session those that have changed (KIP-227).
+//! Builds the fetch response: all partitions or, in a session, those that have changed (KIP-227).
 
 use milena_protocol::api::fetch::{
     FetchCurrentLeader, FetchEpochEndOffset, FetchNodeEndpoint, FetchPartitionResponse,
@@ -12,7 +12,7 @@ use crate::broker::advertised_endpoints::AdvertisedEndpoint;
 use crate::fetch_session::{FetchSession, PartitionUpdate, SentOffsets};
 
 impl FetchOperation {
-    /// Makes the answer from the results of all partitions.
+    /// Builds the response from the results of all partitions.
     pub(super) fn respond(
         &self,
         session: Option<Arc<parking_lot::Mutex<FetchSession>>>,
@@ -74,8 +74,8 @@ impl FetchOperation {
         }
     }
 
-    /// The current leader, for clients that asked a broker which does not lead. Clients before
-    /// version 16 cannot be told (KIP-951).
+    /// Provides the current leader to a client that fetched from a non-leader. This requires
+    /// version 16 or later (KIP-951).
     fn hint(
         &self,
         hints: &mut LeaderHints<'_>,

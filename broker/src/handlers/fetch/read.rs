@@ -13,9 +13,9 @@ use crate::system::blocking;
 /// Whether a fetch reads for the first time.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ReadAttempt {
-    /// Yes. The leader notes how far its follower is.
+    /// The first read, at which the leader records its follower's progress.
     First,
-    /// No, it has waited for more records.
+    /// A read after waiting for more records.
     Later,
 }
 
@@ -45,7 +45,7 @@ impl FetchOperation {
         let (operation, wanted) = (self.clone(), Arc::clone(targets));
         let read = move || operation.read_on(&wanted, attempt, ReadThread::Blocking);
         blocking::spawn(read).await.unwrap_or_else(|_| {
-            // The broker stops.
+            // The broker is shutting down.
             let fault =
                 || PartitionReadResult::fault(self.downgraded(ErrorCode::KAFKA_STORAGE_ERROR));
             targets.iter().map(|_| fault()).collect()
@@ -135,7 +135,7 @@ impl FetchOperation {
             return PartitionReadResult::fault(code);
         }
         let reader = partition.reader();
-        // The answer has the offsets from before the read, as in Kafka.
+        // As in Kafka, the response has the offsets from before the read.
         let offsets = reader.offsets();
         let mut found = PartitionReadResult {
             high_watermark: offsets.high_watermark,
@@ -193,7 +193,7 @@ impl FetchOperation {
         }
     }
 
-    /// Checks that this broker may still answer for a partition.
+    /// Checks that this broker may still serve a partition.
     pub(super) fn check(
         &self,
         partition: &Partition,
@@ -213,7 +213,7 @@ impl FetchOperation {
         partition.check_epoch(wanted.current_leader_epoch)
     }
 
-    /// Sends a consumer to a replica in its rack (KIP-392): the answer has no records.
+    /// Redirects a consumer to a replica in its rack (KIP-392). The response has no records.
     fn redirect(
         &self,
         partition: &Partition,

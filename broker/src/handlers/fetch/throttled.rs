@@ -5,15 +5,15 @@ use milena_storage::ReadLimit;
 
 use super::*;
 
-/// What an answer has room for, after the partitions before.
+/// The remaining budget of a response, after the preceding partitions.
 #[derive(Clone, Copy)]
 pub(super) struct ResponseBudget {
     pub(super) bytes: usize,
-    /// The answer has no records yet: a batch above the limits is read all the same.
+    /// The response has no records yet, so a batch is read even if it exceeds the limits.
     pub(super) is_first: bool,
-    /// The replication quota's room for throttled partitions.
+    /// The replication quota's allowance for throttled partitions.
     quota: QuotaAllowance,
-    /// Bytes of throttled partitions in the answer.
+    /// The bytes of throttled partitions in the response.
     pub(super) throttled_bytes: u64,
 }
 
@@ -23,12 +23,13 @@ pub(super) enum ThrottleDecision {
     Unlimited,
     /// These limits; the bytes count against the quota.
     Within(ReadLimit),
-    /// Nothing may be read now. The time is known unless this answer itself used up the quota.
+    /// Nothing may be read now. The time to resume is known unless this response itself exhausted
+    /// the quota.
     Withheld(Option<Instant>),
 }
 
 impl ResponseBudget {
-    /// The budget of an answer without records.
+    /// Creates the budget of an empty response.
     pub(super) fn new(bytes: usize, quota: QuotaAllowance) -> Self {
         Self { bytes, is_first: true, quota, throttled_bytes: 0 }
     }
@@ -47,8 +48,8 @@ impl ResponseBudget {
 }
 
 impl FetchOperation {
-    /// What the replication quota leaves for a follower. All partitions of this broker share the
-    /// quota; it is read once for an answer, and only if a partition is throttled.
+    /// Returns the replication quota's allowance for a follower. All partitions of this broker
+    /// share the quota; it is read once per response, and only if a partition is throttled.
     pub(super) fn throttle_allowance(&self, targets: &[FetchTarget]) -> QuotaAllowance {
         let is_throttled = |target: &FetchTarget| {
             target
@@ -78,8 +79,8 @@ impl FetchOperation {
         }
     }
 
-    /// Applies the replication quota to a read. A batch that is larger than the quota's room is
-    /// read whole, because it would never fit.
+    /// Applies the replication quota to a read. A batch that exceeds the allowance is read whole,
+    /// because it would never fit.
     pub(super) fn throttle(
         &self,
         partition: &Partition,
@@ -106,7 +107,7 @@ impl FetchOperation {
             (None, QuotaAllowance::NothingUntil(at)) => {
                 ThrottleDecision::Withheld(Some(self.broker.replicas.shared().clock().at(at)))
             }
-            // Other partitions of this answer used it up.
+            // Other partitions in this response used it up.
             (None, QuotaAllowance::Unlimited | QuotaAllowance::Bytes(_)) => {
                 ThrottleDecision::Withheld(None)
             }

@@ -1,4 +1,4 @@
-//! When a fetch is answered: at once, or after the offsets of its partitions have moved.
+//! Decides when a fetch completes: immediately, or after its partitions' offsets have advanced.
 
 use milena_cluster::replica::quota::QuotaAllowance;
 use milena_storage::LogOffsets;
@@ -8,7 +8,7 @@ use super::*;
 use crate::replicas::partition_waiters::{PartitionWaiters, WaiterRegistration};
 
 impl FetchOperation {
-    /// Reads. If that is too little to be answered, waits for more and reads again.
+    /// Reads the partitions and, if that yields too little, waits for more and reads again.
     pub(super) async fn read_or_wait(
         &self,
         targets: &Arc<[FetchTarget]>,
@@ -83,7 +83,7 @@ impl FetchOperation {
         progress.into_iter().chain(partition.filter(|_| log_end).map(|it| it.log_end_waiters()))
     }
 
-    /// Whether the results are an answer, or the fetch waits on.
+    /// Whether the results are enough to respond with, or the fetch keeps waiting.
     fn is_enough(&self, results: &[PartitionReadResult], deadline: Instant) -> bool {
         let bytes: usize = results.iter().map(|found| found.records.len()).sum();
         results.is_empty()
@@ -93,8 +93,8 @@ impl FetchOperation {
             || Instant::now() >= deadline
     }
 
-    /// Whether it makes sense to read again, and when the replication quota has room for partitions
-    /// that are withheld now.
+    /// Returns whether reading again is worthwhile, and when the replication quota will allow the
+    /// withheld partitions.
     fn check_progress(&self, targets: &[FetchTarget]) -> (bool, Option<Instant>) {
         let QuotaAllowance::NothingUntil(at) = self.throttle_allowance(targets) else {
             return (targets.iter().any(|target| self.has_news(target)), None);

@@ -30,7 +30,7 @@ fn taken(connections: &Arc<ConnectionQuotas>) -> ConnectionPermit {
     enter(connections, ONE).now_or_never().expect("room").expect("one of few")
 }
 
-/// One client could take all connections, or its closed ones would count for ever.
+/// One client cannot take all connections, and closed connections stop counting.
 #[tokio::test]
 async fn an_address_has_a_limit() {
     let connections = ConnectionQuotas::new(allowed(10, 1));
@@ -41,7 +41,6 @@ async fn an_address_has_a_limit() {
     assert!(enter(&connections, ONE).await.is_ok());
 }
 
-/// Another connection would be closed for a client that is refused all the same.
 #[tokio::test]
 async fn no_connection_is_closed_for_a_refused_client() {
     let connections = ConnectionQuotas::new(allowed(1, 1));
@@ -51,7 +50,6 @@ async fn no_connection_is_closed_for_a_refused_client() {
     assert!(!silence.is_told());
 }
 
-/// A broker without idle connections would refuse new clients, or never admit them again.
 #[tokio::test]
 async fn new_clients_wait_for_room_or_for_a_higher_limit() {
     let connections = ConnectionQuotas::new(allowed(1, 10));
@@ -64,8 +62,7 @@ async fn new_clients_wait_for_room_or_for_a_higher_limit() {
     assert!(second.is_ok() && third.is_ok());
 }
 
-/// A busy client would lose its connection although another one is idle, or several connections
-/// would be closed for one new client.
+/// Each new client evicts exactly one connection, and never a busy one.
 #[tokio::test(start_paused = true)]
 async fn strangers_are_closed_first_then_the_longest_idle() {
     let connections = ConnectionQuotas::new(allowed(4, 10));
@@ -98,7 +95,6 @@ async fn strangers_are_closed_first_then_the_longest_idle() {
     assert_eq!(told(&silences), [false, true, true]);
 }
 
-/// A client that gave up waiting would cost a connection for ever after.
 #[tokio::test]
 async fn a_client_that_gave_up_needs_no_room() {
     let connections = ConnectionQuotas::new(allowed(1, 10));
@@ -107,7 +103,7 @@ async fn a_client_that_gave_up_needs_no_room() {
     assert!(!first.mark_idle(ConnectionPriority::Stranger).is_told());
 }
 
-/// Clients could keep the cluster's nodes from talking to each other.
+/// Clients must not be able to lock the cluster's nodes out.
 #[tokio::test]
 async fn protected_listeners_admit_every_connection() {
     let connections = ConnectionQuotas::new(allowed(1, 10));
@@ -118,7 +114,7 @@ async fn protected_listeners_admit_every_connection() {
     assert!(node.is_ok() && silence.is_told());
 }
 
-/// Clients of one listener could take the places of all, or its limit close connections of others.
+/// One listener cannot take all slots, and its limit does not close other listeners' connections.
 #[tokio::test]
 async fn a_listener_has_a_limit() {
     let mut limits = allowed(10, 10);
@@ -140,7 +136,6 @@ async fn a_listener_has_a_limit() {
     assert!(second.await.is_ok());
 }
 
-/// An address with a limit of its own would have that of all.
 #[tokio::test]
 async fn an_address_can_have_a_limit_of_its_own() {
     let mut limits = allowed(10, 0);
@@ -151,7 +146,7 @@ async fn an_address_can_have_a_limit_of_its_own() {
     assert_eq!(enter(&connections, OTHER).await.unwrap_err(), TooManyConnections);
 }
 
-/// New clients would come as quickly as they like, or wait for a rate that was raised.
+/// The rate limit delays new clients, and raising it releases them.
 #[tokio::test(start_paused = true)]
 async fn new_connections_wait_for_the_rate() {
     let mut limits = allowed(100, 100);
@@ -168,7 +163,6 @@ async fn new_connections_wait_for_the_rate() {
     assert!(raised.is_ok() && began_at.elapsed() < Duration::from_millis(10));
 }
 
-/// A lowered limit would hold only for those that come later.
 #[tokio::test]
 async fn a_lowered_limit_closes_connections_that_become_idle() {
     let connections = ConnectionQuotas::new(allowed(2, 10));

@@ -16,7 +16,7 @@ const NAME_CHARS: usize = 100;
 /// How long metrics name a client after its last wait.
 const NAMED_FOR: Duration = Duration::from_secs(60);
 
-/// Whose meter it is. A name is missing if the quota does not depend on it.
+/// The owner of a meter. A name is `None` if the quota does not depend on it.
 #[derive(Clone, Copy, Debug, Hash)]
 pub(super) struct MeterOwner<'a> {
     pub(super) kind: QuotaKind,
@@ -56,8 +56,8 @@ impl ClientMeter {
         })
     }
 
-    /// Starts anew after the limit was changed: who had to wait long under the old one may have got
-    /// a higher one for that reason.
+    /// Resets the meter when the limit changes: a heavily throttled client may have been given a
+    /// higher limit for exactly that reason.
     pub(super) fn count_under(&self, per_second: f64) {
         let is_shared_by_others = self.user.is_none() && self.client_id.is_none();
         let bits = per_second.to_bits();
@@ -67,7 +67,7 @@ impl ClientMeter {
         }
     }
 
-    /// Notes that the client has to wait. True if that is news for the log.
+    /// Records that the client is throttled. Returns true if that should be logged.
     pub(super) fn note_wait(&self, wait_ms: u64, now: MonotonicTime) -> bool {
         self.last_wait_ms.store(wait_ms, Ordering::Relaxed);
         self.last_wait_at.store(now.0, Ordering::Relaxed);
@@ -85,7 +85,7 @@ impl ClientMeter {
         );
     }
 
-    /// The client, if it had to wait in the last minute.
+    /// Describes the client, if it was throttled in the last minute.
     pub(super) fn throttled(&self, now: MonotonicTime) -> Option<ThrottledClient> {
         let wait = Duration::from_millis(self.last_wait_ms.load(Ordering::Relaxed));
         let at = MonotonicTime(self.last_wait_at.load(Ordering::Relaxed));
@@ -107,7 +107,7 @@ impl AtomicMeter {
         self.0.store(used.0, Ordering::Relaxed);
     }
 
-    /// Counts an amount, and returns the wait after it.
+    /// Charges an amount and returns the resulting throttle time.
     pub(super) fn charge(&self, now: MonotonicTime, amount: f64, rule: &QuotaRule) -> Duration {
         let mut after = QuotaMeter::default();
         let _ = self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |used| {
@@ -117,7 +117,7 @@ impl AtomicMeter {
         after.wait(now, rule)
     }
 
-    /// Counts an amount if it fits. Otherwise fails with the wait until it does.
+    /// Charges an amount if it fits. Otherwise fails with the time until it does.
     pub(super) fn charge_within(
         &self,
         now: MonotonicTime,

@@ -63,7 +63,7 @@ fn charge_ms(meters: &Arc<QuotaMeters>, user: &str, client_id: &str, bytes: f64)
     quota.charge(bytes).as_millis()
 }
 
-/// A client would get its quota once for each connection, or wait for what others did.
+/// A quota is shared across a client's connections, but not with unrelated clients.
 #[tokio::test(start_paused = true)]
 async fn clients_share_a_meter_as_the_level_says() {
     let meters = meters(&[
@@ -82,7 +82,7 @@ async fn clients_share_a_meter_as_the_level_says() {
     assert_eq!(quota.wait(), Duration::ZERO);
 }
 
-/// A client would wait for hours although its quota was raised for it.
+/// Raising a quota releases a heavily throttled client immediately.
 #[tokio::test(start_paused = true)]
 async fn another_limit_counts_at_once() {
     let entity: &[_] = &[("user", Some("ann"))];
@@ -94,7 +94,7 @@ async fn another_limit_counts_at_once() {
     assert!(meters.find(QuotaKind::Produce, &request("ann", "")).is_none());
 }
 
-/// Clients that invent ids would fill the memory, or escape the quota.
+/// Inventing client ids neither exhausts memory nor escapes the quota.
 #[tokio::test(start_paused = true)]
 async fn invented_client_ids_are_bounded() {
     let meters = meters(&[(&[("client-id", None)], "producer_byte_rate", 1.0)]);
@@ -104,14 +104,12 @@ async fn invented_client_ids_are_bounded() {
     assert_eq!(meters.table.read().meters.len(), MAX_METERS + 1);
     assert_eq!(charge_ms(&meters, "u", "late", 2.0), 1_000);
     assert_eq!(charge_ms(&meters, "u", "later", 1.0), 2_000);
-    // Idle ones leave when another comes.
+    // Idle meters are removed when a new one is added.
     tokio::time::advance(Duration::from_secs(60)).await;
     assert_eq!(charge_ms(&meters, "u", "new", 1.0), 0);
     assert_eq!(meters.table.read().meters.len(), 1);
 }
 
-/// An operator could not see which clients the broker slows down, or would still see them an hour
-/// later.
 #[tokio::test(start_paused = true)]
 async fn throttled_clients_are_named_for_a_minute() {
     let meters = meters(&[(&[("user", None)], "producer_byte_rate", 1.0)]);
@@ -127,7 +125,7 @@ async fn throttled_clients_are_named_for_a_minute() {
     assert_eq!(named(&meters), both[..1]);
 }
 
-/// One address could keep the broker busy with connections, or lose its quota to another one.
+/// Each address has its own connection rate.
 #[tokio::test(start_paused = true)]
 async fn addresses_open_connections_at_their_rate() {
     let meters = meters(&[(&[("ip", Some("10.0.0.1"))], "connection_creation_rate", 2.0)]);

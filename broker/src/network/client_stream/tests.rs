@@ -48,7 +48,7 @@ async fn connect<T: Send + 'static>(
     (TlsServerStream::accept(socket, |_| server.clone()).await.unwrap(), client)
 }
 
-/// One client could keep a core busy for ever, without a login.
+/// Otherwise an unauthenticated client could keep a core busy for ever.
 #[tokio::test]
 async fn bytes_after_the_closing_message_of_tls_end_the_connection() {
     let (mut stream, client) = connect(|tls, mut socket| {
@@ -92,7 +92,7 @@ async fn records_of_a_truncated_segment_are_not_sent_over_tls() {
 
     let (mut stream, client) = connect(|tls, mut socket| {
         let mut received = Vec::new();
-        // The server closes without the closing message of TLS.
+        // The server closes without a TLS close_notify.
         let _ = Stream::new(tls, &mut socket).read_to_end(&mut received);
         received
     })

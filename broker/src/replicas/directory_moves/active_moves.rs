@@ -1,4 +1,4 @@
-//! The moves of a broker that are not over.
+//! A broker's unfinished moves between directories.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -11,35 +11,35 @@ use super::super::opening_queue::TopicIdPartition;
 use super::replica_move::ReplicaMove;
 use crate::telemetry::state::DirectoryMovesState;
 
-/// What moves have done since the start.
+/// Move counters since startup.
 #[derive(Debug, Default)]
 pub struct MoveCounts {
     /// Bytes that were copied.
     pub copied_bytes: AtomicU64,
     /// Replicas that are in their new directory.
     pub completed: AtomicU64,
-    /// Moves that were given up because of an error.
+    /// Moves that were aborted by an error.
     pub failed: AtomicU64,
 }
 
-/// The moves that are under way or wait for their turn.
+/// The running and queued moves.
 #[derive(Default)]
 pub struct ActiveMoves {
     moves: Mutex<BTreeMap<TopicIdPartition, Arc<ReplicaMove>>>,
     queued: Mutex<VecDeque<Arc<ReplicaMove>>>,
     added: Notify,
-    /// What moves have done since the start.
+    /// Move counters since startup.
     pub counts: MoveCounts,
 }
 
 impl ActiveMoves {
-    /// The moves that are not over, in the order of their partitions.
+    /// Returns the unfinished moves, ordered by partition.
     #[must_use]
     pub fn all(&self) -> Vec<Arc<ReplicaMove>> {
         self.moves.lock().values().cloned().collect()
     }
 
-    /// The moves in numbers.
+    /// Returns the metrics of the moves.
     #[must_use]
     pub fn state(&self) -> DirectoryMovesState {
         let progress: Vec<_> = self.all().iter().map(|moving| moving.progress()).collect();
@@ -59,7 +59,7 @@ impl ActiveMoves {
         self.moves.lock().get(&replica).cloned()
     }
 
-    /// Begins a move, once it is its turn.
+    /// Queues a move.
     pub(crate) fn add(&self, added: ReplicaMove) {
         let added = Arc::new(added);
         self.moves.lock().insert(added.key(), Arc::clone(&added));
@@ -67,7 +67,7 @@ impl ActiveMoves {
         self.added.notify_one();
     }
 
-    /// Forgets a move that is over.
+    /// Removes a move that has ended.
     pub fn remove(&self, ended: &Arc<ReplicaMove>) {
         let mut moves = self.moves.lock();
         if moves.get(&ended.key()).is_some_and(|known| Arc::ptr_eq(known, ended)) {

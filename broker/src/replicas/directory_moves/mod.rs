@@ -1,5 +1,5 @@
-//! Moves of replicas between the data directories of this broker, and directories that were wished
-//! for replicas which are not here yet.
+//! Moves of replicas between this broker's data directories, and directories requested for replicas
+//! that it does not host yet.
 
 mod active_moves;
 mod replica_move;

@@ -1,5 +1,5 @@
-//! One replica on its way to another directory. Its file work is done here, a step at a time; when
-//! the next step is due is up to `background::directory_moves`.
+//! The move of one replica to another directory. The file operations happen here, one step at a
+//! time; `background::directory_moves` schedules the steps.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 use super::super::opening_queue::TopicIdPartition;
 use super::super::partition::Partition;
 
-/// How far a move is.
+/// The progress of a move.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MoveProgress {
     /// Bytes of the copy.
@@ -22,27 +22,27 @@ pub struct MoveProgress {
     pub offset_lag: i64,
 }
 
-/// A replica on its way to another directory.
+/// The move of one replica to another directory.
 pub struct ReplicaMove {
     partition: Arc<Partition>,
     source: Arc<LogDirectory>,
     target: Arc<LogDirectory>,
-    /// Held for a step, so that a move can be given up at once.
+    /// Held for one step at a time, so that a move can be cancelled promptly.
     stage: Mutex<MoveStage>,
     progress: Mutex<MoveProgress>,
     given_up: Notify,
 }
 
-/// What is done next.
+/// The current stage of a move.
 enum MoveStage {
     Waiting,
     Copying(LogRelocation),
-    /// It is over, or was given up.
+    /// It has completed or was cancelled.
     Ended,
 }
 
 impl ReplicaMove {
-    /// A move that waits for its turn.
+    /// Creates a move that waits for its turn.
     pub(crate) fn new(
         partition: Arc<Partition>,
         source: Arc<LogDirectory>,
@@ -60,7 +60,6 @@ impl ReplicaMove {
         }
     }
 
-    /// The partition.
     #[must_use]
     pub fn partition(&self) -> &Arc<Partition> {
         &self.partition
@@ -76,28 +75,27 @@ impl ReplicaMove {
         (self.partition.topic_id(), self.partition.index())
     }
 
-    /// How far it is.
     #[must_use]
     pub fn progress(&self) -> MoveProgress {
         *self.progress.lock()
     }
 
-    /// Returns once it is given up.
+    /// Waits until the move is cancelled.
     pub async fn given_up(&self) {
         self.given_up.notified().await;
     }
 
-    /// Whether it is over or was given up.
+    /// Whether it has completed or was cancelled.
     #[must_use]
     pub fn has_ended(&self) -> bool {
         matches!(*self.stage.lock(), MoveStage::Ended)
     }
 
-    /// Copies up to about so many bytes. Answers how many; none once the copy has caught up.
-    /// Blocks.
+    /// Copies up to roughly `max_bytes` and returns the bytes copied, or 0 once the copy has caught
+    /// up. Blocks.
     ///
     /// # Errors
-    /// [`MoveError`]. Unless the error is a passing one, the next call begins anew.
+    /// [`MoveError`]. Unless the error is transient, the next call starts over.
     pub fn copy(&self, max_bytes: usize, now: Timestamp) -> Result<u64, MoveError> {
         let mut stage = self.stage.lock();
         // Before the first step it is not known how much an earlier process has copied.
@@ -131,8 +129,8 @@ impl ReplicaMove {
         space.is_none_or(|space| space.usable_bytes >= space.reserved_bytes() + bytes_left)
     }
 
-    /// Gets the copy ready to take over. To be called when it has caught up and the controller
-    /// knows of the new directory. Blocks.
+    /// Prepares the copy to take over. Call it once the copy has caught up and the controller knows
+    /// the new directory. Blocks.
     ///
     /// # Errors
     /// As [`copy`](Self::copy).
@@ -173,7 +171,8 @@ impl ReplicaMove {
         done
     }
 
-    /// Gives the move up, and removes the copy. Answers false where it was over. Blocks for a step.
+    /// Cancels the move and removes the copy. Returns false if it had already ended. Blocks for up
+    /// to one step.
     pub fn give_up(&self) -> bool {
         let removed = match std::mem::replace(&mut *self.stage.lock(), MoveStage::Ended) {
             MoveStage::Ended => return false,

@@ -1,5 +1,5 @@
-//! The directories that AlterReplicaLogDirs has named for replicas, kept in the first data
-//! directory so that a restart does not forget them.
+//! The directories that AlterReplicaLogDirs has requested for replicas, stored in the first data
+//! directory so that they survive a restart.
 //!
 //! | file | replicas |
 //! |---|---|
@@ -19,19 +19,19 @@ use parking_lot::Mutex;
 
 use super::super::opening_queue::TopicIdPartition;
 
-/// Where replicas are to be.
+/// The requested directory of each replica.
 pub(crate) struct DirectoryWishes {
     place: Option<(Arc<LogDirectory>, PathBuf)>,
     wishes: Mutex<BTreeMap<TopicIdPartition, Uuid>>,
 }
 
 impl DirectoryWishes {
-    /// Where the process before was to make new replicas.
+    /// Loads the directories requested for new replicas before the restart.
     pub(crate) fn of_new_replicas(directories: &[Arc<LogDirectory>]) -> Self {
         Self::load(directories, "wished-directories")
     }
 
-    /// Where the process before was to move replicas.
+    /// Loads the move targets requested before the restart.
     pub(crate) fn of_moves(directories: &[Arc<LogDirectory>]) -> Self {
         Self::load(directories, "directory-moves")
     }
@@ -42,7 +42,7 @@ impl DirectoryWishes {
         Self { place, wishes: Mutex::new(text.map(|text| parse(&text)).unwrap_or_default()) }
     }
 
-    /// The directory that a replica is to be in.
+    /// Returns the directory requested for a replica.
     pub(crate) fn find(&self, replica: TopicIdPartition) -> Option<Uuid> {
         self.wishes.lock().get(&replica).copied()
     }
@@ -55,8 +55,8 @@ impl DirectoryWishes {
         }
     }
 
-    /// Forgets the directories of replicas: those that are there, or whose topic is gone. Blocks if
-    /// there were any.
+    /// Removes the entries of replicas that have arrived or whose topic is gone. Blocks if there
+    /// were any.
     pub(crate) fn forget(&self, is_over: impl Fn(&TopicIdPartition) -> bool) {
         let mut wishes = self.wishes.lock();
         let before = wishes.len();

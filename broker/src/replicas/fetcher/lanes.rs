@@ -17,28 +17,28 @@ use super::super::partition::Partition;
 /// A partition.
 pub(super) type TopicIdPartition = (Uuid, PartitionIndex);
 
-/// Which lane.
+/// Identifies a lane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LaneKey {
     /// The broker that is fetched from.
     pub leader: NodeId,
     /// The number of the lane, below `num.replica.fetchers`.
     pub index: u32,
-    /// Whether records are synced before they count.
+    /// Whether records are synced before they are acknowledged.
     pub is_durable: bool,
 }
 
-/// A lane.
+/// A set of partitions that one task fetches from one leader.
 #[derive(Debug)]
 pub struct FetcherLane {
     key: LaneKey,
     members: Mutex<BTreeMap<TopicIdPartition, Arc<Partition>>>,
-    /// The partitions have changed, or the address of their leader.
+    /// Signals that the partitions or their leader's address have changed.
     pub(super) changed: Notify,
-    /// A throttle has changed, so partitions that it held back may be fetched sooner. This wakes a
-    /// task that waits; a fetch that is under way is never given up for it.
+    /// Signals that a throttle has changed, so that withheld partitions may be fetched sooner. This
+    /// wakes a waiting task, but never cancels a fetch in flight.
     pub(super) throttle_changed: Notify,
-    /// The task has to be told of a change.
+    /// Whether the task must be notified of a change.
     is_stale: AtomicBool,
     has_task: AtomicBool,
 }
@@ -46,7 +46,7 @@ pub struct FetcherLane {
 /// All lanes of a broker.
 #[derive(Debug)]
 pub struct FetcherManager {
-    /// From one leader.
+    /// The number of lanes per leader.
     count: AtomicU32,
     places: Mutex<LaneAssignments>,
     opened: Notify,
@@ -70,7 +70,6 @@ impl FetcherLane {
         }
     }
 
-    /// Which lane it is.
     #[must_use]
     pub fn key(&self) -> LaneKey {
         self.key
@@ -87,8 +86,8 @@ impl FetcherLane {
 }
 
 impl FetcherManager {
-    /// No lanes yet. There will be at most `count` from each leader, and as many again for
-    /// partitions whose records are synced.
+    /// Creates a manager without lanes. There will be at most `count` per leader, and as many again
+    /// for partitions whose records are synced.
     #[must_use]
     pub fn new(count: u32) -> Self {
         Self {
@@ -98,15 +97,15 @@ impl FetcherManager {
         }
     }
 
-    /// Changes the number of lanes from each leader. Answers whether it is another one; partitions
-    /// have to be assigned anew then.
+    /// Sets the number of lanes per leader. Returns whether it changed, in which case the
+    /// partitions must be assigned to lanes again.
     pub fn resize(&self, count: u32) -> bool {
         let count = count.max(1);
         self.count.swap(count, Ordering::AcqRel) != count
     }
 
-    /// Has a partition fetched from its leader, or not at all where there is none. Tasks learn of
-    /// it with [`FetcherManager::announce`].
+    /// Assigns a partition to a lane of its leader, or removes it if there is no leader. Tasks are
+    /// notified by [`FetcherManager::announce`].
     pub fn assign(&self, partition: &Arc<Partition>, leader: NodeId) {
         let id = (partition.topic_id(), partition.index());
         if leader == NodeId::NONE {
@@ -123,7 +122,7 @@ impl FetcherManager {
         lane.mark();
     }
 
-    /// Moves a partition to another lane if its topic has begun or stopped to sync every record.
+    /// Moves a partition to another lane if its topic has started or stopped syncing every record.
     pub fn assign_anew(&self, partition: &Arc<Partition>) {
         let id = (partition.topic_id(), partition.index());
         let before = self.places.lock().of.get(&id).copied();
@@ -134,12 +133,12 @@ impl FetcherManager {
         }
     }
 
-    /// Stops to fetch a partition.
+    /// Stops fetching a partition.
     pub fn remove(&self, topic_id: Uuid, index: PartitionIndex) {
         self.places.lock().take_out((topic_id, index));
     }
 
-    /// A broker came, went, or has another address: the lanes that fetch from it try again.
+    /// Makes the lanes that fetch from a broker retry, after it came, went or changed its address.
     pub fn retry_leader(&self, leader: NodeId) {
         let places = self.places.lock();
         for lane in places.lanes.values().filter(|lane| lane.key.leader == leader) {
@@ -148,8 +147,8 @@ impl FetcherManager {
         }
     }
 
-    /// The throttle of a partition has changed, so it may be fetched by now. Connections and fetch
-    /// sessions are kept.
+    /// Wakes a partition's lane after its throttle has changed. Connections and fetch sessions are
+    /// kept.
     pub fn wake_throttled(&self, topic_id: Uuid, index: PartitionIndex) {
         let places = self.places.lock();
         let key = places.of.get(&(topic_id, index));
@@ -169,7 +168,7 @@ impl FetcherManager {
         !self.places.lock().of.is_empty()
     }
 
-    /// Tells the tasks of changes.
+    /// Notifies the tasks of changes.
     pub fn announce(&self) {
         let places = self.places.lock();
         let mut has_opened = false;
@@ -199,7 +198,7 @@ impl FetcherManager {
         }
     }
 
-    /// Removes a lane if it has no partitions. Answers whether it did.
+    /// Removes a lane if it has no partitions. Returns whether it did.
     pub(super) fn close_if_empty(&self, lane: &Arc<FetcherLane>) -> bool {
         let mut places = self.places.lock();
         let is_empty = lane.members.lock().is_empty();

@@ -1,4 +1,4 @@
-//! The way to leaders: over the wire in a cluster, by a call in tests.
+//! The transport to leaders: the network in a cluster, direct calls in tests.
 
 use std::future::Future;
 
@@ -8,14 +8,14 @@ use milena_protocol::ids::NodeId;
 
 use crate::peers::BrokerConnector;
 
-/// A leader that cannot be asked, and why.
+/// Why a leader is unreachable.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct LeaderUnreachable(pub String);
 
-/// The way to leaders.
+/// Opens channels to leaders.
 pub trait LeaderConnector: Send + Sync + 'static {
-    /// A way to one of them.
+    /// The channel to one leader.
     type Channel: LeaderChannel;
 
     /// Connects to a leader.
@@ -25,9 +25,10 @@ pub trait LeaderConnector: Send + Sync + 'static {
     ) -> impl Future<Output = Result<Self::Channel, LeaderUnreachable>> + Send;
 }
 
-/// A way to one leader.
+/// A channel to one leader.
 pub trait LeaderChannel: Send + Sync + 'static {
-    /// Fetches. If this is dropped before it ends, the channel has to be dropped too.
+    /// Sends a fetch. If the future is dropped before it completes, the channel must be dropped
+    /// too.
     fn fetch(
         &self,
         request: &FetchRequest,

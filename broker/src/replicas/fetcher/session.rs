@@ -11,17 +11,17 @@ use milena_protocol::ids::{PartitionIndex, Uuid};
 use super::super::role::ReplicaFetch;
 use super::lanes::TopicIdPartition;
 
-/// A fetch session with a leader, and what was asked in it.
+/// A fetch session with a leader, and the partitions requested in it.
 #[derive(Debug, Default)]
 pub(super) struct FetchSessionHandler {
     id: i32,
-    /// Of the next request; 0 begins a session.
+    /// The epoch of the next request; 0 starts a session.
     epoch: i32,
     said: BTreeMap<TopicIdPartition, ReplicaFetch>,
 }
 
 impl FetchSessionHandler {
-    /// Fills in what is asked, as the next request of the session.
+    /// Fills in the session's next request for these partitions.
     pub(super) fn ask(
         &mut self,
         asks: &BTreeMap<TopicIdPartition, ReplicaFetch>,
@@ -46,12 +46,12 @@ impl FetchSessionHandler {
         }
     }
 
-    /// What was asked of a partition in this session.
+    /// Returns what was last requested for a partition in this session.
     pub(super) fn asked(&self, key: &TopicIdPartition) -> Option<&ReplicaFetch> {
         self.said.get(key)
     }
 
-    /// Takes the leader's answer. Answers whether the session goes on.
+    /// Handles the leader's response. Returns whether the session continues.
     pub(super) fn answered(&mut self, response: &FetchResponse) -> bool {
         if !response.error_code.is_none() {
             self.end();
@@ -66,7 +66,7 @@ impl FetchSessionHandler {
         true
     }
 
-    /// The leader may have forgotten it: begin anew.
+    /// Resets the session, since the leader may have evicted it.
     pub(super) fn end(&mut self) {
         *self = Self::default();
     }
@@ -142,7 +142,7 @@ mod tests {
         )
     }
 
-    /// Requests would grow with the partitions and not with what is new, or leave something out.
+    /// A request lists exactly the partitions that have changed.
     #[test]
     fn a_request_says_what_is_new() {
         let mut session = FetchSessionHandler::default();
@@ -157,7 +157,7 @@ mod tests {
         assert_eq!(next(&mut session, &[(1, 8)]), (0, vec![1], vec![]));
     }
 
-    /// A leader that has no room for a session would be asked for one that it does not know.
+    /// If the leader does not open a session, every request is a full one.
     #[test]
     fn without_a_session_everything_is_said() {
         let mut session = FetchSessionHandler::default();

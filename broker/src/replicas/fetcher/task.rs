@@ -1,4 +1,5 @@
-//! The task of a lane: it asks for all its partitions at once, takes what comes, and asks again.
+//! The task of a lane: it fetches all its partitions in one request, handles the response, and
+//! repeats.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,10 +26,10 @@ use crate::telemetry::otlp::span::{OpenSpan, SpanKind};
 use crate::telemetry::stages;
 use crate::traffic::tracer::Tracer;
 
-/// An answer of at least this size is taken on a thread that may block.
+/// A response of at least this size is handled on a thread that may block.
 const COSTLY_FROM_BYTES: usize = 256 * 1024;
 
-/// How followers fetch, as the configuration says.
+/// The fetch settings of followers.
 #[derive(Clone, Copy, Debug)]
 pub struct FetchRules {
     /// `replica.fetch.wait.max.ms`.
@@ -44,7 +45,7 @@ pub struct FetchRules {
 }
 
 impl FetchRules {
-    /// What is configured.
+    /// Reads the settings from the configuration.
     #[must_use]
     pub fn new(config: &Config) -> Self {
         Self {
@@ -105,20 +106,20 @@ struct ReplicaFetcher<N: LeaderConnector> {
     clock: SteadyClock,
     session: FetchSessionHandler,
     channel: Option<N::Channel>,
-    /// Whether the leader did not answer the last time.
+    /// Whether the last request to the leader got no response.
     is_in_trouble: bool,
 }
 
-/// What to fetch now, and when to look again.
+/// The partitions to fetch now, and when to plan again.
 #[derive(Default)]
 struct FetchPlan {
     asks: BTreeMap<TopicIdPartition, ReplicaFetch>,
     partitions: BTreeMap<TopicIdPartition, Arc<Partition>>,
-    /// When something that is left out may be asked.
+    /// When an omitted partition may next be fetched.
     next_at: Option<tokio::time::Instant>,
-    /// When that must not wait for the answer of others.
+    /// When an omitted partition must be fetched without waiting for the response in flight.
     urgent_at: Option<tokio::time::Instant>,
-    /// Whether something is left out because it is throttled.
+    /// Whether a partition is omitted because it is throttled.
     has_withheld: bool,
 }
 
@@ -141,7 +142,7 @@ impl<N: LeaderConnector> ReplicaFetcher<N> {
                     return;
                 }
                 if !due.has_withheld {
-                    // Nothing is asked: the leader need not remember anything.
+                    // There is nothing to fetch, so the leader need not keep any state.
                     self.disconnect();
                 }
                 wait(changed, loosened, due.next_at).await;
@@ -150,8 +151,8 @@ impl<N: LeaderConnector> ReplicaFetcher<N> {
             let span = self.span();
             tokio::select! {
                 biased;
-                // A change must not wait until the leader has records for the other partitions. The
-                // connection would bring that answer first, so it is given up.
+                // A change must not wait until the leader has records for the other partitions.
+                // That response would come first on this connection, so drop the connection.
                 () = changed => self.disconnect(),
                 () = reached(due.urgent_at) => self.disconnect(),
                 answered = stages::drive(span.clone(), self.fetch(&due)) => match answered {

@@ -1,4 +1,4 @@
-//! When an append to a partition counts for acks=all.
+//! Decides when an append can be acknowledged with acks=all.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use super::{AckRequirement, NotAcknowledged, Partition};
 use crate::system::thread_work::Work;
 
 impl Partition {
-    /// What acknowledges all that is in the log now.
+    /// Returns the condition for acknowledging everything now in the log.
     #[must_use]
     pub fn acknowledgement_of_all(&self) -> AckRequirement {
         let leading_since = self.leadership.own_since();
@@ -18,17 +18,18 @@ impl Partition {
         AckRequirement { end, must_flush: false, leading_since }
     }
 
-    /// Whether an append counts by now.
+    /// Whether an append can be acknowledged now.
     #[must_use]
     pub fn counts(&self, acknowledgement: &AckRequirement) -> bool {
-        // In this order: the log takes another leader's records only once this broker has stopped
-        // to lead.
+        // The order matters: the log accepts another leader's records only after this broker has
+        // stopped leading.
         acknowledgement.is_reached(self.reader.offsets())
             && acknowledgement.leading_since == self.leadership.own_since()
     }
 
-    /// Returns once an append counts: at once and without a sync where it does already; else when
-    /// it is on stable storage, where it has to be, and the high watermark has passed it.
+    /// Waits until an append can be acknowledged: it is on stable storage, if required, and the
+    /// high watermark has passed it. Returns immediately, without a sync, if that is already the
+    /// case.
     ///
     /// # Errors
     /// When the disk failed; NOT_LEADER_OR_FOLLOWER when this broker does not lead any more;
@@ -66,14 +67,15 @@ impl Partition {
         verdict.map_err(NotAcknowledged::Refused)
     }
 
-    /// Has everything below `end` synced, so that it counts even if no request waits for it.
+    /// Starts a sync of everything below `end`, so that it is committed even if no request waits
+    /// for it.
     pub fn begin_sync(self: &Arc<Self>, end: Offset) {
         let partition = Arc::clone(self);
-        // A request that waits begins another sync if this one fails, and tells of the failure.
+        // If this sync fails, a waiting request starts another and reports the failure.
         drop(self.commit.begin(end, move || partition.synced()));
     }
 
-    /// Tells the leader's machine how far the log is synced.
+    /// Notifies the leader's state machine of the synced offset.
     fn synced(&self) {
         let flushed = self.commit.flushed_offset();
         let mut state = self.state.lock(Work::Acknowledge);

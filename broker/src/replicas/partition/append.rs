@@ -14,10 +14,10 @@ use super::super::transaction_gate::TransactionalWrite;
 use super::{AckRequirement, AppendReceipt, Partition, ProduceError, TxnMarker};
 use crate::system::thread_work::Work;
 
-/// The value of `acks` for appends that count once every replica in sync has them.
+/// The value of `acks` for appends that are acknowledged once every in-sync replica has them.
 const ALL_REPLICAS: i16 = -1;
 
-/// Who appends a batch.
+/// The source of a batch.
 enum Appender {
     /// A producer outside of a transaction.
     Producer,
@@ -44,7 +44,7 @@ impl Partition {
     /// Appends one batch of a client.
     ///
     /// # Errors
-    /// When the partition or the log refuses it; nothing is stored then.
+    /// When the partition or the log rejects it; nothing is stored then.
     pub fn append_as_leader(
         &self,
         batch: Batch<'_>,
@@ -54,11 +54,11 @@ impl Partition {
         self.append(batch, acks, now, &Appender::Producer)
     }
 
-    /// Appends one batch of the records of a coordinator of this broker, which has read what was
-    /// written before this leader epoch, and knows all that was since.
+    /// Appends one batch from a coordinator on this broker. The coordinator has read everything
+    /// written before this leader epoch, and knows everything written since.
     ///
     /// # Errors
-    /// When the partition or the log refuses it; nothing is stored then.
+    /// When the partition or the log rejects it; nothing is stored then.
     pub fn append_as_coordinator(
         &self,
         batch: &[u8],
@@ -68,7 +68,7 @@ impl Partition {
         self.append(single_batch(batch)?, ALL_REPLICAS, now, &Appender::Coordinator(epoch))
     }
 
-    /// Whether the log remembers this producer. One that it does not may begin with any sequence.
+    /// Whether the log knows this producer. An unknown producer may start with any sequence.
     #[must_use]
     pub fn knows_producer(&self, producer: ProducerId) -> bool {
         self.state.lock(Work::Append).log.knows_producer(producer)
@@ -83,15 +83,15 @@ impl Partition {
             .has_open_transaction(producer.id, producer.epoch)
     }
 
-    /// Returns a guard if the transaction coordinator must be asked before this producer writes;
-    /// none if its transaction is already open here. The append needs the guard.
+    /// Returns a guard if this producer's write must be verified with the transaction coordinator,
+    /// or `None` if its transaction is already open here. The append needs the guard.
     #[must_use]
     pub fn begin_verification(&self, producer: ProducerIdentity) -> Option<VerificationGuard> {
         let state = &mut *self.state.lock(Work::CheckTransaction);
         state.transactions.begin(&state.log, producer)
     }
 
-    /// Whether the coordinator's answer to the question with this guard is still valid.
+    /// Whether the coordinator's verification under this guard is still valid.
     #[must_use]
     pub fn is_verified(&self, producer: ProducerIdentity, guard: VerificationGuard) -> bool {
         self.state.lock(Work::CheckTransaction).transactions.holds(producer, guard)
@@ -101,8 +101,8 @@ impl Partition {
     /// coordinator has confirmed under a guard.
     ///
     /// # Errors
-    /// INVALID_TXN_STATE when the transaction ended after the coordinator was asked,
-    /// OUT_OF_ORDER_SEQUENCE_NUMBER when an unknown producer has to begin at 0, else as
+    /// INVALID_TXN_STATE if the transaction ended after the verification,
+    /// OUT_OF_ORDER_SEQUENCE_NUMBER if an unknown producer must start at 0, else as
     /// [`Partition::append_as_leader`].
     pub fn append_in_transaction(
         &self,

@@ -81,7 +81,7 @@ impl Partition {
         if leader_start >= log.log_start_offset() {
             return log.accept_start();
         }
-        // Its records may go only once the leader is known to have them.
+        // Its records may be dropped only once the leader is known to have them.
         if following.leader_high_watermark < Some(log.high_watermark()) {
             return;
         }
@@ -94,7 +94,7 @@ impl Partition {
         state.log_changed();
     }
 
-    /// Reports what no replica has, given that the best log ends at `best_end`.
+    /// Reports the records that no replica has, given that the best log ends at `best_end`.
     pub(crate) fn report_loss(&self, best_end: Offset, is_own_log: bool) {
         let state = self.state.lock(Work::ChangeRole);
         let log = &state.log;

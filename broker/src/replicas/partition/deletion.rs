@@ -1,4 +1,4 @@
-//! Deleting a partition's oldest records, as retention or a client asks.
+//! Deletes a partition's oldest records, for retention or at a client's request.
 
 use milena_cluster::replica::LeaderInput;
 use milena_protocol::error_code::ErrorCode;
@@ -15,15 +15,15 @@ use crate::system::thread_work::Work;
 pub enum DeleteRecordsError {
     /// The offset is above the high watermark.
     OutOfRange,
-    /// The log is only compacted.
+    /// The log's cleanup policy is compact only.
     OnlyCompacted,
-    /// The disk refused.
+    /// A disk operation failed.
     Storage(StorageError),
 }
 
 impl Partition {
-    /// Moves the log start offset forward, as DeleteRecords asks; −1 means the high watermark.
-    /// Answers the new log start offset. Blocks.
+    /// Advances the log start offset for DeleteRecords; −1 means the high watermark. Returns the
+    /// new log start offset. Blocks.
     ///
     /// # Errors
     /// [`DeleteRecordsError`]; nothing is deleted then.
@@ -39,7 +39,8 @@ impl Partition {
         if target > high_watermark || target < Offset::ZERO {
             return Err(DeleteRecordsError::OutOfRange);
         }
-        // The disk is waited for without the lock: the high watermark never falls.
+        // Wait for the disk without the lock; this is safe because the high watermark never
+        // decreases.
         start.advance(target).map_err(DeleteRecordsError::Storage)?;
         let log_start = LeaderInput::LogStart(self.reader.offsets().log_start_offset);
         self.state.lock(Work::Delete).step(&self.context, log_start);
@@ -48,7 +49,7 @@ impl Partition {
         Ok(self.reader.offsets().log_start_offset)
     }
 
-    /// The lowest offset that the log of any live or electable replica begins with.
+    /// Returns the lowest log start offset of any live or electable replica.
     ///
     /// # Errors
     /// NOT_LEADER_OR_FOLLOWER where this broker does not lead.
@@ -57,8 +58,8 @@ impl Partition {
         Ok(state.leader()?.low_watermark(state.log.log_start_offset()))
     }
 
-    /// Returns once no live or electable replica has anything below an offset. Returns the lowest
-    /// offset that any of their logs begins with.
+    /// Waits until no live or electable replica has records below an offset. Returns their lowest
+    /// log start offset.
     ///
     /// # Errors
     /// NOT_LEADER_OR_FOLLOWER where this broker does not lead any more.
@@ -95,10 +96,10 @@ impl Partition {
         }
     }
 
-    /// Removes the segments that retention gives up. Answers how many. Blocks.
+    /// Removes the segments that retention has expired, and returns their number. Blocks.
     ///
     /// # Errors
-    /// When the disk refused.
+    /// On a disk error.
     pub fn retain(&self, now: Timestamp) -> Result<usize, StorageError> {
         let start = self.state.lock(Work::Delete).log.start_handle();
         let removed = start.apply_retention(now)?.len();

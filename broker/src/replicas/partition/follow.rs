@@ -1,5 +1,4 @@
-//! A partition that this broker follows: when it asks the leader for what, and what it does with
-//! the answer.
+//! The follower side of a partition: plans its fetches and applies the leader's responses.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,11 +16,11 @@ use super::Partition;
 use crate::system::blocking;
 use crate::system::thread_work::Work;
 
-/// The rest after a sync that could not begin.
+/// The backoff after a sync that could not start.
 const SYNC_AGAIN: Duration = Duration::from_millis(100);
 
 impl Partition {
-    /// What to ask the leader next, and when.
+    /// Returns what to fetch from the leader next, and when.
     #[must_use]
     pub fn next_ask(&self) -> NextFetch {
         let now = self.context.clock().now();
@@ -33,14 +32,15 @@ impl Partition {
         let is_unsynced = offsets.flushed_offset < offsets.log_end_offset;
         match next {
             NextFetch::Now(_) if is_unsynced && self.is_durable() => {
-                // A sync could not begin, and a fetch says that everything before it is synced.
+                // A sync could not start, and a fetch would imply that everything before its offset
+                // is synced.
                 drop(self.commit.begin(offsets.log_end_offset, || {}));
                 NextFetch::Later { at: now.plus(SYNC_AGAIN), is_urgent: false }
             }
             NextFetch::Now(_) if let Some(at) = self.throttle.withheld_until(now, lag) => {
                 NextFetch::Withheld { at }
             }
-            // The log's start moves without the machine.
+            // The log start offset advances outside the state machine.
             NextFetch::Now(ask) => {
                 NextFetch::Now(ReplicaFetch { log_start_offset: offsets.log_start_offset, ..ask })
             }
@@ -48,7 +48,7 @@ impl Partition {
         }
     }
 
-    /// The leader cannot be asked: it is tried again after a rest, at most this long.
+    /// Backs off for at most `longest`, because the leader is unreachable.
     pub fn rest(&self, longest: Duration) {
         let now = self.context.clock().now();
         if let Some(following) = self.state.lock(Work::Follow).following_mut() {
@@ -56,16 +56,16 @@ impl Partition {
         }
     }
 
-    /// The leader may be back: it is asked at once.
+    /// Ends the backoff, because the leader may be back.
     pub fn resume(&self) {
         if let Some(following) = self.state.lock(Work::Follow).following_mut() {
             following.resume();
         }
     }
 
-    /// Takes the leader's answer to a fetch into the log. After trouble the next fetch waits for
-    /// `longest_rest` at most. May block where
-    /// [`is_costly`](super::super::follower_step::is_costly) says so.
+    /// Applies the leader's fetch response to the log. After an error the next fetch backs off for
+    /// at most `longest_rest`. May block if [`is_costly`](super::super::follower_step::is_costly)
+    /// returns true.
     pub fn take(
         &self,
         fetch: &ReplicaFetch,
@@ -104,15 +104,15 @@ impl Partition {
         follow_up
     }
 
-    /// Begins to put on stable storage what the next fetch says is here.
+    /// Starts syncing the records that the next fetch will acknowledge.
     pub fn begin_to_settle(self: &Arc<Self>, follow_up: FetchFollowUp) {
         if let Some(end) = follow_up.sync_to {
-            // [`Partition::settled`] begins another one if it fails, and tells of the failure.
+            // If this sync fails, [`Partition::settled`] starts another and reports the failure.
             drop(self.commit.begin(end, || {}));
         }
     }
 
-    /// Returns once the next fetch may say what is here.
+    /// Waits until the next fetch may acknowledge the appended records.
     pub async fn settled(self: &Arc<Self>, follow_up: FetchFollowUp) {
         if let Some(end) = follow_up.sync_to {
             self.sync_to(end).await;
@@ -132,12 +132,12 @@ impl Partition {
         self.progress.wake();
     }
 
-    /// Returns once everything below `end` is on stable storage, or is not here any more. Where the
-    /// disk is full or descriptors run out, it is tried again before the next fetch, so that other
+    /// Waits until everything below `end` is on stable storage or was truncated. If the disk is
+    /// full or descriptors run out, the sync is retried before the next fetch, so that other
     /// partitions need not wait.
     async fn sync_to(self: &Arc<Self>, end: Offset) {
         match self.commit.wait_synced(end, || {}).await {
-            // Another leader had it cut, and is asked by now.
+            // The log was truncated for a new leader, which is being fetched from now.
             Ok(()) | Err(NotSynced::Cut { .. }) => {}
             Err(NotSynced::Storage(error)) if error.is_transient() => {
                 tracing::warn!(partition = %self, %error, "a follower waits until it can sync");
@@ -153,15 +153,15 @@ impl Partition {
         }
     }
 
-    /// How many acknowledged offsets of its leader it lacks; none where it follows no leader, the
-    /// leader has not told yet, or its lock is stuck.
+    /// Returns the lag behind the leader's acknowledged offsets, or `None` if the partition follows
+    /// no leader, the leader has not reported yet, or the lock is stuck.
     #[must_use]
     pub fn fetch_lag(&self) -> Option<i64> {
         let state = self.state.lock_unless_stuck(Work::Follow)?;
         state.following()?.lag(state.log.log_end_offset())
     }
 
-    /// Why it does not follow its leader, where it cannot.
+    /// Returns the error that keeps it from following its leader, if any.
     #[must_use]
     pub fn failure(&self) -> Option<ErrorCode> {
         self.state.lock_unless_stuck(Work::Follow)?.following()?.failed

@@ -1,7 +1,7 @@
-//! A leader and its followers: their fetches, who of them is in sync, and how far each is behind.
+//! A leader's view of its followers: their fetches, their ISR membership and their lag.
 //!
-//! A fetch, the leaders' clock and the metrics each visit all partitions of the broker. They pass
-//! over a partition whose lock is stuck, so that the others go on.
+//! Fetches, leader ticks and metrics each visit all partitions of the broker. They skip a partition
+//! whose lock is stuck, so that the others make progress.
 
 use std::time::Duration;
 
@@ -21,17 +21,17 @@ use crate::system::watched_lock::WatchedGuard;
 pub struct LeadView {
     /// How many replicas have to be in sync for acks=all.
     pub min_in_sync: usize,
-    /// How many offsets each follower is behind.
+    /// Each follower's lag, in offsets.
     pub lags: Vec<(NodeId, i64)>,
 }
 
 impl Partition {
-    /// Counts a follower's fetch. The follower's log agrees with this one up to the offset that it
-    /// asks for. While the partition's lock is stuck the fetch does not count; the next one does.
+    /// Records a follower's fetch. The follower's log matches this one up to its fetch offset.
+    /// While the partition lock is stuck the fetch is ignored; the next one counts.
     ///
     /// # Errors
-    /// NOT_LEADER_OR_FOLLOWER, FENCED_LEADER_EPOCH or UNKNOWN_LEADER_EPOCH where the fetch is for
-    /// another leader or another epoch, or is from before the follower's broker registered anew.
+    /// NOT_LEADER_OR_FOLLOWER, FENCED_LEADER_EPOCH or UNKNOWN_LEADER_EPOCH if the fetch is for
+    /// another leader or epoch, or predates the latest registration of the follower's broker.
     pub fn fetched_by(&self, fetch: FollowerFetch) -> Result<(), ErrorCode> {
         let Some(mut state) = self.state.lock_unless_stuck(Work::ServeFollower) else {
             return Ok(());
@@ -49,15 +49,15 @@ impl Partition {
         Ok(())
     }
 
-    /// Whether records are acknowledged only once this follower has them, so that it is never held
-    /// back.
+    /// Whether acknowledgements wait for this follower, in which case it is never throttled.
     #[must_use]
     pub fn gates_high_watermark(&self, follower: NodeId) -> bool {
         let state = self.state.lock_unless_stuck(Work::ServeFollower);
         state.is_some_and(|state| state.leader().is_ok_and(|it| it.is_waited_for(follower)))
     }
 
-    /// The replica that a consumer should rather read this offset from, if not here (KIP-392).
+    /// Returns the replica from which a consumer should read this offset, if not this one
+    /// (KIP-392).
     #[must_use]
     pub fn preferred_replica(
         &self,
@@ -70,14 +70,14 @@ impl Partition {
         choose(&replicas)
     }
 
-    /// Takes the controller's answer to a proposal of this leader, or an error where none will
-    /// come.
+    /// Handles the controller's response to this leader's proposal, or an error if none will
+    /// arrive.
     pub fn answered(&self, proposal: ProposalId, answer: Result<CommittedIsr, ErrorCode>) {
         let state = self.state.lock(Work::ServeFollower);
         self.step_leader(state, LeaderInput::Answered { proposal, answer });
     }
 
-    /// Lets the leader look at the clock. Answers when it has to do so next.
+    /// Ticks the leader and returns its next deadline.
     pub fn tick(&self) -> Option<MonotonicTime> {
         self.step_leader(self.state.lock_unless_stuck(Work::ServeFollower)?, LeaderInput::Tick)
     }
@@ -96,8 +96,8 @@ impl Partition {
         deadline
     }
 
-    /// The followers without which records do not count yet, each with for how long it has lacked
-    /// some. None where another thread holds the partition's lock.
+    /// Returns the followers that acknowledgements are waiting for, and how long each has lagged.
+    /// Empty if another thread holds the partition lock.
     #[must_use]
     pub fn awaited_followers(&self) -> Vec<(NodeId, Duration)> {
         let Some(state) = self.state.try_lock(Work::Describe) else { return Vec::new() };
@@ -113,8 +113,8 @@ impl Partition {
             .collect()
     }
 
-    /// The followers that have lacked records for longer than this, each with how many and for how
-    /// long. None where another thread holds the partition's lock.
+    /// Returns the followers that have lagged for longer than `after`, with their lag in offsets
+    /// and its duration. Empty if another thread holds the partition lock.
     #[must_use]
     pub fn slow_followers(&self, after: Duration) -> Vec<(NodeId, i64, Duration)> {
         let Some(state) = self.state.try_lock(Work::Describe) else { return Vec::new() };

@@ -1,4 +1,4 @@
-//! The moment in which a partition's log is another directory's.
+//! Switches a partition to its log copy in another directory.
 
 use milena_protocol::ids::{Timestamp, Uuid};
 use milena_storage::{LogRelocation, MoveError};
@@ -7,8 +7,8 @@ use super::Partition;
 use crate::system::thread_work::Work;
 
 impl Partition {
-    /// Lets the copy of its log in this directory take over. Answers false where too much was
-    /// appended since it caught up, or this broker is no replica any more.
+    /// Replaces the log with its copy in this directory. Returns false if too much was appended
+    /// since the copy caught up, or this broker is no longer a replica.
     ///
     /// # Errors
     /// [`MoveError`]; the log stays where it is.

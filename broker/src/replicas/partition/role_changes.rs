@@ -1,5 +1,5 @@
-//! A partition as the metadata has it: this broker leads it, follows another one, or has nothing to
-//! do with it any more.
+//! Role changes from the metadata: this broker becomes a partition's leader or follower, or stops
+//! hosting it.
 
 use std::sync::atomic::Ordering;
 
@@ -15,11 +15,11 @@ use super::Partition;
 use crate::system::thread_work::Work;
 
 impl Partition {
-    /// Leads from now on, as the metadata has it; or goes on to lead, and learns what is new.
-    /// Blocks where all that is in the log has to be on stable storage before it counts.
+    /// Becomes the leader, or updates the leader's state from the metadata. Blocks if the log must
+    /// be on stable storage before it is acknowledged.
     ///
     /// # Errors
-    /// When the disk refuses; another broker has to lead.
+    /// On a disk error; another broker must lead.
     pub fn lead(
         &self,
         standing: PartitionEpochState,
@@ -40,7 +40,7 @@ impl Partition {
         Ok(())
     }
 
-    /// Lets a leader learn of the partition and of its brokers; a follower need not know.
+    /// Notifies the leader of the partition's state and its brokers. Does nothing on a follower.
     pub fn learn(&self, standing: PartitionEpochState) {
         let has_moved =
             self.state.lock(Work::ChangeRole).step(&self.context, LeaderInput::Learned(standing));
@@ -60,7 +60,8 @@ impl Partition {
             return Ok(());
         }
         if self.is_durable() {
-            // A leader counts all of its log as its own. After a kill some of it may not be synced.
+            // A leader counts its whole log as durable, but after a crash some of it may not be
+            // synced.
             state.log.flush()?;
         }
         state.log.begin_epoch(epoch);
@@ -73,16 +74,16 @@ impl Partition {
         Ok(())
     }
 
-    /// Follows a leader from now on, or waits for one. Answers whether that is news. Blocks where
-    /// all that is in the log has to be on stable storage before it counts.
+    /// Becomes a follower of a leader, or waits for one. Returns whether that is a change. Blocks
+    /// if the log must be on stable storage before it is acknowledged.
     ///
     /// # Errors
-    /// When the disk refuses.
+    /// On a disk error.
     pub fn follow(&self, leadership: LeaderAndEpoch) -> Result<bool, StorageError> {
         let mut state = self.state.lock(Work::ChangeRole);
         let is_known = match &state.role {
             ReplicaRole::Retired => true,
-            // The same leader in another partition epoch: nothing that its followers need to know.
+            // A new partition epoch under the same leader does not concern followers.
             ReplicaRole::Following(following) => {
                 following.machine.as_ref().map(PartitionFollower::leadership) == Some(leadership)
             }
@@ -92,7 +93,7 @@ impl Partition {
             return Ok(false);
         }
         state.log.forget_unwritten_epochs();
-        // Also where the disk refuses: records that this broker takes from here on would be lost.
+        // Step down even if the flush fails: records accepted from here on would be lost.
         state.step_down(ReplicaRole::Following(FollowerState::default()));
         self.set_leadership(leadership);
         let flushed = if self.is_durable() { state.log.flush() } else { Ok(()) };
@@ -104,7 +105,7 @@ impl Partition {
         flushed.map(|()| true)
     }
 
-    /// Takes it out of service: requests that wait are refused, and the log is left alone.
+    /// Takes the partition out of service: pending requests fail, and the log is left untouched.
     pub fn retire(&self) {
         let mut state = self.state.lock(Work::ChangeRole);
         state.step_down(ReplicaRole::Retired);
@@ -121,7 +122,7 @@ impl Partition {
         state.log.set_config(config);
         let mut has_moved = state.step(&self.context, LeaderInput::Configured(settings));
         if need_no_sync {
-            // What was waiting for its sync counts at once.
+            // Records that were waiting for a sync can be acknowledged immediately.
             let end = state.log.log_end_offset();
             has_moved |= state.step(&self.context, LeaderInput::Appended(end));
         }

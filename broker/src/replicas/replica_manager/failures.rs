@@ -39,7 +39,7 @@ impl ReplicaManager {
         failures
     }
 
-    /// Reports logs to the controller as they go offline, until the runtime ends.
+    /// Reports logs to the controller as they go offline, until the runtime shuts down.
     pub async fn report_offline_logs(&self) {
         loop {
             self.directories.failures.log_failed.notified().await;

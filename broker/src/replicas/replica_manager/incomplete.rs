@@ -23,8 +23,8 @@ use crate::telemetry::names::PartitionName;
 const PROPOSAL_INTERVAL: Duration = Duration::from_secs(1);
 
 impl ReplicaManager {
-    /// Decides what a replica that may lack records does under this metadata, and does all of it
-    /// except to take a role and to report its directory. `None` once it is complete.
+    /// Decides and executes the next action of a possibly incomplete replica under this metadata,
+    /// except for taking a role and reporting its directory. Returns `None` once it is complete.
     pub(super) fn step_incomplete(
         &self,
         hosted: &Partition,

@@ -1,4 +1,4 @@
-//! Which data directory a replica is in, and which one it is to be in: AlterReplicaLogDirs.
+//! Handles AlterReplicaLogDirs: the current and the requested data directory of each replica.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -20,8 +20,8 @@ impl ReplicaManager {
         &self.moves
     }
 
-    /// Begins to move a replica to the data directory with this path; the answer does not wait for
-    /// its end. A move to another directory is given up. Where the replica is not here yet, the
+    /// Starts moving a replica to the data directory at this path, without waiting for completion.
+    /// An existing move to another directory is cancelled. If the replica is not hosted yet, the
     /// directory is remembered for it. Blocks.
     ///
     /// # Errors
@@ -70,7 +70,7 @@ impl ReplicaManager {
         }
         if partition.directory_id() != target.id() {
             self.begin_move(&partition, target.id());
-            // Only now, or the end of the move before would forget it.
+            // Only now, or cancelling the previous move would remove this entry.
             self.move_targets.keep((topic_id, index), target.id());
         }
         Ok(())
@@ -84,7 +84,7 @@ impl ReplicaManager {
         }
     }
 
-    /// Gives a move up, and tells the controller that the replica stays where it is. Blocks.
+    /// Cancels a move and notifies the controller that the replica stays where it is. Blocks.
     pub fn give_up(&self, moving: &Arc<ReplicaMove>) {
         if moving.give_up() {
             self.announce(moving.partition(), moving.partition().directory_id());
@@ -95,7 +95,7 @@ impl ReplicaManager {
         self.move_targets.forget(|replica| *replica == key && self.moves.find(key).is_none());
     }
 
-    /// Has the controller told that a replica is in a directory, or is about to be there.
+    /// Notifies the controller that a replica is in a directory, or is about to be.
     pub fn announce(&self, partition: &Partition, directory: Uuid) {
         partition.announce_directory(directory);
         if !self.is_named(partition, directory) {

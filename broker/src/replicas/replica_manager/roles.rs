@@ -1,4 +1,4 @@
-//! Making partitions what the metadata says that they are on this broker: led, followed or gone.
+//! Applies the metadata to this broker's partitions: leads, follows or deletes them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,12 +20,12 @@ use super::super::partition::{Partition, PartitionIdentity};
 use super::super::partition_throttle::ThrottledRoles;
 use super::ReplicaManager;
 
-/// Threads that open logs side by side.
+/// The number of threads that open logs in parallel.
 const OPENERS: usize = 2;
 /// Fewer logs than this are opened on the calling thread.
 const PARALLEL_FROM: usize = 16;
 
-/// A partition that this broker keeps, and what it is to be here.
+/// A partition that this broker hosts, with its metadata.
 struct ReplicaAssignment<'a> {
     image: &'a MetadataImage,
     topic: &'a TopicImage,
@@ -42,7 +42,7 @@ impl ReplicaAssignment<'_> {
     }
 }
 
-/// What became of logs that were to be opened.
+/// The result of opening a set of logs.
 #[derive(Default)]
 struct OpenedReplicas {
     partitions: Vec<Arc<Partition>>,
@@ -116,8 +116,7 @@ impl ReplicaManager {
         unopened.defer(self.open(&to_open));
     }
 
-    /// Leads or follows a partition, as the image says. Answers false where that is to be tried
-    /// again.
+    /// Leads or follows a partition according to the image. Returns false if that must be retried.
     fn apply_role(&self, hosted: &Arc<Partition>, assignment: &ReplicaAssignment<'_>) -> bool {
         let key = (hosted.topic_id(), hosted.index());
         let Err(error) = self.try_apply_role(hosted, assignment) else {
@@ -148,8 +147,8 @@ impl ReplicaManager {
         if partition.directory_of(self.node) == Some(directory) {
             self.shared.directory_reported(topic.id(), *index);
         } else {
-            // Such as after a disk was lost: the metadata has the replica in the lost directory,
-            // and takes the replica for lost too.
+            // For example after a disk was lost: the metadata has the replica in the lost
+            // directory, and considers the replica lost too.
             let (topic_id, partition) = (topic.id(), *index);
             self.shared.report_directory(DirectoryAssignment { directory, topic_id, partition });
         }
@@ -178,13 +177,13 @@ impl ReplicaManager {
             as_follower: config.throttled_as_follower.contains(index),
         };
         let before = partition.throttle().set_roles(roles);
-        // What this broker fetches does not depend on its throttle as a leader.
+        // This broker's fetches do not depend on its leader throttle.
         if before.as_follower != roles.as_follower {
             self.lanes.wake_throttled(topic_id, index);
         }
     }
 
-    /// Deletes a partition of which the committed metadata has no replica here any more.
+    /// Deletes a partition that the committed metadata no longer assigns to this broker.
     fn remove(&self, hosted: &Partition) {
         self.registry.remove(hosted.topic_id(), hosted.index());
         hosted.tell(PartitionEvent::Deleted);
@@ -226,7 +225,8 @@ impl ReplicaManager {
         }
     }
 
-    /// Opens logs, several at once where there are many. Answers those for which there was no room.
+    /// Opens logs, in parallel if there are many. Returns those that failed for lack of space or
+    /// descriptors.
     fn open(&self, assignments: &[ReplicaAssignment<'_>]) -> Vec<TopicIdPartition> {
         let mut opened = OpenedReplicas::default();
         if assignments.len() < PARALLEL_FROM {
@@ -310,7 +310,7 @@ impl ReplicaManager {
         if wished.is_some() {
             self.wishes.forget(|replica| *replica == key);
         }
-        // The process before has begun to move it.
+        // A move was started before the restart.
         if let Some(target) = copy {
             if partition.directory_of(self.node) == Some(target) {
                 hosted.announce_directory(target);

@@ -1,5 +1,5 @@
-//! Brokers in one process, on real directories, that reach each other by calls, and a controller
-//! that decides at once.
+//! Brokers in one process, on real directories, connected by direct calls, with a controller that
+//! decides immediately.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -71,20 +71,19 @@ pub const PARTITION: PartitionIndex = PartitionIndex(0);
 pub const MAX_LAG: Duration = Duration::from_millis(2_000);
 const FETCH_VERSION: i16 = 18;
 
-/// What the nodes have in common: which are running, which are cut off, and the metadata.
+/// The state shared by the nodes: which are running, which are partitioned, and the metadata.
 pub struct SimulatedNetwork {
     brokers: Mutex<BTreeMap<NodeId, Arc<Broker>>>,
     cut_off: Mutex<BTreeSet<NodeId>>,
     controller: Mutex<Controller>,
-    /// How many answers to come are damaged.
+    /// The number of upcoming responses to corrupt.
     pub damaged: Mutex<usize>,
-    /// How often each node has asked a leader.
+    /// The number of fetches that each node has sent.
     fetches: Mutex<BTreeMap<NodeId, usize>>,
     /// How often each node has connected to a leader.
     connections: Mutex<BTreeMap<NodeId, usize>>,
 }
 
-/// A cluster.
 pub struct ReplicationCluster {
     root: tempfile::TempDir,
     pub world: Arc<SimulatedNetwork>,
@@ -110,7 +109,7 @@ impl SimulatedNetwork {
         nodes.iter().any(|node| cut_off.contains(node))
     }
 
-    /// Writes records; every node that is reached has them at once.
+    /// Writes metadata records, which every reachable node applies immediately.
     pub fn write(&self, records: &[MetadataRecord]) {
         let (before, after) = {
             let mut controller = self.controller.lock();
@@ -128,7 +127,7 @@ impl SimulatedNetwork {
         }
     }
 
-    /// How often a node has asked a leader.
+    /// The number of fetches that a node has sent.
     pub fn fetches(&self, node: i32) -> usize {
         self.fetches.lock().get(&NodeId(node)).copied().unwrap_or_default()
     }
@@ -203,7 +202,7 @@ impl LeaderChannel for InProcessChannel {
     }
 }
 
-/// A fetch as a connection brings it.
+/// Runs a fetch as if it came from a connection.
 pub async fn fetch(broker: Arc<Broker>, request: FetchRequest) -> FetchResponse {
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, 9092));
     let context = RequestContext {
@@ -365,7 +364,7 @@ impl ReplicationCluster {
         cluster
     }
 
-    /// Starts a broker, which registers anew.
+    /// Starts a broker with a new registration.
     pub fn start(&mut self, node: i32) {
         let node = NodeId(node);
         let path = self.path(node);
@@ -423,7 +422,7 @@ impl ReplicationCluster {
         self.tasks.insert(node, tasks);
     }
 
-    /// Stops a broker as a kill does: nothing is tidied up.
+    /// Kills a broker without any cleanup.
     pub async fn kill(&mut self, node: i32) {
         let node = NodeId(node);
         let broker = self.world.brokers.lock().remove(&node).unwrap();
@@ -443,8 +442,8 @@ impl ReplicationCluster {
         self.path(NodeId(node)).join(format!("{TOPIC}-{PARTITION}"))
     }
 
-    /// Flips a bit in the first record of a node that was killed, and takes away what vouches for
-    /// its files, as a power cut does.
+    /// Flips a bit in a killed node's first record and removes the evidence that its files are
+    /// intact, as a power cut does.
     pub fn damage(&self, node: i32) {
         let log = self.log_path(node).join("00000000000000000000.log");
         let mut bytes = std::fs::read(&log).unwrap();
@@ -471,7 +470,7 @@ impl ReplicationCluster {
         self.world.cut_off.lock().insert(NodeId(node));
     }
 
-    /// Lets a node that was cut off hear of everything again.
+    /// Reconnects a partitioned node and brings its metadata up to date.
     pub fn heal(&self, node: i32) {
         self.world.cut_off.lock().remove(&NodeId(node));
         let (broker, image) = (self.broker(node), self.world.image());
@@ -489,7 +488,7 @@ impl ReplicationCluster {
         self.world.write(&[change.into()]);
     }
 
-    /// Lets another node lead, with these in sync.
+    /// Elects a leader with this ISR.
     pub fn elect(&self, leader: i32, isr: &[i32]) {
         self.change(PartitionChangeRecord {
             leader: NodeId(leader),
@@ -509,7 +508,7 @@ impl ReplicationCluster {
         self.partition(node).append_as_leader(parsed(&batch(value)), acks, Timestamp(1)).unwrap()
     }
 
-    /// Appends a record at a node, and waits until it counts.
+    /// Appends a record at a node and waits until it is acknowledged.
     pub async fn produce(&self, node: i32, value: &str) -> AppendReceipt {
         let placed = self.append(node, value, -1);
         let partition = self.partition(node);
@@ -561,14 +560,14 @@ pub fn partition_record(index: PartitionIndex) -> PartitionRecord {
     }
 }
 
-/// How long anything may take, in the time of the runtime.
+/// The timeout of any wait, on the runtime's clock.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
 pub async fn eventually(what: &str, holds: impl FnMut() -> bool) {
     eventually_told(|| what.to_owned(), holds).await;
 }
 
-/// Waits for something, and tells how it stands where it does not come.
+/// Waits for a condition, and reports the current state on timeout.
 pub async fn eventually_told(what: impl Fn() -> String, mut holds: impl FnMut() -> bool) {
     let until = tokio::time::Instant::now() + PATIENCE;
     let mut looks = tokio::time::interval(Duration::from_millis(1));

@@ -50,8 +50,7 @@ fn apply(manager: &ReplicaManager, image: &Arc<MetadataImage>) {
     manager.apply(image, &MetadataChanges::between(&manager.image(), image));
 }
 
-/// A reassignment that names directories would put replicas on any disk, after a restart at the
-/// latest.
+/// A directory requested before a reassignment is honoured, even after a restart.
 #[test]
 fn a_replica_is_made_in_the_directory_that_was_wished_for_it() {
     let root = tempfile::tempdir().unwrap();
@@ -74,7 +73,7 @@ fn a_replica_is_made_in_the_directory_that_was_wished_for_it() {
     assert!(second.moves().all().is_empty());
 }
 
-/// After an operator has moved a log by hand, the replica would begin anew, without its records.
+/// A log that an operator has moved by hand keeps its records.
 #[test]
 fn a_log_is_opened_where_it_lies() {
     let root = tempfile::tempdir().unwrap();
@@ -90,7 +89,7 @@ fn a_log_is_opened_where_it_lies() {
     assert!(!root.path().join("a").join(&name).exists());
 }
 
-/// New partitions would go to a disk that an operator wants to take out.
+/// New partitions must not go to a disk that an operator is decommissioning.
 #[test]
 fn new_logs_go_to_the_directory_with_the_fewest_that_is_not_cordoned() {
     let root = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! Replicas that are copied only so fast (KIP-73), in the time of the runtime.
+//! Throttled replication (KIP-73), on the runtime's clock.
 
 use milena_cluster::metadata::image::ConfigResource;
 use milena_protocol::ids::{BrokerEpoch, NodeId};
@@ -15,7 +15,7 @@ const OF_ALL: [(&str, &str); 2] = [
 ];
 const LEADER_RATE: &str = "leader.replication.throttled.rate";
 const FOLLOWER_RATE: &str = "follower.replication.throttled.rate";
-/// What a record of these tests takes, without its frame.
+/// The size of a record in these tests, without its framing.
 const RECORD_BYTES: usize = 10_000;
 
 fn set(
@@ -47,7 +47,7 @@ fn have_replicas(cluster: &ReplicationCluster, nodes: &[i32], isr: Option<&[i32]
     });
 }
 
-/// Nodes 1 and 2 have so many records, and 3 has no replica.
+/// Creates a cluster in which nodes 1 and 2 have `records` records, and 3 has no replica.
 async fn filled(configs: &[(&str, &str)], records: usize) -> ReplicationCluster {
     let cluster = ReplicationCluster::new(configs);
     have_replicas(&cluster, &[1, 2], Some(&[1, 2]));
@@ -62,7 +62,8 @@ fn copied_bytes(cluster: &ReplicationCluster) -> f64 {
     cluster.partition(3).reader().size_bytes() as f64
 }
 
-/// Lets 3 have a replica; tells what it has after each of so many seconds, and how often it asked.
+/// Adds a replica on node 3. Returns its size after each of `seconds` seconds, and its number of
+/// fetches.
 async fn copy(cluster: &ReplicationCluster, seconds: u64) -> (Vec<f64>, usize) {
     let asked_before = cluster.world.fetches(3);
     have_replicas(cluster, &[1, 2, 3], None);
@@ -76,7 +77,7 @@ async fn copy(cluster: &ReplicationCluster, seconds: u64) -> (Vec<f64>, usize) {
     (copied, cluster.world.fetches(3) - asked_before)
 }
 
-/// A replica that is moved would take all there is of the network, or never arrive.
+/// A reassigned replica neither saturates the network nor stalls.
 #[tokio::test(start_paused = true)]
 async fn a_leader_gives_a_new_replica_so_much_a_second() {
     let cluster = filled(&[], 300).await;
@@ -93,7 +94,7 @@ async fn a_leader_gives_a_new_replica_so_much_a_second() {
     let now = cluster.broker(1).replicas.shared().clock().now();
     let rate = cluster.broker(1).replicas.shared().throttles().leader.rate(now);
     assert!((40_000.0..60_000.0).contains(&rate), "{rate}");
-    // Who is in sync has what it wants at once.
+    // In-sync replicas are not delayed.
     let before = Instant::now();
     cluster.produce(1, "in sync").await;
     assert!(before.elapsed() < Duration::from_millis(50), "{:?}", before.elapsed());
@@ -105,7 +106,7 @@ async fn a_leader_gives_a_new_replica_so_much_a_second() {
     is_copied(&cluster, &[1, 2, 3]).await;
 }
 
-/// A new replica would take more than its broker has room for, or forget to ask again.
+/// A new replica stays within its broker's quota, and keeps fetching.
 #[tokio::test(start_paused = true)]
 async fn a_follower_takes_so_much_a_second() {
     let cluster = filled(&[OF_FOLLOWER], 900).await;
@@ -127,7 +128,7 @@ async fn a_follower_takes_so_much_a_second() {
     is_copied(&cluster, &[1, 2, 3]).await;
 }
 
-/// What is acknowledged would wait for a throttle, and replicas fall out of sync.
+/// A throttle must not delay acknowledgements or push replicas out of sync.
 #[tokio::test(start_paused = true)]
 async fn who_is_in_sync_is_never_held_back() {
     let cluster = ReplicationCluster::new(&OF_ALL);
@@ -143,7 +144,7 @@ async fn who_is_in_sync_is_never_held_back() {
     assert_eq!(cluster.isr(), [1, 2, 3]);
 }
 
-/// What a follower asks for that waits for a minute.
+/// Builds a follower's fetch that waits for a minute.
 fn patient(node: i32, offset: i64) -> FetchRequest {
     let mut request = consume("", offset);
     request.replica_state.replica_id = NodeId(node);
@@ -153,7 +154,7 @@ fn patient(node: i32, offset: i64) -> FetchRequest {
     request
 }
 
-/// Of several that wait for room one would get it, and the others sleep through all that comes.
+/// Every follower that waits for the quota eventually gets a share.
 #[tokio::test(start_paused = true)]
 async fn all_who_wait_for_room_are_given_some() {
     let cluster = ReplicationCluster::new(&[OF_LEADER]);
@@ -180,13 +181,12 @@ async fn all_who_wait_for_room_are_given_some() {
     assert!((7..14).contains(&elapsed.as_secs()), "{elapsed:?}");
 }
 
-/// Setting a limit would take the connection and the fetch session of every replica in sync, which
-/// all say everything anew.
+/// Changing a limit must not reset the connections and fetch sessions of in-sync replicas.
 #[tokio::test(start_paused = true)]
 async fn who_fetches_keeps_its_connection_when_limits_change() {
     let cluster = ReplicationCluster::new(&[]);
     cluster.produce(1, "before").await;
-    // Every follower has a fetch under way.
+    // Every follower has a fetch in flight.
     let before = [2, 3].map(|node| cluster.world.connections(node));
     let mut produced = 1;
     for value in [Some("1000000"), Some("2000000"), None] {
@@ -203,7 +203,7 @@ async fn who_fetches_keeps_its_connection_when_limits_change() {
     assert_eq!(cluster.partition(1).reader().offsets().high_watermark, Offset(produced));
 }
 
-/// Where only other replicas are throttled, a broker would be slow for nothing.
+/// A throttle on other replicas does not slow this one.
 #[tokio::test(start_paused = true)]
 async fn who_is_not_named_is_not_held_back() {
     let of_others = [(OF_LEADER.0, "0:2,0:3,1:1"), (OF_FOLLOWER.0, "0:1,0:2,1:3")];
@@ -217,7 +217,7 @@ async fn who_is_not_named_is_not_held_back() {
     assert!(before.elapsed() < Duration::from_secs(1), "{:?}", before.elapsed());
 }
 
-/// One replica that is moved would slow down everything that its broker has from the same leader.
+/// A throttled replica does not slow other partitions from the same leader.
 #[tokio::test(start_paused = true)]
 async fn other_partitions_of_a_lane_go_on() {
     let cluster = filled(&[], 100).await;

@@ -1,5 +1,5 @@
-//! What a client has changed in the metadata, read from the records of its change. They say it
-//! exactly: a request also names what was so before, and what the controller refused.
+//! Derives a client's metadata changes from the resulting records. They are more exact than the
+//! request, which also includes unchanged values and rejected changes.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +24,7 @@ pub fn changes_in(image: &MetadataImage, records: &[MetadataRecord]) -> Vec<Audi
     let mut partitions = partitions_by_topic(records);
     let mut changes: Vec<AuditedChange> =
         records.iter().filter_map(|record| change_in(image, &mut partitions, record)).collect();
-    // What is left is about topics that were there before.
+    // The remaining partitions belong to existing topics.
     for (id, ChangedPartitions { added, changed }) in partitions {
         let Some(topic) = image.topic_by_id(id) else { continue };
         let mut note = |change| changes.push(AuditedChange::new(of_topic(topic.name()), change));
@@ -65,7 +65,8 @@ fn partitions_by_topic(records: &[MetadataRecord]) -> BTreeMap<Uuid, ChangedPart
     topics
 }
 
-/// The change in one record, except for partitions. That of a new topic takes its partitions.
+/// Returns the change in one record, except for partition records. A new topic's change includes
+/// its partitions.
 fn change_in(
     image: &MetadataImage,
     partitions: &mut BTreeMap<Uuid, ChangedPartitions>,
@@ -119,7 +120,7 @@ fn change_in(
         }
         // Summed up by topic.
         MetadataRecord::Partition(_) | MetadataRecord::PartitionChange(_) => return None,
-        // What nodes change, and what accompanies other records.
+        // Changes made by nodes, and records that accompany others.
         MetadataRecord::RegisterBroker(_)
         | MetadataRecord::FenceBroker(_)
         | MetadataRecord::UnfenceBroker(_)
@@ -156,7 +157,7 @@ fn expiry(at: Timestamp) -> String {
     format!("expires at {}", timestamp::write(at).unwrap_or_else(|| at.0.to_string()))
 }
 
-/// The value is shown only if its key is known to be harmless.
+/// Describes a config change. The value is included only if its key is known to be harmless.
 fn config_change(config: &ConfigRecord) -> (String, String) {
     let ConfigRecord { resource_type, resource_name: name, name: key, value } = config;
     let (resource, declaration) = match *resource_type {

@@ -11,7 +11,7 @@ use crate::security::origin::RequestOrigin;
 use crate::security::principal::Principal;
 use crate::text::timestamp;
 
-/// Longer names and values are cut: clients choose them.
+/// Longer names and values are truncated, because clients choose them.
 const MAX_TEXT_BYTES: usize = 1024;
 /// The same for a user name that nothing has verified.
 const MAX_CLAIMED_NAME_BYTES: usize = 256;
@@ -31,16 +31,16 @@ pub struct AuditEvent {
     pub deed: AuditedDeed,
 }
 
-/// What happened.
+/// The subject of an audit event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AuditedDeed {
     /// The user was denied something.
     Denied {
-        /// What the user wanted to do to the resource.
+        /// The operation that the user attempted on the resource.
         operation: AclOperation,
         /// The resource, as [`resource`] writes it.
         resource: String,
-        /// The entry that decided, or that there is none.
+        /// The ACL that decided, or a note that none matched.
         rule: String,
         /// How often the same was denied since the last event about it.
         repeated: u64,
@@ -98,26 +98,26 @@ pub struct AuditedChange {
 }
 
 impl AuditedChange {
-    /// A change of a resource. Long texts are cut.
+    /// Creates a change, truncating long texts.
     #[must_use]
     pub fn new(resource: String, change: impl Into<String>) -> Self {
         Self { resource: shortened(resource), change: shortened(change.into()) }
     }
 
-    /// A change of the cluster as a whole.
+    /// Creates a change of the cluster as a whole.
     #[must_use]
     pub fn of_cluster(change: impl Into<String>) -> Self {
         Self::new(resource(AclResourceType::Cluster, CLUSTER_NAME), change)
     }
 }
 
-/// A resource by type and name, in the form of access control entries: `TOPIC:LITERAL:orders`.
+/// Formats a resource as in ACLs: `TOPIC:LITERAL:orders`.
 #[must_use]
 pub fn resource(kind: AclResourceType, name: &str) -> String {
     format!("{kind}:{}:{name}", AclPatternType::Literal)
 }
 
-/// A text without what is too much of it.
+/// Truncates a text to the maximum length.
 #[must_use]
 pub fn shortened(mut text: String) -> String {
     if text.len() > MAX_TEXT_BYTES {
@@ -201,12 +201,12 @@ impl AuditEvent {
     }
 }
 
-/// A JSON text in which all characters that a terminal would not print are escaped, as in the log.
-/// JSON itself only asks for that below U+0020.
+/// Escapes all unprintable characters in a JSON text, as in the log. JSON itself requires that only
+/// below U+0020.
 fn printable(json: &str) -> String {
     let mut text = String::with_capacity(json.len());
     for letter in json.chars() {
-        // Such characters can only be in strings, where these escapes are legal.
+        // Such characters can only be in strings, where these escapes are valid.
         if letter.is_ascii_graphic() || letter == ' ' || letter.escape_debug().len() == 1 {
             text.push(letter);
         } else {

@@ -45,8 +45,7 @@ fn pair(resource: &str, change: &str) -> (String, String) {
     (resource.to_owned(), change.to_owned())
 }
 
-/// The audit log would have a line for each of thousands of partitions, or not say which topic was
-/// changed.
+/// The audit log names the changed topic, without a line for each of thousands of partitions.
 #[test]
 fn partitions_are_summed_up_by_topic() {
     let moved = |index| {
@@ -68,7 +67,6 @@ fn partitions_are_summed_up_by_topic() {
     assert_eq!(told(&[deleted.into()]), [pair("TOPIC:LITERAL:orders", "deleted")]);
 }
 
-/// Who reads the audit log would learn passwords.
 #[test]
 fn changes_have_no_secrets() {
     let config = |resource_type, resource_name: &str, name: &str| {
@@ -102,7 +100,6 @@ fn changes_have_no_secrets() {
     );
 }
 
-/// An operator could not see who raised a quota, a feature level, or the life of a token.
 #[test]
 fn quotas_features_and_tokens_are_told() {
     let entity = |kind: &str, name: Option<&str>| ClientQuotaEntity {
@@ -151,7 +148,7 @@ fn event(principal: &str, deed: AuditedDeed) -> AuditEvent {
     AuditEvent::new(Timestamp(0), origin, deed)
 }
 
-/// Programs that read the topic would not find the fields.
+/// Consumers of the audit topic rely on these fields.
 #[test]
 fn an_event_is_a_json_object() {
     let denied = AuditedDeed::Denied {
@@ -174,7 +171,7 @@ fn an_event_is_a_json_object() {
     assert!(written.ends_with(r#""resource":"BROKER:1","change":"unregistered"}"#), "{written}");
 }
 
-/// A name could clear the terminal of who reads the topic, forge a line, or fill the topic.
+/// A name must not be able to control a reader's terminal, forge a line, or fill the topic.
 #[test]
 fn texts_of_clients_stay_texts() {
     let name = "ä\n\"\u{1b}[2J\u{9b}2J\u{202e}\u{10ffff}";
@@ -187,7 +184,7 @@ fn texts_of_clients_stay_texts() {
     assert_eq!(read["principal"], format!("User:{name}"));
 }
 
-/// A topic that cannot be written would hold up requests, or fill the memory.
+/// An unwritable topic must neither block requests nor exhaust memory.
 #[test]
 fn events_beyond_the_queue_are_counted() {
     let metrics = Metrics::new();

@@ -1,14 +1,14 @@
-//! Puts together what several places know of the same clients.
+//! Merges reports on the same clients from several sources.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::summary::{ClientDetails, ClientSummary};
 
-/// The most clients in a list.
+/// The maximum number of clients in a list.
 const MAX_LISTED: usize = 2_000;
 
-/// One list of all clients, those that wait for longest first. A client that has sent metrics to
-/// several brokers is there once, with its last ones.
+/// Merges client lists, the longest waits first. A client that has sent metrics to several brokers
+/// appears once, with its latest ones.
 #[must_use]
 pub fn merge_clients(lists: impl IntoIterator<Item = Vec<ClientSummary>>) -> Vec<ClientSummary> {
     let mut measured: BTreeMap<String, ClientSummary> = BTreeMap::new();
@@ -58,7 +58,7 @@ pub fn connected_clients(
     clients
 }
 
-/// All that several brokers know of some clients; of each client what came last.
+/// Merges the client details from several brokers, keeping the latest for each client.
 #[must_use]
 pub fn merge_details(lists: impl IntoIterator<Item = Vec<ClientDetails>>) -> Vec<ClientDetails> {
     let mut clients: BTreeMap<Option<String>, ClientDetails> = BTreeMap::new();
@@ -72,7 +72,7 @@ pub fn merge_details(lists: impl IntoIterator<Item = Vec<ClientDetails>>) -> Vec
     clients.into_values().collect()
 }
 
-/// Clients with the same id at the same address are taken for one program.
+/// Returns the key of an application: clients with the same id and address count as one.
 fn program(client: &ClientSummary) -> (String, String) {
     (client.client_id.clone(), client.address.clone())
 }
@@ -93,7 +93,6 @@ mod tests {
         client
     }
 
-    /// A client would be listed once for each broker, or with old figures.
     #[test]
     fn each_client_is_listed_once() {
         let here = vec![client("a", Some("1"), 5000, 9.0), client("b", None, 0, 0.0)];

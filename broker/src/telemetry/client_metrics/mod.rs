@@ -1,5 +1,5 @@
-//! The metrics that clients send to this broker (KIP-714): what is kept of them, how it is shown,
-//! and where it goes.
+//! The metrics that clients push to this broker (KIP-714): their storage, presentation and
+//! forwarding.
 
 mod list;
 mod outbox;

@@ -1,6 +1,7 @@
-//! Metrics of clients on their way to a collector or a topic.
+//! Queues client metrics for a collector or a topic.
 //!
-//! Clients never wait for either. Where more comes than leaves, the newest are lost, and counted.
+//! Clients never wait for either. When the queue is full, the newest metrics are dropped and
+//! counted.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -10,7 +11,7 @@ use milena_protocol::ids::Uuid;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// The most bytes that wait.
+/// The maximum number of queued bytes.
 const MAX_WAITING_BYTES: usize = 16 << 20;
 
 /// The metrics of one message, in OpenTelemetry's binary form, with what the broker knows of the
@@ -26,7 +27,7 @@ pub struct PushedMetrics {
 /// Metrics that wait for one destination.
 #[derive(Debug, Default)]
 pub struct MetricsOutbox {
-    /// Whether anyone takes them.
+    /// Whether a task consumes the queue.
     is_open: AtomicBool,
     waiting: Mutex<(VecDeque<PushedMetrics>, usize)>,
     came: Notify,
@@ -34,7 +35,7 @@ pub struct MetricsOutbox {
 }
 
 impl MetricsOutbox {
-    /// Begins to collect, for a task that will take them.
+    /// Starts queueing, for a task that will consume the metrics.
     pub fn open(&self) {
         self.is_open.store(true, Ordering::Release);
     }
@@ -45,7 +46,7 @@ impl MetricsOutbox {
         self.is_open.load(Ordering::Acquire)
     }
 
-    /// Adds metrics, if they are collected and there is room.
+    /// Queues metrics, if the outbox is open and not full.
     pub fn put(&self, metrics: &PushedMetrics) {
         if !self.is_open() {
             return;
@@ -60,8 +61,8 @@ impl MetricsOutbox {
         self.came.notify_one();
     }
 
-    /// Waits for metrics, and takes the oldest: at least one message, and further ones up to so
-    /// many bytes.
+    /// Waits for metrics and takes the oldest: at least one message, and further ones up to
+    /// `limit_bytes`.
     pub async fn take(&self, limit_bytes: usize) -> Vec<PushedMetrics> {
         loop {
             let came = self.came.notified();
@@ -88,12 +89,12 @@ impl MetricsOutbox {
         taken
     }
 
-    /// Counts messages that did not arrive.
+    /// Counts messages that were not delivered.
     pub fn lose(&self, messages: usize) {
         self.lost.fetch_add(messages as u64, Ordering::Relaxed);
     }
 
-    /// The messages since the start that did not arrive.
+    /// The number of undelivered messages since startup.
     #[must_use]
     pub fn lost(&self) -> u64 {
         self.lost.load(Ordering::Relaxed)
@@ -104,8 +105,7 @@ impl MetricsOutbox {
 mod tests {
     use super::*;
 
-    /// A collector that hangs would fill the memory of the node, or the messages after the hang
-    /// never leave.
+    /// A hung collector must not exhaust the node's memory, and delivery resumes afterwards.
     #[tokio::test]
     async fn what_waits_has_a_limit() {
         let outbox = MetricsOutbox::default();

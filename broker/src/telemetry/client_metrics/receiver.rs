@@ -1,4 +1,4 @@
-//! Takes the metrics of clients.
+//! Receives client metrics.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -38,7 +38,8 @@ impl ClientMetrics {
         self.subscriptions.store(Arc::new(Subscriptions::of(image)));
     }
 
-    /// What a client is asked for; `otherwise` is the interval if no subscription matches.
+    /// Returns the metrics requested from a client; `otherwise` is the interval if no subscription
+    /// matches.
     #[must_use]
     pub fn wanted_of(
         &self,
@@ -48,7 +49,7 @@ impl ClientMetrics {
         self.subscriptions.load().of_client(client, otherwise)
     }
 
-    /// Lets a client know its subscription.
+    /// Handles a client's request for its subscription.
     ///
     /// # Errors
     /// As [`ClientTable::ask`].
@@ -56,8 +57,8 @@ impl ClientMetrics {
         self.table.lock().ask(self.clock.now(), id, wanted)
     }
 
-    /// Lets a client send metrics. They are taken with [`ClientMetrics::keep`], or refused with
-    /// [`ClientMetrics::refuse`].
+    /// Admits a client's push. The metrics are then stored with [`ClientMetrics::keep`] or rejected
+    /// with [`ClientMetrics::refuse`].
     ///
     /// # Errors
     /// As [`ClientTable::push`].
@@ -80,7 +81,7 @@ impl ClientMetrics {
         self.table.lock().keep(self.clock.now(), id, report);
     }
 
-    /// Notes that the metrics of a client could not be read.
+    /// Records that a client's metrics could not be decoded.
     pub fn refuse(&self, id: Uuid, error: ErrorCode) {
         self.refused.fetch_add(1, Ordering::Relaxed);
         self.table.lock().fail(id, error);
@@ -96,7 +97,7 @@ impl ClientMetrics {
         reports.iter().map(summary).collect()
     }
 
-    /// All figures of the clients with this client id or instance id.
+    /// Returns all metrics of the clients with this client id or instance id.
     #[must_use]
     pub fn details(&self, client: &str) -> Vec<ClientDetails> {
         let reports = self.table.lock().reports(self.clock.now());
@@ -106,7 +107,7 @@ impl ClientMetrics {
         asked.map(|(id, age, report)| ClientDetails::of(*id, *age, report)).collect()
     }
 
-    /// The figures for a page of metrics, at most so many.
+    /// Returns at most `limit` series for the metrics page.
     #[must_use]
     pub fn series(&self, limit: usize) -> ClientSeries {
         let now = self.clock.now();

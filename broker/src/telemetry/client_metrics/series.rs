@@ -1,7 +1,7 @@
-//! The figures of clients as series for Prometheus.
+//! Converts client metrics to Prometheus series.
 //!
-//! Clients with the same client id, group and user share their series, so that a restart makes no
-//! new ones: sums are added, and of other values the highest counts.
+//! Clients with the same client id, group and user share their series, so that a restart creates no
+//! new ones: sums are added, and for other values the highest is used.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -10,25 +10,25 @@ use std::sync::Arc;
 use milena_cluster::client_metrics::{ClientFigure, ClientReport};
 use milena_protocol::otlp::PointKind;
 
-/// How the names of Kafka's metrics begin.
+/// The prefix of Kafka's metric names.
 const KAFKA: &str = "org.apache.kafka.";
-/// How the names of all series begin, so that none is that of a metric of the node.
+/// The prefix of all series, which keeps them apart from the node's own metrics.
 const PREFIX: &str = "kafka_client_";
 
-/// The figures of the clients of a broker.
+/// The metrics of a broker's clients.
 #[derive(Clone, Debug, Default)]
 pub struct ClientSeries {
     /// The clients that are known.
     pub clients: usize,
-    /// The messages with metrics that were taken.
+    /// The number of accepted messages.
     pub taken: u64,
-    /// The messages that were refused.
+    /// The number of rejected messages.
     pub refused: u64,
     /// The messages that a collector or a topic did not get.
     pub lost: u64,
     /// The series, by the name of their family.
     pub families: BTreeMap<String, SeriesFamily>,
-    /// Figures beyond the limit.
+    /// The number of values omitted because of the limit.
     pub left_out: usize,
 }
 
@@ -37,14 +37,14 @@ pub struct ClientSeries {
 pub struct SeriesFamily {
     /// The metric's name at the clients.
     pub metric: String,
-    /// Whether the values are sums that grow.
+    /// Whether the values are monotonic sums.
     pub is_total: bool,
     /// The values by their labels.
     pub rows: BTreeMap<BTreeMap<String, String>, f64>,
 }
 
 impl ClientSeries {
-    /// The figures of these clients, with at most so many series.
+    /// Builds at most `limit` series from these clients' reports.
     pub(super) fn of(mut reports: Vec<Arc<ClientReport>>, limit: usize) -> Self {
         // The same clients are left out each time.
         reports.sort_by(|one, other| one.identity.cmp(&other.identity));
@@ -80,7 +80,7 @@ impl ClientSeries {
         all
     }
 
-    /// The place of a figure; none if another metric has taken its name for other values.
+    /// Returns the slot for a value, or `None` if its name collides with a different metric.
     fn row(
         &mut self,
         figure: &ClientFigure,
@@ -141,7 +141,7 @@ mod tests {
         Arc::new(report)
     }
 
-    /// Restarts of clients, or many clients, would fill the memory of Prometheus with series.
+    /// Many clients, or many restarts, must not flood Prometheus with series.
     #[test]
     fn series_are_shared_and_limited() {
         let figures = [

@@ -1,4 +1,4 @@
-//! A client as people see it: who it is, and whether it waits.
+//! A human-readable summary of a client: its identity and its latencies.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,95 +9,96 @@ use milena_protocol::otlp::PointKind;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// How the names of Kafka's metrics begin.
+/// The prefix of Kafka's metric names.
 const KAFKA: &str = "org.apache.kafka.";
 /// Java counts the connections to coordinators down from this number.
 const COORDINATOR: i64 = i32::MAX as i64;
 /// Ids from here on stand for coordinators.
 const FIRST_COORDINATOR: i64 = COORDINATOR / 2;
 
-/// A client that is connected, with its figures if it sends them.
+/// A connected client, with its key metrics if it reports them.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ClientSummary {
-    /// The client id.
+    /// The member's `client.id`.
     pub client_id: String,
-    /// The id of this instance, new with each start. Null if the client sends no metrics.
+    /// The client instance id, which changes with each start. Null if the client sends no metrics.
     pub client_instance_id: Option<String>,
-    /// The user as whom it has logged in. Null if the client sends no metrics.
+    /// The principal that the client authenticated as. Null if the client sends no metrics.
     pub principal: Option<String>,
-    /// The address from which it has connected.
+    /// The address that the client connected from.
     pub address: String,
-    /// The name of its library.
+    /// The name of the client library.
     pub software_name: String,
-    /// The version of its library.
+    /// The version of the client library.
     pub software_version: String,
-    /// The open connections of clients with this id at this address.
+    /// The number of open connections with this client id and address.
     pub connections: usize,
-    /// The group of a consumer.
+    /// The group id, if the client is a consumer in a group.
     pub group_id: Option<String>,
-    /// The transactional id of a producer.
+    /// The transactional id, if the client is a transactional producer.
     pub transactional_id: Option<String>,
-    /// How old the figures are, in milliseconds. Null if there are none.
+    /// The age of the metrics, in milliseconds. Null if there are none.
     pub age_ms: Option<u64>,
-    /// The figures.
+    /// The client's key metrics.
     pub figures: ClientFigures,
 }
 
-/// Whether a client waits, and for whom. What it does not tell is missing.
+/// A client's key latency metrics. Values that the client does not report are absent.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ClientFigures {
-    /// How long its produces take, in milliseconds.
+    /// The produce request latency, in milliseconds.
     pub produce_latency_ms: Option<f64>,
-    /// How long records wait in the producer until they are sent, in milliseconds.
+    /// The time that records spend in the producer's queue before they are sent, in milliseconds.
     pub queue_time_ms: Option<f64>,
-    /// How long its fetches take, in milliseconds. A broker without new records answers late.
+    /// The fetch latency, in milliseconds. This includes the time that a broker waits for new
+    /// records.
     pub fetch_latency_ms: Option<f64>,
-    /// How long its commits take, in milliseconds.
+    /// The offset commit latency, in milliseconds.
     pub commit_latency_ms: Option<f64>,
-    /// How long a rebalance took, in milliseconds.
+    /// The rebalance latency, in milliseconds.
     pub rebalance_latency_ms: Option<f64>,
-    /// The longest wait that a quota has caused, in milliseconds.
+    /// The longest throttle time caused by a quota, in milliseconds.
     pub throttle_time_ms: Option<f64>,
-    /// The part of its time that a consumer waits for records, from 0 to 1. Near 0 the application
+    /// The fraction of time that a consumer waits for records, from 0 to 1. Near 0, the application
     /// cannot keep up.
     pub idle_ratio: Option<f64>,
-    /// The partitions that a consumer has.
+    /// The number of partitions assigned to a consumer.
     pub assigned_partitions: Option<f64>,
-    /// How long each broker takes to answer a producer.
+    /// A producer's request latency for each broker.
     pub brokers: Vec<BrokerLatency>,
 }
 
-/// How long a broker takes to answer a client.
+/// A client's request latency for one broker.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct BrokerLatency {
     /// The broker's id.
     pub broker_id: i32,
-    /// The mean time to its answer, in milliseconds.
+    /// The mean request latency, in milliseconds.
     pub latency_ms: f64,
 }
 
-/// A client with all that it has sent.
+/// A client with all the metrics that it has reported.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ClientDetails {
-    /// The client.
+    /// The client's identity and key metrics.
     #[serde(flatten)]
     pub summary: ClientSummary,
-    /// What else the client says about itself.
+    /// Further attributes that the client reports about itself.
     pub attributes: BTreeMap<String, String>,
-    /// The values, by name.
+    /// The reported metrics, by name.
     pub metrics: Vec<ReportedValue>,
 }
 
-/// A value that a client has sent.
+/// One metric value reported by a client.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ReportedValue {
     /// The metric's name.
     pub name: String,
-    /// What the value is about.
+    /// The attributes (labels) of the value.
     pub attributes: BTreeMap<String, String>,
-    /// The value.
+    /// The reported value.
     pub value: f64,
-    /// Whether it is a sum, from the client's first message to this node on.
+    /// Whether the value is a cumulative sum, counted from the client's first report to this node.
     pub is_total: bool,
 }
 
@@ -158,7 +159,7 @@ impl ClientFigures {
         let brokers =
             brokers.map(|(broker_id, latency_ms)| BrokerLatency { broker_id, latency_ms });
         Self {
-            // Some clients tell only how long each broker takes.
+            // Some clients report only per-broker latencies.
             produce_latency_ms: highest("producer.request.latency.avg")
                 .or_else(|| highest("producer.node.request.latency.avg")),
             queue_time_ms: highest("producer.record.queue.time.avg"),
@@ -181,7 +182,7 @@ impl ClientFigures {
         longest + self.throttle_time_ms.unwrap_or(0.0)
     }
 
-    /// The broker that takes longest to answer.
+    /// Returns the broker with the highest latency.
     #[must_use]
     pub fn slowest_broker(&self) -> Option<BrokerLatency> {
         let by_latency = |one: &&BrokerLatency, other: &&BrokerLatency| {
@@ -191,7 +192,7 @@ impl ClientFigures {
     }
 }
 
-/// The broker that a figure is about. Java writes `node-1`, and others `1`.
+/// Returns the broker that a metric refers to. Java writes `node-1`, and others `1`.
 fn node_of(figure: &ClientFigure) -> Option<i32> {
     let is_node = |name: &str| matches!(name, "node_id" | "node.id" | "node-id");
     let (_, node) = figure.attributes.iter().find(|(name, _)| is_node(name))?;
@@ -204,7 +205,7 @@ fn node_of(figure: &ClientFigure) -> Option<i32> {
 mod tests {
     use super::*;
 
-    /// Operators would look at the wrong broker.
+    /// Each latency is attributed to the correct broker.
     #[test]
     fn figures_of_brokers_are_told_apart() {
         let figure = |attribute: &str, node: &str, value| ClientFigure {

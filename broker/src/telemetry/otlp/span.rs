@@ -17,14 +17,14 @@ const MAX_STAGES: usize = 64;
 /// OTLP's number for a failed span.
 const FAILED: i32 = 2;
 
-/// What a span is, in OTLP's numbers.
+/// The kind of a span, in OTLP's numbering.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[repr(i32)]
 pub enum SpanKind {
     /// Work of the node itself.
     #[default]
     Internal = 1,
-    /// The answer to a request.
+    /// The handling of a request.
     Server = 2,
     /// A request to another node.
     Client = 3,
@@ -61,7 +61,7 @@ struct Stage {
     ended_at: Instant,
 }
 
-/// Records of recorded traces that go to a consumer.
+/// Records from sampled traces that are delivered to a consumer.
 #[derive(Clone, Debug)]
 pub struct Delivery {
     /// The spans that produced them.
@@ -85,7 +85,7 @@ pub struct FinishedSpan {
 }
 
 impl OpenSpan {
-    /// Begins a span, below that of another program if there is one.
+    /// Starts a span, as the child of another application's span if there is one.
     #[must_use]
     pub fn begin(
         name: String,
@@ -119,12 +119,12 @@ impl OpenSpan {
         self.0.span.lock().error = Some(error.to_owned());
     }
 
-    /// Notes that the answer is complete. What follows is its way into the socket.
+    /// Records that the response is complete. The remaining time is spent sending it.
     pub fn answered(&self) {
         self.0.span.lock().answered_at = Some(Instant::now());
     }
 
-    /// Notes that the answer has records of recorded traces.
+    /// Records that the response contains records from sampled traces.
     pub fn deliver(&self, delivery: Delivery) {
         self.0.span.lock().delivery = Some(delivery);
     }
@@ -143,13 +143,13 @@ impl Drop for SpanRecorder {
             ended_at,
             ended_at_wall: SystemTime::now(),
         };
-        // A full queue loses spans, never time of a request.
+        // A full queue drops spans instead of delaying requests.
         let _ = self.queue.try_send(finished);
     }
 }
 
 impl FinishedSpan {
-    /// The span, its stages, and its place in the traces of producers, in OTLP's form.
+    /// Converts the span, its stages and its entries in producers' traces to OTLP.
     #[must_use]
     pub fn to_messages(&self) -> Vec<Value> {
         let span = &self.span;
@@ -210,8 +210,7 @@ pub const MAX_MESSAGES: usize = 2 + MAX_STAGES + MAX_PARENTS;
 mod tests {
     use super::*;
 
-    /// A consumer's fetch would not be found in the trace of the producer, or would stand in it
-    /// before the records were written.
+    /// A consumer's fetch appears in the producer's trace, and not before the records were written.
     #[test]
     fn a_delivery_is_in_the_producers_trace() {
         let (queue, mut spans) = mpsc::channel(4);

@@ -12,7 +12,7 @@ const SEARCHED_RECORDS: usize = 8;
 /// The most producers of a request that are kept.
 pub const MAX_PARENTS: usize = 8;
 
-/// A span, here or in another program.
+/// Identifies a span, here or in another application.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SpanId {
     /// The trace.
@@ -102,7 +102,7 @@ mod tests {
         builder.build().unwrap().to_vec()
     }
 
-    /// The span of the broker would stand alone instead of below that of its producer.
+    /// The broker's span becomes a child of its producer's span.
     #[test]
     fn the_producers_span_is_found_in_the_first_records() {
         let found = |compression, headers: &[Option<&str>]| {

@@ -91,8 +91,6 @@ fn as_text(page: &str) -> String {
 mod tests {
     use super::*;
 
-    /// Prometheus would get the format that it prefers least, or a tool a format that it cannot
-    /// read.
     #[test]
     fn a_request_gets_the_format_that_it_asks_for() {
         let prometheus_3 = "application/openmetrics-text;version=1.0.0;escaping=allow-utf-8;q=0.5,\
@@ -122,7 +120,7 @@ mod tests {
         }
     }
 
-    /// Prometheus would not know the type of counters.
+    /// Prometheus needs this to know the type of a counter.
     #[test]
     fn a_family_of_counters_is_named_like_its_samples() {
         let page = "# HELP a_b Some of  them\n# TYPE a_b counter\na_b_total{c=\"# EOF\"} 1\n\

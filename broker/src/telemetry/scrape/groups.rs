@@ -50,7 +50,7 @@ impl MetricsCollector {
         Ok(())
     }
 
-    /// What Apache Kafka counts of dead letters, under the names of its MBeans.
+    /// Adds Apache Kafka's dead-letter metrics, under the names of its MBeans.
     fn dead_letters(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
         type LetterFigure = fn(&LetterCounts) -> u64;
         let families: [(&str, &str, LetterFigure); 3] = [

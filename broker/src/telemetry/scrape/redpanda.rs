@@ -17,7 +17,7 @@ use crate::telemetry::state::{LogDirectoryState, NodeState, PartitionState};
 
 /// The namespace of all topics of clients.
 const NAMESPACE: (&str, &str) = ("redpanda_namespace", "kafka");
-/// With less free space than one part in so many, Redpanda's alert is at 1.
+/// Redpanda's alert is 1 when the free space is below one part in this many.
 const LOW_SPACE_PARTS: u64 = 20;
 
 impl Metrics {

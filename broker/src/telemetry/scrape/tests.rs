@@ -104,7 +104,7 @@ fn node() -> NodeState {
     }
 }
 
-/// A group that is 4 offsets and 1.5 s behind in one partition, and 2 offsets in another.
+/// A group with a lag of 4 offsets and 1.5 s in one partition, and 2 offsets in another.
 fn progress() -> Vec<GroupPartitionState> {
     let one = |partition, current_offset, lag, lag_seconds| GroupPartitionState {
         topic: "orders".to_owned(),
@@ -124,7 +124,6 @@ fn page() -> String {
     metrics.encode(node(), ExpositionFormat::OpenMetrics)
 }
 
-/// Dashboards and alerts for Redpanda would show nothing.
 #[test]
 fn redpandas_dashboards_find_their_series() {
     let metrics = Metrics::new();
@@ -147,7 +146,6 @@ fn redpandas_dashboards_find_their_series() {
     }
 }
 
-/// Existing dashboards and alerts would show nothing.
 #[test]
 fn metrics_have_the_names_that_dashboards_use() {
     let page = page();
@@ -233,7 +231,7 @@ fn metrics_have_the_names_that_dashboards_use() {
     }
 }
 
-/// Prometheus would refuse the whole page.
+/// Prometheus rejects a whole page for one malformed line.
 #[test]
 fn the_page_is_well_formed() {
     let page = page();
@@ -247,7 +245,7 @@ fn the_page_is_well_formed() {
     }
 }
 
-/// Prometheus would refuse the page, and `histogram_quantile` give no number.
+/// Prometheus and `histogram_quantile` require this.
 #[test]
 fn the_last_bucket_of_a_histogram_is_infinite_and_holds_all() {
     let metrics = Metrics::new();
@@ -268,7 +266,7 @@ fn the_last_bucket_of_a_histogram_is_infinite_and_holds_all() {
     assert!(page.contains("milena_request_duration_seconds_count{request=\"Fetch\"} 3\n"));
 }
 
-/// The page of a node with very many partitions would be too large for Prometheus.
+/// The page must stay small enough for Prometheus on a node with very many partitions.
 #[test]
 fn partitions_are_capped() {
     let mut state = node();
@@ -282,7 +280,7 @@ fn partitions_are_capped() {
     assert!(page.contains("milena_partitions_left_out 7\n"));
 }
 
-/// Sums over all nodes would count every partition as often as it has replicas.
+/// Sums over all nodes count each partition once, not once per replica.
 #[test]
 fn only_the_leader_counts_a_partition_for_the_cluster() {
     let mut state = node();

@@ -1,5 +1,5 @@
-//! The groups themselves: members by the client's own share consumer, offsets, deletion, and the
-//! feature that switches all of it off.
+//! Share groups end to end: the client's share consumer, offsets, deletion, and the feature flag
+//! that disables them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,7 +24,7 @@ use milena_protocol::ids::{Offset, PartitionIndex};
 use super::member::configure;
 use super::{QueueNode, TOPIC};
 
-/// Longer than any answer takes, so that a test that hangs ends.
+/// Longer than any response takes, so that a hung test ends.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 fn consumer(client: &Client, group: &str) -> ShareConsumer {
@@ -39,11 +39,11 @@ fn shown(records: &[SharedRecord]) -> Vec<(i64, i16)> {
     records.iter().map(|record| (record.offset.0, record.delivery_count)).collect()
 }
 
-/// A program would get records that are done, or lose those that it gave back.
+/// Completed records are not redelivered, and released ones are not lost.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_share_consumer_says_what_became_of_each_record() {
     let node = QueueNode::start(&[]).await;
-    // A member that joins right after the answer starts where the setting says.
+    // A member that joins right after the response starts where the setting says.
     configure(&node.servers(), "readers", "share.auto.offset.reset", "earliest").await;
     node.produce(4).await;
     let client = node.client().await;
@@ -73,7 +73,7 @@ async fn the_share_consumer_says_what_became_of_each_record() {
     assert_eq!((position.start, position.lag), (Offset(4), Some(0)));
 }
 
-/// Administrators could not say where a group goes on, or would move one that is reading.
+/// Administrators can reset a group's offsets, but not while it has members.
 #[tokio::test(flavor = "multi_thread")]
 async fn offsets_are_moved_and_groups_deleted_while_nobody_reads() {
     let node = QueueNode::start(&[]).await;
@@ -82,7 +82,7 @@ async fn offsets_are_moved_and_groups_deleted_while_nobody_reads() {
     let admin = Admin::new(client.clone());
     let place = (TOPIC.to_owned(), PartitionIndex(0));
     let to = |offset| BTreeMap::from([(place.clone(), Offset(offset))]);
-    // The group begins with this.
+    // This creates the group.
     let moved = admin.set_share_group_offsets("moved", &to(3)).await.unwrap();
     assert!(moved[0].1.is_ok(), "{moved:?}");
     let known = admin.share_group_offsets("moved").await.unwrap()[&place];
@@ -108,7 +108,7 @@ async fn offsets_are_moved_and_groups_deleted_while_nobody_reads() {
     assert_eq!(code(refused), Some(ErrorCode::GROUP_ID_NOT_FOUND));
 }
 
-/// Clients would use share groups of which older brokers of the cluster know nothing.
+/// Clients must not use share groups while older brokers in the cluster do not support them.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_share_api_is_refused_while_the_feature_is_off() {
     let node = QueueNode::start(&[]).await;

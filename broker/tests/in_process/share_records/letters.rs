@@ -1,4 +1,4 @@
-//! Dead letters (KIP-1191): of records that are rejected, or delivered too often.
+//! Dead letters (KIP-1191) for records that are rejected or delivered too often.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ const LETTERS: &str = "dlq.jobs";
 const TOPICS: i8 = 2;
 const BROKERS: i8 = 4;
 
-/// The headers, the key and the value of a letter.
+/// The headers, key and value of a dead-letter record.
 type Letter = (BTreeMap<String, String>, Option<String>, Option<String>);
 
 /// A node with dead letters, and a group that names their topic.
@@ -24,7 +24,7 @@ async fn start(group: &str, settings: &[&str]) -> QueueNode {
     node
 }
 
-/// Waits for so many letters.
+/// Waits for `count` dead-letter records.
 async fn letters(node: &QueueNode, count: usize) -> Vec<Letter> {
     let client = node.client().await;
     while client.topic(LETTERS, false).await.is_err() {
@@ -54,14 +54,14 @@ fn shown(letter: &Letter) -> String {
     format!("{} {key:?} {value:?}", headers.join(" "))
 }
 
-/// Takes all there is and says the same of it.
+/// Fetches all available records and acknowledges them with `kind`.
 async fn answer(member: &mut Member, kind: i8) {
     for (first, last, _) in member.fetch().await {
         assert_eq!(member.acknowledge(&[(first, last, &[kind])]).await, ErrorCode::NONE);
     }
 }
 
-/// What a queue gives up would be lost without a trace.
+/// Abandoned records must not be lost without a trace.
 #[tokio::test(flavor = "multi_thread")]
 async fn records_that_are_given_up_get_a_letter() {
     let create = "errors.deadletterqueue.auto.create.topics.enable=true";
@@ -91,7 +91,7 @@ async fn records_that_are_given_up_get_a_letter() {
     while member.stored_start().await.0 != 4 {}
 }
 
-/// A wrong name in a setting would cost every record that a consumer rejects.
+/// A wrong topic name in a setting must not lose the records that a consumer rejects.
 #[tokio::test(flavor = "multi_thread")]
 async fn letters_wait_until_their_topic_is_fit_for_them() {
     let node = start("waiting", &[]).await;
@@ -101,7 +101,7 @@ async fn letters_wait_until_their_topic_is_fit_for_them() {
     let QueueNode { node, _directory: directory, .. } = node;
     node.stop().unwrap();
 
-    // The next leader knows that they lack their letters.
+    // The next leader knows that they have not been dead-lettered.
     let node = QueueNode::start_in(directory, &[]).await;
     let mut member = node.join("waiting", "one").await;
     assert_eq!(member.look().await, []);
@@ -111,7 +111,7 @@ async fn letters_wait_until_their_topic_is_fit_for_them() {
     assert_eq!(letters(&node, 2).await.len(), 2);
     while member.stored_start().await.0 != 2 {}
 
-    // An operator can do without letters.
+    // An operator can do without dead letters.
     let prefix = "errors.deadletterqueue.topic.name.prefix";
     configure_resource(&node.servers(), (BROKERS, ""), prefix, "other.").await;
     node.produce(1).await;
@@ -122,7 +122,7 @@ async fn letters_wait_until_their_topic_is_fit_for_them() {
     while member.stored_start().await.0 != 3 {}
 }
 
-/// A group without members would never get the letters that its broker had not written.
+/// Pending dead letters are written even if the group has no members.
 #[tokio::test(flavor = "multi_thread")]
 async fn letters_that_a_broker_has_left_need_no_member() {
     let node = start("gone", &[]).await;

@@ -49,7 +49,7 @@ pub struct Member {
     _client: Client,
 }
 
-/// A request that wants everything at once, and waits for it.
+/// Builds a request that waits for records and takes them all at once.
 pub fn request() -> ShareFetchRequest {
     ShareFetchRequest {
         max_wait_ms: 30_000,
@@ -119,7 +119,7 @@ impl Member {
         self.connection.ask(&request).await.unwrap()
     }
 
-    /// Fetches, and returns the partition's answer.
+    /// Fetches and returns the partition's response.
     pub async fn fetch_with(
         &mut self,
         request: ShareFetchRequest,
@@ -133,7 +133,7 @@ impl Member {
         partition
     }
 
-    /// Fetches what is there at the moment.
+    /// Fetches the available records without waiting.
     pub async fn look(&mut self) -> Vec<Acquired> {
         let request = ShareFetchRequest { max_wait_ms: 0, ..request() };
         acquired(&self.fetch_with(request, &[]).await)
@@ -186,7 +186,7 @@ impl Member {
     }
 }
 
-/// The acquired records of an answer.
+/// Returns the acquired records of a response.
 pub fn acquired(answer: &ShareFetchPartitionResponse) -> Vec<Acquired> {
     let ranges = answer.acquired_records.iter();
     ranges.map(|it| (it.first_offset.0, it.last_offset.0, it.delivery_count)).collect()

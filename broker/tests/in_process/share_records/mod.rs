@@ -66,7 +66,6 @@ impl QueueNode {
     }
 }
 
-/// A consumer of a queue would get no records, those of others, or finished ones again.
 #[tokio::test(flavor = "multi_thread")]
 async fn each_record_goes_to_one_member_until_it_is_accepted() {
     let node = QueueNode::start(&[]).await;
@@ -96,7 +95,7 @@ async fn each_record_goes_to_one_member_until_it_is_accepted() {
     assert_eq!(other.fetch().await, [(10, 10, 1)]);
 }
 
-/// A client that has lost count would go on with another session, or never get out of the error.
+/// A client with the wrong epoch gets an error, and can recover from it.
 #[tokio::test(flavor = "multi_thread")]
 async fn fetches_and_acknowledgements_count_in_one_session() {
     let node = QueueNode::start(&["group.share.max.share.sessions=1"]).await;
@@ -127,7 +126,7 @@ async fn fetches_and_acknowledgements_count_in_one_session() {
     assert_eq!(code(other.send(now(), &[]).await), ErrorCode::NONE);
 }
 
-/// A consumer that has crashed would keep its records until their locks end.
+/// A crashed consumer's records are released without waiting for their locks to expire.
 #[tokio::test(flavor = "multi_thread")]
 async fn records_are_free_when_a_connection_or_a_session_ends() {
     let node = QueueNode::start(&[]).await;
@@ -149,7 +148,7 @@ async fn records_are_free_when_a_connection_or_a_session_ends() {
     assert_eq!(waiting.await.unwrap(), [(0, 0, 3), (2, 2, 3)]);
 }
 
-/// A consumer that hangs would keep its records for ever, or one that needs longer would lose them.
+/// A hung consumer loses its records, while a slow one can keep them.
 #[tokio::test(flavor = "multi_thread")]
 async fn locks_end_and_can_be_renewed() {
     let node = QueueNode::start(&["group.share.min.record.lock.duration.ms=1000"]).await;
@@ -178,7 +177,7 @@ async fn locks_end_and_can_be_renewed() {
     assert_eq!(refused.acknowledge_error_code, ErrorCode::INVALID_RECORD_STATE);
 }
 
-/// A record that no consumer can process would come back for ever, or take its neighbours with it.
+/// A record that no consumer can process is abandoned without its neighbours.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_poison_record_is_given_up_alone() {
     let node = QueueNode::start(&[]).await;
@@ -200,7 +199,6 @@ async fn a_poison_record_is_given_up_alone() {
     assert_eq!(member.fetch().await, [(4, 4, 1)]);
 }
 
-/// One slow record would stop its partition.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_held_record_does_not_stop_the_others() {
     let node = QueueNode::start(&[]).await;
@@ -226,13 +224,13 @@ async fn a_held_record_does_not_stop_the_others() {
     assert_eq!(quick.look().await, [(0, 0, 2)]);
 }
 
-/// A group would skip the records that come while its broker restarts, or get finished ones again.
+/// A group neither skips records that arrive during a restart nor gets completed ones again.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restart_changes_nothing_for_a_group() {
     let node = QueueNode::start(&[]).await;
     node.produce(5).await;
     let mut member = node.join("lasting", "one").await;
-    // The group begins with the next record, although there is none yet.
+    // The group starts with the next record, although there is none yet.
     assert_eq!(member.look().await, []);
     while member.stored_start().await != Offset(5) {}
     let QueueNode { node, _directory: directory, .. } = node;
@@ -251,7 +249,7 @@ async fn a_restart_changes_nothing_for_a_group() {
     assert_eq!(member.fetch().await, [(6, 6, 2)]);
 }
 
-/// Consumers would wait for records that were deleted.
+/// Consumers must not wait for deleted records.
 #[tokio::test(flavor = "multi_thread")]
 async fn deleted_records_are_passed() {
     let node = QueueNode::start(&[]).await;
@@ -267,7 +265,7 @@ async fn deleted_records_are_passed() {
     assert_eq!(member.fetch().await, [(7, 9, 1)]);
 }
 
-/// Consumers would get records of transactions that were aborted, or markers.
+/// Consumers never get markers, and can exclude aborted transactions.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_can_leave_out_aborted_records() {
     let node = QueueNode::start(&[]).await;

@@ -1,4 +1,4 @@
-//! The cluster, and what its nodes ask of each other.
+//! Cluster APIs and requests between nodes.
 
 use milena_broker::security::AclOperation::{Alter, Describe, DescribeConfigs};
 use milena_broker::security::AclResourceType::Cluster;

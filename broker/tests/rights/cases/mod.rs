@@ -1,4 +1,4 @@
-//! What each API needs, and what a client gets that has less: the table of
+//! The permissions that each API requires, and the result without them: the table of
 //! `docs/protocol-support.md` as Apache Kafka enforces it.
 
 mod cluster;
@@ -43,35 +43,35 @@ pub struct Names {
     pub sharers: Text,
 }
 
-/// Sends a user's request about these names, and returns the answer as text.
+/// Sends a user's request about these names, and returns the response as text.
 type Question = dyn Fn(&Client<'_>, &Names) -> String;
 
-/// A request, and what it needs.
+/// A request and the permissions that it requires.
 pub struct Case {
-    /// Which requests of the API need that; empty for all.
+    /// Which requests of the API this applies to; empty for all.
     pub when: &'static str,
     pub ask: Box<Question>,
-    /// In the order in which Apache Kafka asks for them.
+    /// In the order in which Apache Kafka checks them.
     pub needs: Vec<Need>,
     /// Whether it would destroy what it names if it were allowed.
     pub is_destructive: bool,
 }
 
-/// One of these rights, or a refusal.
+/// A requirement for one of these permissions, and the result without it.
 pub struct Need {
     pub any_of: Vec<Right>,
     pub refusal: Refusal,
 }
 
-/// What a client without the right gets.
+/// The result for a client that lacks the permission.
 pub enum Refusal {
     /// These errors, whether the names exist or not.
     Errors(Vec<String>),
-    /// This error if the names exist. Earlier rights have told the client whether they do.
+    /// This error if the names exist. Earlier permissions have already revealed whether they do.
     IfExists(String),
     /// This error if the names do not exist.
     IfMissing(String),
-    /// No error: the answer does not have the name that exists.
+    /// No error: the response omits the existing name.
     Hidden(fn(&Names) -> &str),
 }
 
@@ -87,7 +87,8 @@ impl Case {
         Self { when: "", ask: Box::new(ask), needs: Vec::new(), is_destructive: false }
     }
 
-    /// Any of these rights, or this error at these places, which a space separates.
+    /// Requires any of these permissions, or else expects this error at these space-separated
+    /// paths.
     fn needs(self, any_of: &[Right], places: &str, code: ErrorCode) -> Self {
         let errors = places.split(' ').map(|place| error(place, code)).collect();
         self.or(any_of, Refusal::Errors(errors))
@@ -124,7 +125,7 @@ fn administration<R: Request<Response: Debug> + 'static>(
 /// The topic of the committed offsets and of the open transaction.
 pub const OFFSET_TOPIC: &str = "written";
 
-/// The requests that show what an API needs; none for an API that is not served.
+/// Returns the requests that test an API's permissions; none for an API that is not served.
 pub fn cases(api: ApiKey) -> Vec<Case> {
     match api {
         ApiKey::Produce

@@ -31,7 +31,7 @@ fn idle(names: &Names) -> Text {
     format!("{}-idle", names.name).into()
 }
 
-/// Begins a member's session with the topic.
+/// Builds the request that opens a member's session with the topic.
 fn first_fetch(names: &Names) -> ShareFetchRequest {
     let partition = ShareFetchPartition { partition_index: PARTITION, ..Default::default() };
     ShareFetchRequest {
@@ -43,7 +43,7 @@ fn first_fetch(names: &Names) -> ShareFetchRequest {
     }
 }
 
-/// Follows the first fetch, and says nothing about any record.
+/// Builds an empty acknowledgement that follows the first fetch.
 fn acknowledgement(names: &Names) -> ShareAcknowledgeRequest {
     let partition = ShareAcknowledgePartition { partition_index: PARTITION, ..Default::default() };
     let topic = ShareAcknowledgeTopic { topic_id: names.topic_id, partitions: vec![partition] };

@@ -1,4 +1,4 @@
-//! The states of share partitions, which brokers ask each other for.
+//! Share partition state requests between brokers.
 
 use milena_broker::security::AclOperation::ClusterAction;
 use milena_broker::security::AclResourceType::Cluster;

@@ -35,7 +35,7 @@ pub fn cases(api: ApiKey) -> Vec<Case> {
             ]
         }
         ApiKey::StreamsGroupDescribe => {
-            // Whether another group has the name is told to everyone who may describe it.
+            // Anyone who may describe the group can learn whether another group has the name.
             let request = |_: &Names| StreamsGroupDescribeRequest {
                 group_ids: vec!["unknown".into()],
                 ..Default::default()

@@ -1,4 +1,4 @@
-//! Users: their log-in, rights, quotas and tokens.
+//! Users: authentication, ACLs, quotas and tokens.
 
 use milena_broker::security::AclOperation::{
     Alter, AlterConfigs, CreateTokens, Describe, DescribeConfigs, DescribeTokens, Read,
@@ -28,7 +28,7 @@ use super::{CLUSTER, Case, Names, Refusal, administration};
 /// As [`super::cases`].
 pub fn cases(api: ApiKey) -> Vec<Case> {
     match api {
-        // Both only begin a session, and are refused later.
+        // Both only start a session, and are rejected later.
         ApiKey::SaslHandshake => vec![Case::new(1, |_| SaslHandshakeRequest::default())],
         ApiKey::SaslAuthenticate => vec![Case::new(2, |_| SaslAuthenticateRequest::default())],
         ApiKey::DescribeAcls => {
@@ -82,7 +82,7 @@ pub fn cases(api: ApiKey) -> Vec<Case> {
                 denied,
             )]
         }
-        // The token itself shows that they may.
+        // Possession of the token authorizes these.
         ApiKey::RenewDelegationToken => {
             vec![Case::new(2, |_| RenewDelegationTokenRequest::default())]
         }

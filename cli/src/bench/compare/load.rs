@@ -1,57 +1,57 @@
-//! The loads of a comparison.
+//! The workloads of a comparison.
 
-/// A load that every broker gets.
+/// A workload that runs against every broker.
 #[derive(Debug)]
 pub struct Load {
-    /// Its name on the command line.
+    /// The name used on the command line.
     pub name: &'static str,
-    /// What it does.
+    /// A short description for the report.
     pub title: &'static str,
-    /// What is sent or read.
+    /// The kind of traffic to generate.
     pub kind: LoadKind,
-    /// The connections, each with a thread of its own.
+    /// The number of connections, each with its own thread.
     pub connections: usize,
-    /// Whether a record is on the disk before it is acknowledged.
+    /// Whether records are flushed to disk before they are acknowledged.
     pub is_synced: bool,
-    /// What its results are best told in.
+    /// The unit in which results are reported.
     pub unit: LoadUnit,
 }
 
-/// What a load does.
+/// The kind of traffic that a workload generates.
 #[derive(Clone, Copy, Debug)]
 pub enum LoadKind {
-    /// Sends prepared batches, one at a time on each connection.
+    /// Sends prebuilt batches, one at a time on each connection.
     Batches {
-        /// Records in a batch.
+        /// Records per batch.
         records: usize,
     },
-    /// Sends prepared batches at a steady rate, while a consumer reads them. Latencies run from
-    /// when a batch was due until the consumer has it.
+    /// Sends prebuilt batches at a fixed rate while a consumer reads them. Latency is measured from
+    /// a batch's scheduled send time until the consumer receives it.
     Steady {
-        /// Records in a batch.
+        /// Records per batch.
         records: usize,
         /// Batches per second.
         rate: f64,
     },
-    /// Reads a partition from its beginning, again and again. All of it is in memory.
+    /// Repeatedly reads a partition from the beginning. The whole partition is in memory.
     Fetch,
-    /// Sends single records through a producer, which makes the batches.
+    /// Sends individual records through a producer, which batches them.
     Records {
         /// The size of a record's value, in bytes.
         size: usize,
     },
-    /// Commits transactions of one record, one after the other.
+    /// Commits single-record transactions sequentially.
     Transactions,
-    /// Takes records of 1 KiB from a share group, and accepts each of them.
+    /// Consumes 1 KiB records through a share group and accepts each one.
     Queue,
-    /// Has two members of a share group release a record in turns. Latencies run from the release
-    /// to the next delivery.
+    /// Two members of a share group take turns releasing a record. Latency is measured from the
+    /// release to the next delivery.
     Releases,
-    /// Starts share groups, one after the other. Latencies run to the first record.
+    /// Starts share groups sequentially. Latency is the time to the first record.
     ShareGroups,
 }
 
-/// The unit in which speed and CPU time of a load are told.
+/// The unit in which a workload's throughput and CPU time are reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LoadUnit {
     /// MB per second, CPU seconds per GiB.
@@ -60,7 +60,7 @@ pub enum LoadUnit {
     Requests,
 }
 
-/// The size of a record's value in prepared batches, in bytes.
+/// The size of a record's value in prebuilt batches, in bytes.
 pub const RECORD_BYTES: usize = 100;
 
 const fn produce(name: &'static str, title: &'static str, records: usize) -> Load {
@@ -87,7 +87,7 @@ const fn shared(name: &'static str, title: &'static str, kind: LoadKind) -> Load
     Load { name, title, kind, connections: 1, is_synced: false, unit: LoadUnit::Requests }
 }
 
-/// All loads, in the order in which they run.
+/// All workloads, in the order in which they run.
 pub const LOADS: [Load; 15] = [
     produce("large", "batches of 900 kB", 8000),
     produce("medium", "batches of 64 kB", 590),

@@ -1,14 +1,14 @@
-//! What `/proc` tells of brokers on this machine.
+//! Information about local broker processes, from `/proc`.
 
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// Unwritten bytes that do not disturb the next load, in KiB.
+/// The amount of unwritten data that is too small to affect the next workload, in KiB.
 const FEW_KIB: u64 = 16 << 10;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The process that listens at an address, if it runs on this machine and may be looked at.
+/// Returns the process that listens on an address, if it is local and can be inspected.
 pub fn listening_at(address: &str) -> Option<u32> {
     let stream = TcpStream::connect(address).ok()?;
     let (here, there) = (stream.local_addr().ok()?, stream.peer_addr().ok()?);
@@ -20,7 +20,7 @@ pub fn listening_at(address: &str) -> Option<u32> {
     owner_of(&format!("socket:[{inode}]"))
 }
 
-/// The inode of the socket that listens at a port, from a table of the kernel.
+/// Finds the inode of the socket that listens on a port in a kernel socket table.
 fn listening_socket(table: &str, address: SocketAddr) -> Option<u64> {
     const LISTENING: &str = "0A";
     let port = format!(":{:04X}", address.port());
@@ -31,7 +31,7 @@ fn listening_socket(table: &str, address: SocketAddr) -> Option<u64> {
     })
 }
 
-/// The process that has a socket open.
+/// Returns the process that has a socket open.
 fn owner_of(socket: &str) -> Option<u32> {
     let processes = std::fs::read_dir("/proc").ok()?;
     processes.flatten().find_map(|process| {
@@ -44,8 +44,8 @@ fn owner_of(socket: &str) -> Option<u32> {
     })
 }
 
-/// Waits until this machine has written to its disks what programs have changed, but not for ever:
-/// some write all the time.
+/// Waits until this machine has flushed its dirty pages, but at most `limit`, since some programs
+/// write continuously.
 pub fn wait_for_disks(limit: Duration) {
     let deadline = Instant::now() + limit;
     while Instant::now() < deadline && unwritten_kib().is_some_and(|kib| kib > FEW_KIB) {
@@ -66,7 +66,7 @@ fn unwritten_kib() -> Option<u64> {
 mod tests {
     use super::*;
 
-    /// CPU time would be that of another process, or missing.
+    /// The broker's CPU time can only be measured if the right process is found.
     #[test]
     fn the_process_behind_an_address_is_found() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();

@@ -1,8 +1,8 @@
-//! `milena bench compare`: the same loads on several brokers, in turns.
+//! `milena bench compare`: runs the same workloads against several brokers in turn.
 //!
-//! Each broker gets each load once in a round, and every other round has the reverse order, so that
-//! a machine that becomes slower or faster favours none of them. A new load begins when the machine
-//! has written to its disks what earlier ones left.
+//! Each round runs every workload once against each broker. The order is reversed in every other
+//! round, so that drift in the machine's speed favours no broker. A workload starts only after the
+//! data of earlier ones has been flushed to disk.
 
 mod load;
 mod local_process;
@@ -25,29 +25,29 @@ use crate::address::bootstrap;
 use crate::connect::Connect;
 use crate::output::{CliError, print_stderr};
 
-/// How many times longer than a load the wait for the disks before it may take.
+/// The longest wait for the disks before a workload, as a multiple of the workload's duration.
 const DISK_WAIT_FACTOR: u32 = 6;
 
 /// The arguments of `milena bench compare`.
 #[derive(Args, Clone, Debug)]
 pub struct Compare {
-    /// The brokers to compare, one address for each cluster. Ratios are relative to the last one.
+    /// The brokers to compare, one address per cluster. Ratios are relative to the last one.
     #[arg(required = true, num_args = 1.., value_name = "HOST:PORT", value_parser = bootstrap)]
     brokers: Vec<String>,
-    /// The loads to run, separated by commas. By default all.
+    /// The workloads to run, separated by commas. By default, all of them.
     #[arg(long, value_name = "LOADS", value_delimiter = ',',
         value_parser = PossibleValuesParser::new(LOADS.iter().map(|load| load.name)))]
     only: Vec<String>,
-    /// How often each load runs on each broker. The table has the medians.
+    /// How many times each workload runs against each broker. The table shows the medians.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=1000))]
     rounds: u32,
-    /// The duration of a load in seconds.
+    /// The duration of each workload, in seconds.
     #[arg(short, long, default_value_t = 5.0, value_parser = super::target::seconds)]
     seconds: f64,
-    /// The number of replicas of each partition.
+    /// The replication factor.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(i16).range(1..=100))]
     replicas: i16,
-    /// Prints JSON with the results of every round, and no progress.
+    /// Prints the results of every round as JSON, without progress output.
     #[arg(long)]
     json: bool,
     #[command(flatten)]
@@ -65,7 +65,7 @@ impl Compare {
 /// Runs the comparison and prints its table.
 ///
 /// # Errors
-/// When a broker cannot be reached, or refuses.
+/// When a broker is unreachable or rejects a request.
 pub fn run(arguments: &Compare, out: &mut impl Write) -> Result<(), CliError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let has_progress = !arguments.json && std::io::stderr().is_terminal();
@@ -113,7 +113,7 @@ pub fn run(arguments: &Compare, out: &mut impl Write) -> Result<(), CliError> {
     if arguments.json { comparison.write_json(out) } else { comparison.write(out) }
 }
 
-/// Two addresses that lead to the same cluster, if there are any.
+/// Returns two stages whose addresses belong to the same cluster, if there are any.
 fn of_one_cluster(stages: &[Stage]) -> Option<(&Stage, &Stage)> {
     let pairs_with = |(at, one)| stages.iter().take(at).map(move |earlier| (earlier, one));
     let mut pairs = stages.iter().enumerate().flat_map(pairs_with);

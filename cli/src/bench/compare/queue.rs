@@ -1,4 +1,4 @@
-//! Loads of share groups, with the client's own consumer.
+//! Share group workloads, which use the client library's share consumer.
 
 use std::time::Duration;
 
@@ -14,11 +14,11 @@ use milena_broker::system::entropy::new_uuid;
 
 /// The size of a record's value, in bytes.
 pub const QUEUED_RECORD_BYTES: usize = 1024;
-/// Records that are written before a group takes them.
+/// The number of records produced before a group consumes them.
 const QUEUED_RECORDS: usize = 400_000;
 /// How long a consumer waits for the next record.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// A record is released so often. Then it is accepted, before its deliveries are used up.
+/// How many times a record is released. It is then accepted, before it reaches the delivery limit.
 const RELEASES: i16 = 4;
 
 /// A share group on a topic.
@@ -28,21 +28,21 @@ pub struct PreparedQueue {
     producer: Producer,
     group: String,
     consumers: Vec<ShareConsumer>,
-    /// The consumer that got the last records, and these.
+    /// The index of the consumer that received the latest records, which are in `held`.
     holder: usize,
     held: Vec<SharedRecord>,
     released_at: Option<Instant>,
 }
 
 impl PreparedQueue {
-    /// Writes records for groups that have not begun.
+    /// Produces records for groups that start later.
     pub async fn new(client: &Client, topic: &str, records: usize) -> Result<Self, ClientError> {
         let producer = Producer::new(client.clone(), ProducerOptions::default());
         let queue = Self {
             client: client.clone(),
             topic: topic.to_owned(),
             producer,
-            // Earlier rounds have left groups.
+            // Use a unique name, since groups from earlier rounds still exist.
             group: format!("{topic}-{}", new_uuid()),
             consumers: Vec::new(),
             holder: 0,
@@ -59,7 +59,7 @@ impl PreparedQueue {
         Ok(queue)
     }
 
-    /// Writes many records. One consumer has got the first of them.
+    /// Creates a queue with many records, and one consumer that has received the first of them.
     pub async fn filled(client: &Client, topic: &str) -> Result<Self, ClientError> {
         let mut queue = Self::new(client, topic, QUEUED_RECORDS).await?;
         queue.begin_at_the_beginning(&queue.group).await?;
@@ -71,7 +71,7 @@ impl PreparedQueue {
         Ok(queue)
     }
 
-    /// Writes one record. Each of two consumers has had it.
+    /// Creates a queue with one record, which each of two consumers has received once.
     pub async fn shared(client: &Client, topic: &str) -> Result<Self, ClientError> {
         let mut queue = Self::new(client, topic, 1).await?;
         queue.begin_at_the_beginning(&queue.group).await?;
@@ -95,7 +95,7 @@ impl PreparedQueue {
         self.set_start(group, Some("earliest")).await
     }
 
-    /// Sets or unsets where a group begins.
+    /// Sets or unsets a group's `share.auto.offset.reset`.
     async fn set_start(&self, group: &str, value: Option<&str>) -> Result<(), ClientError> {
         let key = "share.auto.offset.reset".to_owned();
         let change = match value {
@@ -105,7 +105,7 @@ impl PreparedQueue {
         Admin::new(self.client.clone()).alter_group_configs(group, &[change]).await
     }
 
-    /// Ends a group without a trace.
+    /// Shuts a group down and cleans up after it.
     async fn end_group(
         &self,
         group: &str,
@@ -118,7 +118,7 @@ impl PreparedQueue {
         self.set_start(group, None).await
     }
 
-    /// Ends the group.
+    /// Shuts down this queue's group.
     pub async fn end(mut self) -> Result<(), ClientError> {
         let consumers = std::mem::take(&mut self.consumers);
         self.end_group(&self.group, consumers).await
@@ -128,7 +128,7 @@ impl PreparedQueue {
         ShareConsumer::join(&self.client, [&*self.topic], ShareOptions::new(group))
     }
 
-    /// Accepts each record, until the time is up or none is left. Returns how many there were.
+    /// Accepts records until `end` or until none are left. Returns the number of records.
     pub async fn take_all(&mut self, end: Instant) -> Result<u64, ClientError> {
         let Some(consumer) = self.consumers.first_mut() else { return Ok(0) };
         let mut records = std::mem::take(&mut self.held);
@@ -147,7 +147,7 @@ impl PreparedQueue {
         Ok(count)
     }
 
-    /// Waits for the record. Returns when it was released, if it was.
+    /// Waits for the record. Returns the time at which it was released, if it was.
     pub async fn take(&mut self) -> Result<Option<Instant>, ClientError> {
         let [one, other] = &mut *self.consumers else { return Err(ClientError::Closed) };
         (self.holder, self.held) = milena_client::select! {
@@ -157,7 +157,8 @@ impl PreparedQueue {
         Ok(self.released_at.take())
     }
 
-    /// Releases the record. If its deliveries are used up, accepts it and writes another one.
+    /// Releases the record. After [`RELEASES`] releases, accepts it instead and produces another
+    /// one.
     pub async fn release(&mut self) -> Result<(), ClientError> {
         for record in std::mem::take(&mut self.held) {
             let is_released = record.delivery_count <= RELEASES;
@@ -177,8 +178,8 @@ impl PreparedQueue {
         Ok(())
     }
 
-    /// Starts a group with one consumer, and waits for its first record. `note` gets the time when
-    /// that began.
+    /// Starts a group with one consumer and waits for its first record. Calls `note` with the start
+    /// time.
     pub async fn start_group(
         &self,
         number: u64,

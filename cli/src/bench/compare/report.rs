@@ -10,10 +10,10 @@ use super::timeline::LEGEND;
 use crate::output::{CliError, write_json};
 use crate::table::Table;
 
-/// What is told of a load, and how it is computed.
+/// A metric reported for a workload, and how to compute it.
 struct Measure {
     name: &'static str,
-    /// Whether more of it is better.
+    /// Whether higher values are better.
     is_speed: bool,
     of: fn(&Outcome) -> Option<f64>,
 }
@@ -58,7 +58,7 @@ fn measures(unit: LoadUnit) -> impl Iterator<Item = &'static Measure> {
 pub struct Comparison<'a> {
     brokers: &'a [String],
     loads: &'a [&'static Load],
-    /// By load, then by broker.
+    /// Indexed by workload, then by broker.
     runs: Vec<Vec<Vec<Outcome>>>,
 }
 
@@ -78,7 +78,7 @@ impl<'a> Comparison<'a> {
         self.loads.iter().copied().zip(self.runs.iter().map(Vec::as_slice))
     }
 
-    /// Prints the table and the pictures.
+    /// Prints the table and the latency charts.
     pub fn write(&self, out: &mut impl Write) -> Result<(), CliError> {
         let mut titles = vec!["LOAD".to_owned(), String::new()];
         titles.extend(self.brokers.iter().map(|address| format!(">{address}")));
@@ -134,7 +134,7 @@ impl<'a> Comparison<'a> {
     }
 }
 
-/// How many times better the first broker is than the last one.
+/// Returns how many times better the first broker is than the last one.
 fn better(medians: &[Option<f64>], is_speed: bool) -> Option<f64> {
     let [first, .., last] = medians else { return None };
     let (first, last) = ((*first)?, (*last)?);
@@ -146,7 +146,7 @@ fn median(runs: &[Outcome], of: fn(&Outcome) -> Option<f64>) -> Option<f64> {
     middle(runs.iter().filter_map(of).collect())
 }
 
-/// The value in the middle, or the mean of the two there.
+/// Returns the median: the middle value, or the mean of the two middle values.
 fn middle(mut values: Vec<f64>) -> Option<f64> {
     values.sort_by(f64::total_cmp);
     let upper = *values.get(values.len() / 2)?;
@@ -154,7 +154,7 @@ fn middle(mut values: Vec<f64>) -> Option<f64> {
     Some(f64::midpoint(lower, upper))
 }
 
-/// Three significant digits are enough to compare.
+/// Formats a value with about three significant digits, which is enough for a comparison.
 fn shown(value: f64) -> String {
     match value {
         value if value >= 100.0 => crate::output::shown_count(value.round() as i64),
@@ -167,7 +167,6 @@ fn shown(value: f64) -> String {
 mod tests {
     use super::*;
 
-    /// A slower broker would be called the better one.
     #[test]
     fn a_ratio_says_how_many_times_better_the_first_is() {
         assert_eq!(better(&[Some(600.0), Some(300.0)], true), Some(2.0));

@@ -1,4 +1,4 @@
-//! One cluster of a comparison, and running a load on it.
+//! Runs workloads against one cluster of a comparison.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,33 +19,33 @@ use crate::connect::Connect;
 use crate::outage::await_controller;
 use crate::output::CliError;
 
-/// What the topics of a comparison are called, followed by the load.
+/// The prefix of topic names. The workload's name follows it.
 const TOPIC_PREFIX: &str = "milena-bench-";
 
-/// A cluster that is measured.
+/// A cluster under test.
 pub struct Stage {
-    /// The address that was given.
+    /// The address from the command line.
     pub address: String,
     client: Client,
-    /// The processes of its brokers on this machine; none if some run elsewhere.
+    /// The process ids of its brokers; empty unless all of them run on this machine.
     processes: Vec<u32>,
     replicas: i16,
 }
 
-/// What one load did on one cluster.
+/// The result of one workload on one cluster.
 #[derive(Clone, Debug)]
 pub struct Outcome {
-    /// Requests, or records where a producer makes the requests.
+    /// The number of requests, or of records for workloads that use a producer.
     pub count: u64,
-    /// The bytes of their batches, or of their values.
+    /// The size of the batches, or of the record values, in bytes.
     pub bytes: u64,
-    /// The time that it took, in seconds.
+    /// The elapsed time, in seconds.
     pub seconds: f64,
     /// CPU seconds of all brokers, if they run on this machine.
     pub cpu_seconds: Option<f64>,
     /// Latencies in microseconds.
     pub latencies: Histogram<u64>,
-    /// The longest latencies over time.
+    /// The maximum latency over time.
     pub timeline: Timeline,
 }
 
@@ -61,13 +61,13 @@ impl Stage {
         Ok(Self { address: address.to_owned(), client, processes, replicas })
     }
 
-    /// Whether both addresses lead to one cluster.
+    /// Returns whether both addresses belong to the same cluster.
     pub fn is_same_cluster(&self, other: &Self) -> bool {
         let (ours, theirs) = (self.client.metadata(), other.client.metadata());
         ours.cluster_id.is_some() && ours.cluster_id == theirs.cluster_id
     }
 
-    /// Runs a load on a new topic.
+    /// Runs a workload on a new topic.
     pub fn run(&self, runtime: &Runtime, load: &Load, span: Duration) -> Result<Outcome, CliError> {
         let topic = format!("{TOPIC_PREFIX}{}", load.name);
         runtime.block_on(self.create(&topic, load))?;
@@ -113,7 +113,7 @@ impl Stage {
         })
     }
 
-    /// Removes the topics of the last round.
+    /// Deletes the topics of the last round.
     pub fn clear(&self, runtime: &Runtime) -> Result<(), CliError> {
         runtime.block_on(async {
             self.client.refresh(Topics::All, false).await?;
@@ -127,7 +127,7 @@ impl Stage {
     }
 
     async fn create(&self, name: &str, load: &Load) -> Result<(), CliError> {
-        // What a load wrote is of no use after it.
+        // The data is not needed after the workload, so delete it without delay.
         let mut configs = vec![("file.delete.delay.ms".to_owned(), "0".to_owned())];
         if load.is_synced {
             configs.push(("flush.messages".to_owned(), "1".to_owned()));
@@ -141,7 +141,7 @@ impl Stage {
         let admin = Admin::new(self.client.clone());
         for (_, result) in await_controller(&admin, admin.create_topics(&[topic], false)).await? {
             match result {
-                // An earlier comparison was interrupted.
+                // Left over from an interrupted comparison.
                 Err(refused) if refused.code == ErrorCode::TOPIC_ALREADY_EXISTS => {}
                 Err(refused) => return Err(refused.of(format!("topic {name}")).into()),
                 Ok(_) => {}

@@ -1,10 +1,10 @@
-//! Latency over time: a stall is seen at once.
+//! A chart of latency over time, which makes stalls easy to see.
 
 use std::time::Duration;
 
-/// The width of the picture, in characters.
+/// The width of the chart, in characters.
 const SLOTS: usize = 60;
-/// The latency from which on each mark is used, in microseconds.
+/// The chart's characters, each with the lowest latency that it stands for, in microseconds.
 const MARKS: [(u64, char); 8] = [
     (0, '▁'),
     (1_000, '▂'),
@@ -15,25 +15,25 @@ const MARKS: [(u64, char); 8] = [
     (300_000, '▇'),
     (1_000_000, '█'),
 ];
-/// What the marks mean.
+/// The legend for the chart's characters.
 pub const LEGEND: &str = "▁ below 1 ms  ▂ 1  ▃ 3  ▄ 10  ▅ 30  ▆ 100  ▇ 300  █ 1,000 ms and more";
 
-/// The longest latency in each part of a load.
+/// The maximum latency in each time slot of a workload.
 #[derive(Clone, Debug)]
 pub struct Timeline {
     slot: Duration,
-    /// In microseconds; `None` where no request began.
+    /// In microseconds; `None` for slots in which no request started.
     longest_us: Vec<Option<u64>>,
 }
 
 impl Timeline {
-    /// A timeline without requests.
+    /// Creates an empty timeline that covers `span`.
     pub fn new(span: Duration) -> Self {
         let slot = (span / SLOTS as u32).max(Duration::from_micros(1));
         Self { slot, longest_us: vec![None; SLOTS] }
     }
 
-    /// Notes the latency of a request that began so long after the load did.
+    /// Records the latency of a request that started `began` after the start of the workload.
     pub fn note(&mut self, began: Duration, latency_us: u64) {
         let slot = (began.as_nanos() / self.slot.as_nanos()) as usize;
         if let Some(longest) = self.longest_us.get_mut(slot.min(SLOTS - 1)) {
@@ -41,19 +41,19 @@ impl Timeline {
         }
     }
 
-    /// Takes over what another connection noted.
+    /// Merges in another connection's timeline.
     pub fn merge(&mut self, other: &Self) {
         for (longest, theirs) in self.longest_us.iter_mut().zip(&other.longest_us) {
             *longest = (*longest).max(*theirs);
         }
     }
 
-    /// The longest latencies, in microseconds.
+    /// Returns the maximum latency of each slot, in microseconds.
     pub fn longest_us(&self) -> &[Option<u64>] {
         &self.longest_us
     }
 
-    /// One character for each part; a space where no request began.
+    /// Renders one character per slot, with a space for slots in which no request started.
     pub fn picture(&self) -> String {
         let mark = |us: u64| MARKS.iter().rev().find(|(from, _)| us >= *from).map_or(' ', |m| m.1);
         self.longest_us.iter().map(|longest| longest.map_or(' ', mark)).collect()
@@ -64,7 +64,6 @@ impl Timeline {
 mod tests {
     use super::*;
 
-    /// A stall would look like any other moment.
     #[test]
     fn a_stall_stands_out() {
         let mut timeline = Timeline::new(Duration::from_secs(6));

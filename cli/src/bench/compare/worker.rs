@@ -1,5 +1,5 @@
-//! One connection of a load, on a thread and a runtime of its own: no request passes from thread to
-//! thread, so the load takes little from brokers on the same machine.
+//! One connection of a workload, with its own thread and runtime. Requests never cross threads, so
+//! the load generator takes little CPU from brokers on the same machine.
 
 use std::collections::VecDeque;
 use std::sync::{Barrier, OnceLock};
@@ -28,27 +28,28 @@ use super::timeline::Timeline;
 use crate::bench::meter::wait_until;
 
 const PARTITION: PartitionIndex = PartitionIndex(0);
-/// What is written before it is read again and again, in bytes.
+/// The amount of data that the fetch workload writes and then reads repeatedly, in bytes.
 const FETCHED_BYTES: usize = 512 << 20;
-/// The records of a batch that is written for that.
+/// Records per batch in the data of the fetch workload.
 const FETCHED_RECORDS: usize = 8000;
-/// The largest answer to a fetch, in bytes: as Kafka's consumer has it for a partition.
+/// The maximum size of a fetch response, in bytes. Matches the per-partition limit of Kafka's
+/// consumer.
 const FETCH_BYTES: i32 = 1 << 20;
-/// Unanswered requests of a steady load. Beyond that the broker does not keep up, and the delay
-/// counts.
+/// The maximum number of in-flight requests in a fixed-rate workload. Beyond this the broker is not
+/// keeping up, and the delay counts as latency.
 const MAX_PENDING: usize = 5;
-/// The longest latency that is told apart, in microseconds.
+/// The highest latency that the histogram distinguishes, in microseconds.
 const MAX_LATENCY_US: u64 = 120_000_000;
-/// Unacknowledged records of a producer.
+/// The maximum number of unacknowledged records per producer.
 const MAX_UNACKNOWLEDGED: usize = 100_000;
-/// How long a new partition may take to be ready, and how often it is tried.
+/// How long to wait for a new partition to become ready, and the retry interval.
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
 const READY_INTERVAL: Duration = Duration::from_millis(20);
 /// How long a consumer waits for the last records.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Where all connections of a load begin together. What one sends is due at the same moment for the
-/// one that reads it.
+/// A barrier that starts all connections of a workload together, so that sender and reader agree on
+/// when each batch is due.
 #[derive(Debug)]
 pub struct StartingLine {
     barrier: Barrier,
@@ -56,30 +57,30 @@ pub struct StartingLine {
 }
 
 impl StartingLine {
-    /// A start for so many threads.
+    /// Creates a barrier for `threads` threads.
     pub fn new(threads: usize) -> Self {
         Self { barrier: Barrier::new(threads), began_at: OnceLock::new() }
     }
 
-    /// Waits for all others; returns when the load has begun.
+    /// Waits for all other threads, then returns the workload's start time.
     pub fn wait(&self) -> Instant {
         self.barrier.wait();
         *self.began_at.get_or_init(Instant::now)
     }
 }
 
-/// A connection that is to do its part of a load.
+/// A connection that runs its share of a workload.
 pub struct LoadWorker {
     /// A client that no other connection uses.
     pub client: Client,
     pub topic: String,
     pub kind: LoadKind,
-    /// Which connection it is. The last one of a steady load is the consumer.
+    /// The index of the connection. In a fixed-rate workload, the last one is the consumer.
     pub index: usize,
     pub span: Duration,
 }
 
-/// What a connection measured.
+/// The measurements of one connection.
 #[derive(Debug)]
 pub struct WorkerResult {
     pub count: u64,
@@ -95,7 +96,7 @@ impl WorkerResult {
         Self { count: 0, bytes: 0, latencies, timeline: Timeline::new(span) }
     }
 
-    /// Takes over what another connection measured.
+    /// Merges in another connection's measurements.
     pub fn merge(&mut self, other: &Self) {
         self.count += other.count;
         self.bytes += other.bytes;
@@ -111,10 +112,11 @@ impl WorkerResult {
     }
 }
 
-/// Prepares the load, waits for the other connections, and runs it.
+/// Prepares the workload, waits for the other connections, and runs it.
 ///
 /// # Errors
-/// When the broker does not answer, or refuses. The others are not left waiting.
+/// When the broker does not respond or rejects a request. The other connections are not left
+/// waiting.
 pub fn run(worker: LoadWorker, start: &StartingLine) -> Result<WorkerResult, ClientError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let prepared = match &runtime {
@@ -130,7 +132,7 @@ pub fn run(worker: LoadWorker, start: &StartingLine) -> Result<WorkerResult, Cli
     Ok(result)
 }
 
-/// A load whose connections are open.
+/// A workload whose connections are open.
 enum PreparedLoad {
     Produce(PreparedProduce),
     SteadyProduce(PreparedProduce, f64),
@@ -149,7 +151,7 @@ impl PreparedLoad {
         Ok(match worker.kind {
             LoadKind::Batches { records } => {
                 let produce = PreparedProduce::new(client, topic, records).await?;
-                // The first request of a connection costs more than the others.
+                // Warm up: the first request on a connection is slower than later ones.
                 until_ready(async || produce.send().await).await?;
                 Self::Produce(produce)
             }
@@ -262,7 +264,7 @@ impl PreparedLoad {
     }
 }
 
-/// Repeats a request while a broker does not know yet that it leads the new partition.
+/// Retries a request until the broker knows that it leads the new partition.
 async fn until_ready<T>(
     attempt: impl AsyncFn() -> Result<T, ClientError>,
 ) -> Result<T, ClientError> {
@@ -277,12 +279,12 @@ async fn until_ready<T>(
     }
 }
 
-/// A produce request that is sent again and again.
+/// A produce request that is sent repeatedly.
 struct PreparedProduce {
     leader: Leader,
     request: ProduceRequest,
     version: i16,
-    /// The size of its batch.
+    /// The size of the batch, in bytes.
     bytes: usize,
 }
 
@@ -315,8 +317,8 @@ impl PreparedProduce {
         check_produced(&self.submit()?.wait().await?)
     }
 
-    /// Sends a batch whenever one is due. If the broker does not keep up, those that are late
-    /// follow without a pause.
+    /// Sends batches on schedule. If the broker does not keep up, overdue batches are sent back to
+    /// back.
     async fn send_steadily(
         &self,
         began_at: Instant,
@@ -329,7 +331,7 @@ impl PreparedProduce {
             if due >= end || Instant::now() >= end + DRAIN_TIMEOUT {
                 break;
             }
-            // Written before this thread sleeps.
+            // Let the request be written before this thread sleeps.
             tokio::task::yield_now().await;
             wait_until(due);
             pending.push_back(self.submit()?);
@@ -374,8 +376,8 @@ impl PreparedFetch {
         Ok(Self { leader, topic, version })
     }
 
-    /// Fetches from an offset on, and waits so long for the first record there. Returns the bytes
-    /// and the offset behind them.
+    /// Fetches from `offset`, waiting up to `wait_ms` for the first record. Returns the number of
+    /// bytes and the next offset.
     async fn from(&self, offset: Offset, wait_ms: i32) -> Result<(usize, Offset), ClientError> {
         let partition = FetchPartition {
             partition: PARTITION,
@@ -400,7 +402,7 @@ impl PreparedFetch {
         Ok((records.len(), last.map_or(offset, |batch| batch.next_offset())))
     }
 
-    /// Reads what is written at a steady rate. Each batch was due at a known time.
+    /// Consumes batches that are produced at a fixed rate, so the scheduled time of each is known.
     async fn follow(
         &self,
         began_at: Instant,
@@ -424,7 +426,7 @@ impl PreparedFetch {
     }
 }
 
-/// Sends records as fast as the producer takes them.
+/// Sends records as fast as the producer accepts them.
 async fn send_records(
     producer: &Producer,
     topic: &str,
@@ -465,7 +467,7 @@ fn record(topic: &str, size: usize) -> NewRecord {
 
 fn batch(records: usize) -> Bytes {
     let value = [b'x'; RECORD_BYTES];
-    // With the current time, since retention would delete older records during the measurement.
+    // Use the current time, or retention would delete the records during the benchmark.
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
     let now = Timestamp(now.map_or(0, |since| since.as_millis() as i64));
     let mut builder = BatchBuilder::new(BatchOptions::default());

@@ -1,4 +1,4 @@
-//! `milena cluster disks balance`: lets the disks of each broker be equally full.
+//! `milena cluster disks balance`: evens out disk usage within each broker.
 
 use std::io::Write;
 
@@ -16,7 +16,7 @@ use crate::table::Table;
 /// The arguments of `milena cluster disks balance`.
 #[derive(Args, Clone, Debug)]
 pub struct Balance {
-    /// Only shows what would move.
+    /// Shows the planned moves without starting them.
     #[arg(long)]
     dry_run: bool,
 }

@@ -1,5 +1,5 @@
-//! `milena cluster disks`: the data directories of the brokers, and moves of replicas between those
-//! of one broker.
+//! `milena cluster disks`: shows the brokers' data directories and moves replicas between the
+//! directories of one broker.
 
 mod balance;
 mod plan;
@@ -27,8 +27,8 @@ pub struct Disks {
 
 #[derive(Clone, Debug, Subcommand)]
 enum Change {
-    /// Move replicas of a topic to another directory of the broker that --broker names. Naming the
-    /// directory in which they are takes a move back.
+    /// Move replicas of a topic to another directory on the broker given by --broker. To cancel a
+    /// move, specify the directory that the replicas are currently in.
     #[command(after_help = "\
 Examples:
   milena cluster disks move orders --broker 2 --to /disk2

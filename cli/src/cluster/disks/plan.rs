@@ -1,24 +1,24 @@
-//! Which replicas of a broker have to move so that its disks are equally full.
+//! Plans the replica moves that even out a broker's disk usage.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_client::admin::{DirectoryMove, LogDirStatus, ReplicaSize};
 
-/// Disks whose used parts differ by less than this are equally full.
+/// Disks whose utilisation differs by less than this fraction count as balanced.
 const WORTH_MOVING: f64 = 0.02;
 
-/// A move, and what it takes.
+/// A planned move of a replica between directories.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PlannedMove {
-    /// The replica, and where it goes.
+    /// The replica and its destination.
     pub wanted: DirectoryMove,
-    /// Where it is.
+    /// The source directory.
     pub from: String,
-    /// Its size.
+    /// The size of the replica.
     pub bytes: i64,
 }
 
-/// A disk, and what would be on it.
+/// A disk with its contents after the moves planned so far.
 struct PlannedDisk<'d> {
     directory: &'d LogDirStatus,
     used_bytes: f64,
@@ -31,10 +31,10 @@ impl PlannedDisk<'_> {
     }
 }
 
-/// Plans moves from the fullest disk to the emptiest one, the largest replica first that does not
-/// turn the two around, until they are equally full. Disks that are out of service do not count,
-/// nor do those that do not tell their size; cordoned ones get nothing. Replicas that move already
-/// count where they are going to be.
+/// Plans moves from the fullest disk to the emptiest one until the disks are balanced. Each step
+/// picks the largest replica that does not make the destination fuller than the source. Offline
+/// disks and disks that do not report their size are ignored, and cordoned disks receive no
+/// replicas. Replicas that are already moving count towards their destination.
 pub fn plan(directories: &[LogDirStatus]) -> Vec<PlannedMove> {
     let key = |one: &ReplicaSize| (one.topic.clone(), one.partition);
     let copies = directories.iter().flat_map(|directory| &directory.future_replicas);
@@ -72,7 +72,7 @@ fn next_move(disks: &mut [PlannedDisk<'_>]) -> Option<PlannedMove> {
     }
     let (from_total, to_total) =
         (from.directory.total_bytes as f64, to.directory.total_bytes as f64);
-    // With so many bytes moved both are equally full.
+    // Moving this many bytes would leave both disks equally full.
     let even_bytes = gap / (1.0 / from_total + 1.0 / to_total);
     let fits = |one: &&ReplicaSize| one.bytes > 0 && one.bytes as f64 <= even_bytes;
     let candidates = from.replicas.iter().enumerate().filter(|(_, one)| fits(one));
@@ -123,7 +123,7 @@ mod tests {
         moves.iter().map(tell).collect()
     }
 
-    /// Replicas would move back and forth, or onto a disk that is to be emptied.
+    /// Replicas must not move back and forth, or onto a disk that is being emptied.
     #[test]
     fn the_largest_that_fit_move_until_the_disks_are_even() {
         let full = disk("/a", (900, 1000), &[500, 300, 90, 10]);
@@ -138,7 +138,7 @@ mod tests {
         assert!(plan(&[full, offline]).is_empty());
     }
 
-    /// A second `balance` during the moves of the first would move more, and turn the disks around.
+    /// A second `balance` while the first one's moves are in progress must not overshoot.
     #[test]
     fn a_replica_that_moves_counts_where_it_goes() {
         let full = disk("/a", (900, 1000), &[400, 300, 200]);

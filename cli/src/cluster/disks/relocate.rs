@@ -14,12 +14,12 @@ use crate::output::{CliError, counted, shown_bytes, write_json};
 /// The arguments of `milena cluster disks move`.
 #[derive(Args, Clone, Debug)]
 pub struct MoveReplicas {
-    /// The topic.
+    /// The topic whose replicas to move.
     topic: String,
-    /// Only these partitions.
+    /// Moves only these partitions.
     #[arg(short, long)]
     partition: Vec<i32>,
-    /// The directory, as `milena cluster disks` shows it.
+    /// The destination directory, as shown by `milena cluster disks`.
     #[arg(long, value_name = "DIRECTORY")]
     to: String,
 }
@@ -82,10 +82,10 @@ impl MoveReplicas {
     }
 }
 
-/// Has a broker begin moves.
+/// Starts the moves on a broker.
 ///
 /// # Errors
-/// The first refusal; moves that were not refused have begun.
+/// The first rejection. Moves that were not rejected have started.
 pub async fn begin(admin: &Admin, broker: NodeId, moves: &[DirectoryMove]) -> Result<(), CliError> {
     for ((topic, partition), outcome) in admin.move_between_log_dirs(broker, moves).await? {
         let Err(refused) = outcome else { continue };

@@ -1,4 +1,4 @@
-//! Shows the disks of brokers, and how far the replicas are that move between them.
+//! Shows the brokers' disks and the progress of replica moves between them.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -14,12 +14,12 @@ use crate::output::{CliError, shown_bytes, write_json};
 use crate::table::Table;
 use crate::time::shown;
 
-/// The time over which the speed of moves is measured.
+/// The interval over which the speed of moves is measured.
 const MEASURED_OVER: Duration = Duration::from_secs(1);
 
 type BrokerDirectories = Vec<(NodeId, Vec<LogDirStatus>)>;
 
-/// A replica that moves.
+/// A replica that is moving between directories.
 struct MovingReplica {
     broker: NodeId,
     topic: String,
@@ -28,7 +28,7 @@ struct MovingReplica {
     to: String,
     copied_bytes: i64,
     bytes: i64,
-    /// Of the copy, since the first look.
+    /// The estimated remaining time, based on the copy's progress since the first sample.
     seconds_left: Option<u64>,
 }
 

@@ -1,7 +1,7 @@
 //! Copies the registers and the stack of each thread of another process.
 //!
-//! A thread is stopped with `PTRACE_SEIZE` and `PTRACE_INTERRUPT`, which send it no signal, and let
-//! go at once. If this process ends in between, the kernel lets it go.
+//! Each thread is stopped with `PTRACE_SEIZE` and `PTRACE_INTERRUPT`, which send it no signal, and
+//! resumed immediately. If this process exits in between, the kernel resumes the thread.
 
 use std::fmt;
 use std::fs::{self, File};
@@ -16,21 +16,21 @@ use nix::sys::signal::Signal;
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::Pid;
 
-/// The most of a stack that is copied.
+/// The maximum number of bytes copied from a stack.
 const MAX_STACK_BYTES: usize = 256 << 10;
-/// A thread that has not stopped after this time waits in the kernel.
+/// A thread that has not stopped within this time is blocked in the kernel.
 const PATIENCE: Duration = Duration::from_millis(50);
 
-/// The registers that lead to the callers of a function.
+/// The registers needed to unwind a stack.
 #[derive(Clone, Copy, Debug)]
 pub struct Registers {
-    /// The next instruction.
+    /// The instruction pointer.
     pub instruction: u64,
-    /// The end of the stack that is in use.
+    /// The stack pointer.
     pub stack: u64,
     /// The frame pointer, if it is known.
     pub frame: Option<u64>,
-    /// On aarch64, where the function returns to; else 0.
+    /// The return address on aarch64; 0 on other architectures.
     #[cfg_attr(
         not(target_arch = "aarch64"),
         expect(dead_code, reason = "it has no such register")
@@ -38,18 +38,18 @@ pub struct Registers {
     pub link: u64,
 }
 
-/// A thread as it was when it stood still.
+/// The state of a thread while it was stopped.
 #[derive(Debug)]
 pub struct Snapshot {
     /// The thread's id.
     pub thread: u32,
-    /// Its registers.
+    /// The thread's register values.
     pub registers: Registers,
-    /// Its stack, from the register `stack` on.
+    /// The stack contents, starting at the stack pointer.
     pub memory: Vec<u8>,
 }
 
-/// Why there are no stacks.
+/// The reason why stacks could not be captured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NoStacks {
     process: u32,
@@ -82,7 +82,7 @@ impl fmt::Display for NoStacks {
     }
 }
 
-/// Copies every thread. Those that end meanwhile are left out.
+/// Takes a snapshot of every thread, skipping those that exit in the meantime.
 ///
 /// # Errors
 /// [`NoStacks`] if the kernel does not permit it.
@@ -90,8 +90,8 @@ pub fn capture(process: u32, threads: &[ThreadState]) -> Result<Vec<Snapshot>, N
     let refused = |error| NoStacks { process, error };
     let memory = File::open(format!("/proc/{process}/mem"));
     let memory = memory.map_err(|error| refused(errno(&error)))?;
-    // On a thread of its own: when it ends, the kernel lets go every thread that it has seized,
-    // also one that did not stop in time and would do so later.
+    // Use a dedicated thread: when it exits, the kernel detaches every thread that it seized,
+    // including any that did not stop in time and would stop later.
     let seize_all = || {
         let snapshots = threads.iter().map(|thread| snapshot(process, thread, &memory));
         snapshots.filter(|it| !matches!(it, Err(Errno::ESRCH))).collect::<Result<Vec<_>, _>>()
@@ -111,7 +111,8 @@ fn snapshot(process: u32, thread: &ThreadState, memory: &File) -> Result<Snapsho
         stack.truncate(copied);
         Snapshot { thread: thread.id, registers, memory: stack }
     };
-    // A thread that waits for a device cannot be stopped; the kernel tells where it called it.
+    // A thread that is blocked on a device cannot be stopped, but the kernel reports where it made
+    // the system call.
     let waits = thread.state == UNINTERRUPTIBLE;
     let stopped = if waits { None } else { StoppedThread::seize(thread.id)? };
     match stopped {
@@ -120,7 +121,7 @@ fn snapshot(process: u32, thread: &ThreadState, memory: &File) -> Result<Snapsho
     }
 }
 
-/// The registers of a thread that waits in the kernel: see proc_pid_syscall(5).
+/// Reads the registers of a thread that is blocked in the kernel. See proc_pid_syscall(5).
 fn registers_in_kernel(process: u32, thread: u32) -> Option<Registers> {
     let text = fs::read_to_string(format!("/proc/{process}/task/{thread}/syscall")).ok()?;
     let mut fields = text.split_whitespace().rev();
@@ -129,15 +130,15 @@ fn registers_in_kernel(process: u32, thread: u32) -> Option<Registers> {
     Some(Registers { instruction, stack, frame: None, link: 0 })
 }
 
-/// A thread that stands still until this is dropped.
+/// A thread that stays stopped until this is dropped.
 struct StoppedThread {
     id: Pid,
-    /// A signal that was on its way to the thread.
+    /// A signal that was about to be delivered to the thread.
     signal: Option<Signal>,
 }
 
 impl StoppedThread {
-    /// Stops a thread; none if it waits in the kernel and does not stop.
+    /// Stops a thread. Returns `None` if it is blocked in the kernel and does not stop.
     fn seize(thread: u32) -> Result<Option<Self>, Errno> {
         let id = Pid::from_raw(i32::try_from(thread).map_err(|_| Errno::ESRCH)?);
         ptrace::seize(id, ptrace::Options::empty())?;

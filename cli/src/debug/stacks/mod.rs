@@ -1,7 +1,7 @@
-//! The functions in which the threads of another process are, with those that called them.
+//! Stack traces of the threads of another process.
 //!
-//! Each thread stands still while its registers and its stack are copied, which takes less than a
-//! tenth of a millisecond. All else is found out from the copy.
+//! Each thread is paused while its registers and stack are copied, which takes less than 0.1 ms.
+//! Everything else is derived from the copy.
 
 mod capture;
 mod program;
@@ -13,24 +13,24 @@ use milena_broker::system::threads::ThreadState;
 pub use self::capture::NoStacks;
 use self::program::Program;
 
-/// The most functions of a stack that are shown.
+/// The maximum number of frames shown per stack.
 const MAX_FRAMES: usize = 48;
-/// Functions that only start a thread: they and their callers say nothing.
+/// Thread entry functions. They and their callers carry no useful information.
 const THREAD_STARTS: [&str; 2] = ["__rust_begin_short_backtrace", "lang_start_internal"];
 
-/// Threads that are at the same place.
+/// Threads that have the same stack trace.
 #[derive(Debug, PartialEq, Eq)]
 pub struct CommonStack {
     /// The ids of the threads.
     pub threads: Vec<u32>,
-    /// The functions, the innermost first. Empty if the stack could not be read.
+    /// The function names, innermost first. Empty if the stack could not be read.
     pub functions: Vec<String>,
 }
 
-/// The stacks of a process, the threads with the same one together.
+/// Captures the stack traces of a process, grouping threads whose traces are identical.
 ///
 /// # Errors
-/// [`NoStacks`] if the kernel does not permit to look.
+/// [`NoStacks`] if the kernel does not permit tracing the process.
 pub fn stacks_of(process: u32, threads: &[ThreadState]) -> Result<Vec<CommonStack>, NoStacks> {
     let program = Program::read(process);
     let snapshots = capture::capture(process, threads)?;
@@ -67,7 +67,7 @@ mod tests {
 
     use super::*;
 
-    /// A child that ends with the test.
+    /// A child process that is killed when the test ends.
     struct Sleeper(Child);
 
     impl Drop for Sleeper {
@@ -77,11 +77,10 @@ mod tests {
         }
     }
 
-    /// An operator would learn that a thread stands still, and not where; or the process would
-    /// stand still after the look.
+    /// The stack trace shows where a thread is blocked, and the process keeps running afterwards.
     #[test]
     fn the_place_of_another_process_is_found_and_it_goes_on() {
-        // `cat` reads its input, which stays open and empty.
+        // `cat` blocks on its input, which stays open and empty.
         let child = Command::new("cat").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
         let mut child = Sleeper(child.unwrap());
         let process = child.0.id();
@@ -91,7 +90,7 @@ mod tests {
         }
         let stacks = match stacks_of(process, &threads_of(Some(process))) {
             Ok(stacks) => stacks,
-            // Where tests run without the right, the report says so.
+            // If the tests run without ptrace permission, the error must say so.
             Err(refused) => return assert!(refused.to_string().contains("ptrace"), "{refused}"),
         };
         let [only] = stacks.as_slice() else { panic!("{stacks:?}") };

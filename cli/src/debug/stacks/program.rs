@@ -1,4 +1,4 @@
-//! The program and the libraries of a process: how their functions use the stack, and their names.
+//! Unwind tables and symbol names of a process's executable and libraries.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -15,23 +15,24 @@ use object::{
 
 use super::capture::{Registers, Snapshot};
 
-/// What is mapped into a process, and can find the callers of a function.
+/// The files mapped into a process, with an unwinder for their code.
 pub struct Program {
     files: Vec<MappedFile>,
     unwinder: UnwinderNative<Vec<u8>, MayAllocateDuringUnwind>,
 }
 
-/// A program or library in the memory of a process.
+/// An executable or library mapped into a process.
 struct MappedFile {
-    /// Where it can be read, also if the process sees other files than this one.
+    /// A path at which it can be read, even if the process sees a different file system than this
+    /// one.
     path: String,
     memory: Range<u64>,
-    /// How much higher it is in memory than it says of itself.
+    /// The load bias: the address in memory minus the address that the file declares.
     bias: u64,
 }
 
 impl Program {
-    /// Reads what is mapped into a process. Files that cannot be read are left out.
+    /// Reads the files mapped into a process, skipping those that cannot be read.
     pub fn read(process: u32) -> Self {
         let maps = fs::read_to_string(format!("/proc/{process}/maps")).unwrap_or_default();
         let program = fs::read_link(format!("/proc/{process}/exe")).unwrap_or_default();
@@ -39,7 +40,7 @@ impl Program {
         let mut files = Vec::new();
         for (path, mapped) in mapped_files(&maps) {
             let path = if program.as_os_str() == path {
-                // Also if it was replaced by a newer version.
+                // This path works even if the binary was replaced by a newer version.
                 format!("/proc/{process}/exe")
             } else {
                 format!("/proc/{process}/root{path}")
@@ -52,7 +53,7 @@ impl Program {
         Self { files, unwinder }
     }
 
-    /// The places in the functions of a stack, the innermost first.
+    /// Returns the code addresses of a stack's frames, innermost first.
     pub fn unwind(&self, snapshot: &Snapshot, most: usize) -> Vec<u64> {
         let Snapshot { registers, memory, .. } = snapshot;
         let start = registers.stack;
@@ -67,7 +68,7 @@ impl Program {
         let mut frames =
             self.unwinder.iter_frames(registers.instruction, native, &mut cache, &mut read);
         let mut places = Vec::new();
-        // An error is an end like any other: what was found until then counts.
+        // An error just ends the walk; the frames found so far are kept.
         while places.len() < most
             && let Ok(Some(frame)) = frames.next()
         {
@@ -79,8 +80,8 @@ impl Program {
         places
     }
 
-    /// Where the stack has the first pair of a frame pointer and a place to return to. Stands in
-    /// for the frame pointer of a thread that cannot be stopped.
+    /// Scans the stack for the first pair of frame pointer and return address. This substitutes for
+    /// the frame pointer of a thread that cannot be stopped.
     fn first_frame(
         &self,
         start: u64,
@@ -97,7 +98,7 @@ impl Program {
         }
     }
 
-    /// The names of the functions at these places.
+    /// Resolves code addresses to function names.
     pub fn names(&self, places: &BTreeSet<u64>) -> BTreeMap<u64, String> {
         let mut names = BTreeMap::new();
         for file in &self.files {
@@ -120,19 +121,19 @@ fn native(registers: &Registers, frame: u64) -> framehop::UnwindRegsNative {
     framehop::UnwindRegsNative::new_with_ptr_auth_mask(mask, link, stack, frame)
 }
 
-/// A part of a file in memory.
+/// A region of a file that is mapped into memory.
 struct Mapping {
     memory: Range<u64>,
-    /// Where it begins in the file.
+    /// The offset in the file.
     position: u64,
     is_code: bool,
 }
 
-/// The files of `/proc/PID/maps` that have code.
+/// Parses `/proc/PID/maps` and returns the files that contain code.
 fn mapped_files(maps: &str) -> BTreeMap<&str, Vec<Mapping>> {
     let mut files: BTreeMap<&str, Vec<Mapping>> = BTreeMap::new();
     for line in maps.lines() {
-        // Address, rights, position, device, inode, path: see proc_pid_maps(5).
+        // Address, permissions, offset, device, inode, path: see proc_pid_maps(5).
         let mut fields = line.splitn(6, ' ');
         let (Some(addresses), Some(rights), Some(position)) =
             (fields.next(), fields.next(), fields.next())
@@ -158,7 +159,8 @@ fn open(path: String, parts: &[Mapping]) -> Option<(MappedFile, Module<Vec<u8>>)
     let bytes = ReadCache::new(File::open(&path).ok()?);
     let object = object::File::parse(&bytes).ok()?;
     let code = parts.iter().find(|part| part.is_code)?;
-    // A program has one segment with code. Its mapping begins at the page of its first byte.
+    // An executable has one code segment. Its mapping starts at the page that contains its first
+    // byte.
     let segment = object.segments().find(
         |segment| matches!(segment.flags(), SegmentFlags::Elf { p_flags } if p_flags & PF_X != 0),
     )?;
@@ -202,7 +204,7 @@ impl MappedFile {
             let first = here.partition_point(|place| *place < inside.start);
             for place in here.iter().skip(first).take_while(|place| inside.contains(place)) {
                 if let Ok(name) = symbol.name() {
-                    // Without the hash at its end.
+                    // The alternate format omits the trailing hash.
                     let name = format!("{:#}", rustc_demangle::demangle(name));
                     names.entry(*place).or_insert(name);
                 }

@@ -5,7 +5,7 @@ use milena_harness::process::broker::until;
 use super::name::Name;
 use super::node::{Node, start_all, voters_setting};
 
-/// A new node that waits for two others, which never start.
+/// Starts a new node that waits for two others, which never start.
 fn waiting_node() -> (Node, [Node; 2]) {
     let (mut node, absent) = (Node::new(), [Node::new(), Node::new()]);
     let servers = [&node, &absent[0], &absent[1]].map(Node::second_address).join(",");

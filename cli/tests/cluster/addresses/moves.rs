@@ -6,7 +6,8 @@ use milena_harness::milena;
 
 use super::node::{Node, start_all};
 
-/// Sessions that outlast the tests: a broker that waited for that of its last run would not start.
+/// Sessions that outlast the tests, so a broker that waited for its previous session to expire
+/// would never start.
 const LONG_SESSIONS: &str = "broker.session.timeout.ms=600000";
 
 /// Waits until the metadata log has these addresses of the voters.

@@ -40,7 +40,7 @@ impl Name {
         self.state.responses.store(0, Ordering::SeqCst);
     }
 
-    /// The number of connections on which the current target has responded.
+    /// Returns the number of connections on which the current target has responded.
     pub fn responses(&self) -> usize {
         self.state.responses.load(Ordering::SeqCst)
     }

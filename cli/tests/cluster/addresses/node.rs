@@ -13,8 +13,8 @@ use milena_harness::milena;
 use milena_harness::process::broker::until;
 use milena_protocol::api::create_topics::{CreateTopicsRequest, CreateTopicsTopic};
 
-/// Free ports that no other node of these tests gets. They are below the system's range for port 0
-/// and outgoing connections, so they stay free while a node is down.
+/// Returns free ports that no other node in these tests gets. They are below the ephemeral range,
+/// so they stay free while a node is down.
 fn free_ports(count: usize) -> Vec<u16> {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     let next = || (std::process::id() + NEXT.fetch_add(1, Ordering::Relaxed)) % 1000;
@@ -29,7 +29,7 @@ pub struct Node {
     /// The port of the listener for controllers or nodes, if it has one.
     pub second_port: u16,
     http_port: u16,
-    /// Ports that it has left. Like the address of a stopped container, they never respond.
+    /// Ports that it no longer uses. Like the address of a stopped container, they never respond.
     abandoned: Vec<TcpListener>,
     child: Option<Child>,
 }
@@ -54,7 +54,7 @@ impl Node {
         self.root.path().join("data")
     }
 
-    /// The settings of a node whose controller has a listener of its own.
+    /// Returns the settings of a node whose controller has its own listener.
     pub fn with_controller_listener(&self, id: usize) -> Vec<String> {
         let (clients, controllers) = (self.address(), self.second_address());
         vec![
@@ -64,7 +64,8 @@ impl Node {
         ]
     }
 
-    /// Starts it without waiting. Words that begin with `--` are options, the others settings.
+    /// Starts the node without waiting. Words that start with `--` are options, the others
+    /// settings.
     pub fn spawn(&mut self, words: &[String]) {
         let defaults = [
             format!("log.dirs={}", self.data().display()),
@@ -83,7 +84,7 @@ impl Node {
         self.child = Some(command.stdout(output).spawn().unwrap());
     }
 
-    /// Starts it, and waits until it serves clients.
+    /// Starts the node and waits until it serves clients.
     pub fn start(&mut self, words: &[String]) {
         self.spawn(words);
         self.until_serving();
@@ -104,7 +105,7 @@ impl Node {
         }
     }
 
-    /// Sends it a signal, and waits until it has ended.
+    /// Sends the node a signal and waits until it exits.
     pub fn end_by(&mut self, signal: &str) -> ExitStatus {
         let child = self.child.as_mut().unwrap();
         let sent = Command::new("kill").args([signal, &child.id().to_string()]).status();
@@ -113,8 +114,8 @@ impl Node {
         self.child.take().unwrap().wait().unwrap()
     }
 
-    /// Kills it and gives it what a new container has: other ports, and its files in a place where
-    /// it cannot tell that nothing of them was lost.
+    /// Kills the node and gives it what a new container has: different ports, and its files in a
+    /// location where it cannot rule out data loss.
     pub fn relocate(&mut self) {
         self.kill();
         let old = [self.address(), self.second_address()];
@@ -134,7 +135,7 @@ impl Node {
         fs::remove_dir_all(self.data()).unwrap();
     }
 
-    /// The response to a GET; empty if there is none.
+    /// Returns the response to a GET request, or an empty string if there is none.
     pub fn get(&self, path: &str) -> String {
         let mut response = String::new();
         if let Ok(mut stream) = TcpStream::connect(("127.0.0.1", self.http_port)) {
@@ -155,7 +156,7 @@ impl Node {
         response
     }
 
-    /// Runs a command of `milena` against this node.
+    /// Runs a `milena` command against this node.
     pub fn run(&self, line: &str) -> Output {
         let mut command = Command::new(milena());
         command.args(line.split(' '));
@@ -176,7 +177,7 @@ impl Node {
         });
     }
 
-    /// Sends CreateTopics to this very node, and waits for the response.
+    /// Sends CreateTopics directly to this node, and waits for the response.
     pub fn create_topic(&self, name: &str) {
         let topic = CreateTopicsTopic {
             name: name.into(),
@@ -211,7 +212,7 @@ pub fn start_all(nodes: &mut [Node], words: impl Fn(usize, &Node) -> Vec<String>
     nodes.iter().for_each(Node::until_serving);
 }
 
-/// `controller.quorum.voters` with these addresses, for the ids from 1 on.
+/// Builds `controller.quorum.voters` from these addresses, with ids starting at 1.
 pub fn voters_setting(addresses: impl Iterator<Item = String>) -> String {
     let voters: Vec<String> = (1..).zip(addresses).map(|(id, at)| format!("{id}@{at}")).collect();
     format!("controller.quorum.voters={}", voters.join(","))

@@ -1,4 +1,4 @@
-//! Replicas and voters that find less at their start than they had, and logs behind symbolic links.
+//! Replicas and voters that are missing data on startup, and logs behind symbolic links.
 
 mod links;
 mod partitions;

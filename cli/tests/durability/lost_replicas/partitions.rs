@@ -12,7 +12,7 @@ use super::support::*;
 const TOPIC_RESOURCE: i8 = 2;
 const UNCLEAN: (&str, &str) = ("unclean.leader.election.enable", "true");
 
-/// Controller 1, and brokers from 2 on.
+/// Starts controller 1, and brokers with ids from 2.
 fn split(brokers: usize, settings: &[&str]) -> Cluster {
     Cluster::split(1, brokers, FindBy::Voters, settings)
 }

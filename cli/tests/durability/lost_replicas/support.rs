@@ -1,4 +1,4 @@
-//! What the tests share: writing records, damaging files, and checking the outcome.
+//! Shared helpers: writing records, damaging files, and checking the outcome.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -13,11 +13,11 @@ use milena_protocol::api::metadata::MetadataPartition;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::record::run::Batches;
 
-/// The records in each topic, one in each batch.
+/// The number of records in each topic, one per batch.
 pub const RECORDS: i64 = 20;
 pub const METADATA_LOG: &str = "__cluster_metadata-0";
 
-/// The only partition of a topic, as a running broker sees it.
+/// Returns the only partition of a topic, as a running broker sees it.
 pub fn partition(cluster: &Cluster, name: &str) -> MetadataPartition {
     topic(&mut cluster.connect(), name).partitions.pop().unwrap_or_default()
 }
@@ -67,7 +67,7 @@ pub fn until_all_have(cluster: &Cluster, name: &str, records: i64) {
     }
 }
 
-/// Whether `milena cluster health` succeeds, and what it prints.
+/// Returns whether `milena cluster health` succeeds, and its output.
 pub fn health(cluster: &Cluster) -> (bool, String) {
     let address = &cluster.brokers().next().expect("a running broker").process().address;
     let arguments = ["cluster", "health", "--json", "--bootstrap", address];
@@ -79,7 +79,7 @@ pub fn until_healthy(cluster: &Cluster) {
     until("the cluster is healthy", || health(cluster).0);
 }
 
-/// Waits until health fails and says this.
+/// Waits until the health check fails with this text.
 pub fn until_reported(cluster: &Cluster, text: &str) {
     until(&format!("health reports: {text}"), || {
         let (is_healthy, report) = health(cluster);
@@ -87,7 +87,7 @@ pub fn until_reported(cluster: &Cluster, text: &str) {
     });
 }
 
-/// The directory of a topic's log on a node.
+/// Returns the directory of a topic's log on a node.
 pub fn log_of(cluster: &mut Cluster, node: i32, name: &str) -> PathBuf {
     cluster.node(node).directory().join(format!("{name}-0"))
 }
@@ -96,14 +96,14 @@ pub fn first_segment(log: &Path) -> PathBuf {
     log.join("00000000000000000000.log")
 }
 
-/// Cuts a log's first segment behind so many batches.
+/// Truncates a log's first segment after `count` batches.
 pub fn keep_batches(log: &Path, count: usize) {
     let bytes = fs::read(first_segment(log)).unwrap();
     let kept: usize = Batches::new(&bytes).take(count).map(|batch| batch.total_bytes()).sum();
     fs::write(first_segment(log), &bytes[..kept]).unwrap();
 }
 
-/// The files of a directory whose names end like this, in order.
+/// Lists the files in a directory whose names end with `suffix`, sorted.
 pub fn files_ending(directory: &Path, suffix: &str) -> Vec<PathBuf> {
     let paths = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
     let mut found: Vec<_> = paths.filter(|path| path.to_string_lossy().ends_with(suffix)).collect();

@@ -12,7 +12,7 @@ use milena_protocol::ids::{LeaderEpoch, NodeId, Offset};
 
 use super::support::*;
 
-/// Whether voter 2 would vote for voter 3, were that to have two records of this epoch.
+/// Returns whether voter 2 would vote for voter 3 if that had two records of this epoch.
 fn grants_pre_vote(address: &str, epoch: LeaderEpoch) -> bool {
     let mut connection = None;
     until("the voter listens", || {
@@ -34,7 +34,7 @@ fn grants_pre_vote(address: &str, epoch: LeaderEpoch) -> bool {
     response.vote_granted
 }
 
-/// Commits a topic on voters 1 and 2 only, damages voter 2, and asks for its vote.
+/// Commits a topic on voters 1 and 2 only, damages voter 2, and requests its vote.
 fn survives(damage: impl Fn(&Path)) {
     let mut cluster = Cluster::start(3, &[]);
     cluster.until_live(&[1, 2, 3]);

@@ -30,7 +30,7 @@ const RETRIABLE: [ErrorCode; 5] = [
     ErrorCode::CONCURRENT_TRANSACTIONS,
     ErrorCode::UNSTABLE_OFFSET_COMMIT,
 ];
-/// The archives grow older, and their offsets must not expire.
+/// The archives keep ageing, and their offsets must not expire.
 const SETTINGS: [&str; 3] = [
     "offsets.retention.minutes=2000000000",
     "transaction.state.log.replication.factor=1",
@@ -110,7 +110,7 @@ impl Fixture {
         self.processes = processes;
     }
 
-    /// The output of a command, once it succeeds.
+    /// Repeats a command until it succeeds, and returns its output.
     pub fn run(&self, line: &str) -> String {
         let mut stdout = Vec::new();
         until(line, || {
@@ -130,8 +130,8 @@ impl Fixture {
         self.run("cluster features upgrade milena.version=1");
     }
 
-    /// Whether the last record of a group in a partition of `__consumer_offsets` has a value; none
-    /// if there is no record.
+    /// Returns whether a group's last record in a partition of `__consumer_offsets` has a value, or
+    /// `None` if there is no record.
     pub fn is_stored(&self, group: &str, partition: i32) -> Option<bool> {
         let line = format!("topic consume __consumer_offsets -e -p {partition} -f %S,%k\\n");
         let records = self.run(&line);
@@ -167,7 +167,7 @@ impl Fixture {
         value
     }
 
-    /// The committed offset of a group once no transaction is pending, or −1.
+    /// Returns a group's committed offset once no transaction is pending, or −1.
     pub fn committed(&self, group: &str) -> i64 {
         let partition_indexes = vec![PartitionIndex(0)];
         let request = OffsetFetchRequest {

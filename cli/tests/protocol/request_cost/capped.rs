@@ -103,14 +103,14 @@ impl CappedNode {
         std::fs::read_to_string(format!("/proc/{}/{name}", self.rest.process.id())).unwrap()
     }
 
-    /// The largest resident memory so far.
+    /// Returns the peak resident memory so far.
     pub fn peak_kib(&self) -> u64 {
         let status = self.proc_file("status");
         let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("it runs");
         line.split_whitespace().next().unwrap().parse().unwrap()
     }
 
-    /// The sum of `utime` and `stime`.
+    /// Returns the sum of `utime` and `stime`.
     fn cpu_ticks(&self) -> u64 {
         let stat = self.proc_file("stat");
         let fields = stat.rsplit_once(')').unwrap().1.split_whitespace();
@@ -118,17 +118,17 @@ impl CappedNode {
     }
 }
 
-/// A name nearly as long as the protocol allows.
+/// Returns a name nearly as long as the protocol allows.
 pub fn long_name() -> Text {
     "n".repeat(32_000).into()
 }
 
-/// Different names that differ in a number.
+/// Generates distinct numbered names.
 pub fn names(count: usize) -> impl Iterator<Item = Text> {
     (0..count).map(|index| format!("name-{index:07}").into())
 }
 
-/// The first partitions of a topic.
+/// Returns the first `count` partition indexes.
 pub fn partitions(count: i32) -> impl Iterator<Item = PartitionIndex> {
     (0..count).map(PartitionIndex)
 }

@@ -7,7 +7,7 @@ use milena_protocol::error_code::ErrorCode;
 
 use super::capped::CappedNode;
 
-/// 9 kB whose case the crate `regex` folds for seconds.
+/// Returns a 9 kB expression that takes the `regex` crate seconds to case-fold.
 fn wide_classes() -> String {
     format!("(?i)t|{}", r"\p{Any}".repeat(1300))
 }

@@ -16,7 +16,7 @@ fn node_with(batch: Bytes) -> CappedNode {
     node
 }
 
-/// A JSON array of 4 MB, which takes 100 times that as a tree.
+/// Returns a JSON array of 4 MB, which takes 100 times that when parsed into a tree.
 fn small_objects() -> String {
     format!("[{}\n{{\"last\":\"found-it\"}}]", "{\"\":0},".repeat(600_000))
 }

@@ -11,7 +11,7 @@ use milena_protocol::record::{BatchBuilder, BatchOptions, Compression};
 
 use super::capped::{CappedNode, long_name};
 
-/// A Zstandard batch of equal records.
+/// Builds a Zstandard batch of identical records.
 pub fn compressed(records: usize, value: &[u8], headers: &[(&str, Option<&[u8]>)]) -> Bytes {
     let options = BatchOptions { compression: Compression::Zstd, ..Default::default() };
     let mut builder = BatchBuilder::new(options);

@@ -1,4 +1,4 @@
-//! What a request names several times is answered once.
+//! An item that a request names several times appears once in the response.
 
 use milena_harness::process::broker::{fetch_partition, fetch_request};
 use milena_protocol::api::consumer_group_describe::ConsumerGroupDescribeRequest;

@@ -1,4 +1,4 @@
-//! Which answers the consumer uses, without a broker.
+//! Tests of which responses the consumer uses, without a broker.
 
 use milena_protocol::api::metadata::{
     MetadataBroker, MetadataPartition, MetadataResponse, MetadataTopic,
@@ -17,7 +17,7 @@ fn consumer() -> Consumer {
     Consumer::new(&client, ConsumerOptions::default())
 }
 
-/// The partition that the consumer would fetch now.
+/// Returns the partition that the consumer would fetch now.
 fn wanted(consumer: &Consumer) -> FetchTarget {
     let (key, assigned) = consumer.partitions.iter().next().unwrap();
     FetchTarget {
@@ -29,7 +29,7 @@ fn wanted(consumer: &Consumer) -> FetchTarget {
     }
 }
 
-/// A leader's answer with one record.
+/// Builds a leader's response with one record.
 fn answer(node_id: i32, wanted: &FetchTarget) -> FetchOutcome {
     let record = ConsumedRecord {
         topic: Arc::clone(&wanted.key.0),
@@ -55,8 +55,7 @@ fn offsets(consumer: &Consumer) -> Vec<i64> {
     consumer.ready.iter().map(|record| record.offset.0).collect()
 }
 
-/// A partition that is unassigned and assigned again at another offset would return records from
-/// the old position.
+/// A partition that is reassigned at another offset must not return records from the old position.
 #[test]
 fn an_answer_for_an_earlier_assignment_is_not_used() {
     let mut consumer = consumer();
@@ -74,7 +73,7 @@ fn an_answer_for_an_earlier_assignment_is_not_used() {
     assert_eq!(offsets(&consumer), [0; 0]);
 }
 
-/// Records would be returned twice if an old and a new leader both answered.
+/// Records are not duplicated if both the old and the new leader respond.
 #[test]
 fn of_two_answers_for_one_position_the_first_is_used() {
     let mut consumer = consumer();
@@ -87,7 +86,7 @@ fn of_two_answers_for_one_position_the_first_is_used() {
     assert_eq!(offsets(&consumer), [5, 6]);
 }
 
-/// A consumer that knows a topic whose partitions have these leaders. No broker runs.
+/// Creates a consumer that knows a topic whose partitions have these leaders. No broker runs.
 fn with_leaders(leaders: &[i32]) -> Consumer {
     let consumer = consumer();
     let partition = |(index, leader): (i32, &i32)| MetadataPartition {
@@ -116,7 +115,7 @@ fn assigned(consumer: &Consumer, partition: i32) -> &AssignedPartition {
     &consumer.partitions[&(Arc::from("t"), PartitionIndex(partition))]
 }
 
-/// One partition without a leader would keep all the others from being read.
+/// The other partitions are read while one has no leader.
 #[tokio::test]
 async fn a_partition_without_leader_holds_up_no_other() {
     let mut consumer = with_leaders(&[1, -1, 2]);
@@ -143,8 +142,7 @@ async fn a_partition_without_leader_holds_up_no_other() {
     );
 }
 
-/// Each partition would cost a request of its own, one after the other, before the first record is
-/// read.
+/// Starting offsets take one request per leader, not one per partition.
 #[tokio::test]
 async fn starts_are_looked_for_together() {
     let mut consumer = with_leaders(&[1, 1, 2, -1]);
@@ -172,7 +170,7 @@ async fn starts_are_looked_for_together() {
     assert_eq!(consumer.leaders_in_flight, BTreeSet::from([NodeId(1)]));
 }
 
-/// A consumer of a partition without a leader would wait for ever without an error.
+/// A consumer of a leaderless partition gets an error instead of waiting forever.
 #[tokio::test(start_paused = true)]
 async fn a_start_that_is_not_found_is_told() {
     let mut consumer = with_leaders(&[-1]);

@@ -28,7 +28,7 @@ impl ClassicMemberHarness {
         Self { member, now, outputs: Vec::new() }
     }
 
-    /// A follower that reads partitions in generation 1.
+    /// Creates a follower that consumes partitions in generation 1.
     fn reading(assignors: &[ClassicAssignor], partitions: &[i32]) -> Self {
         let mut play = Self::new(assignors);
         play.step(MemberInput::Tick);
@@ -81,7 +81,7 @@ impl ClassicMemberHarness {
         self.step(MemberInput::Answered(CoordinatorResponse::Heartbeat(answer)));
     }
 
-    /// The outputs since the last call, as text.
+    /// Returns the outputs since the last call, as text.
     fn said(&mut self) -> Vec<String> {
         let shown = |keys: &BTreeSet<Key>| {
             keys.iter().map(|key| key.1.to_string()).collect::<Vec<_>>().join(",")
@@ -106,7 +106,7 @@ impl ClassicMemberHarness {
                 Some(format!("join as {:?}", &*join.member_id))
             }
             MemberAction::Ask(CoordinatorRequest::Sync(sync)) => {
-                // Kafka refuses a SyncGroup that does not repeat the agreed protocol.
+                // Kafka rejects a SyncGroup that does not repeat the agreed protocol.
                 assert_eq!(sync.protocol_type.as_deref(), Some("consumer"));
                 assert_eq!(sync.protocol_name.as_deref(), Some("range"));
                 Some(format!("sync {}", sync.assignments.len()))
@@ -128,7 +128,7 @@ impl ClassicMemberHarness {
 const EAGER: &[ClassicAssignor] = &[ClassicAssignor::Range, ClassicAssignor::CooperativeSticky];
 const COOPERATIVE: &[ClassicAssignor] = &[ClassicAssignor::CooperativeSticky];
 
-/// The group would never learn its assignments, or the leader never its own.
+/// The leader computes the group's assignments and receives its own.
 #[test]
 fn a_leader_counts_and_assigns() {
     let mut play = ClassicMemberHarness::new(EAGER);
@@ -150,7 +150,7 @@ fn a_leader_counts_and_assigns() {
     assert_eq!(play.said(), ["revoking 0,1 #1"]);
 }
 
-/// Two members would read the same partition during a rebalance with `range`.
+/// With `range`, two members must not consume the same partition during a rebalance.
 #[test]
 fn an_eager_member_gives_all_up_before_it_joins_again() {
     let mut play = ClassicMemberHarness::reading(EAGER, &[0, 1]);
@@ -167,8 +167,8 @@ fn an_eager_member_gives_all_up_before_it_joins_again() {
     assert_eq!(play.said(), ["sync 0", "assigned 1"]);
 }
 
-/// A cooperative member would stop reading at every rebalance, or never give up partitions that
-/// others get.
+/// A cooperative member keeps consuming during a rebalance, and gives up the partitions that others
+/// get.
 #[test]
 fn a_cooperative_member_reads_on() {
     let mut play = ClassicMemberHarness::reading(COOPERATIVE, &[0, 1]);
@@ -185,7 +185,7 @@ fn a_cooperative_member_reads_on() {
     assert_eq!(play.said(), ["sync 0"]);
 }
 
-/// A removed member would keep reading partitions of others, or never rejoin.
+/// A removed member stops consuming its former partitions and rejoins.
 #[test]
 fn a_removed_member_rejoins() {
     for (code, id) in [(ErrorCode::UNKNOWN_MEMBER_ID, ""), (ErrorCode::ILLEGAL_GENERATION, "me")] {
@@ -202,7 +202,7 @@ fn a_removed_member_rejoins() {
     assert_eq!(play.said(), ["beat 1", "lost 0", failed, "end"]);
 }
 
-/// The member would wait for an assignment of a generation that the group has left behind.
+/// The member must not wait for the assignment of a generation that has already ended.
 #[test]
 fn a_share_that_was_not_learned_is_asked_for_again() {
     let mut play = ClassicMemberHarness::new(EAGER);
@@ -219,7 +219,7 @@ fn a_share_that_was_not_learned_is_asked_for_again() {
     assert_eq!(play.said(), ["seek", "join as \"me\""]);
 }
 
-/// A subscription that changes during a rebalance would be lost.
+/// A subscription that changes during a rebalance is not lost.
 #[test]
 fn a_new_subscription_joins_again() {
     let mut play = ClassicMemberHarness::new(EAGER);
@@ -230,8 +230,7 @@ fn a_new_subscription_joins_again() {
     assert_eq!(play.said(), ["join as \"\"", "sync 0", "join as \"me\""]);
 }
 
-/// The group would wait for the session of a member that has left, or a static member would lose
-/// its partitions.
+/// The group need not wait for a session to expire, and a static member keeps its partitions.
 #[test]
 fn a_leaving_member_sends_leave_group_unless_it_is_static() {
     let mut play = ClassicMemberHarness::reading(EAGER, &[0]);
@@ -245,7 +244,7 @@ fn a_leaving_member_sends_leave_group_unless_it_is_static() {
     assert_eq!(play.said(), ["end"]);
 }
 
-/// A leaving member would first wait for a join that may never complete.
+/// A join may never complete, so leaving must not depend on it.
 #[test]
 fn a_leaving_member_does_not_wait_for_a_join() {
     let mut play = ClassicMemberHarness::reading(EAGER, &[0]);
@@ -267,7 +266,7 @@ fn a_leaving_member_does_not_wait_for_a_join() {
     );
 }
 
-/// A member whose application hangs would keep its partitions for ever.
+/// A member whose application hangs must not keep its partitions forever.
 #[test]
 fn a_member_that_stops_polling_leaves_and_rejoins() {
     let mut play = ClassicMemberHarness::reading(EAGER, &[0]);

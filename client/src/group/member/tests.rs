@@ -22,7 +22,7 @@ impl ConsumerMemberHarness {
         Self { member, now, outputs: Vec::new() }
     }
 
-    /// A member that owns partitions.
+    /// Creates a member that owns partitions.
     fn owning(partitions: &[i32]) -> Self {
         let mut play = Self::new(GroupOptions::new("g"));
         play.report(MemberInput::Tick);
@@ -80,7 +80,7 @@ impl ConsumerMemberHarness {
         self.step(MemberInput::Tick);
     }
 
-    /// The notices to the application since the last call, as text.
+    /// Returns the notices to the application since the last call, as text.
     fn told(&mut self) -> Vec<String> {
         let shown = |keys: &BTreeSet<Key>| {
             keys.iter().map(|key| key.1.to_string()).collect::<Vec<_>>().join(",")
@@ -111,7 +111,7 @@ fn owned(request: &ConsumerGroupHeartbeatRequest) -> Option<Vec<i32>> {
     Some(topics.iter().flat_map(|topic| topic.partitions.iter().map(|one| one.0)).collect())
 }
 
-/// The coordinator would refuse the new member, or process unchanged fields at every heartbeat.
+/// The coordinator needs every field to accept a new member, and only the changed ones afterwards.
 #[test]
 fn the_first_report_says_all_and_the_next_one_what_is_new() {
     let mut play = ConsumerMemberHarness::new(GroupOptions::new("g"));
@@ -129,8 +129,8 @@ fn the_first_report_says_all_and_the_next_one_what_is_new() {
     assert!(next.subscribed_topic_names.is_none() && owned(&next).is_none());
 }
 
-/// Partitions would be read before their topic's name is known, or the coordinator would never hear
-/// that they are read.
+/// Partitions are consumed only once their topic's name is known, and are then reported to the
+/// coordinator.
 #[test]
 fn what_is_assigned_is_taken_and_reported() {
     let mut play = ConsumerMemberHarness::new(GroupOptions::new("g"));
@@ -145,7 +145,7 @@ fn what_is_assigned_is_taken_and_reported() {
     assert!(play.asked().is_none(), "the partitions are reported once");
 }
 
-/// Two members would read one partition: it must be given up before it is reported.
+/// A partition must be given up before that is reported, or two members would consume it.
 #[test]
 fn what_is_revoked_is_reported_when_it_is_given_up() {
     let mut play = ConsumerMemberHarness::owning(&[0, 1]);
@@ -167,7 +167,7 @@ fn what_is_revoked_is_reported_when_it_is_given_up() {
     assert_eq!(play.told(), ["assigned 2"]);
 }
 
-/// A fenced member would keep reading partitions of others, or never rejoin.
+/// A fenced member stops consuming its former partitions and rejoins.
 #[test]
 fn a_fenced_member_begins_anew() {
     for code in [ErrorCode::FENCED_MEMBER_EPOCH, ErrorCode::UNKNOWN_MEMBER_ID] {
@@ -190,7 +190,7 @@ fn a_fenced_member_begins_anew() {
     }
 }
 
-/// Fields of a lost heartbeat would never be sent again.
+/// The fields of a lost heartbeat are sent again.
 #[test]
 fn after_a_question_without_an_answer_all_is_said_again() {
     let mut play = ConsumerMemberHarness::owning(&[0]);
@@ -206,7 +206,7 @@ fn after_a_question_without_an_answer_all_is_said_again() {
     assert_eq!(play.told(), ["seek"], "and nothing is lost");
 }
 
-/// A new subscription would take effect only at a later heartbeat, or an old expression would stay.
+/// A new subscription is sent without waiting for the next heartbeat, and replaces an old pattern.
 #[test]
 fn a_new_subscription_is_said_at_once() {
     let mut play = ConsumerMemberHarness::owning(&[0]);
@@ -219,7 +219,7 @@ fn a_new_subscription_is_said_at_once() {
     assert_eq!(report.subscribed_topic_names.unwrap().len(), 1);
 }
 
-/// A member whose application hangs would keep its partitions for ever.
+/// A member whose application hangs must not keep its partitions forever.
 #[test]
 fn a_member_that_stops_polling_leaves_and_rejoins() {
     let mut play = ConsumerMemberHarness::owning(&[0]);
@@ -235,8 +235,7 @@ fn a_member_that_stops_polling_leaves_and_rejoins() {
     assert_eq!(again.member_epoch, 0);
 }
 
-/// The group would wait for the session of a member that has left, or a static member would lose
-/// its partitions.
+/// The group need not wait for a session to expire, and a static member keeps its partitions.
 #[test]
 fn a_leaving_member_reports_it() {
     for (instance_id, epoch) in [(None, -1), (Some("one".to_owned()), -2)] {
@@ -255,7 +254,7 @@ fn a_leaving_member_reports_it() {
     assert_eq!(play.told(), ["end"], "it never joined");
 }
 
-/// A final refusal would be retried for ever without an error.
+/// A non-retriable error is reported instead of being retried forever.
 #[test]
 fn a_refusal_that_does_not_heal_is_told() {
     let mut play = ConsumerMemberHarness::owning(&[0]);

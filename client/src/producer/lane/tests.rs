@@ -15,7 +15,7 @@ fn options() -> ProducerOptions {
     ProducerOptions { linger: Duration::ZERO, batch_bytes: 1, ..ProducerOptions::default() }
 }
 
-/// A queue with this many batches of one record.
+/// Creates a queue with `batches` single-record batches.
 fn lane(batches: usize) -> PartitionQueue {
     let mut lane = PartitionQueue::default();
     let memory = Arc::new(Semaphore::new(1_000_000));
@@ -31,7 +31,7 @@ fn ready(lane: &PartitionQueue) -> bool {
     lane.is_ready(Instant::now() + Duration::from_secs(1), true, &options())
 }
 
-/// The next batch, if one may be sent.
+/// Takes the next batch, if one may be sent.
 fn next(lane: &mut PartitionQueue) -> Option<ProducerBatch> {
     ready(lane).then(|| lane.take(Some(IDENTITY))).flatten()
 }
@@ -54,8 +54,8 @@ fn refused(code: ErrorCode) -> ClientError {
     ClientError::Refused { what: "writing".into(), refused }
 }
 
-/// A new leader that refuses the first batch would accept the second, because it does not know the
-/// producer yet. The first batch would then be out of order for ever.
+/// Otherwise a new leader that rejects the first batch would accept the second, because it does not
+/// know the producer yet. The first batch would then be permanently out of order.
 #[test]
 fn the_first_batch_of_an_identity_goes_alone() {
     let mut lane = lane(3);
@@ -70,7 +70,7 @@ fn the_first_batch_of_an_identity_goes_alone() {
     assert_eq!((sequence(&second), sequence(&third)), (1, 2));
 }
 
-/// Batches would be written out of order after a retry.
+/// Retries preserve the order of batches.
 #[test]
 fn what_comes_back_leaves_again_in_order() {
     let mut lane = lane(4);
@@ -86,7 +86,7 @@ fn what_comes_back_leaves_again_in_order() {
     assert_eq!(again, [1, 2, 3]);
 }
 
-/// Sequences after a lost batch would have a permanent gap.
+/// Sequences restart after a lost batch, which would otherwise leave a permanent gap.
 #[test]
 fn after_a_loss_the_count_begins_anew() {
     let mut lane = lane(3);
@@ -108,8 +108,8 @@ fn lost() -> ClientError {
     ClientError::Disconnected { address: "broker".into(), why: "it was closed".into() }
 }
 
-/// A queue whose first batch is acknowledged and whose others were all sent and failed without an
-/// answer.
+/// Creates a queue whose first batch is acknowledged and whose other batches were sent but got no
+/// response.
 fn unanswered(batches: usize) -> PartitionQueue {
     let mut lane = lane(batches);
     let first = next(&mut lane).unwrap();
@@ -121,7 +121,7 @@ fn unanswered(batches: usize) -> PartitionQueue {
     lane
 }
 
-/// Gives the first batch up as if its time were over.
+/// Expires the first batch as if its delivery timeout had passed.
 fn expire_front(lane: &mut PartitionQueue) {
     let options = options();
     let began = Instant::now() - options.delivery_timeout;
@@ -129,7 +129,7 @@ fn expire_front(lane: &mut PartitionQueue) {
     lane.expire(Instant::now(), &options);
 }
 
-/// A batch whose answer was lost would be written again under another producer id once the batch
+/// A batch whose response was lost must not be written again under a new producer id when the batch
 /// before it is given up.
 #[test]
 fn what_may_be_written_keeps_its_sequence_until_the_broker_answers() {
@@ -158,7 +158,7 @@ fn what_may_be_written_keeps_its_sequence_until_the_broker_answers() {
     assert_eq!(fifth.sequenced, Some((NEXT, Sequence(0))));
 }
 
-/// Batches behind one that never arrived would be refused for ever, or lose their order.
+/// Batches that follow one that never arrived are eventually accepted, in order.
 #[test]
 fn what_the_broker_proves_missing_goes_on_under_a_new_identity() {
     let mut lane = unanswered(4);
@@ -181,7 +181,7 @@ fn what_the_broker_proves_missing_goes_on_under_a_new_identity() {
     assert_eq!(lane.take(Some(NEXT)).unwrap().sequenced, Some((NEXT, Sequence(1))));
 }
 
-/// A refusal by one leader would count as proof that the leader before it did not write the batch.
+/// A rejection by one leader does not prove that the previous leader did not write the batch.
 #[test]
 fn a_refusal_says_nothing_of_earlier_attempts() {
     let mut lane = unanswered(3);
@@ -196,7 +196,7 @@ fn a_refusal_says_nothing_of_earlier_attempts() {
     assert_eq!(next(&mut lane).unwrap().sequenced, Some((IDENTITY, Sequence(2))));
 }
 
-/// A queue whose batches all timed out would wait for an answer that never comes.
+/// A queue whose batches all timed out must not wait for a response that will never come.
 #[test]
 fn an_uncertain_batch_that_expires_holds_nothing_up() {
     let mut lane = unanswered(3);
@@ -207,7 +207,7 @@ fn an_uncertain_batch_that_expires_holds_nothing_up() {
     assert!(lane.unsettled.is_empty() && !lane.has_more());
 }
 
-/// A batch that was never sent would be held back by the loss of another one.
+/// The loss of one batch does not hold back another that was never sent.
 #[test]
 fn what_was_never_sent_needs_no_resolving() {
     let mut lane = lane(2);
@@ -216,7 +216,7 @@ fn what_was_never_sent_needs_no_resolving() {
     assert_eq!(second.sequenced, Some((IDENTITY, Sequence(0))));
 }
 
-/// A queue with one batch of `records` records, and another of one.
+/// Creates a queue with one batch of `records` records and another with a single record.
 fn wide_lane(records: usize) -> (PartitionQueue, Vec<Delivery>) {
     let options = ProducerOptions { linger: Duration::ZERO, ..ProducerOptions::default() };
     let memory = Arc::new(Semaphore::new(1_000_000));
@@ -233,8 +233,7 @@ fn wide_lane(records: usize) -> (PartitionQueue, Vec<Delivery>) {
     (lane, deliveries)
 }
 
-/// Records that fit would be refused along with their batch, or lose their order, sequences or
-/// offsets.
+/// Records that fit are not rejected with their batch, and keep their order, sequences and offsets.
 #[tokio::test]
 async fn a_batch_that_is_too_large_goes_on_in_halves() {
     let (mut lane, deliveries) = wide_lane(4);
@@ -263,7 +262,7 @@ async fn a_batch_that_is_too_large_goes_on_in_halves() {
     assert_eq!(offsets, [100, 101, 200, 201, 300]);
 }
 
-/// A single record that is too large would be split for ever, or fail others with it.
+/// An oversized record is not split forever and does not fail other records.
 #[tokio::test]
 async fn one_record_that_is_too_large_is_given_up_alone() {
     let (mut lane, deliveries) = wide_lane(2);
@@ -285,7 +284,7 @@ async fn one_record_that_is_too_large_is_given_up_alone() {
     assert_eq!(worked, [false, true, true]);
 }
 
-/// A timeout would not say that the broker is unreachable.
+/// A timeout error says that the broker is unreachable.
 #[test]
 fn what_is_given_up_says_what_stood_in_the_way() {
     let mut lane = lane(1);

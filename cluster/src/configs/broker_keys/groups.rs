@@ -1,4 +1,4 @@
-//! Keys of groups and their offsets.
+//! Group and offset settings.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use super::super::reasons::COORDINATOR;
 use super::super::values::{AssignorKind, GroupMigrationPolicy};
 
 keys! { GROUPS_KEYS =>
-    /// The shortest time between two assignments of a group.
+    /// The minimum interval between assignment updates for a consumer group.
     GROUP_CONSUMER_ASSIGNMENT_INTERVAL_MS: Duration = int("group.consumer.assignment.interval.ms")
         .default("1000").at_least(0).at_run_time();
     /// The assignors that consumer groups may use; the first is the default.
@@ -32,10 +32,11 @@ keys! { GROUPS_KEYS =>
     /// The largest consumer.session.timeout.ms that a group may set.
     GROUP_CONSUMER_MAX_SESSION_TIMEOUT_MS: Duration = int("group.consumer.max.session.timeout.ms")
         .default("60000").at_least(1);
-    /// The most members of one consumer group.
+    /// The maximum number of members in a consumer group.
     GROUP_CONSUMER_MAX_SIZE: usize = int("group.consumer.max.size").default("2147483647")
         .at_least(1);
-    /// Which groups change their protocol while members of both protocols are in them.
+    /// The directions in which a group may migrate between the classic and consumer protocols while
+    /// it has members of both.
     GROUP_CONSUMER_MIGRATION_POLICY: GroupMigrationPolicy =
         string("group.consumer.migration.policy")
         .default("bidirectional")
@@ -49,63 +50,64 @@ keys! { GROUPS_KEYS =>
     /// The smallest consumer.session.timeout.ms that a group may set.
     GROUP_CONSUMER_MIN_SESSION_TIMEOUT_MS: Duration = int("group.consumer.min.session.timeout.ms")
         .default("45000").at_least(1);
-    /// How often topics are matched anew with the expressions that groups subscribe to.
+    /// How often the regular expressions that groups subscribe to are re-evaluated against the
+    /// topics.
     GROUP_CONSUMER_REGEX_REFRESH_INTERVAL_MS: Duration =
         int("group.consumer.regex.refresh.interval.ms").default("600000").at_least(10_000)
         .internal().without_effect("expressions are looked up when topics change");
     /// A member of a consumer group that sends no heartbeat for this long is removed.
     GROUP_CONSUMER_SESSION_TIMEOUT_MS: Duration = int("group.consumer.session.timeout.ms")
         .default("45000").at_least(1);
-    /// How long a coordinator gathers records until it writes them; -1 adapts it to the load.
+    /// How long a coordinator accumulates records before writing them; -1 adapts to the load.
     GROUP_COORDINATOR_APPEND_LINGER_MS: i32 = int("group.coordinator.append.linger.ms")
         .default("-1").at_least(-1).without_effect(COORDINATOR);
-    /// Threads for expressions and assignments.
+    /// The number of threads for evaluating regular expressions and computing assignments.
     GROUP_COORDINATOR_BACKGROUND_THREADS: i32 = int("group.coordinator.background.threads")
         .default("2").at_least(1).without_effect(COORDINATOR);
     /// The largest write buffer that a coordinator keeps.
     GROUP_COORDINATOR_CACHED_BUFFER_MAX_BYTES: i32 =
         int("group.coordinator.cached.buffer.max.bytes").default("1048588").at_least(512 << 10)
         .at_run_time().without_effect(COORDINATOR);
-    /// The protocols that groups may use; classic is always among them.
+    /// The enabled rebalance protocols. The classic protocol is always enabled.
     GROUP_COORDINATOR_REBALANCE_PROTOCOLS: Vec<String> =
         list("group.coordinator.rebalance.protocols").default("classic,consumer,streams")
         .one_of(&["consumer", "classic", "share", "streams"]);
-    /// Threads of the coordinators.
+    /// The number of group coordinator threads.
     GROUP_COORDINATOR_THREADS: i32 = int("group.coordinator.threads").default("4").at_least(1)
         .without_effect(COORDINATOR);
     /// How long an empty classic group waits for more members before its first rebalance.
     GROUP_INITIAL_REBALANCE_DELAY_MS: Duration = int("group.initial.rebalance.delay.ms")
         .default("3000");
-    /// The largest session timeout that a member of a classic group may ask for.
+    /// The maximum session timeout that a member of a classic group may request.
     GROUP_MAX_SESSION_TIMEOUT_MS: Duration = int("group.max.session.timeout.ms").default("1800000");
-    /// The most members of one classic group.
+    /// The maximum number of members in a classic group.
     GROUP_MAX_SIZE: usize = int("group.max.size").default("2147483647").at_least(1);
-    /// The smallest session timeout that a member of a classic group may ask for.
+    /// The minimum session timeout that a member of a classic group may request.
     GROUP_MIN_SESSION_TIMEOUT_MS: Duration = int("group.min.session.timeout.ms").default("6000");
-    /// The longest text that a client may commit with an offset.
+    /// The maximum size of the metadata that a client may commit with an offset.
     OFFSET_METADATA_MAX_BYTES: usize = int("offset.metadata.max.bytes").default("4096");
-    /// How long a commit of offsets may wait for its replicas.
+    /// How long an offset commit waits to be replicated.
     OFFSETS_COMMIT_TIMEOUT_MS: Duration = int("offsets.commit.timeout.ms").default("5000")
         .at_least(1);
-    /// Bytes that a coordinator reads at once when it loads.
+    /// The read batch size when a coordinator loads offsets.
     OFFSETS_LOAD_BUFFER_SIZE: i32 = int("offsets.load.buffer.size").default("5242880").at_least(1)
         .without_effect(COORDINATOR);
-    /// How often expired offsets are looked for.
+    /// How often to check for expired offsets.
     OFFSETS_RETENTION_CHECK_INTERVAL_MS: Duration = long("offsets.retention.check.interval.ms")
         .default("600000").at_least(1);
-    /// How long the offsets of a group without members are kept.
+    /// How long the offsets of an empty group are retained.
     OFFSETS_RETENTION_MINUTES: Duration = int("offsets.retention.minutes").default("10080")
         .at_least(1);
-    /// The codec of the offsets' topic, by its number: 0 none, 1 gzip, 2 snappy, 3 lz4, 4 zstd.
+    /// The compression codec of the offsets topic: 0 none, 1 gzip, 2 snappy, 3 lz4, 4 zstd.
     OFFSETS_TOPIC_COMPRESSION_CODEC: Compression = int("offsets.topic.compression.codec")
         .default("0").between(0, 4);
-    /// Partitions of __consumer_offsets; it cannot change once the topic exists.
+    /// The number of partitions of __consumer_offsets. It cannot change once the topic exists.
     OFFSETS_TOPIC_NUM_PARTITIONS: i32 = int("offsets.topic.num.partitions").default("50")
         .at_least(1);
-    /// Replicas of __consumer_offsets.
+    /// The replication factor of __consumer_offsets.
     OFFSETS_TOPIC_REPLICATION_FACTOR: i16 = short("offsets.topic.replication.factor").default("3")
         .at_least(1);
-    /// The largest segment of __consumer_offsets.
+    /// The segment size of __consumer_offsets.
     OFFSETS_TOPIC_SEGMENT_BYTES: u32 = int("offsets.topic.segment.bytes").default("104857600")
         .at_least(1);
 }

@@ -1,4 +1,4 @@
-//! Keys of metrics and quotas.
+//! Metrics and quota settings.
 
 use std::time::Duration;
 
@@ -7,10 +7,10 @@ use super::super::key::keys;
 use super::super::reasons::METRICS;
 
 keys! { METRICS_KEYS =>
-    /// Windows over which changes of topics are counted for quotas.
+    /// The number of sample windows for controller mutation quotas.
     CONTROLLER_QUOTA_WINDOW_NUM: u32 = int("controller.quota.window.num").default("11")
         .at_least(1);
-    /// The length of one such window.
+    /// The length of each sample window for controller mutation quotas.
     CONTROLLER_QUOTA_WINDOW_SIZE_SECONDS: Duration = int("controller.quota.window.size.seconds")
         .default("1").at_least(1);
     /// How often the reporters of kafka.metrics.reporters are run.
@@ -23,30 +23,30 @@ keys! { METRICS_KEYS =>
     METRIC_REPORTERS: Vec<String> = list("metric.reporters")
         .default("org.apache.kafka.common.metrics.JmxReporter").at_run_time()
         .without_effect(METRICS);
-    /// Windows over which metrics are computed.
+    /// The number of sample windows over which metrics are computed.
     METRICS_NUM_SAMPLES: i32 = int("metrics.num.samples").default("2").at_least(1)
         .without_effect(METRICS);
     /// Which metrics are recorded: INFO, DEBUG or TRACE.
     METRICS_RECORDING_LEVEL: String = string("metrics.recording.level").default("INFO")
         .without_effect(METRICS);
-    /// The length of a window of metrics.
+    /// The length of each metrics sample window.
     METRICS_SAMPLE_WINDOW_MS: Duration = long("metrics.sample.window.ms").default("30000")
         .at_least(1).without_effect(METRICS);
-    /// How often clients send a few metrics that no subscription matches: how long they wait, and
-    /// for which broker. 0 asks them for none.
+    /// The push interval for clients that match no subscription. They push a few default metrics:
+    /// how long they wait, and for which broker. 0 disables these metrics.
     MILENA_CLIENT_METRICS_INTERVAL_MS: Duration = int("milena.client.metrics.interval.ms")
         .default("60000").between(0, 3_600_000).at_run_time().unlisted();
-    /// The most series at /metrics that come from clients; 0 for none.
+    /// The maximum number of client metric series exposed at /metrics; 0 exposes none.
     MILENA_CLIENT_METRICS_SERIES: usize = int("milena.client.metrics.series").default("1000")
         .at_least(0).at_run_time().unlisted();
-    /// The topic that gets the metrics of clients, too, as MetricsData of OpenTelemetry in
-    /// Protobuf. It is created if it is missing. Set it on all nodes.
+    /// A topic to which client metrics are also written, as OpenTelemetry MetricsData in Protobuf.
+    /// It is created if it does not exist. Set this on all nodes.
     MILENA_CLIENT_METRICS_TOPIC: Option<String> = string("milena.client.metrics.topic").unlisted();
-    /// Windows over which clients are measured for quotas.
+    /// The number of sample windows for client quotas.
     QUOTA_WINDOW_NUM: u32 = int("quota.window.num").default("11").at_least(1);
-    /// The length of one such window.
+    /// The length of each sample window for client quotas.
     QUOTA_WINDOW_SIZE_SECONDS: Duration = int("quota.window.size.seconds").default("1")
         .at_least(1);
-    /// The largest message with metrics of a client, compressed or not.
+    /// The maximum size of a client's metrics push, compressed or uncompressed.
     TELEMETRY_MAX_BYTES: i32 = int("telemetry.max.bytes").default("1048576").at_least(1);
 }

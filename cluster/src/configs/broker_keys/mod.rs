@@ -1,4 +1,4 @@
-//! The configurations of brokers and controllers, by subject.
+//! Broker and controller settings, by subject.
 
 mod compaction;
 mod connections;

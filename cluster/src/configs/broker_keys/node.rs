@@ -1,4 +1,4 @@
-//! Keys of the node itself.
+//! General node settings.
 
 use std::time::Duration;
 
@@ -8,50 +8,50 @@ use super::super::reasons::THREADS;
 use super::super::values::RecordValidation;
 
 keys! { NODE_KEYS =>
-    /// Threads for background tasks.
+    /// The number of threads for background tasks.
     BACKGROUND_THREADS: i32 = int("background.threads").default("10").at_least(1).at_run_time()
         .without_effect(THREADS);
-    /// How often a broker tells the controller that it is alive.
+    /// How often a broker sends heartbeats to the controller.
     BROKER_HEARTBEAT_INTERVAL_MS: Duration = int("broker.heartbeat.interval.ms").default("2000");
     /// The older name of node.id.
     BROKER_ID: i32 = int("broker.id").default("-1");
     /// The rack or zone of this broker: replicas are spread over racks, and consumers read from
     /// their own.
     BROKER_RACK: Option<String> = string("broker.rack");
-    /// A broker that sends no heartbeat for this long is fenced: it leads no partition until it
-    /// sends one again. Where this is not set, partitions continue without a frozen broker within
-    /// two seconds.
+    /// A broker that sends no heartbeat for this long is fenced and leads no partitions until it
+    /// sends one again. If unset, partitions fail over from an unresponsive broker within two
+    /// seconds.
     BROKER_SESSION_TIMEOUT_MS: Duration = int("broker.session.timeout.ms").default("9000");
-    /// The id that a cluster gets at its first start; without it one is generated.
+    /// The cluster id to use at the first start. If unset, one is generated.
     CLUSTER_ID: Option<String> = string("cluster.id").unlisted();
-    /// Names of sources for values that are written as ${name:place:key}.
+    /// The names of the config providers that resolve values written as ${name:path:key}.
     CONFIG_PROVIDERS: Vec<String> = list("config.providers").default("");
     /// Hands over the leadership of partitions before the broker stops.
     CONTROLLED_SHUTDOWN_ENABLE: bool = boolean("controlled.shutdown.enable").default("true");
-    /// A broker that cannot join its cluster within this time ends.
+    /// A broker shuts down if it cannot join its cluster within this time.
     INITIAL_BROKER_REGISTRATION_TIMEOUT_MS: Duration = int("initial.broker.registration.timeout.ms")
         .default("60000");
-    /// The topic that gets the events of the audit log, too: who was refused what, and who changed
-    /// what. It is created if it is missing. Set it on all nodes.
+    /// A topic to which audit events (denied requests and changes, with their principals) are also
+    /// written. It is created if it does not exist. Set this on all nodes.
     MILENA_AUDIT_TOPIC: Option<String> = string("milena.audit.topic").unlisted();
-    /// How long the certificate of a node is valid that `milena serve --secure` has made. The node
-    /// renews it after a third of that time, and at each start.
+    /// The lifetime of node certificates issued by `milena serve --secure`. A node renews its
+    /// certificate after a third of this time, and at each start.
     MILENA_CERTIFICATE_LIFETIME_MS: Duration = long("milena.certificate.lifetime.ms")
         .default("7776000000").at_least(1000).unlisted();
-    /// Tells a client that reaches another node or cluster than it means to (Kafka's clients from
-    /// 4.4 on say which) to start again from its bootstrap servers. Switch it off where one address
-    /// leads to several nodes: behind a balancer or a forwarded port.
+    /// Makes a client restart from its bootstrap servers if it reaches a different node or cluster
+    /// than it intended (Kafka clients 4.4 and later send the intended ids). Disable this if one
+    /// address leads to several nodes, such as behind a load balancer or a forwarded port.
     MILENA_CLUSTER_CHECK_ENABLE: bool = boolean("milena.cluster.check.enable").default("true")
         .unlisted();
     /// The OpenTelemetry collector that receives metrics and traces, as http://HOST:4318 or
     /// https://HOST:4318. Takes precedence over OTEL_EXPORTER_OTLP_ENDPOINT.
     MILENA_OTLP_ENDPOINT: Option<String> = string("milena.otlp.endpoint").unlisted();
-    /// How far a client's batch is checked before it is stored: every record in it (records), or
-    /// its header and checksum (batch).
+    /// How much of a produced batch is validated before it is stored: every record (records), or
+    /// only the header and checksum (batch).
     MILENA_RECORD_VALIDATION: RecordValidation = string("milena.record.validation")
         .default("records").one_of(&["records", "batch"]).unlisted();
-    /// How long a share group without members is kept with its offsets; -1 keeps it until somebody
-    /// deletes it, as Kafka does.
+    /// How long an empty share group and its offsets are retained; -1 retains them until the group
+    /// is deleted, as Kafka does.
     MILENA_SHARE_GROUP_RETENTION_MS: i64 = long("milena.share.group.retention.ms").default("-1")
         .at_least(-1).unlisted();
     /// The fraction of requests that are traced, from 0 to 1. Records with the traceparent header
@@ -61,7 +61,7 @@ keys! { NODE_KEYS =>
         .fraction(0.0, 1.0).unlisted();
     /// The id of this node, unique among brokers and controllers.
     NODE_ID: Option<i32> = int("node.id").at_least(0);
-    /// What this node is: broker, controller or both.
+    /// The roles of this node: broker, controller or both.
     PROCESS_ROLES: Vec<String> = list("process.roles").default("broker,controller")
         .one_or_more_of(&["broker", "controller"]);
 }

@@ -1,4 +1,4 @@
-//! Keys of tiered storage.
+//! Tiered storage settings.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use super::super::key::keys;
 use super::super::reasons::TIERED;
 
 keys! { REMOTE_KEYS =>
-    /// Lets an empty follower begin after the records in the remote tier (KIP-1023).
+    /// Lets an empty follower start fetching after the last tiered offset (KIP-1023).
     FOLLOWER_FETCH_LAST_TIERED_OFFSET_ENABLE: bool =
         boolean("follower.fetch.last.tiered.offset.enable").default("false").at_run_time()
         .without_effect(TIERED);
@@ -17,10 +17,10 @@ keys! { REMOTE_KEYS =>
     /// How long records of a tiered partition stay on local disks; -2 means log.retention.ms.
     LOG_LOCAL_RETENTION_MS: i64 = long("log.local.retention.ms").default("-2").at_least(-2)
         .at_run_time().without_effect(TIERED);
-    /// Copies a closed segment to the remote tier once so many newer bytes are behind it.
+    /// Copies a closed segment to the remote tier once this many newer bytes follow it.
     LOG_REMOTE_COPY_LAG_BYTES: i64 = long("log.remote.copy.lag.bytes").default("-1").at_least(-1)
         .at_run_time().without_effect(TIERED);
-    /// Copies a closed segment to the remote tier once it is so old.
+    /// Copies a closed segment to the remote tier once it reaches this age.
     LOG_REMOTE_COPY_LAG_MS: i64 = long("log.remote.copy.lag.ms").default("0").at_least(-1)
         .at_run_time().without_effect(TIERED);
     /// How long a fetch waits for records from the remote tier.
@@ -41,14 +41,14 @@ keys! { REMOTE_KEYS =>
     REMOTE_LOG_MANAGER_COPIER_THREAD_POOL_SIZE: i32 =
         int("remote.log.manager.copier.thread.pool.size").default("10").at_least(1).at_run_time()
         .without_effect(TIERED);
-    /// How fast segments are copied to the remote tier.
+    /// The maximum rate at which segments are copied to the remote tier.
     REMOTE_LOG_MANAGER_COPY_MAX_BYTES_PER_SECOND: i64 =
         long("remote.log.manager.copy.max.bytes.per.second").default("9223372036854775807")
         .at_least(1).at_run_time().without_effect(TIERED);
-    /// Windows over which the rate of copying is measured.
+    /// The number of sample windows for the remote copy quota.
     REMOTE_LOG_MANAGER_COPY_QUOTA_WINDOW_NUM: i32 = int("remote.log.manager.copy.quota.window.num")
         .default("11").at_least(1).without_effect(TIERED);
-    /// The length of one such window.
+    /// The length of each sample window for the remote copy quota.
     REMOTE_LOG_MANAGER_COPY_QUOTA_WINDOW_SIZE_SECONDS: Duration =
         int("remote.log.manager.copy.quota.window.size.seconds").default("1").at_least(1)
         .without_effect(TIERED);
@@ -56,15 +56,15 @@ keys! { REMOTE_KEYS =>
     REMOTE_LOG_MANAGER_EXPIRATION_THREAD_POOL_SIZE: i32 =
         int("remote.log.manager.expiration.thread.pool.size").default("10").at_least(1)
         .at_run_time().without_effect(TIERED);
-    /// How fast records are read from the remote tier.
+    /// The maximum rate at which records are read from the remote tier.
     REMOTE_LOG_MANAGER_FETCH_MAX_BYTES_PER_SECOND: i64 =
         long("remote.log.manager.fetch.max.bytes.per.second").default("9223372036854775807")
         .at_least(1).at_run_time().without_effect(TIERED);
-    /// Windows over which the rate of reading is measured.
+    /// The number of sample windows for the remote fetch quota.
     REMOTE_LOG_MANAGER_FETCH_QUOTA_WINDOW_NUM: i32 =
         int("remote.log.manager.fetch.quota.window.num").default("11").at_least(1)
         .without_effect(TIERED);
-    /// The length of one such window.
+    /// The length of each sample window for the remote fetch quota.
     REMOTE_LOG_MANAGER_FETCH_QUOTA_WINDOW_SIZE_SECONDS: Duration =
         int("remote.log.manager.fetch.quota.window.size.seconds").default("1").at_least(1)
         .without_effect(TIERED);
@@ -75,21 +75,21 @@ keys! { REMOTE_KEYS =>
     /// How often segments are copied to the remote tier and expired ones deleted.
     REMOTE_LOG_MANAGER_TASK_INTERVAL_MS: Duration = long("remote.log.manager.task.interval.ms")
         .default("30000").at_least(1).without_effect(TIERED);
-    /// The longest pause before a failed task is repeated.
+    /// The maximum backoff before retrying a failed task.
     REMOTE_LOG_MANAGER_TASK_RETRY_BACKOFF_MAX_MS: Duration =
         long("remote.log.manager.task.retry.backoff.max.ms").default("30000").at_least(1)
         .internal().without_effect(TIERED);
-    /// The first pause before a failed task is repeated.
+    /// The initial backoff before retrying a failed task.
     REMOTE_LOG_MANAGER_TASK_RETRY_BACKOFF_MS: Duration =
         long("remote.log.manager.task.retry.backoff.ms").default("500").at_least(1).internal()
         .without_effect(TIERED);
-    /// The random share of such a pause.
+    /// The random jitter of the retry backoff, as a fraction.
     REMOTE_LOG_MANAGER_TASK_RETRY_JITTER: f64 = double("remote.log.manager.task.retry.jitter")
         .default("0.2").fraction(0.0, 0.5).internal().without_effect(TIERED);
     /// The older setting for the threads of the remote tier.
     REMOTE_LOG_MANAGER_THREAD_POOL_SIZE: i32 = int("remote.log.manager.thread.pool.size")
         .default("2").at_least(1).without_effect(TIERED);
-    /// The most bytes that the storage class may add to the metadata of a segment.
+    /// The maximum size of the custom metadata that the storage manager may add to a segment.
     REMOTE_LOG_METADATA_CUSTOM_METADATA_MAX_BYTES: i32 =
         int("remote.log.metadata.custom.metadata.max.bytes").default("128").at_least(0)
         .without_effect(TIERED);
@@ -104,14 +104,14 @@ keys! { REMOTE_KEYS =>
     /// The class path of remote.log.metadata.manager.class.name.
     REMOTE_LOG_METADATA_MANAGER_CLASS_PATH: Option<String> =
         string("remote.log.metadata.manager.class.path").without_effect(TIERED);
-    /// The prefix of settings that are passed to that class.
+    /// The prefix of the settings passed to the remote log metadata manager.
     REMOTE_LOG_METADATA_MANAGER_IMPL_PREFIX: String =
         string("remote.log.metadata.manager.impl.prefix").default("rlmm.config.").not_empty()
         .without_effect(TIERED);
-    /// The listener over which that class connects to brokers.
+    /// The listener that the remote log metadata manager uses to connect to brokers.
     REMOTE_LOG_METADATA_MANAGER_LISTENER_NAME: Option<String> =
         string("remote.log.metadata.manager.listener.name").not_empty().without_effect(TIERED);
-    /// Reads from the remote tier that may wait for a thread.
+    /// The maximum number of queued reads from the remote tier.
     REMOTE_LOG_READER_MAX_PENDING_TASKS: i32 = int("remote.log.reader.max.pending.tasks")
         .default("100").at_least(1).without_effect(TIERED);
     /// Threads that read from the remote tier.
@@ -123,7 +123,7 @@ keys! { REMOTE_KEYS =>
     /// The class path of remote.log.storage.manager.class.name.
     REMOTE_LOG_STORAGE_MANAGER_CLASS_PATH: Option<String> =
         string("remote.log.storage.manager.class.path").without_effect(TIERED);
-    /// The prefix of settings that are passed to that class.
+    /// The prefix of the settings passed to the remote storage manager.
     REMOTE_LOG_STORAGE_MANAGER_IMPL_PREFIX: String =
         string("remote.log.storage.manager.impl.prefix").default("rsm.config.").not_empty()
         .without_effect(TIERED);

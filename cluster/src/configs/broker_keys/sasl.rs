@@ -1,4 +1,4 @@
-//! Keys of SASL.
+//! SASL settings.
 
 use std::time::Duration;
 
@@ -21,22 +21,22 @@ keys! { SASL_KEYS =>
     /// address may try wrong passwords; 0 turns both off.
     CONNECTION_FAILED_AUTHENTICATION_DELAY_MS: Duration =
         int("connection.failed.authentication.delay.ms").default("100").at_least(0);
-    /// The longest SASL session until a client has to authenticate again.
+    /// The maximum lifetime of a SASL session before the client must re-authenticate.
     CONNECTIONS_MAX_REAUTH_MS: i64 = long("connections.max.reauth.ms").default("0").per_listener();
-    /// How often expired tokens are looked for.
+    /// How often to check for expired delegation tokens.
     DELEGATION_TOKEN_EXPIRY_CHECK_INTERVAL_MS: Duration =
         long("delegation.token.expiry.check.interval.ms").default("3600000").at_least(1);
-    /// How long a token is valid until it has to be renewed.
+    /// How long a delegation token is valid before it must be renewed.
     DELEGATION_TOKEN_EXPIRY_TIME_MS: Duration = long("delegation.token.expiry.time.ms")
         .default("86400000").at_least(1);
-    /// The longest that a token can be renewed.
+    /// The maximum lifetime of a delegation token, beyond which it cannot be renewed.
     DELEGATION_TOKEN_MAX_LIFETIME_MS: Duration = long("delegation.token.max.lifetime.ms")
         .default("604800000").at_least(1);
-    /// The key from which the secrets of delegation tokens follow, the same on all nodes. Without
-    /// it there are no tokens.
+    /// The key from which delegation token secrets are derived. It must be the same on all nodes.
+    /// If unset, delegation tokens are disabled.
     DELEGATION_TOKEN_SECRET_KEY: Option<Secret<String>> = password("delegation.token.secret.key");
-    /// A file with the users of a new cluster, one in a line as NAME:PASSWORD, which only its owner
-    /// may read. It is read when the cluster begins, and never again.
+    /// A file with the initial users of a new cluster, one NAME:PASSWORD per line. It must be
+    /// readable only by its owner. It is read only once, when the cluster is created.
     INITIAL_USERS_FILE: Option<String> = string("initial.users.file").unlisted();
     /// The class that provides credentials when this broker connects to others.
     SASL_CLIENT_CALLBACK_HANDLER_CLASS: Option<String> = class("sasl.client.callback.handler.class")
@@ -44,7 +44,7 @@ keys! { SASL_KEYS =>
     /// The SASL mechanisms that clients may use.
     SASL_ENABLED_MECHANISMS: Vec<String> = list("sasl.enabled.mechanisms").default("GSSAPI")
         .per_listener();
-    /// The login of a listener and a mechanism, in JAAS syntax.
+    /// The JAAS configuration for a listener and mechanism.
     SASL_JAAS_CONFIG: Option<Secret<String>> = password("sasl.jaas.config").per_listener();
     /// The path of the Kerberos command kinit.
     SASL_KERBEROS_KINIT_CMD: String = string("sasl.kerberos.kinit.cmd").default("/usr/bin/kinit")
@@ -59,10 +59,10 @@ keys! { SASL_KEYS =>
     /// The Kerberos principal name of the brokers.
     SASL_KERBEROS_SERVICE_NAME: Option<String> = string("sasl.kerberos.service.name").per_broker()
         .without_effect(KERBEROS);
-    /// The random share of the time until a Kerberos ticket is renewed.
+    /// The random jitter added to the Kerberos ticket renewal time, as a fraction.
     SASL_KERBEROS_TICKET_RENEW_JITTER: f64 = double("sasl.kerberos.ticket.renew.jitter")
         .default("0.05").per_broker().without_effect(KERBEROS);
-    /// The share of a Kerberos ticket's lifetime after which it is renewed.
+    /// The fraction of a Kerberos ticket's lifetime after which it is renewed.
     SASL_KERBEROS_TICKET_RENEW_WINDOW_FACTOR: f64 =
         double("sasl.kerberos.ticket.renew.window.factor").default("0.8").per_broker()
         .without_effect(KERBEROS);
@@ -71,31 +71,31 @@ keys! { SASL_KEYS =>
         .without_effect(PLUGIN);
     /// The class that performs logins of this broker.
     SASL_LOGIN_CLASS: Option<String> = class("sasl.login.class").without_effect(PLUGIN);
-    /// How long connecting to an external login service may take.
+    /// The connection timeout for the external authentication provider.
     SASL_LOGIN_CONNECT_TIMEOUT_MS: Option<Duration> = int("sasl.login.connect.timeout.ms")
         .without_effect(OAUTH);
-    /// How long an external login service may take to answer.
+    /// The read timeout for the external authentication provider.
     SASL_LOGIN_READ_TIMEOUT_MS: Option<Duration> = int("sasl.login.read.timeout.ms")
         .without_effect(OAUTH);
-    /// The time that must remain until a credential expires when it is refreshed.
+    /// The minimum time before expiry at which a credential is refreshed.
     SASL_LOGIN_REFRESH_BUFFER_SECONDS: i64 = short("sasl.login.refresh.buffer.seconds")
         .default("300").per_broker().without_effect(OAUTH);
-    /// The shortest time between two refreshes of a credential.
+    /// The minimum interval between refreshes of a credential.
     SASL_LOGIN_REFRESH_MIN_PERIOD_SECONDS: i64 = short("sasl.login.refresh.min.period.seconds")
         .default("60").per_broker().without_effect(OAUTH);
-    /// The share of a credential's lifetime after which it is refreshed.
+    /// The fraction of a credential's lifetime after which it is refreshed.
     SASL_LOGIN_REFRESH_WINDOW_FACTOR: f64 = double("sasl.login.refresh.window.factor")
         .default("0.8").per_broker().without_effect(OAUTH);
-    /// The random share of the time until a credential is refreshed.
+    /// The random jitter added to a credential's refresh time, as a fraction.
     SASL_LOGIN_REFRESH_WINDOW_JITTER: f64 = double("sasl.login.refresh.window.jitter")
         .default("0.05").per_broker().without_effect(OAUTH);
-    /// The longest pause before a failed login is repeated.
+    /// The maximum backoff before retrying a failed authentication attempt.
     SASL_LOGIN_RETRY_BACKOFF_MAX_MS: Duration = long("sasl.login.retry.backoff.max.ms")
         .default("10000").without_effect(OAUTH);
-    /// The first pause before a failed login is repeated.
+    /// The initial backoff before retrying a failed authentication attempt.
     SASL_LOGIN_RETRY_BACKOFF_MS: Duration = long("sasl.login.retry.backoff.ms").default("100")
         .without_effect(OAUTH);
-    /// The SASL mechanism towards controllers.
+    /// The SASL mechanism for connections to controllers.
     SASL_MECHANISM_CONTROLLER_PROTOCOL: String = string("sasl.mechanism.controller.protocol")
         .default("GSSAPI");
     /// The SASL mechanism between brokers.
@@ -131,10 +131,10 @@ keys! { SASL_KEYS =>
     /// The file with the key that signs OAuth assertions.
     SASL_OAUTHBEARER_ASSERTION_PRIVATE_KEY_FILE: Option<String> =
         string("sasl.oauthbearer.assertion.private.key.file").without_effect(OAUTH);
-    /// The password of that key.
+    /// The passphrase of the key that signs OAuth assertions.
     SASL_OAUTHBEARER_ASSERTION_PRIVATE_KEY_PASSPHRASE: Option<Secret<String>> =
         password("sasl.oauthbearer.assertion.private.key.passphrase").without_effect(OAUTH);
-    /// A file with further fields for OAuth assertions.
+    /// A file with additional fields for OAuth assertions.
     SASL_OAUTHBEARER_ASSERTION_TEMPLATE_FILE: Option<String> =
         string("sasl.oauthbearer.assertion.template.file").without_effect(OAUTH);
     /// Accepts OAuth tokens for any audience if sasl.oauthbearer.expected.audience is not set.
@@ -146,7 +146,7 @@ keys! { SASL_KEYS =>
     /// The client id with which this broker requests OAuth tokens.
     SASL_OAUTHBEARER_CLIENT_CREDENTIALS_CLIENT_ID: Option<String> =
         string("sasl.oauthbearer.client.credentials.client.id");
-    /// The secret of that client id.
+    /// The client secret with which this broker requests OAuth tokens.
     SASL_OAUTHBEARER_CLIENT_CREDENTIALS_CLIENT_SECRET: Option<Secret<String>> =
         password("sasl.oauthbearer.client.credentials.client.secret");
     /// The tolerated difference between the clocks of this broker and the OAuth provider.
@@ -157,16 +157,16 @@ keys! { SASL_KEYS =>
         .default("");
     /// The issuer that an OAuth token must name.
     SASL_OAUTHBEARER_EXPECTED_ISSUER: Option<String> = string("sasl.oauthbearer.expected.issuer");
-    /// How often the keys of the OAuth provider are fetched.
+    /// How often the OAuth provider's key set (JWKS) is refreshed.
     SASL_OAUTHBEARER_JWKS_ENDPOINT_REFRESH_MS: Duration =
         long("sasl.oauthbearer.jwks.endpoint.refresh.ms").default("3600000");
-    /// The longest pause before a failed fetch of these keys is repeated.
+    /// The maximum backoff before retrying a failed JWKS request.
     SASL_OAUTHBEARER_JWKS_ENDPOINT_RETRY_BACKOFF_MAX_MS: Duration =
         long("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms").default("10000");
-    /// The first pause before a failed fetch of these keys is repeated.
+    /// The initial backoff before retrying a failed JWKS request.
     SASL_OAUTHBEARER_JWKS_ENDPOINT_RETRY_BACKOFF_MS: Duration =
         long("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms").default("100");
-    /// The address of the keys that verify OAuth tokens.
+    /// The URL of the key set (JWKS) used to verify OAuth tokens.
     SASL_OAUTHBEARER_JWKS_ENDPOINT_URL: Option<String> =
         string("sasl.oauthbearer.jwks.endpoint.url");
     /// The class that requests OAuth tokens for this broker.
@@ -180,18 +180,18 @@ keys! { SASL_KEYS =>
         .built_in(&["org.apache.kafka.common.security.oauthbearer.BrokerJwtValidator"]);
     /// The scope for which this broker requests OAuth tokens.
     SASL_OAUTHBEARER_SCOPE: Option<String> = string("sasl.oauthbearer.scope");
-    /// The field of an OAuth token that contains its scope.
+    /// The claim of an OAuth token that contains its scope.
     SASL_OAUTHBEARER_SCOPE_CLAIM_NAME: String = string("sasl.oauthbearer.scope.claim.name")
         .default("scope");
-    /// The field of an OAuth token that contains the user.
+    /// The claim of an OAuth token that contains the user name.
     SASL_OAUTHBEARER_SUB_CLAIM_NAME: String = string("sasl.oauthbearer.sub.claim.name")
         .default("sub");
-    /// The address from which this broker requests OAuth tokens.
+    /// The URL from which this broker requests OAuth tokens.
     SASL_OAUTHBEARER_TOKEN_ENDPOINT_URL: Option<String> =
         string("sasl.oauthbearer.token.endpoint.url");
     /// The class that checks the credentials of clients.
     SASL_SERVER_CALLBACK_HANDLER_CLASS: Option<String> = class("sasl.server.callback.handler.class")
         .protects(NO_AUTHENTICATION_PLUGIN).built_in(SERVER_CALLBACK_HANDLERS);
-    /// The largest message of an authentication.
+    /// The maximum size of a message during authentication.
     SASL_SERVER_MAX_RECEIVE_SIZE: i32 = int("sasl.server.max.receive.size").default("524288");
 }

@@ -1,4 +1,4 @@
-//! Keys of TLS and access control.
+//! TLS and authorization settings.
 
 use super::super::declaration::{boolean, class, list, password, string};
 use super::super::key::keys;
@@ -15,8 +15,8 @@ keys! { SECURITY_KEYS =>
     /// Lets all users access resources to which no access control entry applies.
     ALLOW_EVERYONE_IF_NO_ACL_FOUND: bool = boolean("allow.everyone.if.no.acl.found")
         .default("false").unlisted();
-    /// The class that checks the rights of users: empty, so that everyone may do everything, or
-    /// Kafka's StandardAuthorizer, whose rules are built in.
+    /// The authorizer class: Kafka's StandardAuthorizer, which is built in, or empty to disable
+    /// authorization.
     AUTHORIZER_CLASS_NAME: Option<String> = string("authorizer.class.name").default("");
     /// The class that computes the quotas of clients.
     CLIENT_QUOTA_CALLBACK_CLASS: Option<String> = class("client.quota.callback.class")
@@ -31,28 +31,28 @@ keys! { SECURITY_KEYS =>
     PRINCIPAL_BUILDER_CLASS: String = class("principal.builder.class")
         .default("org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder")
         .per_broker().protects(NO_AUTHENTICATION_PLUGIN);
-    /// Providers of cryptography of the Java virtual machine.
+    /// Security providers for the Java virtual machine.
     SECURITY_PROVIDERS: Option<String> = string("security.providers").protects(NO_TLS_PLUGIN);
     /// A file with certificate revocation lists in PEM or DER, each signed by a CA of the
     /// truststore. A change takes effect within a second, also on open connections.
     MILENA_SSL_CRL_LOCATION: Option<String> = string("milena.ssl.crl.location").per_listener()
         .unlisted();
-    /// Allows another subject when a certificate is replaced.
+    /// Allows the distinguished name (subject) to change when a certificate is replaced.
     SSL_ALLOW_DN_CHANGES: bool = boolean("ssl.allow.dn.changes").default("false");
-    /// Allows other alternative names when a certificate is replaced.
+    /// Allows the subject alternative names to change when a certificate is replaced.
     SSL_ALLOW_SAN_CHANGES: bool = boolean("ssl.allow.san.changes").default("false");
     /// The cipher suites that may be used.
     SSL_CIPHER_SUITES: Vec<String> = list("ssl.cipher.suites").default("");
-    /// Whether clients have to show a certificate.
+    /// Whether clients must present a certificate (mTLS).
     SSL_CLIENT_AUTH: String = string("ssl.client.auth").default("none")
         .one_of(&["required", "requested", "none"]).per_listener();
     /// The versions of TLS that may be used.
     SSL_ENABLED_PROTOCOLS: Vec<String> = list("ssl.enabled.protocols").default("TLSv1.2,TLSv1.3")
         .per_listener();
-    /// Whether the name in a certificate is checked: https, or empty for no check.
+    /// Hostname verification for certificates: https enables it, and an empty value disables it.
     SSL_ENDPOINT_IDENTIFICATION_ALGORITHM: String = string("ssl.endpoint.identification.algorithm")
         .default("https").per_listener();
-    /// The class that makes TLS connections.
+    /// The class that creates TLS engines.
     SSL_ENGINE_FACTORY_CLASS: Option<String> = class("ssl.engine.factory.class").per_broker()
         .protects(NO_TLS_PLUGIN)
         .built_in(&["org.apache.kafka.common.security.ssl.DefaultSslEngineFactory"]);
@@ -61,20 +61,20 @@ keys! { SECURITY_KEYS =>
     /// The algorithm of the Java key manager.
     SSL_KEYMANAGER_ALGORITHM: String = string("ssl.keymanager.algorithm").default("SunX509")
         .per_broker().protects(NO_TLS_PLUGIN).built_in(&["NewSunX509", "PKIX"]);
-    /// The certificate and those that signed it, as PEM text.
+    /// The certificate chain, in PEM format.
     SSL_KEYSTORE_CERTIFICATE_CHAIN: Option<Secret<String>> =
         password("ssl.keystore.certificate.chain").per_listener();
     /// The private key, as PEM text.
     SSL_KEYSTORE_KEY: Option<Secret<String>> = password("ssl.keystore.key").per_listener();
-    /// The file with the private key and its certificate.
+    /// The keystore file, which contains the private key and its certificate.
     SSL_KEYSTORE_LOCATION: Option<String> = string("ssl.keystore.location").per_listener();
-    /// The password of that file.
+    /// The keystore password.
     SSL_KEYSTORE_PASSWORD: Option<Secret<String>> = password("ssl.keystore.password")
         .per_listener();
-    /// The format of that file: JKS, PKCS12 or PEM.
+    /// The keystore format: JKS, PKCS12 or PEM.
     SSL_KEYSTORE_TYPE: String = string("ssl.keystore.type").default("JKS")
         .without_effect(STORE_TYPE);
-    /// Rules that make a name out of the subject of a certificate.
+    /// Rules that map a certificate's subject to a principal name.
     SSL_PRINCIPAL_MAPPING_RULES: String = string("ssl.principal.mapping.rules").default("DEFAULT")
         .per_listener();
     /// The version of TLS that is preferred.
@@ -94,15 +94,15 @@ keys! { SECURITY_KEYS =>
     /// The trusted certificates, as PEM text.
     SSL_TRUSTSTORE_CERTIFICATES: Option<Secret<String>> = password("ssl.truststore.certificates")
         .per_listener();
-    /// The file with the trusted certificates.
+    /// The truststore file, which contains the trusted certificates.
     SSL_TRUSTSTORE_LOCATION: Option<String> = string("ssl.truststore.location").per_listener();
-    /// The password of that file.
+    /// The truststore password.
     SSL_TRUSTSTORE_PASSWORD: Option<Secret<String>> = password("ssl.truststore.password")
         .per_listener();
-    /// The format of that file: JKS, PKCS12 or PEM.
+    /// The truststore format: JKS, PKCS12 or PEM.
     SSL_TRUSTSTORE_TYPE: String = string("ssl.truststore.type").default("JKS")
         .without_effect(STORE_TYPE);
-    /// Users who may do everything, regardless of access control entries, with semicolons between
-    /// them: `User:admin;User:broker`. The nodes themselves must be among them.
+    /// Principals that bypass all ACLs, separated by semicolons: `User:admin;User:broker`. The list
+    /// must include the nodes' own principals.
     SUPER_USERS: Option<String> = string("super.users").unlisted();
 }

@@ -1,4 +1,4 @@
-//! Keys of share and streams groups.
+//! Share group and streams group settings.
 
 use std::time::Duration;
 
@@ -11,25 +11,25 @@ use super::super::reasons::{
 };
 
 keys! { SHARE_GROUPS_KEYS =>
-    /// Whether missing topics for the dead letters of share groups are created.
+    /// Whether dead-letter topics of share groups are created automatically.
     ERRORS_DEADLETTERQUEUE_AUTO_CREATE_TOPICS_ENABLE: bool =
         boolean("errors.deadletterqueue.auto.create.topics.enable").default("false").at_run_time();
-    /// The beginning that topics for the dead letters of share groups must have.
+    /// The required name prefix for dead-letter topics of share groups.
     ERRORS_DEADLETTERQUEUE_TOPIC_NAME_PREFIX: String =
         string("errors.deadletterqueue.topic.name.prefix").default("dlq.").at_run_time();
-    /// The shortest time between two assignments of a share group.
+    /// The minimum interval between assignment updates for a share group.
     GROUP_SHARE_ASSIGNMENT_INTERVAL_MS: Duration = int("group.share.assignment.interval.ms")
         .default("1000").at_least(0).at_run_time();
     /// The assignor of share groups.
     GROUP_SHARE_ASSIGNORS: Vec<String> = list("group.share.assignors").default("simple")
         .without_effect(ONE_ASSIGNOR);
-    /// The most times that a record is delivered.
+    /// The maximum number of delivery attempts for a record.
     GROUP_SHARE_DELIVERY_COUNT_LIMIT: i32 = int("group.share.delivery.count.limit").default("5")
         .between(2, 10);
     /// How often members of share groups send heartbeats.
     GROUP_SHARE_HEARTBEAT_INTERVAL_MS: Duration = int("group.share.heartbeat.interval.ms")
         .default("5000").at_least(1);
-    /// The pause before the state of a share group is initialized again.
+    /// The backoff before retrying the initialization of a share group's state.
     GROUP_SHARE_INITIALIZE_RETRY_INTERVAL_MS: Duration =
         int("group.share.initialize.retry.interval.ms").default("30000").at_least(1).internal();
     /// The largest share.assignment.interval.ms that a group may set.
@@ -50,10 +50,10 @@ keys! { SHARE_GROUPS_KEYS =>
     /// The largest share.session.timeout.ms that a group may set.
     GROUP_SHARE_MAX_SESSION_TIMEOUT_MS: Duration = int("group.share.max.session.timeout.ms")
         .default("60000").at_least(1);
-    /// The most share sessions at a time.
+    /// The maximum number of concurrent share sessions.
     GROUP_SHARE_MAX_SHARE_SESSIONS: i32 = int("group.share.max.share.sessions").default("2000")
         .at_least(1);
-    /// The most members of one share group.
+    /// The maximum number of members in a share group.
     GROUP_SHARE_MAX_SIZE: i32 = int("group.share.max.size").default("200").between(1, 1_000);
     /// The smallest share.assignment.interval.ms that a group may set.
     GROUP_SHARE_MIN_ASSIGNMENT_INTERVAL_MS: Duration = int("group.share.min.assignment.interval.ms")
@@ -73,20 +73,20 @@ keys! { SHARE_GROUPS_KEYS =>
     /// The smallest share.session.timeout.ms that a group may set.
     GROUP_SHARE_MIN_SESSION_TIMEOUT_MS: Duration = int("group.share.min.session.timeout.ms")
         .default("45000").at_least(1);
-    /// Records of one partition that members of a share group may hold at a time.
+    /// The maximum number of records per partition that a share group can have locked at a time.
     GROUP_SHARE_PARTITION_MAX_RECORD_LOCKS: i32 = int("group.share.partition.max.record.locks")
         .default("2000").between(100, 10_000);
     /// The class that stores the state of share groups.
     GROUP_SHARE_PERSISTER_CLASS_NAME: String = string("group.share.persister.class.name")
         .default("org.apache.kafka.server.share.persister.DefaultStatePersister").internal()
         .without_effect(PLUGIN);
-    /// How long a member of a share group may hold a record.
+    /// How long a member of a share group holds the acquisition lock on a record.
     GROUP_SHARE_RECORD_LOCK_DURATION_MS: Duration = int("group.share.record.lock.duration.ms")
         .default("30000").between(1_000, 3_600_000);
     /// A member of a share group that sends no heartbeat for this long is removed.
     GROUP_SHARE_SESSION_TIMEOUT_MS: Duration = int("group.share.session.timeout.ms")
         .default("45000").at_least(1);
-    /// The shortest time between two assignments of a streams group.
+    /// The minimum interval between assignment updates for a streams group.
     GROUP_STREAMS_ASSIGNMENT_INTERVAL_MS: Duration = int("group.streams.assignment.interval.ms")
         .default("1000").at_least(0).at_run_time();
     /// The assignor of streams groups.
@@ -107,7 +107,7 @@ keys! { SHARE_GROUPS_KEYS =>
     /// The largest streams.session.timeout.ms that a group may set.
     GROUP_STREAMS_MAX_SESSION_TIMEOUT_MS: Duration = int("group.streams.max.session.timeout.ms")
         .default("60000").at_least(1);
-    /// The most members of one streams group.
+    /// The maximum number of members in a streams group.
     GROUP_STREAMS_MAX_SIZE: i32 = int("group.streams.max.size").default("2147483647").at_least(1);
     /// The largest streams.num.standby.replicas that a group may set.
     GROUP_STREAMS_MAX_STANDBY_REPLICAS: i32 = int("group.streams.max.standby.replicas")
@@ -121,10 +121,10 @@ keys! { SHARE_GROUPS_KEYS =>
     /// The smallest streams.session.timeout.ms that a group may set.
     GROUP_STREAMS_MIN_SESSION_TIMEOUT_MS: Duration = int("group.streams.min.session.timeout.ms")
         .default("45000").at_least(1);
-    /// Standby copies of each task.
+    /// The number of standby replicas for each task.
     GROUP_STREAMS_NUM_STANDBY_REPLICAS: i32 = int("group.streams.num.standby.replicas")
         .default("0").at_least(0);
-    /// The tags of clients over which standby copies are spread.
+    /// The client tags across which standby replicas are distributed.
     GROUP_STREAMS_RACK_AWARE_ASSIGNMENT_TAGS: Vec<String> =
         list("group.streams.rack.aware.assignment.tags").default("")
         .without_effect(STICKY_ASSIGNOR);
@@ -146,39 +146,39 @@ keys! { SHARE_GROUPS_KEYS =>
     SHARE_COORDINATOR_COLD_PARTITION_SNAPSHOT_INTERVAL_MS: Duration =
         int("share.coordinator.cold.partition.snapshot.interval.ms").default("300000").at_least(1)
         .internal().without_effect(SNAPSHOTS);
-    /// Bytes that a coordinator reads at once when it loads.
+    /// The read batch size when a share coordinator loads its state.
     SHARE_COORDINATOR_LOAD_BUFFER_SIZE: i32 = int("share.coordinator.load.buffer.size")
         .default("5242880").at_least(1).without_effect(COORDINATOR);
     /// The number of updates between two snapshots of a share partition's state.
     SHARE_COORDINATOR_SNAPSHOT_UPDATE_RECORDS_PER_SNAPSHOT: i32 =
         int("share.coordinator.snapshot.update.records.per.snapshot").default("500")
         .between(0, 500);
-    /// The codec of __share_group_state, by its number.
+    /// The compression codec id of __share_group_state.
     SHARE_COORDINATOR_STATE_TOPIC_COMPRESSION_CODEC: Compression =
         int("share.coordinator.state.topic.compression.codec").default("0").between(0, 4);
     /// min.insync.replicas of __share_group_state.
     SHARE_COORDINATOR_STATE_TOPIC_MIN_ISR: i16 = short("share.coordinator.state.topic.min.isr")
         .default("2").at_least(1);
-    /// Partitions of __share_group_state.
+    /// The number of partitions of __share_group_state.
     SHARE_COORDINATOR_STATE_TOPIC_NUM_PARTITIONS: i32 =
         int("share.coordinator.state.topic.num.partitions").default("50").at_least(1);
     /// How often old records of __share_group_state are deleted.
     SHARE_COORDINATOR_STATE_TOPIC_PRUNE_INTERVAL_MS: Duration =
         int("share.coordinator.state.topic.prune.interval.ms").default("300000").at_least(1)
         .internal();
-    /// Replicas of __share_group_state.
+    /// The replication factor of __share_group_state.
     SHARE_COORDINATOR_STATE_TOPIC_REPLICATION_FACTOR: i16 =
         short("share.coordinator.state.topic.replication.factor").default("3").at_least(1);
-    /// The largest segment of __share_group_state.
+    /// The segment size of __share_group_state.
     SHARE_COORDINATOR_STATE_TOPIC_SEGMENT_BYTES: u32 =
         int("share.coordinator.state.topic.segment.bytes").default("104857600").at_least(1);
-    /// Threads of the share coordinator.
+    /// The number of share coordinator threads.
     SHARE_COORDINATOR_THREADS: i32 = int("share.coordinator.threads").default("1").at_least(1)
         .without_effect(THREADS);
     /// How long a write to __share_group_state may take.
     SHARE_COORDINATOR_WRITE_TIMEOUT_MS: Duration = int("share.coordinator.write.timeout.ms")
         .default("5000").at_least(1);
-    /// How often waiting requests are cleaned up.
+    /// The purge interval of the share fetch purgatory, in requests.
     SHARE_FETCH_PURGATORY_PURGE_INTERVAL_REQUESTS: i32 =
         int("share.fetch.purgatory.purge.interval.requests").default("1000")
         .without_effect(PURGATORY);

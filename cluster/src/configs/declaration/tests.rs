@@ -1,4 +1,4 @@
-//! Canonical forms and refused values.
+//! Tests of canonical forms and rejected values.
 
 use std::time::Duration;
 
@@ -17,7 +17,6 @@ fn canonical(
     declaration.unwrap().check_value(value).map(|value| value.into_owned())
 }
 
-/// An invalid value would be stored, or a legal one refused.
 #[test]
 fn values_are_checked() {
     let topic_takes = |name, value| canonical(topic(name), value).is_ok();
@@ -46,7 +45,7 @@ fn values_are_checked() {
     assert!(secret.is_sensitive() && secret.check_value("hush").is_ok());
 }
 
-/// A value would pass the check and have no effect, because code expects another form.
+/// Code matches on the canonical form, so a value stored in another form would have no effect.
 #[test]
 fn values_are_kept_in_one_form() {
     for (declaration, written, kept) in [
@@ -75,7 +74,7 @@ fn values_are_kept_in_one_form() {
     }
 }
 
-/// A misspelled word would be dropped and the default apply silently.
+/// A misspelled value must not silently fall back to the default.
 #[test]
 fn unknown_words_are_refused() {
     for (name, value) in [
@@ -90,7 +89,7 @@ fn unknown_words_are_refused() {
     assert!(canonical(group("share.auto.offset.reset"), "Latest").is_err());
 }
 
-/// A setting would promise a protection that does not exist.
+/// A setting must not promise a protection that Milena does not provide.
 #[test]
 fn protection_that_there_is_not_is_refused() {
     for (name, value) in [
@@ -103,7 +102,6 @@ fn protection_that_there_is_not_is_refused() {
     }
 }
 
-/// Code would read another value than the one that was set.
 #[test]
 fn values_have_types() {
     assert_eq!(

@@ -30,7 +30,8 @@ impl Release {
 struct Cluster(Controller);
 
 impl Cluster {
-    /// Two brokers of 0.1.0. Of three partitions, 0 and 2 exchange keys and have epochs 7 and 2.
+    /// Creates two 0.1.0 brokers and three partitions. Partitions 0 and 2 exchange keys and have
+    /// epochs 7 and 2.
     fn of_first_release() -> Self {
         let controller = Controller::new(NodeId(1), StaticValues::new(), MetadataImage::default());
         let mut cluster = Self(controller);

@@ -182,7 +182,7 @@ fn expected(before: &ElectionState, live: &BTreeSet<NodeId>) -> NodeId {
     of(&before.isr).or_else(|| of(&before.elr)).unwrap_or(NodeId::NONE)
 }
 
-/// For each reachable state the state that each event leads to.
+/// Maps each reachable state and event to the next state.
 type StateGraph = BTreeMap<ElectionState, BTreeMap<ReplicaFault, ElectionState>>;
 
 /// Visits every state, applies every possible event to it, and checks the result.
@@ -253,8 +253,8 @@ fn patterns(graph: &StateGraph, key: &ElectionState, is_returning: bool) -> u64 
     ways.max(1) + fails.map(|(_, next)| patterns(graph, next, false)).sum::<u64>()
 }
 
-/// In some order of failures a replica without all acknowledged records would lead, or none
-/// although one could, or the wrong one; or the preferred replica would not become leader again.
+/// In every failure order, the expected replica with all acknowledged records leads whenever one is
+/// available, and the preferred replica eventually regains leadership.
 #[test]
 fn the_first_complete_replica_leads_in_every_order_of_failures() {
     let (mut states, mut steps, mut ways) = (0, 0, 0);

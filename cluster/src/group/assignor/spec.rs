@@ -25,7 +25,6 @@ pub struct MemberSubscription<'a> {
 /// A group that needs an assignment.
 #[derive(Clone, Debug, Default)]
 pub struct GroupSpec<'a> {
-    /// The members.
     pub members: BTreeMap<&'a Text, MemberSubscription<'a>>,
     /// The number of partitions of each topic.
     pub partition_counts: BTreeMap<Uuid, i32>,

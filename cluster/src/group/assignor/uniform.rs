@@ -1,10 +1,10 @@
 //! The assignor `uniform`: members get equal numbers of partitions, and few partitions move.
 //!
 //! If all members subscribe to the same topics, their partition counts differ by at most one, and
-//! no partition moves without need: a member keeps partitions up to its quota, and surplus
-//! partitions stay with members that have them. If subscriptions differ, members keep their
-//! partitions, free ones go to the subscribers with the fewest, and then partitions move from
-//! members with more to members with fewer as long as a single move reduces the difference.
+//! no partition moves unnecessarily: a member keeps partitions up to its quota, and surplus
+//! partitions stay with their current owners. If subscriptions differ, members keep their
+//! partitions, unowned ones go to the least loaded subscribers, and then partitions move from more
+//! to less loaded members as long as a single move reduces the imbalance.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -140,7 +140,7 @@ impl<'a> AssignmentDraft<'a> {
         }
     }
 
-    /// The subscribers of each topic, beginning with the topics that have the fewest.
+    /// Returns the subscribers of each topic, starting with the topics that have the fewest.
     fn subscribers(&self) -> Vec<(Uuid, Vec<usize>)> {
         let mut subscribers: BTreeMap<Uuid, Vec<usize>> = BTreeMap::new();
         for (at, member) in self.members.iter().enumerate() {

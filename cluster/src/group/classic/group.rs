@@ -85,14 +85,14 @@ pub struct ClassicGroup {
     /// When the join phase ends.
     pub(super) join_ends_at: Option<MonotonicTime>,
     pub(super) initial: Option<InitialRebalance>,
-    /// When members are removed that have not sent SyncGroup.
+    /// The deadline after which members that have not sent SyncGroup are removed.
     pub(super) sync_ends_at: Option<MonotonicTime>,
     /// The topics that its members subscribe to; none if the coordinator cannot parse the
     /// subscriptions.
     pub(super) subscribed: Option<BTreeSet<Text>>,
     /// Whether the log has a record of the group.
     pub(super) is_recorded: bool,
-    /// When the group needs attention next.
+    /// The group's next timer deadline.
     pub(super) next_due_at: Option<MonotonicTime>,
 }
 
@@ -161,7 +161,6 @@ impl ClassicGroup {
         }
     }
 
-    /// The state of the group.
     #[must_use]
     pub fn state(&self) -> ClassicGroupState {
         self.state
@@ -173,7 +172,6 @@ impl ClassicGroup {
         self.since
     }
 
-    /// The protocol type.
     #[must_use]
     pub fn protocol_type(&self) -> Option<&Text> {
         self.protocol_type.as_ref()
@@ -197,13 +195,12 @@ impl ClassicGroup {
         !self.members.is_empty()
     }
 
-    /// How often its partitions have been shared out.
+    /// Returns the generation id, which increases with each rebalance.
     #[must_use]
     pub fn generation(&self) -> i32 {
         self.generation
     }
 
-    /// The number of members.
     #[must_use]
     pub fn member_count(&self) -> usize {
         self.members.len()
@@ -221,7 +218,7 @@ impl ClassicGroup {
         Some(self.subscribed.as_ref()?.contains(topic))
     }
 
-    /// When the group needs attention next.
+    /// Returns the group's next timer deadline.
     #[must_use]
     pub fn next_due_at(&self) -> Option<MonotonicTime> {
         self.next_due_at
@@ -254,12 +251,12 @@ impl ClassicGroup {
         self.since = now.wall;
     }
 
-    /// Schedules attention for the group at this instant or earlier.
+    /// Ensures that the group gets a tick no later than this instant.
     pub(super) fn schedule_at(&mut self, at: MonotonicTime) {
         self.next_due_at = Some(self.next_due_at.map_or(at, |known| known.min(at)));
     }
 
-    /// Starts a member's session anew after a sign of life.
+    /// Restarts a member's session timeout.
     pub(super) fn extend_session(&mut self, now: ClockReading, id: &Text) {
         if let Some(member) = self.members.get_mut(id) {
             let at = now.instant.plus(member.session_timeout);
@@ -292,7 +289,7 @@ impl ClassicGroup {
         Some(member)
     }
 
-    /// Removes a member and answers its pending requests with an error.
+    /// Removes a member and fails its pending requests.
     pub(super) fn remove(&mut self, id: &Text, why: ErrorCode, outputs: &mut ClassicGroupOutputs) {
         let Some(member) = self.take(id) else {
             return;
@@ -395,16 +392,16 @@ impl ClassicGroup {
     /// both.
     pub(super) fn record_generation(&mut self, outputs: &mut ClassicGroupOutputs) {
         let stored = GroupMetadataValue { leader: None, ..self.stored(|_, _| Bytes::new()) };
-        // A failure has been answered already.
+        // On failure, the pending requests have already received an error.
         let _ = self.record(&stored, outputs);
     }
 
-    /// Appends the group's record. The group has changed already, so if the record cannot be
-    /// encoded, pending requests are refused, because the change would be lost.
+    /// Appends the group's record. The group has already changed, so if the record cannot be
+    /// encoded, pending requests are failed because the change would be lost.
     ///
     /// # Errors
     /// UNKNOWN_SERVER_ERROR if a field is too long. JoinGroup checks the lengths first, so this
-    /// should not happen; it must not end the process if it does.
+    /// should not happen, but it must not crash the process if it does.
     pub(super) fn record(
         &mut self,
         stored: &GroupMetadataValue,
@@ -423,7 +420,7 @@ impl ClassicGroup {
         Ok(())
     }
 
-    /// Answers all pending requests with an error.
+    /// Fails all pending requests.
     pub(super) fn refuse_all(&mut self, why: ErrorCode, outputs: &mut ClassicGroupOutputs) {
         for (id, member) in &mut self.members {
             refuse_waiting(member, id, why, outputs);
@@ -479,7 +476,7 @@ fn detached(text: &Text) -> Text {
     text.detach()
 }
 
-/// Answers a member's pending requests with an error.
+/// Fails a member's pending requests.
 pub(super) fn refuse_waiting(
     member: &ClassicGroupMember,
     id: &Text,
@@ -504,7 +501,7 @@ pub(super) fn refused_sync(why: ErrorCode) -> Answer {
     Answer::Sync(SyncGroupResponse { error_code: why, ..Default::default() })
 }
 
-/// Answers a request.
+/// Queues the response to a request.
 pub(super) fn answer(ticket: RequestTicket, answer: Answer, outputs: &mut ClassicGroupOutputs) {
     outputs.push(CoordinatorOutput::Answer(ticket, answer));
 }

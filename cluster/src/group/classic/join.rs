@@ -21,7 +21,8 @@ use crate::time::ClockReading;
 
 /// The first version in which a new member gets its id first, and then joins with it (KIP-394).
 const ID_FIRST: i16 = 4;
-/// The first version in which a returning leader can be told to skip the assignment (KIP-814).
+/// The first version in which a rejoining leader can be instructed to skip the assignment
+/// (KIP-814).
 const SKIPS_ASSIGNMENT: i16 = 9;
 /// How long a new member may wait for its first generation. It does not know its id yet, so it
 /// cannot send heartbeats.
@@ -39,7 +40,7 @@ pub(super) struct JoinGroupContext<'a> {
 }
 
 impl ClassicGroup {
-    /// Handles JoinGroup. Usually the answer follows when the next generation starts.
+    /// Handles JoinGroup. The response is usually sent when the next generation starts.
     pub fn join(
         &mut self,
         now: ClockReading,
@@ -206,8 +207,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Defers the answer until the generation starts. An earlier JoinGroup of the same member is
-    /// answered now, because the client has given up on it.
+    /// Defers the response until the generation starts. An earlier JoinGroup from the same member
+    /// is completed now, because the client has given up on it.
     fn wait_to_join(
         &mut self,
         join: &JoinGroupContext<'_>,
@@ -261,8 +262,8 @@ impl ClassicGroup {
                 return;
             }
             let skips = join.caller.version >= SKIPS_ASSIGNMENT;
-            // An older client that believes to be the leader would compute an assignment in vain,
-            // because it is ignored in a stable group.
+            // An older client that thinks it is the leader would compute an assignment that a
+            // stable group ignores.
             let leader = match (was_leader, skips) {
                 (true, false) => Some(old.clone()),
                 _ => self.leader.clone(),
@@ -405,7 +406,7 @@ impl ClassicGroup {
         self.subscribed = self.is_of_consumers().then(Default::default);
         self.enter(ClassicGroupState::Empty, now);
         let stored = self.stored(|_, _| Bytes::new());
-        // There are no members whose requests could be refused.
+        // There are no members, so there are no requests to fail.
         let _ = self.record(&stored, outputs);
     }
 
@@ -425,7 +426,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Repeats the answer for the current generation, because the member has not received it.
+    /// Resends the response for the current generation, which the member did not receive.
     fn resend_join_response(
         &mut self,
         join: &JoinGroupContext<'_>,

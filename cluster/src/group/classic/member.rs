@@ -9,7 +9,8 @@ use milena_protocol::codec::Text;
 use crate::coordinator::RequestTicket;
 use crate::time::MonotonicTime;
 
-/// The size of a member in a record without its texts: the rest of its id, timeouts and lengths.
+/// The size of a member in a record, excluding its strings: the rest of its id, timeouts and length
+/// prefixes.
 const MEMBER_BYTES: usize = 100;
 
 /// A member of a classic group.
@@ -17,11 +18,9 @@ const MEMBER_BYTES: usize = 100;
 pub struct ClassicGroupMember {
     /// The instance id of a static member.
     pub instance_id: Option<Text>,
-    /// The client id.
     pub client_id: Text,
-    /// The client's host.
     pub client_host: Text,
-    /// The member is removed after this long without a sign of life.
+    /// The member is removed after being inactive for this long.
     pub session_timeout: Duration,
     /// How long it may take to join a new generation.
     pub rebalance_timeout: Duration,
@@ -35,7 +34,7 @@ pub struct ClassicGroupMember {
     pub syncing: Option<RequestTicket>,
     /// Whether it has not received its member id yet, so that it cannot send heartbeats.
     pub is_new: bool,
-    /// When its session ends.
+    /// When its session expires.
     pub expires_at: MonotonicTime,
 }
 

@@ -1,4 +1,4 @@
-//! Heartbeats, LeaveGroup, timeouts, and the check of offset commits.
+//! Heartbeats, LeaveGroup, timeouts, and validation of offset commits.
 
 use milena_protocol::api::heartbeat::HeartbeatRequest;
 use milena_protocol::api::leave_group::{LeaveGroupMember, LeaveGroupMemberResponse};
@@ -24,7 +24,7 @@ pub struct ClassicOffsetCommitter<'a> {
 }
 
 impl ClassicGroup {
-    /// Extends a member's session and tells it whether to join again.
+    /// Extends a member's session and returns whether it must rejoin, as an error code.
     pub fn heartbeat(&mut self, now: ClockReading, request: &HeartbeatRequest) -> ErrorCode {
         match self.try_heartbeat(now, request) {
             Ok(()) => ErrorCode::NONE,

@@ -66,7 +66,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Stores the leader's assignment and answers all waiting members. If it is too large for a
+    /// Stores the leader's assignment and responds to all waiting members. If it is too large for a
     /// record, the members get an error and the group rebalances.
     fn assign(
         &mut self,
@@ -93,7 +93,7 @@ impl ClassicGroup {
         self.sync_ends_at = None;
         self.enter(ClassicGroupState::Stable, now);
         let stored = self.stored(|_, member| member.assignment.clone());
-        // A failure has been answered already.
+        // On failure, the pending requests have already received an error.
         let _ = self.record(&stored, outputs);
         let ids: Vec<Text> = self.members.keys().cloned().collect();
         for id in &ids {

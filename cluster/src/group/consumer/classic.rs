@@ -1,9 +1,9 @@
 //! Members of a consumer group that use the classic protocol.
 //!
 //! Their generation is the member epoch. If a member has to move to the next epoch or revoke
-//! partitions, its heartbeat is answered with REBALANCE_IN_PROGRESS. It then joins again with its
-//! owned partitions in the subscription, and SyncGroup returns its new assignment. There is no
-//! leader, and members do not wait for each other.
+//! partitions, its heartbeat returns REBALANCE_IN_PROGRESS. It then rejoins with its owned
+//! partitions in the subscription, and SyncGroup returns its new assignment. There is no leader,
+//! and members do not wait for each other.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -40,7 +40,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
     ///
     /// # Errors
     /// INCONSISTENT_GROUP_PROTOCOL (23), GROUP_MAX_SIZE_REACHED (81), MEMBER_ID_REQUIRED (79) with
-    /// the id in the answer, UNKNOWN_MEMBER_ID (25), FENCED_INSTANCE_ID (82).
+    /// the id in the response, UNKNOWN_MEMBER_ID (25), FENCED_INSTANCE_ID (82).
     pub fn join_classic(
         &mut self,
         now: ClockReading,
@@ -202,7 +202,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         Ok(answer)
     }
 
-    /// Extends a member's session and tells it whether to join again.
+    /// Extends a member's session and returns whether it must rejoin, as an error code.
     pub fn heartbeat_classic(
         &mut self,
         now: ClockReading,
@@ -276,7 +276,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             let found = found.and_then(|id| {
                 if gone.contains(&id) { Err(ErrorCode::UNKNOWN_MEMBER_ID) } else { Ok(id) }
             });
-            // Repeats the ids of the request, by which the client finds its result.
+            // Echo the ids from the request, which the client uses to find its result.
             answers.push(LeaveGroupMemberResponse {
                 member_id: leaver.member_id.clone(),
                 group_instance_id: leaver.group_instance_id.clone(),
@@ -307,7 +307,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
     }
 }
 
-/// The member with the metadata of this request.
+/// Returns the member updated with the metadata of this request.
 fn told(
     before: &ConsumerGroupMember,
     caller: &GroupRequestContext,

@@ -2,9 +2,9 @@
 //! `regex`.
 //!
 //! Both run in linear time and agree on almost all syntax. The differences are translated here:
-//! literal braces and brackets, `\Q…\E`, and set operations that RE2 does not know; nested
-//! repetitions and repetitions above a thousand are refused as in RE2. What RE2 accepts was
-//! verified with Kafka 4.3.1.
+//! literal braces and brackets, `\Q…\E`, and set operations that RE2 does not have. Nested
+//! repetitions and counts above a thousand are rejected, as in RE2. The accepted syntax was
+//! verified against Kafka 4.3.1.
 
 use std::iter::Peekable;
 use std::str::Chars;
@@ -68,7 +68,7 @@ impl RegexTranslator<'_> {
         Ok(())
     }
 
-    /// Consumes a text if it comes next.
+    /// Consumes `text` if it comes next.
     fn takes(&mut self, text: &str) -> bool {
         let mut ahead = self.rest.clone();
         let is_next = text.chars().all(|character| ahead.next() == Some(character));
@@ -245,7 +245,6 @@ mod tests {
         compile(expression).unwrap().matcher(StepBudget::for_one_name()).is_match(name).unwrap()
     }
 
-    /// A subscription would match topics that only contain the expression, or miss its own topics.
     #[test]
     fn expressions_match_whole_names() {
         assert!(matches("a|b", "b") && !matches("a|b", "ab"));
@@ -262,7 +261,6 @@ mod tests {
         assert!(matches("(?P<xu>a)(?:b)(?i:C)(?s).", "abcd"));
     }
 
-    /// A client would get an error for an expression that Kafka accepts, or the reverse.
     #[test]
     fn expressions_are_accepted_as_in_kafka() {
         let taken = [
@@ -370,7 +368,7 @@ mod tests {
         refused.iter().for_each(|it| assert!(compile(it).is_err(), "{it}"));
     }
 
-    /// A client's expression could use up the broker's memory.
+    /// A client's expression must not exhaust the broker's memory.
     #[test]
     fn an_expression_may_not_be_large() {
         assert!(compile("(((a{100}){100}){100}){100}").is_err());

@@ -54,9 +54,9 @@ pub(super) struct ResolvedExpression {
 /// The timers of a member, which are not in the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct MemberTimers {
-    /// When its session ends.
+    /// When its session expires.
     pub session_at: Option<MonotonicTime>,
-    /// The epoch in which it was told to revoke partitions, and its deadline for that.
+    /// The epoch in which it was instructed to revoke partitions, and the deadline for doing so.
     pub revocation: Option<(i32, MonotonicTime)>,
     /// When a member of the classic protocol must have sent its next JoinGroup or SyncGroup.
     pub classic_at: Option<MonotonicTime>,
@@ -66,7 +66,7 @@ pub(super) struct MemberTimers {
 #[derive(Clone, Debug, Default)]
 pub(super) struct VolatileGroupState {
     pub timers: BTreeMap<Text, MemberTimers>,
-    /// When the group needs attention next.
+    /// The group's next timer deadline.
     pub earliest_at: Option<MonotonicTime>,
     pub pace: AssignmentPacer,
     /// The metadata offset at which the topics were last compared.
@@ -126,7 +126,6 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         }
     }
 
-    /// The group id.
     #[must_use]
     pub fn id(&self) -> &Text {
         &self.id
@@ -144,8 +143,8 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         self.assignment_epoch
     }
 
-    /// Whether the log has records of the group. Without any it may be dropped. Of a compacted log
-    /// any of them can come first.
+    /// Returns whether the log has records of the group; if not, the group may be dropped. In a
+    /// compacted log, any of its records can come first.
     #[must_use]
     pub fn is_recorded(&self) -> bool {
         self.epoch > 0
@@ -161,14 +160,13 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         self.members.is_empty()
     }
 
-    /// The number of members.
     #[must_use]
     pub fn member_count(&self) -> usize {
         self.members.len()
     }
 
-    /// Whether the next decision matches regular expressions again, with the metadata at this
-    /// offset.
+    /// Returns whether the next decision will re-evaluate regular expressions against the metadata
+    /// at this offset.
     #[must_use]
     pub fn has_stale_expressions(&self, metadata: Offset) -> bool {
         !self.expressions.is_empty() && self.volatile_state.compared_with != Some(metadata)
@@ -179,7 +177,6 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         self.members.values()
     }
 
-    /// The member with this id.
     #[must_use]
     pub fn member(&self, id: &str) -> Option<&ConsumerGroupMember> {
         self.members.get(id)
@@ -191,7 +188,6 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         self.targets.get(member_id)
     }
 
-    /// The state of the group.
     #[must_use]
     pub fn state(&self) -> ConsumerGroupState {
         let reached = |member: &ConsumerGroupMember| member.is_reconciled_to(self.assignment_epoch);

@@ -105,8 +105,8 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         Ok((admitted.records, answer))
     }
 
-    /// After a start, notes which topics the member's expression may match, and has it resolved
-    /// again.
+    /// After a restart, records which topics the member's expression may match and triggers
+    /// resolving it again.
     fn restore_visible_topics(
         &mut self,
         caller: &GroupRequestContext,
@@ -121,8 +121,8 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         }
     }
 
-    /// The answer if neither the member nor the group has changed. Most heartbeats get this answer,
-    /// so it is computed without allocations for the assignment.
+    /// Returns the response if neither the member nor the group has changed. This is the common
+    /// case, so it avoids allocating the assignment.
     fn unchanged_response(
         &mut self,
         scene: &GroupContext<'_>,
@@ -243,7 +243,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             change.replaced.is_some() && self.owner(topic, partition) == change.replaced
         };
         let mut member = self.reconcile(updated, &aim, is_own);
-        // A member that has not received its current epoch may miss this answer too.
+        // A member that has not received its current epoch may miss this response too.
         let is_behind =
             asked.epoch == Some(updated.previous_epoch) && asked.epoch != Some(updated.epoch);
         if is_behind && member.epoch == updated.epoch {
@@ -282,7 +282,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         }
     }
 
-    /// Checks that the group has room for a new member.
+    /// Checks that the group has capacity for a new member.
     pub(super) fn check_room(
         &self,
         id: &Text,
@@ -486,7 +486,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         matching.map(drop).map_err(|error| invalid_expression(expression, &error))
     }
 
-    /// Fails a member that keeps an expression which can no longer be matched.
+    /// Fails a member whose expression can no longer be evaluated.
     fn check_not_rejected(
         &self,
         request: &ConsumerGroupHeartbeatRequest,
@@ -499,7 +499,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         }
     }
 
-    /// Keeps the state of a plan that is not in the log.
+    /// Stores the parts of a plan that are not written to the log.
     pub(super) fn note(&mut self, scene: &GroupContext<'_>, plan: &RebalancePlan) {
         if plan.hashed.is_some() {
             self.volatile_state.hashed.clone_from(&plan.hashed);
@@ -606,7 +606,7 @@ fn check(
 }
 
 fn invalid_expression(expression: &str, error: &PatternError) -> GroupError {
-    // The message has to fit into a string of the protocol.
+    // The message must fit in a protocol string.
     let message = format!(
         "SubscribedTopicRegex `{expression:.1000}` is not a valid regular expression: {error}."
     );

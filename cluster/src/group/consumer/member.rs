@@ -57,7 +57,7 @@ impl MemberState {
 /// The additional state of a member that uses the classic protocol.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClassicMember {
-    /// The member is removed after this long without a sign of life.
+    /// The member is removed after being inactive for this long.
     pub session_timeout: Duration,
     /// The protocols that it supports, with its metadata for each.
     pub protocols: Vec<ClassicProtocol>,
@@ -66,29 +66,24 @@ pub struct ClassicMember {
 /// A classic protocol with a member's metadata.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClassicProtocol {
-    /// The name.
     pub name: Text,
     /// The encoded subscription.
     pub metadata: Bytes,
 }
 
-/// The size of a member in its records without texts: epochs, timeouts and lengths.
+/// The size of a member in its records, excluding strings: epochs, timeouts and length prefixes.
 const MEMBER_BYTES: usize = 200;
-/// The size of a text's length.
+/// The size of a string's length prefix.
 const LENGTH_BYTES: usize = 5;
 
 /// A member of a consumer group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ConsumerGroupMember {
-    /// The member id.
     pub id: Text,
     /// The instance id of a static member.
     pub instance_id: Option<Text>,
-    /// The rack id.
     pub rack_id: Option<Text>,
-    /// The client id.
     pub client_id: Text,
-    /// The client's host.
     pub client_host: Text,
     /// The topics that it subscribes to by name.
     pub topics: BTreeSet<Text>,
@@ -102,7 +97,6 @@ pub struct ConsumerGroupMember {
     pub classic: Option<ClassicMember>,
     /// The member epoch.
     pub epoch: i32,
-    /// The previous member epoch.
     pub previous_epoch: i32,
     /// Its progress towards the target assignment.
     pub state: MemberState,

@@ -41,22 +41,18 @@ pub struct NeutralGroup {
     pub generation: i32,
     /// The classic protocol in use, which is the name of the assignor.
     pub protocol: Option<Text>,
-    /// The members.
     pub members: Vec<NeutralMember>,
 }
 
 /// A member in the form that both protocols share.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NeutralMember {
-    /// The member id.
     pub id: Text,
     /// The instance id of a static member.
     pub instance_id: Option<Text>,
-    /// The client id.
     pub client_id: Text,
-    /// The client's host.
     pub client_host: Text,
-    /// The member is removed after this long without a sign of life.
+    /// The member is removed after being inactive for this long.
     pub session_timeout: Duration,
     /// How long it may take to join a new generation.
     pub rebalance_timeout: Duration,
@@ -252,7 +248,7 @@ pub(super) fn subscription(bytes: &Bytes) -> Option<ConsumerProtocolSubscription
     ConsumerProtocolSubscription::read(&mut Reader::new(rest), version).ok()
 }
 
-/// Parses the assignment of a consumer; an empty text is an empty assignment.
+/// Parses a consumer's assignment. Empty bytes are an empty assignment.
 fn assignment(bytes: &Bytes) -> Option<ConsumerProtocolAssignment> {
     if bytes.is_empty() {
         return Some(ConsumerProtocolAssignment::default());

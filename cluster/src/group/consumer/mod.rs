@@ -6,10 +6,10 @@
 //! revokes partitions that it loses, moves to the epoch, and then gets partitions that others have
 //! revoked.
 //!
-//! All of this is in the log. A request is answered with records, and only their replay changes the
-//! group; answers are sent once the records are committed. Only timers are not in the log: session
-//! timeouts, revocation deadlines, and the time of the next assignment. They start anew after
-//! loading.
+//! All of this is stored in the log. Handling a request produces records, and only their replay
+//! changes the group; responses are sent once the records are committed. Only timers are not in the
+//! log: session timeouts, revocation deadlines, and the time of the next assignment. They restart
+//! after loading.
 
 mod classic;
 mod commit;

@@ -58,8 +58,8 @@ pub(super) struct RebalancePlan {
     pub rejected: BTreeMap<Text, PatternError>,
     /// The hash over the subscribed topics, if it was computed.
     pub hashed: Option<MetadataHash>,
-    /// Whether the group epoch increases or an expression matches other topics. Only replayed
-    /// changes count as known, so the topics are compared again after that.
+    /// Whether the group epoch increases or an expression matches different topics. Changes only
+    /// count once they are replayed, so the topics are compared again afterwards.
     pub has_news: bool,
     /// The number of assigned members and partitions.
     pub item_count: usize,
@@ -96,9 +96,9 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             && self.assigns_at() <= scene.now.instant
     }
 
-    /// The earliest time of the next assignment. The first one is always due, even if a previous
-    /// attempt could not be appended: with epoch 0 a member's heartbeat would look like a join
-    /// without the required fields, and be refused for good.
+    /// Returns the earliest time of the next assignment. The first one is always due, even if a
+    /// previous attempt could not be appended: with epoch 0, a member's heartbeat would look like a
+    /// join without the required fields and fail with a fatal error.
     pub(super) fn assigns_at(&self) -> MonotonicTime {
         if self.assignment_epoch == 0 {
             MonotonicTime(0)
@@ -185,7 +185,8 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             let known = self.expressions.get(text);
             let is_rejected = self.volatile_state.rejected.contains_key(text);
             let visible = self.volatile_state.visible_topics.get(text).filter(|_| !is_rejected);
-            // After a start the topics stay as they are until a member says what it may see.
+            // After a restart, keep the topics until a member's request shows which ones it may
+            // describe.
             if let Some(known) = known.filter(|_| !is_old || visible.is_none()) {
                 found.insert(text.clone(), known.clone());
                 continue;

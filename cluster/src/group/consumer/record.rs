@@ -80,7 +80,6 @@ impl ConsumerGroupRecord {
         })
     }
 
-    /// The group id.
     #[must_use]
     pub fn group_id(&self) -> &Text {
         match self {
@@ -94,7 +93,6 @@ impl ConsumerGroupRecord {
         }
     }
 
-    /// Whether it is a tombstone.
     #[must_use]
     pub fn is_tombstone(&self) -> bool {
         match self {
@@ -251,7 +249,7 @@ fn owned_value(
     owned.iter().map(each).collect()
 }
 
-/// Adopts a member's metadata from a record. Texts are copied, so that they do not keep the batch
+/// Updates a member's metadata from a record. Strings are copied so that they do not keep the batch
 /// in memory.
 pub(super) fn describe_member(
     member: &mut ConsumerGroupMember,
@@ -287,7 +285,7 @@ pub(super) fn describe_member(
     });
 }
 
-/// Adopts a member's current assignment from a record.
+/// Updates a member's current assignment from a record.
 pub(super) fn place_member(
     member: &mut ConsumerGroupMember,
     value: &ConsumerGroupCurrentMemberAssignmentValue,

@@ -20,8 +20,8 @@ pub trait ConsumerGroupRules {
         owns_some == Some(false)
     }
 
-    /// Whether a member with the previous epoch may continue: it missed the last answer, and owns
-    /// only partitions that were assigned to it.
+    /// Returns whether a member with the previous epoch may continue: it missed the last response,
+    /// and owns only partitions that were assigned to it.
     #[must_use]
     fn may_catch_up(received: i32, previous: i32, owns_only_assigned: bool) -> bool {
         received == previous && owns_only_assigned
@@ -34,8 +34,8 @@ pub trait ConsumerGroupRules {
         assigned_in.is_some_and(|epoch| received >= epoch)
     }
 
-    /// Whether a member has missed its revocation deadline: it is still in the epoch in which it
-    /// was told to revoke.
+    /// Returns whether a member has missed its revocation deadline: it is still in the epoch in
+    /// which it was instructed to revoke.
     #[must_use]
     fn is_late(epoch: i32, asked_in: i32) -> bool {
         epoch == asked_in

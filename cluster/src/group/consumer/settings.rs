@@ -15,10 +15,10 @@ pub struct ConsumerGroupSettings {
     pub max_bytes: usize,
     /// `consumer.session.timeout.ms`.
     pub session_timeout: Duration,
-    /// `consumer.heartbeat.interval.ms`: the longest interval that members are told.
+    /// `consumer.heartbeat.interval.ms`: the longest interval sent to members.
     pub heartbeat_interval: Duration,
-    /// Whether that interval was configured. Then members of a stable group are told exactly this
-    /// interval; otherwise a shorter one while the group is small.
+    /// Whether that interval was set explicitly. If so, members of a stable group get exactly this
+    /// interval; otherwise they get a shorter one while the group is small.
     pub is_heartbeat_interval_set: bool,
     /// `consumer.assignment.interval.ms`: on average at most one assignment in this time.
     pub assignment_interval: Duration,

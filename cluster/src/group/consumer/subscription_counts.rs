@@ -96,7 +96,7 @@ fn forget(counts: &mut BTreeMap<Text, usize>, text: &Text) {
     }
 }
 
-/// The texts that more members use than have left.
+/// Returns the strings that are still in use after the members in `gone` have left.
 fn left<'a, 'b>(
     counts: &'a BTreeMap<Text, usize>,
     gone: impl Iterator<Item = &'b Text>,

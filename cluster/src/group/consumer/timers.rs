@@ -96,7 +96,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         late.map(|(id, _)| id.clone()).collect()
     }
 
-    /// Extends a member's session, and starts or ends its revocation timeout.
+    /// Extends a member's session, and starts or cancels its revocation timeout.
     pub(super) fn note_member(
         &mut self,
         now: ClockReading,
@@ -125,7 +125,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             .get_or_insert(at);
     }
 
-    /// Ends that timeout, because the member has sent its next request.
+    /// Cancels the classic rebalance timeout, because the member has sent its next request.
     pub(super) fn note_classic_step(&mut self, id: &Text) {
         if let Some(timer) = self.volatile_state.timers.get_mut(id) {
             timer.classic_at = None;

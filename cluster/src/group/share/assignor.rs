@@ -1,8 +1,8 @@
 //! The assignor `simple`: distributes partitions that several members may read.
 //!
-//! Topics with the same subscribers are distributed together. If these are fewer partitions than
-//! members, each partition gets several: so many that every member has one. The members' partition
-//! counts differ by at most one, and partitions stay where they are as long as this holds.
+//! Topics with the same subscribers are assigned together. If they have fewer partitions than
+//! members, each partition is shared by enough members that every member gets one. The members'
+//! partition counts differ by at most one, and partitions do not move as long as this holds.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,7 +24,6 @@ pub struct ShareSubscription<'a> {
 /// A share group that needs an assignment.
 #[derive(Clone, Debug, Default)]
 pub struct ShareGroupSpec<'a> {
-    /// The members.
     pub members: BTreeMap<&'a Text, ShareSubscription<'a>>,
     /// The partitions that can be assigned.
     pub partitions: PartitionsByTopic,
@@ -64,7 +63,7 @@ type TopicPartition = (Uuid, PartitionIndex);
 /// A member that reads topics with others.
 #[derive(Debug, Default)]
 struct Reader {
-    /// Its partitions, by their place in the list.
+    /// Its partitions, as indexes into the list.
     partitions: BTreeSet<usize>,
     quota: usize,
 }
@@ -87,8 +86,8 @@ struct TopicShare {
 }
 
 impl TopicShare {
-    /// Starts with the previous assignment, without what exceeds a member's quota or a partition's
-    /// sharing.
+    /// Starts from the previous assignment, dropping whatever exceeds a member's quota or a
+    /// partition's number of readers.
     fn of(spec: &ShareGroupSpec<'_>, members: &[usize], topics: &[Uuid], loads: &[usize]) -> Self {
         let of_topic = |topic: &Uuid| {
             let topic = *topic;
@@ -108,7 +107,8 @@ impl TopicShare {
         let sharing = members.len().div_ceil(partitions.len().max(1));
         let total = sharing * partitions.len();
         let (quota, extra) = (total / members.len().max(1), total % members.len().max(1));
-        // Members with few partitions of other topics get one more, then those that have it.
+        // The extra partitions go first to members with few partitions of other topics, then to
+        // those that already have one.
         let mut order: Vec<usize> = (0..members.len()).collect();
         order.sort_by_key(|reader| {
             let load = members.get(*reader).and_then(|at| loads.get(*at)).copied();
@@ -134,7 +134,7 @@ impl TopicShare {
         Self { partitions, sharing, counts, readers }
     }
 
-    /// Gives each partition as many readers as it shall have.
+    /// Gives each partition its target number of readers.
     fn distribute(mut self) -> Vec<Vec<TopicPartition>> {
         let with_room = self.readers.iter().enumerate().filter(|(_, reader)| reader.room() > 0);
         let mut open: BTreeSet<(Reverse<usize>, usize)> =
@@ -175,11 +175,12 @@ impl TopicShare {
         self.readers.iter().map(named).collect()
     }
 
-    /// All members with room read the partition already. One of them takes another partition from a
-    /// member that does not, which is returned.
+    /// Handles the case where all members with spare capacity already read the partition. One of
+    /// them takes a different partition from a member that does not read this one, and that member
+    /// is returned.
     ///
-    /// Such a member has at least as many partitions as the one with room, and lacks this one, so
-    /// it has one that the other lacks.
+    /// That member has at least as many partitions as the one with spare capacity and lacks this
+    /// one, so it must have one that the other lacks.
     fn exchange(&mut self, with_room: usize, place: usize) -> Option<usize> {
         let has = &self.readers.get(with_room)?.partitions;
         let lacks = |reader: &Reader| !reader.partitions.contains(&place);

@@ -31,7 +31,8 @@ impl ShareGroup {
         }
     }
 
-    /// The record without topics that are deleted; nothing if there are none.
+    /// Returns a record that removes deleted topics from the group's state, or nothing if there are
+    /// none.
     #[must_use]
     pub fn forget_gone_topics(&self, topics: &MetadataImage) -> Vec<CoordinatorRecord> {
         let mut states = self.states.clone().unwrap_or_default();

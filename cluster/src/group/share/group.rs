@@ -36,19 +36,19 @@ impl ShareGroupState {
 /// State that is not in the log.
 #[derive(Clone, Debug, Default)]
 pub(super) struct VolatileShareState {
-    /// When the session of each member ends.
+    /// When each member's session expires.
     pub sessions: BTreeMap<Text, MonotonicTime>,
-    /// When the first session ends.
+    /// When the first session expires.
     pub earliest_at: Option<MonotonicTime>,
     pub pace: AssignmentPacer,
     /// The metadata offset at which the topics were last compared.
     pub compared_with: Option<Offset>,
     pub hashed: Option<MetadataHash>,
-    /// The change of the partitions' states that is under way.
+    /// The share state change in progress.
     pub pending: Option<PendingStates>,
-    /// The members that wait until their partitions have a state.
+    /// The members that are waiting for their partitions to be initialized.
     pub waiting: Vec<WaitingMember>,
-    /// Set after states could not be created.
+    /// The backoff after a failed initialization.
     pub pause: Option<RetryPause>,
     /// The metadata offset at which all subscribed partitions had a state.
     pub complete_at: Option<Offset>,
@@ -90,7 +90,6 @@ impl ShareGroup {
         }
     }
 
-    /// The group id.
     #[must_use]
     pub fn id(&self) -> &Text {
         &self.id
@@ -108,8 +107,8 @@ impl ShareGroup {
         self.assignment_epoch
     }
 
-    /// Whether the log has records of the group. Without any it may be dropped. Of a compacted log
-    /// any of them can come first.
+    /// Returns whether the log has records of the group; if not, the group may be dropped. In a
+    /// compacted log, any of its records can come first.
     #[must_use]
     pub fn is_recorded(&self) -> bool {
         self.epoch > 0
@@ -125,7 +124,6 @@ impl ShareGroup {
         self.members.is_empty() && self.volatile_state.waiting.is_empty()
     }
 
-    /// The number of members.
     #[must_use]
     pub fn member_count(&self) -> usize {
         self.members.len()
@@ -136,7 +134,6 @@ impl ShareGroup {
         self.members.values()
     }
 
-    /// The member with this id.
     #[must_use]
     pub fn member(&self, id: &str) -> Option<&ShareGroupMember> {
         self.members.get(id)
@@ -148,7 +145,6 @@ impl ShareGroup {
         self.targets.get(member_id)
     }
 
-    /// The state of the group.
     #[must_use]
     pub fn state(&self) -> ShareGroupState {
         if self.members.is_empty() { ShareGroupState::Empty } else { ShareGroupState::Stable }

@@ -22,7 +22,7 @@ use crate::group::request::GroupRequestContext;
 /// The longest member id: a UUID with hyphens.
 const MAX_MEMBER_ID: usize = 36;
 
-/// Whether a client may call itself so in requests of share groups.
+/// Returns whether `id` is a valid member id in share group requests.
 #[must_use]
 pub fn is_member_id(id: &str) -> bool {
     !id.is_empty() && id.encode_utf16().count() <= MAX_MEMBER_ID
@@ -65,7 +65,7 @@ impl ShareGroup {
         }
     }
 
-    /// Checks that the group has this member in this epoch, or room for it.
+    /// Checks that the group has this member in this epoch, or capacity for it.
     ///
     /// # Errors
     /// GROUP_ID_NOT_FOUND (69) if the group does not exist and the member does not join,
@@ -101,7 +101,7 @@ impl ShareGroup {
                 return Err(GroupError::new(ErrorCode::UNKNOWN_MEMBER_ID, message));
             }
         };
-        // With the previous epoch it has missed the last answer.
+        // A member that sends the previous epoch has missed the last response.
         let is_known = received == member.epoch || received == member.previous_epoch;
         if joins || is_known || received == LEAVE_GROUP_MEMBER_EPOCH {
             return Ok(());
@@ -115,7 +115,8 @@ impl ShareGroup {
         Err(GroupError::new(ErrorCode::FENCED_MEMBER_EPOCH, message))
     }
 
-    /// The answer if neither the member nor the group has changed, as with most heartbeats.
+    /// Returns the response if neither the member nor the group has changed, which is the common
+    /// case.
     fn unchanged_response(
         &mut self,
         scene: &GroupContext<'_>,
@@ -211,14 +212,14 @@ impl ShareGroup {
         let mut member = ShareGroupMember { assigned, ..updated.clone() };
         if updated.epoch != plan.assignment_epoch {
             member.epoch = plan.assignment_epoch;
-            // A member that has missed an answer may miss this one too.
+            // A member that has missed a response may miss this one too.
             member.previous_epoch = if received > 0 { received } else { updated.epoch };
         }
         member
     }
 
-    /// How long a member shall wait until its next heartbeat, in milliseconds: shortly if there is
-    /// news to come.
+    /// Returns a member's heartbeat interval in milliseconds. It is short if a new assignment is
+    /// expected.
     fn heartbeat_interval(
         &self,
         scene: &GroupContext<'_>,
@@ -267,11 +268,11 @@ impl ShareGroup {
         (self.remove_members(scene, [&request.member_id].into_iter().collect()), answer)
     }
 
-    /// Removes members that leave or whose session has ended, and reassigns their partitions if an
-    /// assignment is due. Members are removed nowhere else.
+    /// Removes members that leave or whose session has expired, and reassigns their partitions if
+    /// an assignment is due. This is the only place where members are removed.
     ///
-    /// The leaders of their partitions are not told, so records that such a member still holds are
-    /// free when its connection closes or its locks run out.
+    /// The partition leaders are not notified, so records that such a member still holds are
+    /// released when its connection closes or its locks expire.
     pub(super) fn remove_members(
         &mut self,
         scene: &GroupContext<'_>,
@@ -287,7 +288,7 @@ impl ShareGroup {
     }
 }
 
-/// Checks what a heartbeat needs in any group.
+/// Validates the parts of a heartbeat that do not depend on the group.
 ///
 /// # Errors
 /// INVALID_REQUEST (42).

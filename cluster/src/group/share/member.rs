@@ -9,9 +9,9 @@ use crate::group::assignor::PartitionsByTopic;
 /// The epoch that a leaving member sends.
 pub const LEAVE_GROUP_MEMBER_EPOCH: i32 = -1;
 
-/// The size of a member in its records without texts: epochs and lengths.
+/// The size of a member in its records, excluding strings: epochs and length prefixes.
 const MEMBER_BYTES: usize = 100;
-/// The size of a text's length.
+/// The size of a string's length prefix.
 const LENGTH_BYTES: usize = 5;
 
 /// A member of a share group: its metadata and its partitions.
@@ -19,19 +19,16 @@ const LENGTH_BYTES: usize = 5;
 pub struct ShareGroupMember {
     /// The member id, which the client chooses.
     pub id: Text,
-    /// The rack id.
     pub rack_id: Option<Text>,
-    /// The client id.
     pub client_id: Text,
-    /// The client's host.
     pub client_host: Text,
     /// The topics that it subscribes to.
     pub topics: BTreeSet<Text>,
     /// The member epoch.
     pub epoch: i32,
-    /// The previous member epoch, which the member still has if it missed the last answer.
+    /// The previous member epoch, which the member still uses if it missed the last response.
     pub previous_epoch: i32,
-    /// The partitions that it was told to read.
+    /// The partitions assigned to it.
     pub assigned: PartitionsByTopic,
 }
 

@@ -1,15 +1,15 @@
 //! Share groups: several members read the same partitions, and each record goes to one of them
 //! (KIP-932).
 //!
-//! The group only says who reads which partitions. There is no revocation: a member moves to the
-//! newest assignment with its next heartbeat, and the leaders of the partitions see to it that no
+//! The group only determines which member reads which partitions. There is no revocation: a member
+//! moves to the newest assignment with its next heartbeat, and the partition leaders ensure that no
 //! record is delivered to two members at a time.
 //!
 //! A partition is assigned only if the share coordinator has a [state](PartitionStates) for it. A
 //! member that joins waits until the states exist, so that it gets its partitions at once.
 //!
-//! As for consumer groups, a request is answered with records, and only their replay changes the
-//! group. Timers, and requests that wait, are not in the log.
+//! As in consumer groups, handling a request produces records, and only their replay changes the
+//! group. Timers and pending requests are not in the log.
 
 mod assignor;
 mod describe;

@@ -1,8 +1,9 @@
-//! Administrators set and delete the offsets of share groups without members, and delete the
-//! groups.
+//! Administrative operations on empty share groups: altering offsets, deleting offsets, and
+//! deleting the group.
 //!
-//! The offsets are in the states of the partitions, which the share coordinators keep. So all of
-//! this first records what will change, then has the states changed, and answers after that.
+//! The offsets are part of the partition states, which the share coordinators store. Each operation
+//! therefore first records the intended change, then requests the state change, and responds
+//! afterwards.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -36,11 +37,12 @@ use crate::metadata::image::MetadataImage;
 use crate::time::ClockReading;
 
 impl ShareGroup {
-    /// Sets the offsets from which partitions are read. The group epoch increases, so that leaders
-    /// that still work with the old states are refused.
+    /// Sets the start offsets of partitions. The group epoch increases, which fences leaders that
+    /// still use the old states.
     ///
-    /// The answer has NON_EMPTY_GROUP (68), COORDINATOR_LOAD_IN_PROGRESS (14) while another change
-    /// is under way, and UNKNOWN_TOPIC_OR_PARTITION (3) or INVALID_REQUEST (42) for each partition.
+    /// The response can contain NON_EMPTY_GROUP (68), COORDINATOR_LOAD_IN_PROGRESS (14) while
+    /// another change is in progress, and, per partition, UNKNOWN_TOPIC_OR_PARTITION (3) or
+    /// INVALID_REQUEST (42).
     pub fn alter_offsets(
         &mut self,
         now: ClockReading,
@@ -168,10 +170,11 @@ impl ShareGroup {
         step
     }
 
-    /// Deletes the offsets of topics, so that the group starts anew with them.
+    /// Deletes the offsets of topics, so that the group treats them as new.
     ///
-    /// The answer has NON_EMPTY_GROUP (68), COORDINATOR_LOAD_IN_PROGRESS (14) while another change
-    /// is under way, and UNKNOWN_TOPIC_OR_PARTITION (3) for topics without offsets.
+    /// The response can contain NON_EMPTY_GROUP (68), COORDINATOR_LOAD_IN_PROGRESS (14) while
+    /// another change is in progress, and UNKNOWN_TOPIC_OR_PARTITION (3) for topics without
+    /// offsets.
     pub fn delete_offsets(
         &mut self,
         ticket: RequestTicket,
@@ -233,7 +236,7 @@ impl ShareGroup {
                 None => {
                     states.deleting.remove(&topic.topic_id);
                 }
-                // The topic stays among those that are deleted, so that it can be tried again.
+                // The topic stays marked as deleting, so that the deletion can be retried.
                 Some((_, code)) => {
                     topic.error_code = *code;
                     topic.error_message = code.text().map(Text::from_static);
@@ -245,21 +248,22 @@ impl ShareGroup {
         step
     }
 
-    /// Whether the group has had no members for so long that it is deleted.
+    /// Returns whether the group has been empty for longer than its retention.
     #[must_use]
     pub fn is_expired(&self, now: Timestamp, settings: &ShareGroupSettings) -> bool {
         let Some(retention) = settings.retention.filter(|_| self.is_deserted()) else {
             return false;
         };
-        // Offsets of a group that never had members were set for those to come.
+        // If the group never had members, its offsets were set for future ones.
         let idle_ms = u64::try_from(now.0.saturating_sub(self.assigned_at.0)).unwrap_or(0);
         self.assigned_at != Timestamp::NONE && Duration::from_millis(idle_ms) >= retention
     }
 
-    /// Deletes the group, after the states of its partitions.
+    /// Deletes the states of the group's partitions, and then the group.
     ///
-    /// The answer has NON_EMPTY_GROUP (68), COORDINATOR_LOAD_IN_PROGRESS (14) while another change
-    /// is under way, or why a state could not be deleted. Then the group stays.
+    /// The response can contain NON_EMPTY_GROUP (68), COORDINATOR_LOAD_IN_PROGRESS (14) while
+    /// another change is in progress, or the error from deleting a state. In these cases the group
+    /// is kept.
     pub fn delete(
         &mut self,
         ticket: Option<RequestTicket>,
@@ -319,7 +323,7 @@ impl ShareGroup {
         self.states.iter().flat_map(|states| &states.initialized)
     }
 
-    /// Checks that the group has no members, and no change is under way.
+    /// Checks that the group has no members and no change in progress.
     fn check_idle(&mut self) -> Result<(), GroupError> {
         self.forget_refused_change();
         if !self.is_deserted() {

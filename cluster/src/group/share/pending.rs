@@ -1,8 +1,8 @@
-//! What a share group does while the share coordinators change the states of its partitions.
+//! The state of a share group while the share coordinators change the states of its partitions.
 //!
-//! There is one change at a time. It is recorded before it is asked for. Members that join
-//! meanwhile wait for it; everything else that needs another change is refused, and clients try
-//! again.
+//! Only one change is in progress at a time, and it is recorded before it is requested. Members
+//! that join meanwhile wait for it. Any other request that needs a change is rejected, and the
+//! client retries.
 
 use std::time::Duration;
 
@@ -16,25 +16,26 @@ use crate::coordinator::RequestTicket;
 use crate::group::request::GroupRequestContext;
 use crate::time::MonotonicTime;
 
-/// The longest time that a member waits for its partitions before it is answered without them.
+/// The maximum time that a member waits for its partitions before it gets a response without them.
 pub(super) const MAX_WAIT: Duration = Duration::from_secs(5);
-/// The pause after the states of partitions could not be created for the first time.
+/// The initial backoff after partition states could not be created.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 
-/// A change of the partitions' states that is under way.
+/// A change of partition states that is in progress.
 #[derive(Clone, Debug)]
 pub(super) struct PendingStates {
     pub purpose: StatesPurpose,
-    /// Whether its record was written. Otherwise nothing was asked of the share coordinators.
+    /// Whether its record was written. If not, no request was sent to the share coordinators.
     pub is_recorded: bool,
 }
 
-/// Why the states change, and who hears of it.
+/// Why the states change, and which request awaits the result.
 #[derive(Clone, Debug)]
 pub(super) enum StatesPurpose {
-    /// Members shall read these partitions.
+    /// Members need to read these partitions.
     Membership(StatesByTopic),
-    /// The group is deleted, by an administrator unless it has expired.
+    /// The group is being deleted: by an administrator's request, or because it expired if there is
+    /// no ticket.
     GroupDeletion(Option<RequestTicket>),
     /// An administrator sets the offsets of these partitions.
     OffsetAlteration(RequestTicket, StatesByTopic, AlterShareGroupOffsetsResponse),
@@ -42,17 +43,17 @@ pub(super) enum StatesPurpose {
     OffsetDeletion(RequestTicket, DeleteShareGroupOffsetsResponse),
 }
 
-/// A heartbeat that is answered when the partitions of its topics have a state.
+/// A heartbeat whose response is delayed until the partitions of its topics have a state.
 #[derive(Clone, Debug)]
 pub(super) struct WaitingMember {
     pub ticket: RequestTicket,
     pub caller: GroupRequestContext,
     pub request: ShareGroupHeartbeatRequest,
-    /// When it is answered at the latest.
+    /// The deadline for the response.
     pub until: MonotonicTime,
 }
 
-/// The pause after the states of partitions could not be created.
+/// The backoff after partition states could not be created.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RetryPause {
     pub until: MonotonicTime,
@@ -60,7 +61,7 @@ pub(super) struct RetryPause {
 }
 
 impl RetryPause {
-    /// The pause after another failure, which is twice as long as the one before.
+    /// Returns the backoff after another failure, doubling the previous one.
     pub(super) fn after(
         before: Option<Self>,
         now: MonotonicTime,

@@ -117,7 +117,7 @@ impl ShareGroup {
             hashed: Some(hashed),
         };
         if members.is_empty() {
-            // Nothing is left to assign. The record also tells since when the group is empty.
+            // Nothing is left to assign. The record also stores when the group became empty.
             if epoch > self.assignment_epoch {
                 records.assignment(Some((epoch, scene.now.wall)));
                 plan.assignment_epoch = epoch;
@@ -136,7 +136,7 @@ impl ShareGroup {
         ids.filter_map(with_state).collect()
     }
 
-    /// Whether a partition has got its state since the last assignment.
+    /// Returns whether a partition was initialized since the last assignment.
     fn lacks_readers(&self, members: &MembersById<'_>, partitions: &PartitionsByTopic) -> bool {
         if members.is_empty() || self.epoch > self.assignment_epoch {
             return false;
@@ -185,7 +185,7 @@ impl ShareGroup {
         plan.assignment = Some(assignment);
     }
 
-    /// Keeps the state of a plan that is not in the log.
+    /// Stores the parts of a plan that are not written to the log.
     pub(super) fn note(&mut self, scene: &GroupContext<'_>, plan: &RebalancePlan) {
         if plan.hashed.is_some() {
             self.volatile_state.hashed.clone_from(&plan.hashed);

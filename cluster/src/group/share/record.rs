@@ -30,7 +30,7 @@ const STATES: i16 = 15;
 
 const VERSION: i16 = 0;
 
-/// The state of every member in its record: share groups know no other.
+/// The member state in every record. Share groups have no other.
 const STABLE: i8 = 0;
 
 /// A record of a share group; without a value it is a tombstone.
@@ -69,7 +69,6 @@ impl ShareGroupRecord {
         })
     }
 
-    /// The group id.
     #[must_use]
     pub fn group_id(&self) -> &Text {
         match self {
@@ -82,7 +81,6 @@ impl ShareGroupRecord {
         }
     }
 
-    /// Whether it is a tombstone.
     #[must_use]
     pub fn is_tombstone(&self) -> bool {
         match self {

@@ -13,18 +13,18 @@ pub struct ShareGroupSettings {
     pub max_bytes: usize,
     /// `share.session.timeout.ms`.
     pub session_timeout: Duration,
-    /// `share.heartbeat.interval.ms`: the longest interval that members are told.
+    /// `share.heartbeat.interval.ms`: the longest interval sent to members.
     pub heartbeat_interval: Duration,
-    /// Whether that interval was configured. Then members of a stable group are told exactly this
-    /// interval; otherwise a shorter one while the group is small.
+    /// Whether that interval was set explicitly. If so, members of a stable group get exactly this
+    /// interval; otherwise they get a shorter one while the group is small.
     pub is_heartbeat_interval_set: bool,
     /// `share.assignment.interval.ms`: on average at most one assignment in this time.
     pub assignment_interval: Duration,
-    /// `group.share.initialize.retry.interval.ms`: the longest pause after the states of partitions
-    /// could not be created.
+    /// `group.share.initialize.retry.interval.ms`: the maximum backoff after partition states could
+    /// not be created.
     pub initialize_retry_interval: Duration,
-    /// `milena.share.group.retention.ms`: how long a group without members is kept; without a limit
-    /// if there is none.
+    /// `milena.share.group.retention.ms`: how long an empty group is retained, or `None` for no
+    /// limit.
     pub retention: Option<Duration>,
 }
 

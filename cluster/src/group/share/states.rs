@@ -1,8 +1,8 @@
 //! The partitions of a share group that have a state, as the group records them.
 //!
-//! The states themselves are kept by the share coordinator. A partition is *initializing* until its
-//! state exists, then *initialized*, and only then it is assigned to members. While the states of a
-//! topic are deleted, the topic is *deleting*.
+//! The states themselves are stored by the share coordinator. A partition is *initializing* until
+//! its state exists, then *initialized*, and only then is it assigned to members. While the states
+//! of a topic are being deleted, the topic is *deleting*.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +20,6 @@ use crate::metadata::image::MetadataImage;
 pub struct TopicStates {
     /// The topic's name.
     pub name: Text,
-    /// The partitions.
     pub partitions: BTreeSet<PartitionIndex>,
 }
 
@@ -67,13 +66,13 @@ impl PartitionStates {
         missing
     }
 
-    /// Notes that the states of partitions are about to be created.
+    /// Marks partitions as initializing.
     pub(super) fn begin(&mut self, created: &StatesByTopic) {
         add(&mut self.initializing, created);
         self.deleting.retain(|topic, _| !created.contains_key(topic));
     }
 
-    /// Notes that the states of partitions exist.
+    /// Marks partitions as initialized.
     pub(super) fn complete(&mut self, created: &StatesByTopic) {
         for (topic, states) in created {
             if let Some(begun) = self.initializing.get_mut(topic) {
@@ -84,8 +83,7 @@ impl PartitionStates {
         add(&mut self.initialized, created);
     }
 
-    /// Notes that the states of a topic are about to be deleted. Returns the partitions that may
-    /// have one.
+    /// Marks a topic as deleting, and returns the partitions that may have a state.
     pub(super) fn begin_deletion(
         &mut self,
         topic: Uuid,
@@ -144,7 +142,7 @@ impl PartitionStates {
         }
     }
 
-    /// Reads a record. Texts are copied, so that they do not keep the batch in memory.
+    /// Reads a record. Strings are copied so that they do not keep the batch in memory.
     pub(super) fn of_value(value: &ShareGroupStatePartitionMetadataValue) -> Self {
         let read = |topics: &[ShareGroupStatePartitionMetadataTopicPartitions]| -> StatesByTopic {
             let each = |topic: &ShareGroupStatePartitionMetadataTopicPartitions| {

@@ -1,4 +1,4 @@
-//! What a share group does for a heartbeat, and when states of partitions have changed.
+//! How a share group handles heartbeats and completed changes of partition states.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,8 +25,8 @@ use crate::metadata::image::MetadataImage;
 use crate::time::{ClockReading, MonotonicTime};
 
 impl ShareGroup {
-    /// Handles a heartbeat whose form is right. A member that names topics
-    /// whose partitions have no state yet is answered when they have one.
+    /// Handles a well-formed heartbeat. If the member subscribes to topics whose partitions have no
+    /// state yet, the response is delayed until they do.
     pub fn heartbeat(
         &mut self,
         now: ClockReading,
@@ -65,7 +65,7 @@ impl ShareGroup {
         step
     }
 
-    /// Goes on after the share coordinators have changed states.
+    /// Continues after the share coordinators have changed states.
     pub fn states_changed(
         &mut self,
         now: ClockReading,
@@ -89,8 +89,8 @@ impl ShareGroup {
         }
     }
 
-    /// Notes the new states, and answers the members that wait for them. Their decisions build on
-    /// each other, so they are made on a copy of the group, and all records are one batch.
+    /// Records the new states and responds to the waiting members. The decisions depend on each
+    /// other, so they are made on a copy of the group and all records form one batch.
     fn admit_waiting(
         &mut self,
         scene: &GroupContext<'_>,
@@ -99,8 +99,8 @@ impl ShareGroup {
     ) -> ShareGroupStep {
         let mut next = self.clone();
         let mut step = ShareGroupStep::default();
-        // A topic is done when all its partitions are, so that the first states of a topic are not
-        // taken for those of a topic that was extended.
+        // A topic is complete only when all its partitions are, so that its initial partitions are
+        // not mistaken for ones added later.
         let has_failed = |topic: &Uuid| report.failed.keys().any(|(failed, _)| failed == topic);
         created.retain(|topic, _| !has_failed(topic) && scene.topics.topic_by_id(*topic).is_some());
         next.volatile_state.pause = (!report.failed.is_empty()).then(|| {
@@ -119,7 +119,7 @@ impl ShareGroup {
             if lacking.is_empty() || !report.failed.is_empty() {
                 next.answer_waiting(scene, member, &mut step);
             } else {
-                // It names other topics than those that waited before it.
+                // It subscribes to different topics than the members that waited before it.
                 missing.extend(lacking);
                 next.volatile_state.waiting.push(member);
             }
@@ -133,7 +133,8 @@ impl ShareGroup {
         step
     }
 
-    /// Answers members that have waited for too long, without the partitions that they wait for.
+    /// Responds to members that have waited too long, without the partitions that they were waiting
+    /// for.
     pub(super) fn admit_late(&mut self, scene: &GroupContext<'_>, step: &mut ShareGroupStep) {
         let is_late = |member: &mut WaitingMember| member.until <= scene.now.instant;
         let late: Vec<WaitingMember> =
@@ -161,7 +162,7 @@ impl ShareGroup {
         step.records.extend(records);
     }
 
-    /// Has the states of partitions created, unless another change is under way.
+    /// Requests the creation of partition states, unless another change is in progress.
     ///
     /// New partitions of a topic that the group reads start with their first record. Where a new
     /// topic starts is up to the group's settings, which the leaders of its partitions apply.
@@ -185,7 +186,7 @@ impl ShareGroup {
         self.begin_change(StatesPurpose::Membership(missing), change, step);
     }
 
-    /// Notes a change whose record is in the step, and asks for it.
+    /// Tracks and requests a change whose record is in the step.
     pub(super) fn begin_change(
         &mut self,
         purpose: StatesPurpose,
@@ -222,13 +223,14 @@ impl ShareGroup {
         self.volatile_state.pause.is_some_and(|pause| pause.until > now)
     }
 
-    /// Forgets a change whose record could not be written: nobody was asked for it.
+    /// Discards a change whose record could not be written, and which was therefore never
+    /// requested.
     pub(super) fn forget_refused_change(&mut self) {
         let pending = self.volatile_state.pending.take();
         self.volatile_state.pending = pending.filter(|pending| pending.is_recorded);
     }
 
-    /// The refusal for requests that come while an administrator's change is under way.
+    /// Returns the error for requests that arrive while an administrative change is in progress.
     pub(super) fn is_administered(&self) -> Option<GroupError> {
         match self.volatile_state.pending.as_ref().map(|pending| &pending.purpose) {
             None | Some(StatesPurpose::Membership(_)) => None,
@@ -236,7 +238,7 @@ impl ShareGroup {
         }
     }
 
-    /// The refusal for requests that need a change of states while another is under way.
+    /// Returns the error for requests that need a state change while another is in progress.
     pub(super) fn is_busy(&self) -> GroupError {
         let message = format!("The offsets of share group {} are being changed.", self.id);
         GroupError::new(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS, message)

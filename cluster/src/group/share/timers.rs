@@ -12,7 +12,7 @@ use super::step::ShareGroupStep;
 use crate::metadata::image::MetadataImage;
 use crate::time::{ClockReading, MonotonicTime};
 
-/// How long after a member could not be removed it is tried again.
+/// The backoff before retrying a failed member removal.
 const REMOVAL_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 impl ShareGroup {
@@ -24,8 +24,8 @@ impl ShareGroup {
         ids.iter().for_each(|id| self.extend_session(now, id, settings));
     }
 
-    /// Handles what is due: removes members whose session has ended, answers members that have
-    /// waited for too long, and computes an assignment that had to wait.
+    /// Handles expired timers: removes members whose session has expired, responds to members that
+    /// have waited too long, and computes a deferred assignment.
     pub fn tick(
         &mut self,
         now: ClockReading,
@@ -64,8 +64,8 @@ impl ShareGroup {
         self.volatile_state.earliest_at.into_iter().chain(assigns_at).chain(answers_at).min()
     }
 
-    /// The members whose session has ended. A request that could not be written leaves a session
-    /// without a member.
+    /// Returns the members whose session has expired. A request whose records could not be written
+    /// leaves a session without a member.
     fn late(&mut self, now: MonotonicTime) -> BTreeSet<Text> {
         let members = &self.members;
         self.volatile_state.sessions.retain(|id, _| members.contains_key(id));

@@ -1,4 +1,4 @@
-//! Which topology the group runs: the one that its first member brings, until no member runs it.
+//! Choice of the group's topology: the first member's topology applies until no member runs it.
 
 use milena_protocol::api::streams_group_heartbeat::StreamsGroupHeartbeatTopology;
 use milena_protocol::codec::Text;
@@ -31,8 +31,8 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
             && self.targets.get(&member.id).is_some_and(|target| !target.is_empty())
     }
 
-    /// Whether a member runs an older topology, and no other member runs the group's. Such a member
-    /// has to join again, because only a joining member says what it runs.
+    /// Returns whether a member runs an older topology while no other member runs the group's. Such
+    /// a member must rejoin, because only a joining member sends its topology.
     pub(super) fn is_left_behind(&self, member: &StreamsGroupMember) -> bool {
         !self.runs_topology(member) && !self.is_run_by_others(&member.id)
     }
@@ -52,8 +52,8 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
 }
 
 impl<R: StreamsGroupRules> GroupDraft<R> {
-    /// Takes the topology of a joining member if the group has none, or no other member runs the
-    /// group's. Returns whether it took it.
+    /// Adopts a joining member's topology if the group has none, or if no other member runs the
+    /// group's. Returns whether it was adopted.
     pub(super) fn adopt_topology(
         &mut self,
         scene: &GroupContext<'_>,
@@ -63,7 +63,7 @@ impl<R: StreamsGroupRules> GroupDraft<R> {
         let topology = topology::read(said)?;
         if let Some(known) = &self.group.topology {
             let is_run = self.group.is_run_by_others(member_id);
-            // A member with an older topology stays, and is told so.
+            // A member with an older topology stays, and is notified that it is stale.
             if *known == topology || (is_run && topology.epoch < known.epoch) {
                 return Ok(false);
             }
@@ -78,7 +78,7 @@ impl<R: StreamsGroupRules> GroupDraft<R> {
         }
         topology::check_size(&topology)?;
         partition_counts::resolve(&topology, scene.topics)?;
-        // Others that stayed with an older topology may not run this one either: they join again.
+        // Other members with an older topology might not run this one either, so they must rejoin.
         let others = self.group.members.values().filter(|member| member.id != *member_id);
         let present = others.filter(|member| member.epoch != LEAVE_GROUP_STATIC_MEMBER_EPOCH);
         let present: Vec<Text> = present.map(|member| member.id.clone()).collect();

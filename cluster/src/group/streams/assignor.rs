@@ -1,8 +1,9 @@
 //! The assignor `sticky`: every member gets the same number of active tasks, give or take one, and
 //! keeps those that it had as far as that allows.
 //!
-//! A task that has to move goes to a member with a standby copy of its state, if one has room.
-//! Standby copies are in other processes than the active task and each other.
+//! A task that has to move goes to a member with a standby replica of its state, if one has
+//! capacity. Standby replicas are placed in different processes from the active task and from each
+//! other.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,14 +11,14 @@ use milena_protocol::codec::Text;
 
 use super::task::{TargetTasks, TaskId, TaskRole};
 
-/// What an assignment is computed from.
+/// The input of the assignor.
 #[derive(Clone, Debug)]
 pub(super) struct TaskSpec<'a> {
-    /// The members with their processes and the tasks that they should have had so far.
+    /// The members with their processes and previous target tasks.
     pub members: BTreeMap<&'a Text, (&'a Text, Option<&'a TargetTasks>)>,
-    /// All tasks. The flag tells whether the task has state.
+    /// All tasks, each with whether it is stateful.
     pub tasks: Vec<(TaskId, bool)>,
-    /// Standby copies of each task with state.
+    /// The number of standby replicas for each stateful task.
     pub standbys: usize,
 }
 
@@ -76,7 +77,7 @@ fn assign_active<'a>(
     loads: &mut Loads<'a>,
 ) -> BTreeMap<&'a TaskId, &'a Text> {
     let fair = spec.tasks.len() / spec.members.len();
-    // So many members get one more.
+    // This many members get one extra task.
     let mut extra = spec.tasks.len() % spec.members.len();
     let mut owners: BTreeMap<&TaskId, &Text> = BTreeMap::new();
     let mut give = |task: &'a TaskId, candidate: &'a Text, loads: &mut Loads<'a>| {
@@ -133,8 +134,8 @@ fn assign_standbys<'a>(
     }
 }
 
-/// Moves standby copies from members with much work to others: what was placed first may have left
-/// no other place for the rest.
+/// Moves standby replicas from heavily loaded members to others, because the first placements may
+/// have left the later ones no choice.
 fn even_out<'a>(
     spec: &'a TaskSpec<'a>,
     owners: &BTreeMap<&'a TaskId, &'a Text>,

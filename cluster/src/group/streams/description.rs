@@ -1,8 +1,7 @@
-//! The description of a topology, which a member of the group sends when its heartbeat is answered
-//! with the wish for it (KIP-1331).
+//! The topology description, which a member sends when a heartbeat response requests it (KIP-1331).
 //!
-//! Apache Kafka leaves it to a plug-in to keep descriptions. Here the coordinator keeps them in
-//! memory, and asks again after it has moved.
+//! Apache Kafka delegates storing descriptions to a plug-in. Here the coordinator keeps them in
+//! memory, and requests them again after it has moved.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,17 +24,17 @@ use crate::time::MonotonicTime;
 /// The largest description that is kept, counted as the bytes of its names and [`NODE_BYTES`] for
 /// each node. A topology of a thousand processors has about 100 kB.
 const MAX_BYTES: usize = 1 << 18;
-/// What a node costs besides its names.
+/// The fixed cost of a node, excluding its names.
 const NODE_BYTES: usize = 100;
-/// How long a member has to send the description before another one is asked. Applications may
-/// have switched it off.
+/// How long a member has to send the description before it is requested from another one.
+/// Applications may have disabled descriptions.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// The first version of the heartbeat with the wish.
+/// The first heartbeat version that can request a description.
 const MIN_VERSION: i16 = 1;
 
 impl<R: StreamsGroupRules> StreamsGroup<R> {
-    /// Whether the answer to a heartbeat asks the member for a description. One member at a time is
-    /// asked.
+    /// Returns whether a heartbeat response should request the description. It is requested from
+    /// one member at a time.
     pub fn asks_for_description(&mut self, now: MonotonicTime, version: i16, epoch: i32) -> bool {
         let is_due = match self.volatile_state.description {
             DescribedTopology::Unknown => true,
@@ -49,7 +48,7 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
         asks
     }
 
-    /// Keeps a description that a member has sent.
+    /// Stores a description that a member has sent.
     ///
     /// # Errors
     /// UNKNOWN_MEMBER_ID (25), INVALID_REQUEST (42) if the group runs another topology,
@@ -105,7 +104,8 @@ fn size(node: &StreamsGroupTopologyDescriptionUpdateNode) -> usize {
     NODE_BYTES + names.map(|name| name.len() + size_of::<Text>()).sum::<usize>()
 }
 
-/// A copy in the form of the answer. Slices would keep the request's frame in memory.
+/// Copies the description into the response format. Slices would keep the request's frame in
+/// memory.
 fn kept(
     request: &StreamsGroupTopologyDescriptionUpdateRequest,
 ) -> StreamsGroupDescribeTopologyDescription {

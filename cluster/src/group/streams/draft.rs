@@ -47,7 +47,7 @@ pub(super) struct GroupDraft<R: StreamsGroupRules> {
 }
 
 impl<R: StreamsGroupRules> StreamsGroup<R> {
-    /// Begins to decide about the group.
+    /// Starts a draft from a copy of the group.
     pub(super) fn draft(&self) -> GroupDraft<R> {
         let group = Self {
             id: self.id.clone(),
@@ -62,11 +62,11 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
         GroupDraft { group, records: Vec::new(), build }
     }
 
-    /// Keeps what is not in the log, and returns the records.
+    /// Keeps the draft's volatile state and returns its records.
     pub(super) fn conclude(&mut self, draft: GroupDraft<R>) -> Vec<CoordinatorRecord> {
         let before = std::mem::replace(&mut self.volatile_state, draft.group.volatile_state);
         if !draft.records.is_empty() {
-            // If a removal cannot be written, the member's session must still end some time.
+            // If a removal cannot be written, the member's session must still expire eventually.
             for (id, timers) in before.timers {
                 self.volatile_state.timers.entry(id).or_insert(timers);
             }
@@ -123,7 +123,7 @@ impl<R: StreamsGroupRules> GroupDraft<R> {
         self.records.push(record);
     }
 
-    /// Notes that a member joins a group. If it is the first one, the group waits for others.
+    /// Records that a member joins. If it is the first one, the group waits for others.
     pub(super) fn gather(&mut self, scene: &GroupContext<'_>, is_first: bool) {
         let now = scene.now.instant;
         let patience = scene.settings.initial_rebalance_delay;
@@ -190,8 +190,8 @@ impl<R: StreamsGroupRules> GroupDraft<R> {
         }
     }
 
-    /// Whether there is work that nobody has, because this node took over from a coordinator that
-    /// was still waiting for members.
+    /// Returns whether tasks are unassigned because this node took over from a coordinator that was
+    /// still waiting for members.
     fn lacks_tasks(&self) -> bool {
         let state = &self.group.volatile_state;
         let has_work = state.resolved.as_ref().is_some_and(|it| !it.each_task().is_empty());
@@ -227,7 +227,7 @@ impl<R: StreamsGroupRules> GroupDraft<R> {
         self.group.volatile_state.pace.assigned(now.instant, item_count, &pace);
     }
 
-    /// Removes members, and shares out their tasks if an assignment is due.
+    /// Removes members, and reassigns their tasks if an assignment is due.
     pub(super) fn remove<'a>(
         &mut self,
         scene: &GroupContext<'_>,
@@ -242,7 +242,8 @@ impl<R: StreamsGroupRules> GroupDraft<R> {
         self.plan(scene, true);
     }
 
-    /// Whether the members have what they shall have, and can work.
+    /// Returns whether the initial delay is over and the topology has no problem, so that members
+    /// can work.
     pub(super) fn is_ready(&self) -> bool {
         self.group.volatile_state.gathers_until.is_none() && !self.group.has_problem()
     }

@@ -1,4 +1,4 @@
-//! Tells members which member answers queries about which partition.
+//! The map of which member serves interactive queries for which partition.
 
 use milena_protocol::api::streams_group_heartbeat::{
     StreamsGroupHeartbeatEndpointToPartitions, StreamsGroupHeartbeatResponseEndpoint,
@@ -12,8 +12,8 @@ use super::topology;
 use crate::metadata::image::MetadataImage;
 
 impl<R: StreamsGroupRules> StreamsGroup<R> {
-    /// Identifies what [`StreamsGroup::endpoints`] tells: it is the same as long as that is, also
-    /// after the coordinator has moved. Never negative.
+    /// Returns a non-negative fingerprint of [`StreamsGroup::endpoints`]. It stays the same as long
+    /// as they do, even after the coordinator has moved.
     pub(super) fn endpoint_epoch(&mut self) -> i32 {
         if let Some(known) = self.volatile_state.endpoint_epoch {
             return known;
@@ -42,7 +42,7 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
         epoch
     }
 
-    /// The partitions whose state each member with an endpoint has.
+    /// Returns the partitions whose state each member with an endpoint hosts.
     pub(super) fn endpoints(
         &self,
         topics: &MetadataImage,

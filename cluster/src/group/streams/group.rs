@@ -22,7 +22,7 @@ use crate::time::MonotonicTime;
 pub enum StreamsGroupState {
     /// It has no members.
     Empty,
-    /// Its topics are missing, or do not fit together.
+    /// Its topics are missing or have incompatible partition counts.
     NotReady,
     /// The group has changed since the target assignment was computed.
     Assigning,
@@ -49,19 +49,19 @@ impl StreamsGroupState {
 /// The timers of a member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct MemberTimers {
-    /// When its session ends.
+    /// When its session expires.
     pub session_at: Option<MonotonicTime>,
-    /// The epoch in which it was told to give up tasks, and its deadline for that.
+    /// The epoch in which it was instructed to revoke tasks, and the deadline for doing so.
     pub revocation: Option<(i32, MonotonicTime)>,
 }
 
 /// The description of a group's topology, if a member has sent it.
 #[derive(Clone, Debug, Default)]
 pub(super) enum DescribedTopology {
-    /// No member was asked.
+    /// It has not been requested.
     #[default]
     Unknown,
-    /// A member was asked, and no other one is until then.
+    /// It was requested from a member, and is not requested from another until this time.
     Asked(MonotonicTime),
     /// It is too large.
     Refused,
@@ -73,22 +73,22 @@ pub(super) enum DescribedTopology {
 #[derive(Clone, Debug, Default)]
 pub(super) struct VolatileStreamsState {
     pub timers: BTreeMap<Text, MemberTimers>,
-    /// When the first of them ends.
+    /// When the first timer expires.
     pub earliest_at: Option<MonotonicTime>,
     pub pace: AssignmentPacer,
     /// The metadata offset at which the topics were last compared.
     pub compared_with: Option<Offset>,
     pub hashed: Option<MetadataHash>,
-    /// What follows from the topology and the topics at that offset.
+    /// The topology resolved against the topics at that offset.
     pub resolved: Option<ResolvedTopology>,
-    /// Until when an empty group waits for more members, and when it stops to wait for good.
+    /// The current and the latest possible end of an empty group's wait for more members.
     pub gathers_until: Option<(MonotonicTime, MonotonicTime)>,
-    /// The member that has asked all others to stop.
+    /// The member that requested the shutdown of the application.
     pub stopped_by: Option<Text>,
-    /// Identifies what [`Self::endpoints`](StreamsGroup::endpoint_epoch) tells; none if it has to
-    /// be computed again.
+    /// The cached [`Self::endpoints`](StreamsGroup::endpoint_epoch) fingerprint, or `None` if it
+    /// must be recomputed.
     pub endpoint_epoch: Option<i32>,
-    /// What a member has said of the topology.
+    /// The topology description sent by a member.
     pub description: DescribedTopology,
 }
 
@@ -102,7 +102,7 @@ pub struct StreamsGroup<R: StreamsGroupRules = Kip1071Rules> {
     pub(super) metadata_hash: i64,
     /// The epoch of the topology for which all topics exist; −1 none.
     pub(super) validated_topology_epoch: i32,
-    /// The number of standby copies in the last assignment; none if it is not recorded.
+    /// The number of standby replicas in the last assignment, or `None` if it is not recorded.
     pub(super) assigned_standbys: Option<usize>,
     /// The group epoch for which the target assignment was computed.
     pub(super) assignment_epoch: i32,
@@ -135,7 +135,6 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
         }
     }
 
-    /// The group id.
     #[must_use]
     pub fn id(&self) -> &Text {
         &self.id
@@ -147,8 +146,8 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
         self.epoch
     }
 
-    /// Whether the log has records of the group. Without any it may be dropped. Of a compacted log
-    /// any of them can come first.
+    /// Returns whether the log has records of the group; if not, the group may be dropped. In a
+    /// compacted log, any of its records can come first.
     #[must_use]
     pub fn is_recorded(&self) -> bool {
         self.epoch > 0
@@ -164,13 +163,11 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
         self.members.is_empty()
     }
 
-    /// The number of members.
     #[must_use]
     pub fn member_count(&self) -> usize {
         self.members.len()
     }
 
-    /// The member with this id.
     #[must_use]
     pub fn member(&self, id: &str) -> Option<&StreamsGroupMember> {
         self.members.get(id)
@@ -182,7 +179,6 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
         self.targets.get(member_id)
     }
 
-    /// The state of the group.
     #[must_use]
     pub fn state(&self) -> StreamsGroupState {
         let reached = |member: &StreamsGroupMember| member.is_reconciled_to(self.assignment_epoch);

@@ -25,10 +25,9 @@ use crate::group::request::GroupRequestContext;
 use crate::metadata::image::MetadataImage;
 use crate::time::ClockReading;
 
-/// The answer to a heartbeat.
+/// The result of a heartbeat.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct StreamsHeartbeatAnswer {
-    /// The response.
     pub response: StreamsGroupHeartbeatResponse,
     /// Topics that the broker has to create for the application. The members get their tasks when
     /// the topics exist.
@@ -80,7 +79,8 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
         }
     }
 
-    /// The answer if neither the member nor the group has changed, as with most heartbeats.
+    /// Returns the response if neither the member nor the group has changed, which is the common
+    /// case.
     fn unchanged_response(
         &mut self,
         scene: &GroupContext<'_>,
@@ -238,7 +238,7 @@ impl<R: StreamsGroupRules> GroupDraft<R> {
             self.group.volatile_state.stopped_by.get_or_insert_with(asked_by);
         }
         let mut member = self.group.reconcile(&updated, reported.as_ref());
-        // A member that has not received its current epoch may miss this answer too.
+        // A member that has not received its current epoch may miss this response too.
         let is_behind =
             request.member_epoch == updated.previous_epoch && request.member_epoch != updated.epoch;
         if is_behind && member.epoch == updated.epoch {
@@ -249,7 +249,8 @@ impl<R: StreamsGroupRules> GroupDraft<R> {
         }
         self.group.note_member(scene.now, &before, &member, scene.settings);
         let have_changed = joins || !before.assigned.keys().eq(member.assigned.keys());
-        // A member reports its tasks when they have changed, or after a request without an answer.
+        // A member reports its tasks when they have changed, or after a request that got no
+        // response.
         let has_missed = reported.is_some() || request.member_epoch != before.epoch;
         let is_told = R::is_told(have_changed, has_missed);
         Ok(self.answer(scene, &member, is_told, request))
@@ -281,7 +282,7 @@ impl<R: StreamsGroupRules> GroupDraft<R> {
             member_id: member.id.clone(),
             member_epoch: member.epoch,
             heartbeat_interval_ms: i32::try_from(interval.as_millis()).unwrap_or(i32::MAX),
-            // Without a list, Kafka Streams would keep the one that it heard last.
+            // Without a list, Kafka Streams would keep the last one that it received.
             status: Some(status.map_or_else(Vec::new, |status| statuses(&status.list))),
             active_tasks: ids(TaskRole::Active),
             standby_tasks: ids(TaskRole::Standby),

@@ -12,9 +12,9 @@ pub const LEAVE_GROUP_STATIC_MEMBER_EPOCH: i32 = -2;
 /// The epoch that a leaving member sends.
 pub const LEAVE_GROUP_MEMBER_EPOCH: i32 = -1;
 
-/// The size of a member in its records without texts: epochs, timeouts and lengths.
+/// The size of a member in its records, excluding strings: epochs, timeouts and length prefixes.
 const MEMBER_BYTES: usize = 200;
-/// The size of a text's length.
+/// The size of a string's length prefix.
 const LENGTH_BYTES: usize = 5;
 
 /// The progress of a member towards its target tasks.
@@ -23,9 +23,9 @@ pub enum MemberState {
     /// It has its tasks for its epoch.
     #[default]
     Stable,
-    /// It still has to give up tasks.
+    /// It still has to revoke tasks.
     UnrevokedTasks,
-    /// It waits for tasks that other members still have to give up.
+    /// It waits for tasks that other members still have to revoke.
     UnreleasedTasks,
     /// A state written by a later release.
     Unknown(i8),
@@ -55,12 +55,10 @@ impl MemberState {
     }
 }
 
-/// Where a member answers queries about its state.
+/// The endpoint at which a member serves interactive queries.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct UserEndpoint {
-    /// The host.
     pub host: Text,
-    /// The port.
     pub port: u16,
 }
 
@@ -71,31 +69,27 @@ pub struct StreamsGroupMember {
     pub id: Text,
     /// The instance id of a static member.
     pub instance_id: Option<Text>,
-    /// The rack id.
     pub rack_id: Option<Text>,
-    /// The client id.
     pub client_id: Text,
-    /// The client's host.
     pub client_host: Text,
-    /// The time in milliseconds that it may take to give up tasks; −1 unknown.
+    /// The time that it may take to revoke tasks, in milliseconds; −1 if unknown.
     pub rebalance_timeout_ms: i32,
     /// The epoch of the topology that it runs.
     pub topology_epoch: i32,
     /// Identifies the process, which may have several members.
     pub process_id: Text,
-    /// Where it answers queries.
+    /// The endpoint at which it serves interactive queries.
     pub user_endpoint: Option<UserEndpoint>,
     /// Tags for rack-aware assignment.
     pub client_tags: BTreeMap<Text, Text>,
     /// The member epoch.
     pub epoch: i32,
-    /// The previous member epoch.
     pub previous_epoch: i32,
     /// Its progress towards its target tasks.
     pub state: MemberState,
     /// The tasks that it was assigned.
     pub assigned: HeldTasks,
-    /// The tasks that it still has to give up.
+    /// The tasks that it still has to revoke.
     pub pending: HeldTasks,
 }
 
@@ -118,7 +112,7 @@ impl StreamsGroupMember {
         MEMBER_BYTES + 3 * self.id.len() + optional + tags + endpoint + names
     }
 
-    /// How long it may take to give up tasks.
+    /// Returns how long it may take to revoke tasks.
     #[must_use]
     pub fn rebalance_timeout(&self) -> Duration {
         Duration::from_millis(u64::try_from(self.rebalance_timeout_ms).unwrap_or(0))
@@ -130,12 +124,12 @@ impl StreamsGroupMember {
         self.state == MemberState::Stable && self.epoch == epoch
     }
 
-    /// All tasks that it has, including those to give up.
+    /// Returns all tasks that it owns, including those pending revocation.
     pub fn held(&self) -> impl Iterator<Item = &(TaskRole, TaskId)> {
         self.assigned.keys().chain(self.pending.keys())
     }
 
-    /// The process that it runs in. A member that does not say so is a process of its own.
+    /// Returns the member's process id. A member without one counts as its own process.
     #[must_use]
     pub fn process(&self) -> &Text {
         if self.process_id.is_empty() { &self.id } else { &self.process_id }
@@ -152,7 +146,7 @@ impl StreamsGroupMember {
             && self.has_same_place(other)
     }
 
-    /// Whether what an assignment depends on equals another member's.
+    /// Returns whether the fields that affect the assignment equal another member's.
     pub(super) fn has_same_place(&self, other: &Self) -> bool {
         self.rack_id == other.rack_id
             && self.topology_epoch == other.topology_epoch

@@ -1,8 +1,8 @@
 //! Streams groups (KIP-1071): applications of Kafka Streams whose tasks the broker assigns.
 //!
-//! A member sends its topology when it joins. The group works out how many tasks there are
-//! (`partition_counts`), names the internal topics that have to be created, shares out the tasks
-//! (`assignor`), and moves each member to its share (`reconcile`).
+//! A member sends its topology when it joins. The group computes the number of tasks
+//! (`partition_counts`), lists the internal topics to create, assigns the tasks (`assignor`), and
+//! moves each member to its assignment (`reconcile`).
 
 mod adoption;
 mod assignor;

@@ -1,8 +1,8 @@
 //! How many partitions the topics of a topology have, and so how many tasks there are.
 //!
-//! A repartition topic without a count of its own gets that of the largest source of those that
-//! write it. Topics that are joined must have the same count. A changelog has one partition for
-//! each task.
+//! A repartition topic without an explicit partition count gets the largest count among the sources
+//! of the subtopologies that write to it. Co-partitioned topics must have the same count. A
+//! changelog has one partition per task.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,11 +25,9 @@ const MAX_INPUT_PARTITIONS: i64 = 200_000;
 /// An internal topic that has to be created.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InternalTopicSpec {
-    /// The name.
     pub name: Text,
-    /// The number of partitions.
     pub partitions: i32,
-    /// The number of replicas; −1 for the brokers' default.
+    /// The replication factor, or −1 for the brokers' default.
     pub replication_factor: i16,
     /// Configuration entries.
     pub configs: Vec<(Text, Text)>,
@@ -40,13 +38,13 @@ pub struct InternalTopicSpec {
 pub(super) enum TopologyProblem {
     /// Topics that the application reads do not exist.
     MissingSourceTopics(String),
-    /// The partitions of topics do not fit together.
+    /// Topics have incompatible partition counts.
     IncorrectlyPartitioned(String),
     /// These topics have to be created.
     MissingInternalTopics(Vec<InternalTopicSpec>),
 }
 
-/// What follows from a topology and the existing topics.
+/// A topology resolved against the existing topics.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct ResolvedTopology {
     /// The number of partitions of internal topics, as far as it could be decided.
@@ -58,8 +56,7 @@ pub(super) struct ResolvedTopology {
 }
 
 impl ResolvedTopology {
-    /// All tasks, ordered so that those of different subtopologies alternate. The flag tells
-    /// whether the task has state.
+    /// Returns all tasks, interleaving the subtopologies, each with whether it is stateful.
     pub(super) fn each_task(&self) -> Vec<(TaskId, bool)> {
         let most = self.tasks.values().map(|(count, _)| *count).max().unwrap_or(0);
         let of_partition = |partition: i32| {
@@ -73,7 +70,7 @@ impl ResolvedTopology {
     }
 }
 
-/// Decides all counts.
+/// Computes all partition counts.
 ///
 /// # Errors
 /// STREAMS_INVALID_TOPOLOGY (130) if a repartition topic has no writer, or its count depends on
@@ -175,7 +172,7 @@ fn specify(topic: &StreamsGroupTopologyTopicInfo, partitions: i32) -> InternalTo
     }
 }
 
-/// Decides the counts of repartition topics from those of the topics that feed them.
+/// Derives the partition counts of repartition topics from the topics that feed them.
 fn count_repartition_topics<'a>(
     subtopologies: &'a [StreamsGroupTopologySubtopology],
     counts: &mut BTreeMap<&'a Text, i32>,
@@ -232,7 +229,7 @@ fn count_repartition_topics<'a>(
     Ok(())
 }
 
-/// Gives the topics that are joined the same count, or says why that cannot be.
+/// Gives co-partitioned topics the same count, or returns why that is impossible.
 fn join_counts<'a>(
     subtopologies: &'a [StreamsGroupTopologySubtopology],
     counts: &mut BTreeMap<&'a Text, i32>,
@@ -247,7 +244,7 @@ fn join_counts<'a>(
                 .filter_map(|it| subtopology.repartition_source_topics.get(at(it)?))
                 .collect();
             let fixed = repartitioned.iter().filter(|topic| topic.partitions.0 > 0);
-            // What exists or is declared cannot change.
+            // The counts of existing topics, and declared counts, cannot change.
             let firm: Vec<&Text> = external.chain(fixed.map(|topic| &topic.name)).collect();
             let count = |name: &&Text| counts.get(*name).copied().unwrap_or(0);
             let wanted = match firm.split_first() {

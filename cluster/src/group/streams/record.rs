@@ -48,7 +48,6 @@ pub enum StreamsGroupRecord {
         StreamsGroupCurrentMemberAssignmentKey,
         Option<Box<StreamsGroupCurrentMemberAssignmentValue>>,
     ),
-    /// The topology.
     Topology(StreamsGroupTopologyKey, Option<StreamsGroupTopologyValue>),
 }
 
@@ -68,7 +67,6 @@ impl StreamsGroupRecord {
         })
     }
 
-    /// The group id.
     #[must_use]
     pub fn group_id(&self) -> &Text {
         match self {
@@ -81,7 +79,6 @@ impl StreamsGroupRecord {
         }
     }
 
-    /// Whether it is a tombstone.
     #[must_use]
     pub fn is_tombstone(&self) -> bool {
         match self {
@@ -258,7 +255,7 @@ pub(super) fn read_target(value: &StreamsGroupTargetAssignmentMemberValue) -> Ta
     tasks
 }
 
-/// Sets epochs and tasks as in a record.
+/// Updates a member's epochs and tasks from a record.
 pub(super) fn place_member(
     member: &mut StreamsGroupMember,
     value: &StreamsGroupCurrentMemberAssignmentValue,
@@ -286,7 +283,7 @@ pub(super) fn place_member(
         read(&value.active_tasks_pending_revocation, &value.standby_tasks_pending_revocation);
 }
 
-/// Sets the metadata as in a record.
+/// Updates a member's metadata from a record.
 pub(super) fn describe_member(
     member: &mut StreamsGroupMember,
     value: &StreamsGroupMemberMetadataValue,

@@ -8,7 +8,7 @@ use super::record::{StreamsGroupRecord, describe_member, place_member, read_targ
 use super::rules::StreamsGroupRules;
 use crate::coordinator::CoordinatorRecord;
 
-/// The name under which the log keeps the number of standby copies of an assignment.
+/// The config name under which the log stores an assignment's number of standby replicas.
 pub(super) const STANDBYS: &str = "num.standby.replicas";
 
 impl<R: StreamsGroupRules> StreamsGroup<R> {

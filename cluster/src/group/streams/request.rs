@@ -1,4 +1,4 @@
-//! The form of a heartbeat.
+//! Validation and decoding of heartbeat requests.
 
 use milena_protocol::api::streams_group_heartbeat::{
     StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatTaskIds,
@@ -10,7 +10,7 @@ use super::member::{LEAVE_GROUP_MEMBER_EPOCH, LEAVE_GROUP_STATIC_MEMBER_EPOCH};
 use super::task::{TargetTasks, TaskId, TaskRole};
 use crate::group::decision::{GroupError, MAX_KEY_TEXT};
 
-/// Checks what a heartbeat needs in any group.
+/// Validates the parts of a heartbeat that do not depend on the group.
 ///
 /// # Errors
 /// INVALID_REQUEST (42).

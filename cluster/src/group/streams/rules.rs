@@ -5,23 +5,23 @@
 
 /// The rules of KIP-1071.
 pub trait StreamsGroupRules {
-    /// Whether a member may get a task now. An active task is free once no other member has it or
-    /// still has to give it up. No process may have a task twice, because its copies would share a
-    /// directory.
+    /// Returns whether a member may get a task now. An active task is free once no other member
+    /// owns it or still has to revoke it. No process may have a task twice, because both instances
+    /// would share a directory.
     #[must_use]
     fn is_free(is_active_elsewhere: bool, is_in_process: bool) -> bool {
         !is_active_elsewhere && !is_in_process
     }
 
-    /// Whether a member has given up its tasks: it reports the tasks that it has, and none of them
-    /// is among those. A missing report proves nothing.
+    /// Returns whether a member has revoked its tasks: it reports its owned tasks, and none of them
+    /// is pending revocation. A missing report proves nothing.
     #[must_use]
     fn is_revoked(owns_some: Option<bool>) -> bool {
         owns_some == Some(false)
     }
 
-    /// Whether a member is told its tasks. It has to be if they have changed, or if it has missed
-    /// the answer that told them.
+    /// Returns whether the response must include the member's tasks: if they have changed, or if
+    /// the member missed the response that contained them.
     #[must_use]
     fn is_told(have_changed: bool, has_missed: bool) -> bool {
         have_changed || has_missed
@@ -33,8 +33,8 @@ pub trait StreamsGroupRules {
         of_member >= of_group
     }
 
-    /// Whether a member with the previous epoch may continue: it missed the last answer, and has
-    /// only tasks that were assigned to it.
+    /// Returns whether a member with the previous epoch may continue: it missed the last response,
+    /// and owns only tasks that were assigned to it.
     #[must_use]
     fn may_catch_up(received: i32, previous: i32, owns_only_assigned: bool) -> bool {
         received == previous && owns_only_assigned

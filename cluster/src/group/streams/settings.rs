@@ -13,17 +13,17 @@ pub struct StreamsGroupSettings {
     pub max_bytes: usize,
     /// `streams.session.timeout.ms`.
     pub session_timeout: Duration,
-    /// `streams.heartbeat.interval.ms`: the longest interval that members are told.
+    /// `streams.heartbeat.interval.ms`: the longest interval sent to members.
     pub heartbeat_interval: Duration,
-    /// Whether that interval was configured. Then members of a stable group are told exactly this
-    /// interval; otherwise a shorter one while the group is small.
+    /// Whether that interval was set explicitly. If so, members of a stable group get exactly this
+    /// interval; otherwise they get a shorter one while the group is small.
     pub is_heartbeat_interval_set: bool,
     /// `streams.assignment.interval.ms`: on average at most one assignment in this time.
     pub assignment_interval: Duration,
     /// `streams.initial.rebalance.delay.ms`: the longest time that an empty group waits for more
     /// members before its first assignment.
     pub initial_rebalance_delay: Duration,
-    /// `streams.num.standby.replicas`: copies of each task's state.
+    /// `streams.num.standby.replicas`: the number of standby replicas of each task's state.
     pub standby_replicas: usize,
 }
 

@@ -14,25 +14,25 @@ pub enum StatusCode {
     StaleTopology = 0,
     /// Topics that the application reads do not exist.
     MissingSourceTopics = 1,
-    /// The partitions of topics do not fit together.
+    /// Topics have incompatible partition counts.
     IncorrectlyPartitionedTopics = 2,
     /// Topics of the application are being created.
     MissingInternalTopics = 3,
-    /// A member has asked all others to stop.
+    /// A member has requested the shutdown of the application.
     ShutdownApplication = 4,
     /// The group waits for more members.
     AssignmentDelayed = 5,
 }
 
-/// What a member has to be told.
+/// The conditions to report to a member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct GroupStatus {
     pub list: Vec<(StatusCode, String)>,
-    /// Whether the application will give up soon.
+    /// Whether source topics are missing, in which case the application will soon fail.
     pub lacks_sources: bool,
 }
 
-/// The conditions as in a response.
+/// Converts conditions to the response format.
 pub(super) fn statuses(list: &[(StatusCode, String)]) -> Vec<StreamsGroupHeartbeatStatus> {
     let each = list.iter().map(|(code, detail)| StreamsGroupHeartbeatStatus {
         status_code: *code as i8,
@@ -42,7 +42,7 @@ pub(super) fn statuses(list: &[(StatusCode, String)]) -> Vec<StreamsGroupHeartbe
 }
 
 impl<R: StreamsGroupRules> StreamsGroup<R> {
-    /// What a member has to be told; none if all is well.
+    /// Returns the conditions to report to a member, or `None` if there are none.
     pub(super) fn status(&self, member: &StreamsGroupMember) -> Option<GroupStatus> {
         let mut status = GroupStatus::default();
         let mut tell = |code, detail| status.list.push((code, detail));

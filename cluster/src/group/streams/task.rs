@@ -5,12 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use milena_protocol::codec::Text;
 use milena_protocol::ids::PartitionIndex;
 
-/// A task.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TaskId {
     /// The id of the subtopology.
     pub subtopology: Text,
-    /// The partition.
     pub partition: PartitionIndex,
 }
 
@@ -19,7 +17,7 @@ pub struct TaskId {
 pub enum TaskRole {
     /// It processes records.
     Active,
-    /// It keeps a copy of the state.
+    /// It maintains a replica of the state.
     Standby,
 }
 

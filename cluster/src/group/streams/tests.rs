@@ -1,5 +1,5 @@
-//! What members of streams groups are told when they join, miss an answer, or return. The
-//! simulation in `tests/group/streams_sim.rs` does all that at random.
+//! Tests of the responses that members of streams groups get when they join, miss a response, or
+//! return. The simulation in `tests/group/streams_sim.rs` covers the same cases randomly.
 
 use std::time::Duration;
 
@@ -144,7 +144,7 @@ impl World {
         answer
     }
 
-    /// A client sends a heartbeat and reads the answer.
+    /// Sends a client's heartbeat and applies the response.
     fn beat(&mut self, client: &mut Client) -> StreamsGroupHeartbeatResponse {
         let answer = self.ask(&client.request()).unwrap();
         client.epoch = answer.member_epoch;
@@ -174,7 +174,7 @@ impl World {
     }
 }
 
-/// Members that start together would hand their tasks, and the state in them, to each other.
+/// Members that start together should not have to hand tasks and their state to each other.
 #[test]
 fn an_empty_group_waits_for_members_that_start_together() {
     let mut world = World::new();
@@ -191,7 +191,7 @@ fn an_empty_group_waits_for_members_that_start_together() {
     assert_eq!(shares, [3, 3, 3]);
 }
 
-/// An application that was changed could never start again under its old name.
+/// A modified application must be able to restart under its old name.
 #[test]
 fn a_new_topology_is_taken_once_the_old_members_are_gone() {
     let mut world = World::new();
@@ -205,7 +205,7 @@ fn a_new_topology_is_taken_once_the_old_members_are_gone() {
     assert_eq!(world.group.topology.as_ref().unwrap().subtopologies.len(), 1);
 }
 
-/// A thread would process records with a topology that it does not have, or be idle for ever.
+/// A thread must not get tasks of a topology that it does not have, nor stay idle forever.
 #[test]
 fn a_member_with_an_older_topology_has_no_tasks_until_it_is_alone() {
     let mut world = World::new();
@@ -226,7 +226,7 @@ fn a_member_with_an_older_topology_has_no_tasks_until_it_is_alone() {
     assert_eq!(clients[0].tasks.len(), 6);
 }
 
-/// A static member would lose its state at each restart, or two would share one name.
+/// A static member keeps its state across restarts, and two members cannot share an instance id.
 #[test]
 fn a_static_member_returns_to_its_tasks() {
     let mut world = World::new();
@@ -243,7 +243,7 @@ fn a_static_member_returns_to_its_tasks() {
     assert_eq!(second.tasks.len(), 6);
 }
 
-/// Two threads of a process would open the same directory.
+/// Two threads of one process must not open the same directory.
 #[test]
 fn a_static_member_that_returns_in_another_process_gets_no_task_that_is_there() {
     let mut world = World::new();
@@ -255,7 +255,7 @@ fn a_static_member_that_returns_in_another_process_gets_no_task_that_is_there() 
     world.beat(&mut Client::named("c", "q"));
 }
 
-/// Tasks would stop until the next change of the group.
+/// Otherwise the tasks would stall until the group next changes.
 #[test]
 fn a_member_that_missed_an_answer_is_told_its_tasks_again() {
     let mut world = World::new();
@@ -272,7 +272,7 @@ fn a_member_that_missed_an_answer_is_told_its_tasks_again() {
     assert_eq!(active, 6);
 }
 
-/// Kafka Streams would give up because of topics that exist by now: it keeps the last list.
+/// Kafka Streams keeps the last status list, so it would fail over topics that now exist.
 #[test]
 fn a_member_is_told_that_nothing_is_missing_any_more() {
     let mut world = World::new();
@@ -286,7 +286,7 @@ fn a_member_is_told_that_nothing_is_missing_any_more() {
     assert_eq!(world.beat(&mut client).status, Some(Vec::new()));
 }
 
-/// A thread that has ended would keep its tasks for ever.
+/// A dead thread must not keep its tasks forever.
 #[test]
 fn a_member_whose_removal_was_not_written_is_removed_later() {
     let mut world = World::new();
@@ -299,7 +299,7 @@ fn a_member_whose_removal_was_not_written_is_removed_later() {
     assert!(world.group.is_deserted());
 }
 
-/// The coordinator would be busy without anything to do.
+/// The coordinator must not spin on a stale deadline.
 #[test]
 fn a_join_that_was_not_written_leaves_nothing_to_wait_for() {
     let mut world = World::new();

@@ -14,7 +14,7 @@ use crate::coordinator::CoordinatorRecord;
 use crate::metadata::image::MetadataImage;
 use crate::time::{ClockReading, MonotonicTime};
 
-/// How long after a member could not be removed it is tried again.
+/// The backoff before retrying a failed member removal.
 const REMOVAL_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 impl<R: StreamsGroupRules> StreamsGroup<R> {
@@ -88,7 +88,7 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
         late.map(|(id, _)| id.clone()).collect()
     }
 
-    /// Extends a member's session, and starts or ends its revocation timeout.
+    /// Extends a member's session, and starts or cancels its revocation timeout.
     pub(super) fn note_member(
         &mut self,
         now: ClockReading,

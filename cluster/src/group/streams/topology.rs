@@ -17,12 +17,12 @@ use milena_protocol::error_code::ErrorCode;
 use crate::group::decision::GroupError;
 use crate::metadata::topic_names;
 
-/// The topics of brokers, which no application may use.
+/// The brokers' internal topics, which no application may use.
 const INTERNAL_TOPICS: [&str; 3] =
     ["__consumer_offsets", "__transaction_state", "__share_group_state"];
-/// The most subtopologies in a topology.
+/// The maximum number of subtopologies in a topology.
 const MAX_SUBTOPOLOGIES: usize = 1_000;
-/// The most topics in a topology, counted each time that a subtopology names one.
+/// The maximum number of topic references across all subtopologies.
 const MAX_TOPIC_REFERENCES: usize = 10_000;
 /// The longest id of a subtopology, in bytes. Each of its tasks repeats it.
 const MAX_SUBTOPOLOGY_ID_BYTES: usize = 255;
@@ -30,7 +30,7 @@ const MAX_SUBTOPOLOGY_ID_BYTES: usize = 255;
 /// Reads the topology in a request.
 ///
 /// # Errors
-/// INVALID_REQUEST (42) for what is not supported, STREAMS_INVALID_TOPOLOGY (130).
+/// INVALID_REQUEST (42) for unsupported features, STREAMS_INVALID_TOPOLOGY (130).
 pub(super) fn read(
     topology: &StreamsGroupHeartbeatTopology,
 ) -> Result<StreamsGroupTopologyValue, GroupError> {

@@ -51,7 +51,7 @@ fn fetch(offset: i64, epoch: i32) -> FollowerOutput {
     }
 }
 
-/// A restart would truncate acknowledged records above the follower's high watermark (KIP-101).
+/// A restart must not truncate acknowledged records above the follower's high watermark (KIP-101).
 #[test]
 fn it_begins_at_its_end_and_not_at_its_high_watermark() {
     let mut outputs = Vec::new();
@@ -59,7 +59,6 @@ fn it_begins_at_its_end_and_not_at_its_high_watermark() {
     assert_eq!(outputs, [fetch(10, 4)]);
 }
 
-/// The follower would keep diverging records, or truncate records that the leader has.
 #[test]
 fn it_cuts_to_where_the_epochs_agree() {
     let mut same = follower();
@@ -80,7 +79,7 @@ fn it_cuts_to_where_the_epochs_agree() {
     assert_eq!(step(&mut other, found), [FollowerOutput::Truncate(Offset(7))]);
 }
 
-/// After a truncation below its high watermark a follower would serve reads beyond its end.
+/// After truncating below its high watermark, a follower must not serve reads beyond its log end.
 #[test]
 fn the_high_watermark_stays_within_the_log() {
     let mut follower = follower();
@@ -98,7 +97,7 @@ fn the_high_watermark_stays_within_the_log() {
     assert_eq!(outputs, [fetch(12, 5)], "it never decreases");
 }
 
-/// Records of a deposed leader would be appended to the new leader's log.
+/// Records from a deposed leader must not be appended after a leader change.
 #[test]
 fn an_answer_of_another_epoch_is_ignored() {
     let mut follower = follower();
@@ -110,7 +109,7 @@ fn an_answer_of_another_epoch_is_ignored() {
     assert_eq!(step(&mut follower, FollowerInput::Follow(LEADER)), [], "epochs never decrease");
 }
 
-/// A damaged or misdirected answer would leave a log with overlapping offsets.
+/// A corrupt or misdirected response must not produce overlapping offsets.
 #[test]
 fn records_have_to_follow_the_log() {
     for answer in [records(8, 12, 5, 12), records(10, 12, 3, 12), records(10, 12, 6, 12)] {
@@ -119,7 +118,7 @@ fn records_have_to_follow_the_log() {
     }
 }
 
-/// A follower that was down longer than the retention time would never catch up.
+/// A follower that was down for longer than the retention time must still catch up.
 #[test]
 fn it_starts_anew_at_the_leaders_log_start() {
     let mut follower = follower();
@@ -140,8 +139,8 @@ fn it_starts_anew_at_the_leaders_log_start() {
     assert_eq!(fetched(&mut follower, passing), [FollowerOutput::BackOff]);
 }
 
-/// After DeleteRecords a leader's log may start within a batch. A new follower would reject that
-/// batch for ever, or serve deleted records.
+/// After DeleteRecords, a leader's log may start within a batch. A new follower must accept that
+/// batch without serving the deleted records.
 #[test]
 fn an_empty_log_begins_with_a_whole_batch() {
     let at = Offset(50);
@@ -170,8 +169,8 @@ fn an_empty_log_begins_with_a_whole_batch() {
     assert_eq!(below, [FollowerOutput::Fail(ErrorCode::CORRUPT_MESSAGE)]);
 }
 
-/// A follower whose records were all deleted would join a leader that was elected without them, and
-/// lack the records that this leader wrote at the same offsets.
+/// A follower whose records were all deleted may follow a leader that was elected without them. It
+/// must fetch the records that this leader wrote at the same offsets.
 #[test]
 fn a_log_that_begins_behind_the_leaders_end_begins_anew() {
     let empty = LogPosition { start_offset: Offset(10), ..position() };
@@ -185,8 +184,8 @@ fn a_log_that_begins_behind_the_leaders_end_begins_anew() {
     assert_eq!(found, [FollowerOutput::StartAt(Offset(7))]);
 }
 
-/// A log that was emptied for an earlier leader would never follow a leader with a shorter log, or
-/// would miss its first records.
+/// A log that was emptied for an earlier leader must follow a leader with a shorter log, without
+/// missing its first records.
 #[test]
 fn a_blank_log_begins_where_its_leader_does() {
     let blank = |start| LogPosition {

@@ -110,7 +110,6 @@ fn decided(isr: &[i32], partition_epoch: i32) -> CommittedIsr {
     CommittedIsr { leader_epoch: EPOCH, partition_epoch, isr, is_recovering: false }
 }
 
-/// Writes that too few replicas have would be acknowledged.
 #[test]
 fn too_few_replicas_in_sync_stop_acks_all_and_the_high_watermark() {
     let mut few = LeaderFixture::begin(&[1], 2);
@@ -126,7 +125,6 @@ fn too_few_replicas_in_sync_stop_acks_all_and_the_high_watermark() {
     assert_eq!(few.leader.acknowledgement(Offset(9)), late);
 }
 
-/// A record would be acknowledged that an in-sync replica lacks.
 #[test]
 fn the_high_watermark_waits_for_all_in_sync() {
     let mut pair = LeaderFixture::begin(&[1, 2], 1);
@@ -139,7 +137,7 @@ fn the_high_watermark_waits_for_all_in_sync() {
     assert_eq!(pair.step(LeaderInput::Learned(fenced)), Offset(12));
 }
 
-/// A topic with one replica would refuse every write under a cluster-wide minimum of two.
+/// A topic with one replica must accept writes under a cluster-wide minimum of two.
 #[test]
 fn the_minimum_is_at_most_the_replica_count() {
     let alone = PartitionEpochState { replicas: vec![NodeId(1)], ..standing(&[1], 9) };
@@ -163,7 +161,7 @@ fn a_joining_replica_has_everything_before_the_epoch() {
     assert_eq!(named.collect::<Vec<_>>(), [(1, Some(101)), (2, None), (3, Some(103))]);
 }
 
-/// A proposed replica can be elected before the answer arrives, and would lack acknowledged
+/// A proposed replica can be elected before the response arrives, so it must have all acknowledged
 /// records.
 #[test]
 fn a_proposed_replica_counts_at_once() {
@@ -179,8 +177,8 @@ fn a_proposed_replica_counts_at_once() {
     assert_eq!(case.fetched(3, 9), Offset(9));
 }
 
-/// A stopped follower would block every write for ever; or it would be ignored before the
-/// controller has removed it, while it can still be elected.
+/// A stopped follower must not block writes forever, but it must count for as long as it can be
+/// elected.
 #[test]
 fn a_lagging_replica_counts_until_the_controller_removes_it() {
     let mut case = LeaderFixture::begin(&[1, 2, 3], 1);
@@ -200,8 +198,8 @@ fn a_lagging_replica_counts_until_the_controller_removes_it() {
     assert_eq!(case.answer(&proposal, Ok(decided(&[1, 2], 10))), Offset(9));
 }
 
-/// A stopped follower would leave and join the ISR as fast as the controller answers, because the
-/// high watermark waited for it and its log is therefore long enough.
+/// Otherwise a stopped follower would leave and rejoin the ISR as fast as the controller responds:
+/// the high watermark waited for it, so its log is long enough.
 #[test]
 fn a_removed_replica_joins_again_after_a_fetch() {
     let mut case = LeaderFixture::begin(&[1, 2, 3], 1);
@@ -220,7 +218,7 @@ fn a_removed_replica_joins_again_after_a_fetch() {
     assert_eq!(case.proposed_isr(), Some(vec![1, 2, 3]));
 }
 
-/// A follower that is one fetch behind a busy leader would be removed as if it had stopped.
+/// A follower that lags a busy leader by one fetch must stay in the ISR.
 #[test]
 fn a_follower_one_fetch_behind_counts_as_caught_up() {
     let mut case = LeaderFixture::begin(&[1, 2], 1);
@@ -232,7 +230,7 @@ fn a_follower_one_fetch_behind_counts_as_caught_up() {
     assert_eq!(case.proposed(), None);
 }
 
-/// The leader would keep proposing a replica that the controller refuses (KIP-841).
+/// The leader must not keep proposing a replica that the controller rejects (KIP-841).
 #[test]
 fn only_active_brokers_are_proposed() {
     let mut case = LeaderFixture::on(inactive(3, standing(&[1, 2], 9)), 1);
@@ -270,8 +268,8 @@ fn a_fetch_counts_in_its_leader_epoch_and_broker_epoch() {
     assert_eq!(case.step(LeaderInput::Fetched(now)), Offset(6));
 }
 
-/// The controller would refuse a broker epoch that this leader's metadata does not know yet, or
-/// accept the previous one in its place.
+/// A replica whose broker epoch is not in this leader's metadata yet is not proposed. The
+/// controller could reject the new epoch, or accept the previous one in its place.
 #[test]
 fn a_broker_newer_than_the_metadata_waits() {
     let mut case = LeaderFixture::begin(&[1, 2], 1);
@@ -285,8 +283,8 @@ fn a_broker_newer_than_the_metadata_waits() {
     assert_eq!(proposal.isr.last(), Some(&(NodeId(3), Some(BrokerEpoch(200)))));
 }
 
-/// A copy of a refused proposal may be accepted later. Ignoring the replica at once would lose
-/// records; counting it for ever would block every write if its broker is gone.
+/// A duplicate of a rejected proposal may be accepted later. Ignoring the replica immediately would
+/// lose records; counting it forever would block all writes if its broker is gone.
 #[test]
 fn a_refused_replica_counts_until_another_proposal_is_accepted() {
     let mut case = LeaderFixture::begin(&[1, 2], 1);
@@ -308,7 +306,7 @@ fn a_refused_replica_counts_until_another_proposal_is_accepted() {
     assert_eq!(case.proposed_isr(), Some(vec![1, 2, 3]));
 }
 
-/// A lost answer would block every later change of the ISR.
+/// A lost response must not block later ISR changes.
 #[test]
 fn a_proposal_without_an_answer_is_made_again() {
     let mut case = LeaderFixture::begin(&[1, 2], 1);
@@ -321,15 +319,15 @@ fn a_proposal_without_an_answer_is_made_again() {
     let again = case.proposed().unwrap();
     assert_eq!((&again.isr, again.partition_epoch), (&lost.isr, 9));
     assert_ne!(again.id, lost.id);
-    // The first proposal was accepted after all, and its answer arrives last.
+    // The first proposal was accepted after all, and its response arrives last.
     case.answer(&again, Err(ErrorCode::INVALID_UPDATE_VERSION));
     assert_eq!(case.leader.maximal_isr(), [1, 2, 3].map(NodeId));
     case.answer(&lost, Ok(decided(&[1, 2, 3], 10)));
     assert_eq!(case.leader.standing().partition_epoch, 10);
 }
 
-/// The ISR would revert to its state before the answer, and records be acknowledged without a
-/// replica.
+/// Reverting to the ISR from before the response would acknowledge records that an in-sync replica
+/// lacks.
 #[test]
 fn metadata_that_is_older_than_an_answer_is_ignored() {
     let mut case = LeaderFixture::begin(&[1, 2], 1);
@@ -344,7 +342,6 @@ fn metadata_that_is_older_than_an_answer_is_ignored() {
     assert_eq!(case.leader.standing().partition_epoch, 10);
 }
 
-/// The partition would stay marked as recovering from an unclean election.
 #[test]
 fn a_leader_after_an_unclean_election_reports_its_recovery() {
     let mut case =
@@ -356,7 +353,7 @@ fn a_leader_after_an_unclean_election_reports_its_recovery() {
     assert_eq!(case.proposed(), None);
 }
 
-/// Replicas added by a reassignment would never catch up, or removed ones would block writes.
+/// Added replicas must be able to catch up, and removed ones must not block writes.
 #[test]
 fn a_reassignment_changes_the_followers() {
     let with = |replicas: &[i32], isr: &[i32], partition_epoch| PartitionEpochState {
@@ -375,8 +372,8 @@ fn a_reassignment_changes_the_followers() {
     assert_eq!(case.leader.followers().map(|(id, _)| id).collect::<Vec<_>>(), [NodeId(3)]);
 }
 
-/// Under constant load a replica could never catch up with the high watermark; or the high
-/// watermark would wait for ever for one that has stopped.
+/// A replica must be able to reach the high watermark under constant load, but a stopped one must
+/// not hold it back forever.
 #[test]
 fn the_high_watermark_waits_a_while_for_a_replica_that_could_join() {
     let mut case = LeaderFixture::begin(&[1], 1);
@@ -397,7 +394,6 @@ fn the_high_watermark_waits_a_while_for_a_replica_that_could_join() {
     assert_eq!(other.high_watermark(), Offset(10));
 }
 
-/// A consumer would be sent to a replica that lacks the requested offset (KIP-392).
 #[test]
 fn consumers_read_from_in_sync_replicas_that_have_the_offset() {
     let mut case = LeaderFixture::begin(&[1, 2, 3], 1);

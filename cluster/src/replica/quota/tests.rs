@@ -10,7 +10,6 @@ fn at(ms: u64) -> MonotonicTime {
     MonotonicTime(ms)
 }
 
-/// Replication would be held back without a quota.
 #[test]
 fn without_a_limit_everything_goes() {
     let mut quota = limited(i64::MAX);
@@ -20,7 +19,7 @@ fn without_a_limit_everything_goes() {
     assert_eq!(quota.allowance(at(1)), QuotaAllowance::Unlimited);
 }
 
-/// A burst in the first window would count as if it lasted.
+/// A burst in the first window is averaged over the whole window.
 #[test]
 fn the_first_window_counts_whole() {
     let mut quota = limited(1_000);
@@ -38,7 +37,7 @@ fn the_first_window_counts_whole() {
     assert_eq!(quota.allowance(at(5_003)), QuotaAllowance::NothingUntil(at(6_001)));
 }
 
-/// A waiting fetch would be resumed too early, again and again, or too late.
+/// A waiting fetch must be resumed neither too early nor too late.
 #[test]
 fn the_announced_instant_allows_more_and_none_before() {
     let mut quota = limited(1_000);
@@ -60,8 +59,8 @@ fn the_announced_instant_allows_more_and_none_before() {
     }
 }
 
-/// One large burst would block replication for as long as it takes at the limit; Kafka drops it
-/// with its sample.
+/// As in Kafka, a large burst expires with its sample instead of blocking replication until it is
+/// paid off.
 #[test]
 fn bytes_before_all_windows_do_not_count() {
     let mut quota = limited(10);
@@ -72,7 +71,6 @@ fn bytes_before_all_windows_do_not_count() {
     assert_eq!(quota.rate(at(11_300)), 0.0);
 }
 
-/// The rate would cover the whole past, or only the last second.
 #[test]
 fn the_rate_slides_with_the_windows() {
     let mut quota = limited(i64::MAX);
@@ -89,7 +87,6 @@ fn the_rate_slides_with_the_windows() {
     assert!((300.0..=330.0).contains(&rate), "{rate}");
 }
 
-/// A replica would be copied faster than the limit, or hardly at all.
 #[test]
 fn the_long_term_rate_is_the_limit() {
     for (limit, batch) in [(1_000, 100), (100_000, 7_777), (1_000_000, 1_000_000)] {
@@ -115,7 +112,7 @@ fn the_long_term_rate_is_the_limit() {
     }
 }
 
-/// A limit of 0 would allow everything, or cause a division by zero.
+/// A limit of 0 must not allow everything or cause a division by zero.
 #[test]
 fn a_limit_of_zero_allows_one_batch_until_it_is_dropped() {
     for limit in [0, -1, i64::MIN] {
@@ -126,7 +123,6 @@ fn a_limit_of_zero_allows_one_batch_until_it_is_dropped() {
     }
 }
 
-/// Extreme values would stop the broker.
 #[test]
 fn nothing_overflows() {
     let windows = QuotaWindows { count: u32::MAX, size: Duration::MAX };
@@ -144,7 +140,7 @@ fn nothing_overflows() {
     }
 }
 
-/// Bytes would count at the wrong time or be dropped at once when the clock goes back.
+/// When the clock goes back, bytes must not be counted at the wrong time or dropped early.
 #[test]
 fn a_clock_that_goes_back_stands_still() {
     let mut quota = limited(1_000);
@@ -155,8 +151,7 @@ fn a_clock_that_goes_back_stands_still() {
     assert_eq!(quota.rate(at(0)), 4_000.0);
 }
 
-/// Raising or removing a limit would not resume waiting fetches, or the counted bytes would be
-/// lost.
+/// Raising or removing a limit resumes waiting fetches and keeps the bytes already counted.
 #[test]
 fn another_limit_counts_at_once() {
     let mut quota = limited(100);

@@ -73,7 +73,7 @@ fn newer(left: StateBatch, right: StateBatch) -> StateBatch {
     if age(&left) >= age(&right) { left } else { right }
 }
 
-/// What a batch has after an offset.
+/// Returns the part of a batch after an offset.
 fn after(batch: StateBatch, last: Offset) -> Option<StateBatch> {
     (batch.last > last).then(|| StateBatch { first: last.plus(1), ..batch })
 }

@@ -1,9 +1,9 @@
 //! The coordinator of the share partitions in one partition of `__share_group_state`.
 //!
 //! A change is written as an update, or as a snapshot once the updates since the last snapshot
-//! would be larger than a new one. So the log that a coordinator loads is at most about twice as
-//! large as the states. Records before the oldest snapshot in use are deleted; states that do not
-//! change are written again when they hold too many of them.
+//! would be larger than a new one. The log that a coordinator loads is therefore at most about
+//! twice the size of the states. Records before the oldest snapshot in use are deleted; idle states
+//! are rewritten when they pin too many old records.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -28,19 +28,19 @@ use crate::time::{ClockReading, MonotonicTime};
 pub const TOPIC: &str = "__share_group_state";
 /// The size of a record without state batches, as a number of batches.
 const RECORD_SIZE: usize = 3;
-/// Old records that may stay in the log before states are written again to free them.
+/// The number of obsolete records tolerated in the log before states are rewritten to free them.
 const SPARE_RECORDS: i64 = 1_000;
 
 /// The settings of a share coordinator.
 #[derive(Clone, Copy, Debug)]
 pub struct ShareCoordinatorSettings {
-    /// The most updates between two snapshots of a state.
+    /// The maximum number of updates between two snapshots of a state.
     pub updates_per_snapshot: usize,
     /// How often old records are deleted.
     pub upkeep_interval: Duration,
 }
 
-/// What the driver does besides appends and answers.
+/// An action for the driver other than an append or a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ShareCoordinatorEffect {
     /// Delete the records of the partition before this offset.
@@ -136,7 +136,7 @@ impl ShareCoordinator {
         let is_snapshot_smaller = updates_size > RECORD_SIZE + state.batches.len();
         let is_update = !is_snapshot_smaller
             && stored.updates < self.settings.updates_per_snapshot
-            // An update does not have it.
+            // An update record does not store the state epoch.
             && change.state_epoch == state.state_epoch;
         let record = if is_update {
             record::update(key, stored.snapshot.epoch, change)
@@ -221,7 +221,7 @@ fn read(key: &SharePartitionKey, stored: &StoredState, leader_epoch: LeaderEpoch
     if leader_epoch < state.leader_epoch {
         return Err(ErrorCode::FENCED_LEADER_EPOCH);
     }
-    // A higher epoch is written down, so that older leaders are refused also after a restart.
+    // Persist a higher epoch, so that older leaders stay fenced after a restart.
     let fence = (leader_epoch > state.leader_epoch).then(|| {
         let change = ShareStateChange {
             state_epoch: state.state_epoch,
@@ -235,7 +235,7 @@ fn read(key: &SharePartitionKey, stored: &StoredState, leader_epoch: LeaderEpoch
     Ok((fence, ShareState { leader_epoch, ..state.clone() }))
 }
 
-/// What there is where there is no state.
+/// Returns the placeholder for a share partition without a state.
 fn absent() -> ShareState {
     ShareState {
         state_epoch: 0,
@@ -274,8 +274,8 @@ fn append(record: CoordinatorRecord) -> AtomicAppend {
 
 impl CoordinatorMachine for ShareCoordinator {
     type Request = ShareStateRequest;
-    /// The state that was read, without its batches for a summary. After other requests it means
-    /// nothing.
+    /// The state that was read, without its batches for a summary. It is meaningless for other
+    /// requests.
     type Answer = Result<ShareState, ErrorCode>;
     type Effect = ShareCoordinatorEffect;
 

@@ -25,11 +25,10 @@ pub struct ShareSnapshot {
     pub epoch: i32,
     /// When the state was created.
     pub created_at: Timestamp,
-    /// The state.
     pub state: ShareState,
 }
 
-/// What a record says about a share partition.
+/// The decoded content of a share partition's record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ShareStateEvent {
     /// It has this state.
@@ -143,8 +142,8 @@ impl From<ShareUpdateValue> for ShareStateChange {
     }
 }
 
-/// Batches in a state that this release does not know are left out: their records are delivered
-/// again.
+/// Decodes batches, skipping those in a state that this release does not know. Their records are
+/// delivered again.
 fn readable<B>(batches: Vec<B>) -> Vec<StateBatch>
 where
     StateBatch: TryFrom<B>,

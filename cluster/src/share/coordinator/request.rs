@@ -7,18 +7,17 @@ use crate::share::state::{SharePartitionKey, ShareStateChange};
 /// A request about the state of one share partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShareStateRequest {
-    /// The share partition.
     pub key: SharePartitionKey,
-    /// What is asked.
+    /// The requested operation.
     pub ask: ShareStateAsk,
 }
 
-/// What is asked of the share coordinator.
+/// An operation of the share coordinator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ShareStateAsk {
     /// Creates or resets the state.
     Initialize(ShareStateStart),
-    /// Reads the state for the leader of this epoch, and refuses older leaders from then on.
+    /// Reads the state for the leader of this epoch, and fences older leaders.
     Read(LeaderEpoch),
     /// Changes the state.
     Write(ShareStateChange),
@@ -28,7 +27,7 @@ pub enum ShareStateAsk {
     Delete,
 }
 
-/// How the state of a share partition begins.
+/// The initial state of a share partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ShareStateStart {
     /// The epoch of the group.

@@ -1,4 +1,4 @@
-//! Requests to the share coordinator and its answers in Kafka's format (APIs 83 to 87).
+//! Share coordinator requests and responses in Kafka's format (APIs 83 to 87).
 //!
 //! A request is about one group, and about any number of its share partitions.
 
@@ -19,25 +19,24 @@ use crate::share::state::{
 
 /// One of the APIs of the share coordinator. It is implemented for its requests.
 pub trait ShareStateApi: Request + Send + Sync + 'static {
-    /// What is asked about one share partition.
+    /// The request for one share partition.
     type Ask: Clone + Send + Sync + 'static;
-    /// What is answered if there is no error.
+    /// The successful result for one share partition.
     type Answer: Send + 'static;
 
-    /// What the coordinator is asked.
+    /// Converts a partition's request to a coordinator operation.
     fn ask(ask: Self::Ask) -> ShareStateAsk;
 
-    /// The answer, from the state that the coordinator returned.
+    /// Extracts the result from the state that the coordinator returned.
     fn answer(state: ShareState) -> Self::Answer;
 
     /// A request for share partitions of one group. Topics are merged if their partitions follow
     /// each other.
     fn of_group(group: Text, asks: Vec<(SharePartitionKey, Self::Ask)>) -> Self;
 
-    /// The group.
     fn group(&self) -> &Text;
 
-    /// What is asked about each share partition, or INVALID_REQUEST.
+    /// Splits the request by share partition. Invalid entries become INVALID_REQUEST.
     fn into_asks(self) -> Vec<(SharePartitionKey, Result<Self::Ask, ErrorCode>)>;
 
     /// The response with the result for each share partition.
@@ -294,7 +293,7 @@ where
     wire.into_iter().map(TryInto::try_into).collect()
 }
 
-/// How many records will not be delivered again. The response does not say it.
+/// Counts the records that will not be delivered again, which the response does not include.
 fn complete_count(batches: &[StateBatch]) -> Option<i32> {
     let complete = batches.iter().filter(|batch| batch.state.is_over());
     let count: i64 = complete.map(|batch| batch.last.0 - batch.first.0 + 1).sum();

@@ -1,4 +1,4 @@
-//! State batches in requests, answers and records, which all have the same fields.
+//! State batches in requests, responses and records, which all have the same fields.
 
 use milena_protocol::api::read_share_group_state::ReadShareGroupStateBatch;
 use milena_protocol::api::write_share_group_state::WriteShareGroupStateBatch;
@@ -23,7 +23,7 @@ macro_rules! wire_batches {
             }
         }
 
-        /// Fails with INVALID_REQUEST if there is no such range, state or count.
+        /// Fails with INVALID_REQUEST if the range, state or count is invalid.
         impl TryFrom<$wire> for StateBatch {
             type Error = ErrorCode;
 

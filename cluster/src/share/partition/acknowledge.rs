@@ -1,4 +1,4 @@
-//! Applies what a member says about records that it has acquired.
+//! Applies a member's acknowledgements of the records that it has acquired.
 
 use std::time::Duration;
 
@@ -13,13 +13,13 @@ use super::rules::ShareRules;
 use crate::share::state::DeliveryState;
 use crate::time::MonotonicTime;
 
-/// How long other members go first for records that a member has released. Else a quick one could
-/// use up all their deliveries alone, in no time.
+/// How long other members have priority for records that a member has released. Otherwise a fast
+/// member could quickly use up all their delivery attempts by itself.
 const RETURN_PAUSE: Duration = Duration::from_secs(1);
 
 impl<R: ShareRules> SharePartition<R> {
-    /// Applies all acknowledgements of a request, or none of them. It is answered when they are
-    /// stored.
+    /// Applies all acknowledgements of a request, or none of them. The response is sent once they
+    /// are stored.
     pub(super) fn acknowledge(
         &mut self,
         now: MonotonicTime,
@@ -50,8 +50,8 @@ impl<R: ShareRules> SharePartition<R> {
         }
     }
 
-    /// Checks that the member holds the records. Offsets before the start are finished, or were
-    /// deleted from the log, so it does not matter what it says about them.
+    /// Checks that the member holds the records. Offsets before the start are finished or were
+    /// deleted from the log, so acknowledgements for them are ignored.
     fn check_acknowledgement(
         &self,
         member: &Text,
@@ -73,7 +73,7 @@ impl<R: ShareRules> SharePartition<R> {
         }
     }
 
-    /// Whether there is something to store.
+    /// Applies one acknowledgement and returns whether there is something to store.
     fn apply_acknowledgement(
         &mut self,
         now: MonotonicTime,

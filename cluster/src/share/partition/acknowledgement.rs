@@ -1,4 +1,4 @@
-//! Acknowledgements: what a member says about records that it has acquired.
+//! Acknowledgements of acquired records.
 
 use std::ops::Range;
 
@@ -7,16 +7,16 @@ use milena_protocol::ids::Offset;
 
 use super::ranges::count;
 
-/// What a member says about a record. Numbered as on the wire.
+/// The type of an acknowledgement, numbered as on the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AcknowledgeType {
     /// There is no record at this offset.
     Gap = 0,
     /// It was processed.
     Accept = 1,
-    /// Another member should have it.
+    /// It should be delivered again.
     Release = 2,
-    /// Nobody can process it.
+    /// It cannot be processed and should not be delivered again.
     Reject = 3,
     /// The member needs more time (KIP-1222).
     Renew = 4,
@@ -37,21 +37,19 @@ impl AcknowledgeType {
     }
 }
 
-/// The same answer for a range of records.
+/// One acknowledgement type for a range of records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Acknowledgement {
-    /// The records.
     pub span: Range<Offset>,
-    /// The answer.
     pub kind: AcknowledgeType,
 }
 
-/// Reads the acknowledgements of one partition: first offset, last offset, and one type for the
-/// whole range or one for each offset. Renewals are allowed in requests that say so.
+/// Decodes the acknowledgements of one partition: first offset, last offset, and either one type
+/// for the whole range or one per offset. Renewals are allowed only if `may_renew` is set.
 ///
 /// # Errors
-/// INVALID_REQUEST if a range is empty or not behind the one before, if the number of types is
-/// wrong, or if a type is unknown or not allowed.
+/// INVALID_REQUEST if a range is empty or does not come after the previous one, if the number of
+/// types is wrong, or if a type is unknown or not allowed.
 pub fn acknowledgements<'a>(
     ranges: impl Iterator<Item = (Offset, Offset, &'a [i8])>,
     may_renew: bool,

@@ -10,18 +10,18 @@ use super::ranges::{Delivery, DeliveryPhase, RecordLock, count, overlap};
 use super::rules::ShareRules;
 use crate::time::MonotonicTime;
 
-/// The most records of one batch that are delivered at a time. A larger batch is delivered in
-/// parts, which bounds the number of ranges.
+/// The maximum number of records of one batch that are delivered at a time. A larger batch is
+/// delivered in parts, which bounds the number of ranges.
 const MAX_BATCH_RECORDS: i64 = 10_000;
 
-/// What a member has got so far.
+/// The records that a member has acquired so far.
 #[derive(Default)]
 struct AcquiredRecords {
     ranges: Vec<AcquiredRange>,
     records: i64,
-    /// The size of the batches from which they are.
+    /// The size of the batches that contain them.
     bytes: usize,
-    /// The size of the batches since, which the answer would contain for nothing.
+    /// The size of the batches skipped since then, which would be wasted space in the response.
     skipped_bytes: usize,
 }
 
@@ -43,8 +43,9 @@ impl AcquiredRecords {
 }
 
 impl<R: ShareRules> SharePartition<R> {
-    /// The first available record, or the first new one if there is room. `upper` is the offset
-    /// before which the group may read. None if there is nothing to deliver.
+    /// Returns the first available offset, or the first new one if the lock limit allows it.
+    /// `upper` is the exclusive limit up to which the group may read. Returns `None` if there is
+    /// nothing to deliver.
     #[must_use]
     pub fn next_offset(&self, upper: Offset) -> Option<Offset> {
         let again = self.ranges.first_available();
@@ -55,7 +56,8 @@ impl<R: ShareRules> SharePartition<R> {
         self.has_room().then(|| self.ranges.end())
     }
 
-    /// The range to read for a member. It ends early where other members have what follows.
+    /// Returns the range to read for a member. It ends early if other members hold the records that
+    /// follow.
     #[must_use]
     pub fn next_range(
         &self,
@@ -76,7 +78,7 @@ impl<R: ShareRules> SharePartition<R> {
         Some(ReadRange { offsets, leaves_returned: false })
     }
 
-    /// The range from an available record on that has so many of them.
+    /// Returns the range from `start` that contains up to `max_records` available records.
     fn range_from(&self, start: Offset, upper: Offset, max_records: i64) -> Range<Offset> {
         let (mut left, mut skipped) = (max_records.max(1), 0);
         let mut end = start;
@@ -103,7 +105,7 @@ impl<R: ShareRules> SharePartition<R> {
     /// Whether new records may be delivered.
     pub(super) fn has_room(&self) -> bool {
         let (totals, limit) = (self.ranges.totals(), self.settings.max_record_locks);
-        // Records without a dead letter must not pile up for ever.
+        // Records that await their dead letter must not accumulate without bound.
         R::has_room(totals.unfinished(), limit) && totals.archiving < limit
     }
 
@@ -142,8 +144,8 @@ impl<R: ShareRules> SharePartition<R> {
         acquired.ranges
     }
 
-    /// Archives what is available in a range: there is nothing to deliver. This is not stored at
-    /// once, as it can be found out again.
+    /// Archives the available offsets in a range that has nothing to deliver. This is not stored
+    /// immediately, because it can be rediscovered.
     fn skip(&mut self, span: Range<Offset>) {
         if span.is_empty() || span.start > self.ranges.end() {
             return;
@@ -156,7 +158,7 @@ impl<R: ShareRules> SharePartition<R> {
         self.ranges.append(span.end, Delivery::SKIPPED);
     }
 
-    /// Acquires the available records of a batch. Whether the member may get more.
+    /// Acquires the available records of a batch, and returns whether the member may get more.
     fn acquire_from(
         &mut self,
         now: MonotonicTime,
@@ -178,7 +180,7 @@ impl<R: ShareRules> SharePartition<R> {
             acquired.skipped_bytes += batch.bytes;
             return true;
         }
-        // At most half of an answer is batches that are there for nothing.
+        // Skipped batches may make up at most half of a response.
         if acquired.records > 0 && acquired.skipped_bytes > acquired.bytes {
             return false;
         }
@@ -212,9 +214,9 @@ impl<R: ShareRules> SharePartition<R> {
     }
 }
 
-/// How many records of a batch are delivered alone, because one of them may be the reason why the
-/// batch came back so often: half of them, then a quarter, and the last time a single one. None if
-/// the batch has not come back often.
+/// Returns how many records of a frequently redelivered batch to deliver at once, in order to
+/// isolate a poison record: half of them, then a quarter, and a single one on the last attempt.
+/// Returns `None` if the batch has not been redelivered often.
 fn records_alone(delivery_count: i16, limit: i16, batch_records: i64) -> Option<i64> {
     let (delivered, limit) = (i64::from(delivery_count), i64::from(limit));
     let often = (limit + 1).div_euclid(2).max(2);

@@ -1,8 +1,9 @@
-//! Records that are given up while the group has dead letters: they are stored as archiving, then
-//! their letters are written, and only then they are archived.
+//! Dead-lettering of undeliverable records: they are first stored as archiving, then their dead
+//! letters are written, and only then are they archived.
 //!
-//! A letter that was written before would be wrong if the state could not be stored, because the
-//! record would come back. So the letters of a leader that has died may be there twice.
+//! Writing a dead letter first would be wrong if the state then could not be stored, because the
+//! record would be redelivered. As a consequence, a leader failure can produce duplicate dead
+//! letters.
 
 use std::ops::Range;
 
@@ -18,7 +19,7 @@ use crate::share::state::DeliveryState;
 use crate::time::MonotonicTime;
 
 impl<R: ShareRules> SharePartition<R> {
-    /// The phase of records that are given up because they came back too often.
+    /// Returns the phase for records that have reached the delivery limit.
     pub(super) fn given_up(&self) -> DeliveryPhase {
         if !self.settings.has_dead_letters {
             return DeliveryPhase::Finished(DeliveryState::Archived);
@@ -27,7 +28,8 @@ impl<R: ShareRules> SharePartition<R> {
         DeliveryPhase::Archiving(DeadLetterCause::DeliveredTooOften, step)
     }
 
-    /// Has the letters of these records written: it is stored that nobody gets them any more.
+    /// Queues the dead letters of these records, once it is stored that they will not be delivered
+    /// again.
     pub(super) fn letters_are_due(&mut self, span: Range<Offset>) {
         match self.settings.has_dead_letters {
             true => self.letters.add(span),
@@ -35,7 +37,7 @@ impl<R: ShareRules> SharePartition<R> {
         }
     }
 
-    /// Begins the next letters if some are due.
+    /// Starts writing the next dead letters if any are due.
     pub(super) fn write_letters(&mut self, now: MonotonicTime, outputs: &mut Vec<ShareOutput>) {
         loop {
             let begun = self.letters.begin(now);
@@ -61,17 +63,17 @@ impl<R: ShareRules> SharePartition<R> {
         }
     }
 
-    /// Archives the records whose letters are written.
+    /// Archives the records whose dead letters have been written.
     pub(super) fn letters_written(&mut self, now: MonotonicTime, end: Offset) {
         let end = if R::is_kept_without_letter() { end } else { Offset(i64::MAX) };
         let (written, failed) = self.letters.end(now, end);
         written.iter().for_each(|span| self.archive(span));
-        // Letters may have to wait for long, and the state may be deleted or reset meanwhile: the
-        // coordinator refuses the write then.
+        // Dead letters may wait for a long time, and the state may be deleted or reset meanwhile.
+        // In that case the coordinator rejects this write.
         failed.iter().for_each(|span| self.store(span));
     }
 
-    /// Applies new settings. Without dead letters, the records that wait for theirs are archived.
+    /// Applies new settings. If dead letters are now disabled, records that await one are archived.
     pub(super) fn configure(&mut self, settings: ShareSettings) {
         self.settings = settings;
         self.letters.hurry();

@@ -1,4 +1,4 @@
-//! What a share partition is told, and what it asks its driver to do.
+//! Inputs and outputs of a share partition.
 
 use std::ops::Range;
 
@@ -20,33 +20,32 @@ pub enum ShareInput {
     Acknowledge {
         /// The driver's number for the request.
         id: AcknowledgeId,
-        /// The member.
         member: Text,
-        /// What it says, ordered by offset.
+        /// The acknowledgements, ordered by offset.
         acknowledgements: Vec<Acknowledgement>,
     },
-    /// The last [`ShareOutput::Write`] has ended. After an error the change may be stored all the
-    /// same.
+    /// The last [`ShareOutput::Write`] has completed. After an error, the change may still have
+    /// been stored.
     Written(Result<(), ErrorCode>),
-    /// The letters of the last [`ShareOutput::WriteLetters`] are written if their offsets are
-    /// before this one. The others have to be written later.
+    /// The dead letters of the last [`ShareOutput::WriteLetters`] were written up to this offset,
+    /// exclusive. The rest must be retried.
     LettersWritten(Offset),
     /// A member has left: its connection, its session or its membership has ended.
     MemberLeft(Text),
     /// The log start offset has increased.
     LogStart(Offset),
-    /// The settings changed. They hold for what comes next.
+    /// The settings changed. They apply from now on.
     Configured(ShareSettings),
     /// The [deadline](super::SharePartition::deadline) has passed. Harmless at any other time.
     Tick,
 }
 
-/// What the driver has to do.
+/// An action for the driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ShareOutput {
     /// Send these ranges to the member that wanted records. There may be none.
     Acquired(Vec<AcquiredRange>),
-    /// Answer a request.
+    /// Respond to a request.
     Acknowledged(AcknowledgeId, Result<(), ErrorCode>),
     /// Write this change, then report the result. There is one write at a time.
     Write(ShareStateChange),
@@ -55,8 +54,8 @@ pub enum ShareOutput {
     WriteLetters(Vec<DeadLetters>),
     /// There may be records for a member that waits.
     Wake,
-    /// Drop this share partition, and read its state again when it is needed: the stored state
-    /// belongs to another leader or another group, or it is gone.
+    /// Drop this share partition and reload its state when it is needed. The stored state belongs
+    /// to another leader or another group, or no longer exists.
     Retire(ErrorCode),
 }
 
@@ -64,31 +63,29 @@ pub enum ShareOutput {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct AcknowledgeId(pub u64);
 
-/// A wish for records.
+/// A request to acquire records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShareWish {
-    /// The member.
     pub member: Text,
-    /// Whether the group has other members on this broker. Then they get first what this member has
-    /// released a moment ago.
+    /// Whether the group has other members on this broker. If so, they have priority for records
+    /// that this member has just released.
     pub has_others: bool,
-    /// The number of records after which no other batch is begun.
+    /// The number of records after which no further batch is started.
     pub max_records: i64,
 }
 
-/// What to read for a member.
+/// The range to read for a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReadRange {
-    /// The offsets.
     pub offsets: Range<Offset>,
-    /// Whether other members get first what this one has released.
+    /// Whether other members have priority for the records that this one has released.
     pub leaves_returned: bool,
 }
 
-/// Records for a member that wants some.
+/// An acquire request with the batches that were read for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Acquisition {
-    /// The wish.
+    /// The member's request.
     pub wish: ShareWish,
     /// The range that was read, from
     /// [`SharePartition::next_range`](super::SharePartition::next_range).
@@ -101,7 +98,7 @@ pub struct Acquisition {
     pub mode: AcquireMode,
 }
 
-/// How exactly a member wants its limit to be kept (KIP-1206).
+/// How strictly a member's record limit is enforced (KIP-1206).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AcquireMode {
     /// Whole batches, so the last one may exceed the limit.
@@ -117,7 +114,7 @@ pub struct LogBatch {
     pub first: Offset,
     /// The offset after its last one.
     pub end: Offset,
-    /// Its size.
+    /// Its size in bytes.
     pub bytes: usize,
     /// Whether it has records for consumers: it is not a control batch, and its transaction was not
     /// aborted.

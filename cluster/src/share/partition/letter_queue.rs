@@ -9,33 +9,33 @@ use super::offset_spans::OffsetSpans;
 use super::ranges::count;
 use crate::time::MonotonicTime;
 
-/// The most letters that are written at a time.
+/// The maximum number of dead letters written at a time.
 const MAX_LETTERS: i64 = 500;
-/// The pause after letters could not be written. It doubles with each further failure.
+/// The initial backoff after a failed write. It doubles with each further failure.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
-/// The longest such pause.
+/// The maximum backoff.
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 
-/// The letters that have to be written. Some of their records may have been deleted since.
+/// The dead letters that have to be written. Some of their records may have been deleted since.
 #[derive(Clone, Debug, Default)]
 pub(super) struct LetterQueue {
     due: OffsetSpans,
-    /// Those that are being written.
+    /// The dead letters that are being written.
     begun: Option<OffsetSpans>,
-    /// No others are begun before this.
+    /// No write starts before this time.
     retry_at: Option<MonotonicTime>,
-    /// The pause after the next failure.
+    /// The backoff after the next failure.
     pause: Duration,
 }
 
 impl LetterQueue {
-    /// Adds the letters of these records.
+    /// Queues the dead letters of these records.
     pub(super) fn add(&mut self, span: Range<Offset>) {
         self.due.add(span);
     }
 
-    /// Takes the letters to write now, unless some are being written or the last ones have failed a
-    /// moment ago.
+    /// Takes the dead letters to write now, unless a write is in progress or the queue is backing
+    /// off.
     pub(super) fn begin(&mut self, now: MonotonicTime) -> OffsetSpans {
         let mut begun = OffsetSpans::default();
         if self.begun.is_some() || self.retry_at.is_some_and(|at| now < at) {
@@ -53,8 +53,8 @@ impl LetterQueue {
         begun
     }
 
-    /// Notes that those that were begun are written if they are before `end`. The others are due
-    /// again after a pause. Returns what was written and what was not.
+    /// Completes the write in progress, which succeeded for the offsets before `end`. The rest are
+    /// retried after a backoff. Returns the written and the failed offsets.
     pub(super) fn end(&mut self, now: MonotonicTime, end: Offset) -> (OffsetSpans, OffsetSpans) {
         let (mut written, mut failed) = (OffsetSpans::default(), OffsetSpans::default());
         for span in self.begun.take().unwrap_or_default().iter() {
@@ -74,13 +74,13 @@ impl LetterQueue {
         (written, failed)
     }
 
-    /// Has failed letters tried again at once: what was wrong may be mended.
+    /// Resets the backoff, because the cause of the failure may have been fixed.
     pub(super) fn hurry(&mut self) {
         self.retry_at = None;
         self.pause = FIRST_PAUSE;
     }
 
-    /// When letters that have failed are tried again.
+    /// Returns when failed dead letters are retried.
     pub(super) fn retry_at(&self) -> Option<MonotonicTime> {
         self.retry_at
     }

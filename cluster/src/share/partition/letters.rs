@@ -1,4 +1,4 @@
-//! Dead letters (KIP-1191): what is left of records that were given up.
+//! Dead letters (KIP-1191): the records written in place of undeliverable ones.
 
 use std::ops::Range;
 
@@ -9,16 +9,16 @@ use crate::share::state::SharePartitionKey;
 /// Records that need a dead letter each.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeadLetters {
-    /// Their offsets. There may be none at some of them.
+    /// Their offsets. Some of these may have no record.
     pub span: Range<Offset>,
     /// How often each of them was delivered.
     pub delivery_count: i16,
-    /// Why they were given up.
+    /// Why they are dead-lettered.
     pub cause: DeadLetterCause,
 }
 
 impl DeadLetters {
-    /// The headers of the letter for one of the records, as Apache Kafka writes them.
+    /// Returns the headers of one record's dead letter, as Apache Kafka writes them.
     #[must_use]
     pub fn headers(
         &self,
@@ -37,17 +37,17 @@ impl DeadLetters {
     }
 }
 
-/// Why a record was given up.
+/// Why a record is dead-lettered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DeadLetterCause {
     /// A member has rejected it.
     Rejected,
-    /// It came back too often.
+    /// It reached the delivery limit.
     DeliveredTooOften,
 }
 
 impl DeadLetterCause {
-    /// The cause in the words of Apache Kafka.
+    /// Returns Apache Kafka's message for the cause.
     #[must_use]
     pub const fn text(self) -> &'static str {
         match self {

@@ -1,14 +1,14 @@
 //! A share partition as a stepped machine: it decides which member gets which records, and when a
 //! record is finished. One instance serves one group on one leader of the topic partition.
 //!
-//! | invariant | |
+//! | Invariant | Detail |
 //! | --- | --- |
-//! | a record is with one member at a time | until the member acknowledges it, leaves, or its lock ends |
-//! | an acknowledged record stays so | it counts, and the request is answered, once it is stored |
-//! | no record is passed over | the stored start is the first offset that is not finished |
-//! | a record that is given up is not lost | it is archived once its dead letter is written, if the group has dead letters |
-//! | a record comes back a limited number of times | the last time it is delivered alone, so that it takes no others with it |
-//! | the number of ranges is bounded | by the number of unfinished records, because finished neighbours are joined |
+//! | a record is held by one member at a time | until the member acknowledges it or leaves, or its lock expires |
+//! | an acknowledged record stays acknowledged | it takes effect, and the response is sent, once it is stored |
+//! | no record is skipped | the stored start is the first offset that is not finished |
+//! | an undeliverable record is not lost | it is archived once its dead letter is written, if the group has dead letters |
+//! | a record is redelivered a limited number of times | the last attempt delivers it alone, so that it cannot cause others to fail |
+//! | the number of ranges is bounded | by the number of unfinished records, because finished neighbours are merged |
 
 use std::marker::PhantomData;
 use std::ops::Range;
@@ -26,7 +26,7 @@ use super::settings::ShareSettings;
 use crate::share::state::{DeliveryState, ShareState};
 use crate::time::MonotonicTime;
 
-/// What a share partition starts with.
+/// The initial state of a share partition.
 #[derive(Clone, Debug)]
 pub struct SharePartitionStart {
     /// The state that the share coordinator has stored, read with the leader's epoch.
@@ -52,9 +52,9 @@ pub struct SharePartition<R = KafkaShareRules> {
 }
 
 impl<R: ShareRules> SharePartition<R> {
-    /// Starts to deliver. Records that the last leader had delivered, and that did not come back,
-    /// are delivered again. It has to be stepped with [`ShareInput::Tick`] then, as the last leader
-    /// may have left dead letters.
+    /// Starts delivering. Records that were still in flight under the previous leader are delivered
+    /// again. The caller must then step with [`ShareInput::Tick`], because the previous leader may
+    /// have left dead letters to write.
     #[must_use]
     pub fn begin(begin: SharePartitionStart) -> Self {
         let SharePartitionStart { state, start, log, settings } = begin;
@@ -74,7 +74,7 @@ impl<R: ShareRules> SharePartition<R> {
                 }
                 finished => DeliveryPhase::Finished(finished),
             };
-            // Nothing is stored of records that were delivered and did not come back.
+            // Nothing is stored for records that were still in flight.
             ranges.append(batch.first.min(log.end), Delivery::NEW);
             let delivery = Delivery { count, phase, returned_by: None };
             ranges.append(batch.last.plus(1).min(log.end), delivery);
@@ -136,25 +136,25 @@ impl<R: ShareRules> SharePartition<R> {
         self.ranges.end()
     }
 
-    /// How many records members have at the moment.
+    /// Returns the number of records that members currently hold.
     #[must_use]
     pub fn acquired_records(&self) -> i64 {
         self.ranges.totals().acquired
     }
 
-    /// How many records wait for their dead letter.
+    /// The number of records waiting to be dead-lettered.
     #[must_use]
     pub fn archiving_records(&self) -> i64 {
         self.ranges.totals().archiving
     }
 
-    /// Whether all that has changed is stored.
+    /// Returns whether all changes are stored.
     #[must_use]
     pub fn is_stored(&self) -> bool {
         self.stored.is_complete()
     }
 
-    /// Takes back the records whose locks have run out.
+    /// Releases the records whose locks have expired.
     pub(super) fn free_expired(&mut self, now: MonotonicTime) {
         while let Some((until, span)) = self.ranges.next_lock()
             && R::is_over(until, now)
@@ -163,8 +163,8 @@ impl<R: ShareRules> SharePartition<R> {
         }
     }
 
-    /// Takes back acquired records. They can be delivered again, unless they were delivered too
-    /// often.
+    /// Releases acquired records. They can be delivered again unless they have reached the delivery
+    /// limit.
     pub(super) fn free(&mut self, span: Range<Offset>) {
         let (limit, given_up) = (self.settings.delivery_limit, self.given_up());
         self.ranges.update(span.clone(), |delivery| {
@@ -198,7 +198,8 @@ impl<R: ShareRules> SharePartition<R> {
                 self.free(span);
                 continue;
             }
-            // What the member has finished is free at once if it cannot be stored.
+            // Records that the member has finished become available immediately if that cannot be
+            // stored.
             self.ranges.update(span, |delivery| {
                 if let DeliveryPhase::Finishing { lock, .. } = &mut delivery.phase {
                     lock.until = now;

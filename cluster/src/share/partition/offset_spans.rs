@@ -5,12 +5,10 @@ use std::ops::Range;
 
 use milena_protocol::ids::Offset;
 
-/// A set of offsets.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct OffsetSpans(BTreeMap<Offset, Offset>);
 
 impl OffsetSpans {
-    /// Adds a range.
     pub(super) fn add(&mut self, span: Range<Offset>) {
         if span.is_empty() {
             return;
@@ -25,7 +23,6 @@ impl OffsetSpans {
         self.0.insert(start, end);
     }
 
-    /// Whether there is none.
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

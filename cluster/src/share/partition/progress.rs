@@ -1,4 +1,4 @@
-//! What is stored of a share partition, and what is not yet.
+//! Tracks which changes of a share partition have been stored.
 
 use std::collections::VecDeque;
 
@@ -8,7 +8,7 @@ use super::input::AcknowledgeId;
 use super::offset_spans::OffsetSpans;
 use crate::time::MonotonicTime;
 
-/// What is stored, and what is not yet.
+/// The stored and pending changes of a share partition.
 #[derive(Clone, Debug)]
 pub(super) struct StoredProgress {
     /// The start offset that is stored.
@@ -17,11 +17,11 @@ pub(super) struct StoredProgress {
     pub(super) unsaved: OffsetSpans,
     /// The write in progress.
     pub(super) write: Option<StateWrite>,
-    /// How many writes there were.
+    /// The number of writes so far.
     pub(super) writes: u64,
-    /// No write begins before this.
+    /// No write starts before this time.
     pub(super) retry_at: Option<MonotonicTime>,
-    /// Requests that wait until a write has ended.
+    /// Requests that are waiting for a write to complete.
     pub(super) waiting: VecDeque<(u64, AcknowledgeId)>,
 }
 
@@ -35,7 +35,7 @@ pub(super) struct StateWrite {
 }
 
 impl StoredProgress {
-    /// Nothing has changed since this start offset was stored.
+    /// Starts from a stored start offset, with no pending changes.
     pub(super) fn new(start: Offset) -> Self {
         Self {
             start,
@@ -52,7 +52,7 @@ impl StoredProgress {
         self.write.is_none() && self.unsaved.is_empty() && self.waiting.is_empty()
     }
 
-    /// When the next write may begin, if it has to wait.
+    /// Returns when the next write may start, if it is backing off.
     pub(super) fn retry_at(&self) -> Option<MonotonicTime> {
         self.retry_at
     }

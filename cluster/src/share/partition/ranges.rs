@@ -20,20 +20,19 @@ use crate::time::MonotonicTime;
 pub(super) struct Delivery {
     /// How often they were delivered.
     pub(super) count: i16,
-    /// What is happening to them.
     pub(super) phase: DeliveryPhase,
-    /// The member that has released them last. Until then other members get them first.
+    /// The member that last released them, and until when other members have priority.
     pub(super) returned_by: Option<RecordLock>,
 }
 
-/// What is happening to records.
+/// The delivery phase of records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum DeliveryPhase {
     /// They can be delivered.
     Available,
-    /// A member has them.
+    /// A member holds them.
     Acquired(RecordLock),
-    /// A member has finished them, which has to be stored before it counts.
+    /// A member has finished them, which takes effect once it is stored.
     Finishing {
         /// The state that is stored.
         outcome: DeliveryState,
@@ -48,12 +47,12 @@ pub(super) enum DeliveryPhase {
     Finished(DeliveryState),
 }
 
-/// What has to happen next for a dead letter.
+/// The next step for a dead letter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum LetterStep {
     /// The write with this number stores that the record is not delivered again.
     Storing(u64),
-    /// The letter has to be written.
+    /// The dead letter has to be written.
     Due,
 }
 
@@ -69,7 +68,7 @@ impl DeliveryPhase {
     }
 }
 
-/// Who has records, and for how long.
+/// An acquisition lock: the member that holds the records, and until when.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct RecordLock {
     pub(super) member: Text,
@@ -77,11 +76,11 @@ pub(super) struct RecordLock {
 }
 
 impl Delivery {
-    /// Records that nobody has seen.
+    /// Records that have never been delivered.
     pub(super) const NEW: Self =
         Self { count: 0, phase: DeliveryPhase::Available, returned_by: None };
 
-    /// Records that exist no more, or are not for consumers.
+    /// Records that no longer exist, or are not for consumers.
     pub(super) const SKIPPED: Self = Self {
         count: 0,
         phase: DeliveryPhase::Finished(DeliveryState::Archived),
@@ -93,8 +92,8 @@ impl Delivery {
         self.returned_by.as_ref().is_some_and(|lock| lock.member == *member && now < lock.until)
     }
 
-    /// The state of a range joined from two neighbours, if they can be joined. Of finished records
-    /// nobody needs to know more, and the share coordinator lets the higher values win.
+    /// Returns the merged state of two neighbouring ranges, if they can be merged. The details of
+    /// finished records no longer matter, and the share coordinator keeps the higher values.
     fn joined(&self, next: &Self) -> Option<Self> {
         match (&self.phase, &next.phase) {
             (DeliveryPhase::Finished(one), DeliveryPhase::Finished(other)) => Some(Self {
@@ -116,12 +115,12 @@ pub(super) struct DeliveryRanges {
     ranges: BTreeMap<Offset, (Offset, Delivery)>,
     /// The first offsets of available ranges.
     available: BTreeSet<Offset>,
-    /// The first offsets of acquired ranges, by the end of their lock.
+    /// The first offsets of acquired ranges, by lock expiry.
     locks: BTreeSet<(MonotonicTime, Offset)>,
     totals: RecordTotals,
 }
 
-/// How many records there are in each phase that is not the last.
+/// The number of records in each unfinished phase.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct RecordTotals {
     pub(super) available: i64,
@@ -132,7 +131,7 @@ pub(super) struct RecordTotals {
 }
 
 impl RecordTotals {
-    /// The records that are not finished, without those that wait for their dead letter only.
+    /// Returns the number of unfinished records, excluding those that only await their dead letter.
     pub(super) fn unfinished(self) -> i64 {
         self.available + self.acquired + self.finishing
     }
@@ -177,7 +176,7 @@ impl DeliveryRanges {
         self.start
     }
 
-    /// The first offset that nobody has looked at.
+    /// Returns the first offset that is not tracked yet.
     pub(super) fn end(&self) -> Offset {
         self.end
     }
@@ -192,7 +191,7 @@ impl DeliveryRanges {
         self.available.first().copied()
     }
 
-    /// The first available record of a kind.
+    /// Returns the first available offset whose state matches `is_wanted`.
     pub(super) fn find_available(&self, is_wanted: impl Fn(&Delivery) -> bool) -> Option<Offset> {
         let is_found = |first: &Offset| {
             self.ranges.get(first).is_some_and(|(_, delivery)| is_wanted(delivery))
@@ -200,7 +199,7 @@ impl DeliveryRanges {
         self.available.iter().copied().find(is_found)
     }
 
-    /// When the next lock ends, and a range that is locked until then.
+    /// Returns when the next lock expires, and a range that is locked until then.
     pub(super) fn next_lock(&self) -> Option<(MonotonicTime, Range<Offset>)> {
         let (until, first) = self.locks.first()?;
         self.ranges.get(first).map(|(end, _)| (*until, *first..*end))
@@ -212,7 +211,7 @@ impl DeliveryRanges {
         (offset < *end).then_some((*first..*end, delivery))
     }
 
-    /// The ranges that overlap with this one, cut to it.
+    /// Returns the ranges that overlap `span`, clipped to it.
     pub(super) fn within(
         &self,
         span: Range<Offset>,
@@ -271,7 +270,7 @@ impl DeliveryRanges {
         self.pass_finished();
     }
 
-    /// Moves the start behind finished records.
+    /// Advances the start past finished records.
     fn pass_finished(&mut self) {
         while let Some((first, (end, delivery))) = self.ranges.first_key_value()
             && matches!(delivery.phase, DeliveryPhase::Finished(_))
@@ -293,7 +292,7 @@ impl DeliveryRanges {
         }
     }
 
-    /// Joins the range that begins here with the one before, if they can be joined.
+    /// Merges the range that starts here with the previous one, if possible.
     fn join_at(&mut self, offset: Offset) {
         let Some((end, delivery)) = self.ranges.get(&offset) else { return };
         let before = self.ranges.range(..offset).next_back();

@@ -9,25 +9,26 @@ use crate::time::MonotonicTime;
 
 /// The rules of a share partition.
 pub trait ShareRules {
-    /// Whether a member may acknowledge a record that this member has acquired.
+    /// Returns whether `member` may acknowledge a record that `holder` has acquired.
     #[must_use]
     fn is_holder(holder: &Text, member: &Text) -> bool {
         holder == member
     }
 
-    /// Whether a record that was delivered so often is given up when it comes back.
+    /// Returns whether a record with this delivery count is not delivered again after it is
+    /// released.
     #[must_use]
     fn is_spent(delivery_count: i16, limit: i16) -> bool {
         delivery_count >= limit
     }
 
-    /// Whether new records may be delivered, with so many unfinished ones.
+    /// Returns whether new records may be delivered while `unfinished` records are in flight.
     #[must_use]
     fn has_room(unfinished: i64, limit: i64) -> bool {
         unfinished < limit
     }
 
-    /// Whether a lock has run out.
+    /// Returns whether a lock has expired.
     #[must_use]
     fn is_over(until: MonotonicTime, now: MonotonicTime) -> bool {
         until <= now
@@ -39,7 +40,8 @@ pub trait ShareRules {
         awaited == written
     }
 
-    /// Whether an invalid acknowledgement refuses all others of its request for the partition.
+    /// Returns whether an invalid acknowledgement fails all others for the partition in its
+    /// request.
     #[must_use]
     fn is_all_or_nothing() -> bool {
         true
@@ -57,7 +59,8 @@ pub trait ShareRules {
         true
     }
 
-    /// Whether a dead letter waits until it is stored that nobody gets the record any more.
+    /// Returns whether a dead letter may be written, which requires that the record is stored as no
+    /// longer deliverable.
     #[must_use]
     fn waits_letter_for_write(awaited: u64, written: u64) -> bool {
         awaited == written

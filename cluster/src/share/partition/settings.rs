@@ -11,7 +11,7 @@ pub struct ShareSettings {
     /// `share.partition.max.record.locks`: new records are delivered while fewer than these are
     /// unfinished.
     pub max_record_locks: i64,
-    /// `share.delivery.count.limit`: the most times that a record is delivered.
+    /// `share.delivery.count.limit`: the maximum number of delivery attempts for a record.
     pub delivery_limit: i16,
     /// `share.record.lock.duration.ms`: how long a member may hold a record.
     pub lock_duration: Duration,
@@ -19,13 +19,13 @@ pub struct ShareSettings {
     pub may_renew: bool,
     /// `share.isolation.level`: whether the group gets only records of committed transactions.
     pub is_committed_only: bool,
-    /// Whether records that are given up get a dead letter (KIP-1191).
+    /// Whether undeliverable records get a dead letter (KIP-1191).
     pub has_dead_letters: bool,
 }
 
 impl ShareSettings {
-    /// The effective settings of a group. A value that was set before the brokers' limits became
-    /// narrower counts as the nearest limit.
+    /// Returns the effective settings of a group. A value that was set before the brokers' limits
+    /// were narrowed is clamped to them.
     #[must_use]
     pub fn of(resolver: &ConfigResolver<'_>, group: &str) -> Self {
         let locks = resolver

@@ -1,8 +1,8 @@
-//! Stores what has changed, one write at a time: changes that come meanwhile are stored together
-//! with the next one.
+//! Stores changes, one write at a time. Changes that arrive during a write are batched into the
+//! next one.
 //!
-//! Deliveries are not stored, nor are records that turn out not to exist: after a change of the
-//! leader, records that members have are delivered again.
+//! Acquisitions are not stored, nor are offsets that turn out to have no record. After a leader
+//! change, the records that members hold are delivered again.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -20,26 +20,26 @@ use super::rules::ShareRules;
 use crate::share::state::{DeliveryState, ShareStateChange, StateBatch};
 use crate::time::MonotonicTime;
 
-/// The pause after a failed write.
+/// The backoff after a failed write.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 impl<R: ShareRules> SharePartition<R> {
-    /// Has the state of these offsets stored with the next write.
+    /// Marks the state of these offsets for the next write.
     pub(super) fn store(&mut self, span: Range<Offset>) {
         self.stored.unsaved.add(span.start.max(self.ranges.start())..span.end);
     }
 
-    /// The number of the write that stores what changes now.
+    /// Returns the number of the write that will store changes made now.
     pub(super) fn next_write(&self) -> u64 {
         self.stored.writes + 1
     }
 
-    /// Answers a request when what has changed is stored.
+    /// Responds to a request once the current changes are stored.
     pub(super) fn answer_when_written(&mut self, id: AcknowledgeId) {
         self.stored.waiting.push_back((self.next_write(), id));
     }
 
-    /// Begins the next write if there is something to store.
+    /// Starts the next write if there is something to store.
     pub(super) fn write(&mut self, now: MonotonicTime, outputs: &mut Vec<ShareOutput>) {
         if self.stored.write.is_some() || self.stored.retry_at.is_some_and(|at| now < at) {
             return;
@@ -119,8 +119,8 @@ impl<R: ShareRules> SharePartition<R> {
             ..after.map_or(span.end, |range| range.end.max(span.end))
     }
 
-    /// Ends the write in progress. What members have finished counts now; after an error it is
-    /// theirs again, unless their time is over.
+    /// Completes the write in progress. Records that members have finished now take effect. After
+    /// an error they return to their members, unless the locks have expired.
     pub(super) fn written(
         &mut self,
         now: MonotonicTime,
@@ -138,8 +138,8 @@ impl<R: ShareRules> SharePartition<R> {
         match result {
             Ok(()) => self.stored.start = start,
             Err(_) => {
-                // If the start was stored all the same, the coordinator has forgotten what was
-                // finished before it.
+                // If the start was stored despite the error, the coordinator has dropped the
+                // finished state before it.
                 self.store(self.ranges.start()..start);
                 self.stored.retry_at = Some(now.plus(RETRY_AFTER));
             }
@@ -176,7 +176,7 @@ impl<R: ShareRules> SharePartition<R> {
         };
         let needs_letter =
             |delivery: &Delivery| matches!(next(delivery), Some(DeliveryPhase::Archiving(..)));
-        // Only these: others in the range may have a letter that is being written.
+        // Only these records: others in the range may have a dead letter that is being written.
         let given_up = self.ranges.within(span.clone());
         let given_up: Vec<Range<Offset>> =
             given_up.filter(|(_, delivery)| needs_letter(delivery)).map(|(span, _)| span).collect();
@@ -205,8 +205,8 @@ impl<R: ShareRules> SharePartition<R> {
     }
 }
 
-/// The state and delivery count that are stored for a range; none if nobody has seen its records.
-/// A delivery counts once the record has come back.
+/// Returns the state and delivery count to store for a range, or `None` if its records were never
+/// delivered. A delivery counts once the record has been released.
 fn state_to_store(delivery: &Delivery) -> Option<(DeliveryState, i16)> {
     let (state, count) = match delivery.phase {
         DeliveryPhase::Available => (DeliveryState::Available, delivery.count),
@@ -232,7 +232,7 @@ fn joined(before: &StateBatch, next: &StateBatch) -> Option<StateBatch> {
     })
 }
 
-/// Whether an error says that the stored state is not this leader's any more.
+/// Returns whether an error means that this leader no longer owns the stored state.
 fn is_final(code: ErrorCode) -> bool {
     matches!(
         code,

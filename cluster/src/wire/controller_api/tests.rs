@@ -130,7 +130,6 @@ fn application(id: i32) -> UncheckedRegistration {
     }
 }
 
-/// A broker would be registered with wrong properties.
 #[test]
 fn a_registration_arrives_unchanged() {
     for version in 0..=4 {
@@ -152,7 +151,6 @@ fn a_registration_arrives_unchanged() {
     assert_eq!(wire::broker_epoch(&refused), Err(ErrorCode::INVALID_REGISTRATION));
 }
 
-/// A broker would believe that it may lead or shut down when it may not.
 #[test]
 fn a_heartbeat_and_its_answer_arrive() {
     let directories = vec![Uuid::from_u128(1)];
@@ -193,7 +191,6 @@ fn a_heartbeat_and_its_answer_arrive() {
     }
 }
 
-/// A leader would count replicas that the controller does not.
 #[test]
 fn isr_proposals_and_their_results_arrive() {
     for version in 2..=3 {
@@ -261,7 +258,7 @@ fn a_restarted_replica_is_refused_where_its_epoch_is_told() {
     assert_eq!(outcome(2), Ok(2));
 }
 
-/// Two brokers would assign the same producer ids.
+/// Two brokers must never get the same producer ids.
 #[test]
 fn blocks_of_producer_ids_arrive() {
     let mut stage = ControllerFixture::new();
@@ -275,7 +272,6 @@ fn blocks_of_producer_ids_arrive() {
     assert_eq!(wire::producer_ids(&damaged), Err(ErrorCode::UNKNOWN_SERVER_ERROR));
 }
 
-/// The address of a controller would be unknown, or a broker could not be unregistered.
 #[test]
 fn controllers_register_and_brokers_are_unregistered() {
     let mut stage = ControllerFixture::new();
@@ -296,8 +292,7 @@ fn controllers_register_and_brokers_are_unregistered() {
     assert!(again.error_message.is_some());
 }
 
-/// The registration of a controller that is gone would stay for ever, or that of the active one
-/// would go.
+/// A removed controller can be unregistered, but the active one cannot.
 #[test]
 fn controllers_are_unregistered() {
     let mut stage = ControllerFixture::new();
@@ -326,7 +321,6 @@ fn controllers_are_unregistered() {
     assert_eq!(stage.controller.image().controllers().count(), 1);
 }
 
-/// An election of the wrong type would be held, or reported for another partition.
 #[test]
 fn elections_are_requested_in_every_version() {
     for version in 0..=2 {
@@ -353,7 +347,6 @@ fn elections_are_requested_in_every_version() {
     }
 }
 
-/// A reassignment would start with the wrong replicas, or be missing from the list.
 #[test]
 fn reassignments_are_requested_and_listed() {
     let move_to = |replicas: Option<Vec<NodeId>>, allow_replication_factor_change| {
@@ -409,7 +402,6 @@ fn reassignments_are_requested_and_listed() {
     }
 }
 
-/// The controller would not know which replicas a failed disk affects.
 #[test]
 fn directories_of_replicas_arrive() {
     let mut stage = ControllerFixture::new();
@@ -429,7 +421,7 @@ fn directories_of_replicas_arrive() {
     assert_eq!(answer, [(known, ErrorCode::NOT_LEADER_OR_FOLLOWER)]);
 }
 
-/// A request to a node that is not the active controller would seem successful.
+/// A request to a node that is not the active controller must not appear to succeed.
 #[test]
 fn a_failure_is_a_response_of_the_api() {
     let failed = BrokerHeartbeatRequest::fail(ErrorCode::NOT_CONTROLLER);

@@ -1,4 +1,4 @@
-//! Clusters that began before leaders were eligible in new ones (KIP-966).
+//! Clusters that were created before eligible leader replicas (KIP-966) became the default.
 
 use milena_cluster::configs::StaticValues;
 use milena_cluster::controller::features::{ELIGIBLE_LEADERS, bootstrap};
@@ -8,7 +8,7 @@ use milena_protocol::metadata_record::MetadataRecord;
 /// The level of `metadata.version` in such a cluster.
 const METADATA_LEVEL: i16 = 30;
 
-/// The records that such a cluster began with: levels alone.
+/// Returns the bootstrap records of such a cluster, which are feature levels only.
 pub fn without_eligible() -> Vec<MetadataRecord> {
     let mut records = bootstrap(&StaticValues::new());
     records.retain_mut(|record| match record {

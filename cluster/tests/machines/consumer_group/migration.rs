@@ -120,7 +120,7 @@ fn member(id: &str, owned: &[i32]) -> NeutralMember {
     }
 }
 
-/// A classic group of two members that became a consumer group.
+/// Builds a classic group of two members that was converted to a consumer group.
 fn upgraded() -> ConsumerGroupFixture {
     let mut world = ConsumerGroupFixture::new(&[("t", 4)]);
     let classic = NeutralGroup {
@@ -140,8 +140,8 @@ fn upgraded() -> ConsumerGroupFixture {
     world
 }
 
-/// A rolling restart to the consumer protocol would stop the group, or two members would read the
-/// same partition.
+/// A rolling restart to the consumer protocol must not stop the group or give a partition two
+/// owners.
 #[test]
 fn a_classic_group_is_converted_member_by_member() {
     let mut world = upgraded();
@@ -183,7 +183,7 @@ fn a_classic_group_is_converted_member_by_member() {
     assert!(!world.group.wants_downgrade(&world.settings));
 }
 
-/// A group that returns to the classic protocol would lose its members.
+/// The group keeps its members when it returns to the classic protocol.
 #[test]
 fn a_group_is_converted_back_after_its_last_consumer_member_has_left() {
     let mut world = upgraded();
@@ -207,7 +207,7 @@ fn a_group_is_converted_back_after_its_last_consumer_member_has_left() {
     assert!(!world.group.is_recorded());
 }
 
-/// A group would be converted against the policy, or although its members are not consumers.
+/// Conversion requires the policy to allow it and the members to be consumers.
 #[test]
 fn not_every_classic_group_is_converted() {
     let world = ConsumerGroupFixture::new(&[("t", 4)]);
@@ -227,8 +227,7 @@ fn not_every_classic_group_is_converted() {
     assert_eq!(code(upgrade(&classic, &world.settings)), ErrorCode::GROUP_ID_NOT_FOUND);
 }
 
-/// An old client could not join a consumer group, or would join with a protocol that other members
-/// lack.
+/// An old client can join a consumer group, but not with a protocol that other members lack.
 #[test]
 fn old_clients_join_new_groups() {
     let mut world = ConsumerGroupFixture::new(&[("t", 4)]);
@@ -273,7 +272,7 @@ fn old_clients_join_new_groups() {
     );
 }
 
-/// A classic client that joins and never sends SyncGroup would hold partitions without reading
+/// Otherwise, a classic client that never sends SyncGroup would hold partitions without reading
 /// them.
 #[test]
 fn a_member_that_does_not_sync_is_removed() {
@@ -287,7 +286,6 @@ fn a_member_that_does_not_sync_is_removed() {
     assert_eq!(beat(&mut world, "a", 2), ErrorCode::UNKNOWN_MEMBER_ID);
 }
 
-/// A static member that restarts with the other protocol could not join.
 #[test]
 fn a_static_member_changes_its_protocol_in_a_restart() {
     let mut world = ConsumerGroupFixture::new(&[("t", 2)]);

@@ -1,4 +1,4 @@
-//! A single consumer group with its log, and requests written by hand.
+//! Tests a single consumer group and its log with hand-written requests.
 
 mod migration;
 mod world;
@@ -14,7 +14,7 @@ use world::{ConsumerGroupFixture, assigned, code, heartbeat, join, of, owning, t
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Two stable members that share a topic with four partitions.
+/// Builds a stable group of two members that share a topic with four partitions.
 fn pair() -> (ConsumerGroupFixture, i32) {
     let mut world = ConsumerGroupFixture::new(&[("t", 4)]);
     world.send(&join("a", &["t"])).unwrap();
@@ -28,8 +28,7 @@ fn pair() -> (ConsumerGroupFixture, i32) {
     (world, 3)
 }
 
-/// A lone consumer would have to wait for its partitions, or get the same assignment again and
-/// again.
+/// Also checks that the same assignment is not sent repeatedly.
 #[test]
 fn the_first_member_gets_all_partitions_at_once() {
     let mut world = ConsumerGroupFixture::new(&[("t", 3), ("other", 2)]);
@@ -42,7 +41,7 @@ fn the_first_member_gets_all_partitions_at_once() {
     let before = world.log.len();
     assert_eq!(assigned(&world.send(&heartbeat("a", 2)).unwrap()), None);
     assert_eq!(world.log.len(), before, "records without a change");
-    // A full request gets a full answer.
+    // A full request gets a full response.
     let full = ConsumerGroupHeartbeatRequest {
         member_epoch: 2,
         topic_partitions: owning("a", 2, &[("t", &[0, 1, 2])]).topic_partitions,
@@ -52,7 +51,7 @@ fn the_first_member_gets_all_partitions_at_once() {
     assert_eq!(world.log.len(), before);
 }
 
-/// Metadata that fits no batch would stop all groups of the coordinator as soon as it is written.
+/// Metadata that does not fit in a batch would stop all groups of the coordinator when written.
 #[test]
 fn members_with_too_much_metadata_are_refused() {
     let mut world = ConsumerGroupFixture::new(&[("t", 1)]);
@@ -65,12 +64,12 @@ fn members_with_too_much_metadata_are_refused() {
     let written = world.log.len();
     assert_eq!(code(world.send(&join("b", &topics[..100]))), ErrorCode::UNKNOWN_SERVER_ERROR);
     assert_eq!(world.log.len(), written);
-    // Metadata that replaces earlier metadata counts alone.
+    // Replaced metadata no longer counts towards the limit.
     world.send(&join("a", &topics[50..100])).unwrap();
     world.send(&join("b", &topics[..1])).unwrap();
 }
 
-/// A client of version 0, which has no member id of its own, could not join.
+/// Version 0 clients do not generate their own member id.
 #[test]
 fn version_0_is_given_an_id() {
     let mut world = ConsumerGroupFixture::new(&[("t", 1)]);
@@ -82,7 +81,7 @@ fn version_0_is_given_an_id() {
     assert_eq!(code(world.send_as(0, &heartbeat("", 1))), ErrorCode::INVALID_REQUEST);
 }
 
-/// Two members would read the same partition during a rebalance.
+/// Two members must never read the same partition during a rebalance.
 #[test]
 fn a_partition_moves_after_it_is_revoked() {
     let mut world = ConsumerGroupFixture::new(&[("t", 4)]);
@@ -109,7 +108,7 @@ fn a_partition_moves_after_it_is_revoked() {
     assert_eq!(world.state(), "Stable");
 }
 
-/// The first request of a member would be accepted without its required fields.
+/// A member's first request must contain all required fields.
 #[test]
 fn contradictory_requests_are_refused() {
     let mut world = ConsumerGroupFixture::new(&[("t", 1)]);
@@ -141,7 +140,7 @@ fn contradictory_requests_are_refused() {
     assert_eq!(code(world.send(&other)), ErrorCode::UNKNOWN_MEMBER_ID);
 }
 
-/// A member that missed a rebalance would keep reading partitions of others.
+/// A member that missed a rebalance must not keep reading other members' partitions.
 #[test]
 fn another_epoch_is_fenced_unless_an_answer_was_lost() {
     let (mut world, epoch) = pair();
@@ -154,7 +153,7 @@ fn another_epoch_is_fenced_unless_an_answer_was_lost() {
     assert_eq!(code(world.send(&more)), ErrorCode::FENCED_MEMBER_EPOCH);
 }
 
-/// A member that misses several answers in a row would be fenced.
+/// A member that misses several responses in a row is not fenced.
 #[test]
 fn several_answers_may_be_lost() {
     let mut world = ConsumerGroupFixture::new(&[("t", 4)]);
@@ -164,7 +163,7 @@ fn several_answers_may_be_lost() {
     world.send(&heartbeat("a", 2)).unwrap();
     world.wait(SECOND);
     world.send(&join("c", &["t"])).unwrap();
-    // It revokes, moves to the next epoch and misses the answer, three times.
+    // It revokes, moves to the next epoch and misses the response, three times.
     for _ in 0..3 {
         let answer = world.send(&owning("a", 2, &[("t", &[0, 1])])).unwrap();
         assert_eq!(answer.member_epoch, 4);
@@ -173,7 +172,7 @@ fn several_answers_may_be_lost() {
     world.send(&heartbeat("a", 4)).unwrap();
 }
 
-/// A fenced client, which returns with its member id, could not join again.
+/// A fenced client rejoins with its old member id.
 #[test]
 fn a_member_may_join_again_with_its_id() {
     let (mut world, epoch) = pair();
@@ -189,7 +188,6 @@ fn a_member_may_join_again_with_its_id() {
     assert_eq!(answer.member_epoch, epoch + 1, "a joining member owns nothing");
 }
 
-/// Partitions of a member that left would have no reader, or two.
 #[test]
 fn partitions_of_a_leaving_member_are_free_at_once() {
     let (mut world, _) = pair();
@@ -208,7 +206,6 @@ fn partitions_of_a_leaving_member_are_free_at_once() {
     assert!(!world.group.is_recorded() && world.group.deadline().is_none());
 }
 
-/// A member that died would keep its partitions for ever.
 #[test]
 fn a_silent_member_is_removed_after_its_session() {
     let (mut world, _) = pair();
@@ -218,7 +215,7 @@ fn a_silent_member_is_removed_after_its_session() {
     assert_eq!(world.group.member_count(), 1);
     assert_eq!(code(world.send(&heartbeat("a", 3))), ErrorCode::UNKNOWN_MEMBER_ID);
     assert_eq!(assigned(&world.send(&heartbeat("b", 3)).unwrap()), of("t", &[0, 1, 2, 3]));
-    // After a change of the coordinator all sessions start anew.
+    // A coordinator failover restarts all session timeouts.
     world.restart();
     world.wait(44 * SECOND);
     assert_eq!(world.group.member_count(), 1);
@@ -226,7 +223,7 @@ fn a_silent_member_is_removed_after_its_session() {
     assert_eq!(world.state(), "Empty");
 }
 
-/// One member that never revokes its partitions would block the whole group.
+/// A member that never revokes its partitions must not block the whole group.
 #[test]
 fn a_member_that_does_not_revoke_in_time_is_fenced() {
     for restarts in [false, true] {
@@ -249,7 +246,7 @@ fn a_member_that_does_not_revoke_in_time_is_fenced() {
     }
 }
 
-/// Fields that a heartbeat omits would be reset.
+/// Fields that a heartbeat omits keep their values.
 #[test]
 fn omitted_fields_stay() {
     let mut world = ConsumerGroupFixture::new(&[("t", 2), ("u", 2)]);
@@ -277,7 +274,7 @@ fn omitted_fields_stay() {
     assert_eq!((answer.member_epoch, assigned(&answer)), (3, of("u", &[0, 1])));
 }
 
-/// New partitions of a topic would have no reader until a member joins or leaves.
+/// New partitions are assigned without waiting for a member to join or leave.
 #[test]
 fn changes_of_topics_are_noticed() {
     let mut world = ConsumerGroupFixture::new(&[("t", 1)]);
@@ -302,7 +299,7 @@ fn changes_of_topics_are_noticed() {
     assert_eq!(world.send(&owning("a", 4, &[("later", &[0])])).unwrap().member_epoch, 5);
 }
 
-/// A subscription by expression would miss new topics, or keep deleted ones.
+/// A regex subscription picks up new topics and drops deleted ones.
 #[test]
 fn expressions_follow_the_topics() {
     let mut world = ConsumerGroupFixture::new(&[("orders-1", 1), ("my-orders-1", 1)]);
@@ -334,8 +331,7 @@ fn expressions_follow_the_topics() {
     assert!(!world.group.subscribes("orders-1"));
 }
 
-/// A static member would lose its partitions in a restart, or two members would share an instance
-/// id.
+/// Also checks that two members cannot share an instance id.
 #[test]
 fn a_static_member_gets_its_partitions_back() {
     let named = |id: &str, epoch| ConsumerGroupHeartbeatRequest {
@@ -357,7 +353,7 @@ fn a_static_member_gets_its_partitions_back() {
     assert_eq!(code(world.send(&named("s2", 0))), ErrorCode::UNRELEASED_INSTANCE_ID);
     assert_eq!(code(world.send(&named("s2", 4))), ErrorCode::FENCED_INSTANCE_ID);
     assert_eq!(code(world.send(&named("s2", -2))), ErrorCode::FENCED_INSTANCE_ID);
-    // It missed the answer to its join and is still the same process.
+    // It missed the response to its join and is still the same process.
     assert_eq!(assigned(&world.send(&named("s", 0)).unwrap()), Some(mine.clone()));
 
     let epoch = world.group.epoch();
@@ -382,7 +378,6 @@ fn a_static_member_gets_its_partitions_back() {
     assert_eq!(code(world.send(&named("s2", 4))), ErrorCode::UNKNOWN_MEMBER_ID);
 }
 
-/// A group would exceed its maximum size.
 #[test]
 fn a_full_group_refuses_new_members() {
     let (mut world, epoch) = pair();
@@ -392,7 +387,7 @@ fn a_full_group_refuses_new_members() {
     world.send(&join("a", &["t"])).unwrap();
 }
 
-/// Offsets of a former owner would overwrite those of the current one.
+/// A former owner's offsets must not overwrite those of the current owner.
 #[test]
 fn commits_with_an_older_epoch_need_continuous_ownership() {
     let (mut world, _) = pair();
@@ -438,7 +433,6 @@ fn commits_with_an_older_epoch_need_continuous_ownership() {
     assert_eq!(world.group.check_commit(&by("", -1)), Ok(()));
 }
 
-/// Tools would show wrong assignments.
 #[test]
 fn a_description_shows_all_assignments() {
     let (mut world, _) = pair();
@@ -462,7 +456,7 @@ fn a_description_shows_all_assignments() {
     assert_eq!(world.state(), "Assigning");
 }
 
-/// The group would use another assignor than most members prefer.
+/// The group uses the assignor that most members prefer.
 #[test]
 fn most_members_choose_the_assignor() {
     let mut world = ConsumerGroupFixture::new(&[("t", 4)]);
@@ -478,8 +472,8 @@ fn most_members_choose_the_assignor() {
     assert_eq!(world.group.assignor(&world.settings).name(), "uniform", "the first configured");
 }
 
-/// Decisions whose records could not be written would partly take effect: a new partition would be
-/// missed, or the group would wait for a member that never joined.
+/// A decision whose records were not written must have no effect. Otherwise a new partition could
+/// be missed, or the group could wait for a member that never joined.
 #[test]
 fn a_refused_append_leaves_nothing_behind() {
     let mut world = ConsumerGroupFixture::new(&[("t", 2)]);
@@ -501,7 +495,7 @@ fn a_refused_append_leaves_nothing_behind() {
     assert_eq!((world.state(), world.group.deadline()), ("Empty", None));
 }
 
-/// A static member that leaves while it has to revoke partitions would time out again and again.
+/// A static member that leaves during a revocation must not time out repeatedly.
 #[test]
 fn a_member_that_leaves_temporarily_has_nothing_to_revoke() {
     let mut world = ConsumerGroupFixture::new(&[("t", 2)]);
@@ -522,7 +516,7 @@ fn a_member_that_leaves_temporarily_has_nothing_to_revoke() {
     assert!(world.group.member("b").is_none());
 }
 
-/// A group of fifty would take as long to converge as with Apache Kafka.
+/// A group of fifty must converge faster than it does in Apache Kafka.
 #[test]
 fn fifty_members_and_one_more_are_assigned_within_half_a_second() {
     let mut world = ConsumerGroupFixture::new(&[("t", 100)]);

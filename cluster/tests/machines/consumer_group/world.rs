@@ -21,7 +21,7 @@ use crate::consumer_topics::{Topics, incarnation};
 
 pub type AssignedPartition = (Uuid, i32);
 
-/// The id of a topic in its first incarnation.
+/// Returns the id of a topic's first incarnation.
 pub fn topic_id(name: &str) -> Uuid {
     incarnation(name, 0)
 }
@@ -117,7 +117,7 @@ impl<R: ConsumerGroupRules> ConsumerGroupFixture<R> {
         self.now = end;
     }
 
-    /// Restores the group from its log, as after a change of the coordinator.
+    /// Restores the group from its log, as after a coordinator failover.
     pub fn restart(&mut self) {
         let mut group = ConsumerGroup::new("g".into());
         for record in &self.log {
@@ -140,7 +140,7 @@ impl<R: ConsumerGroupRules> ConsumerGroupFixture<R> {
     }
 }
 
-/// A heartbeat without any optional fields.
+/// Builds a heartbeat without any optional fields.
 pub fn heartbeat(id: &str, epoch: i32) -> ConsumerGroupHeartbeatRequest {
     ConsumerGroupHeartbeatRequest {
         group_id: "g".into(),
@@ -150,7 +150,7 @@ pub fn heartbeat(id: &str, epoch: i32) -> ConsumerGroupHeartbeatRequest {
     }
 }
 
-/// A heartbeat that joins with a subscription.
+/// Builds a heartbeat that joins with a subscription.
 pub fn join(id: &str, topics: &[&str]) -> ConsumerGroupHeartbeatRequest {
     ConsumerGroupHeartbeatRequest {
         rebalance_timeout_ms: 10_000,
@@ -160,7 +160,7 @@ pub fn join(id: &str, topics: &[&str]) -> ConsumerGroupHeartbeatRequest {
     }
 }
 
-/// A heartbeat that reports owned partitions.
+/// Builds a heartbeat that reports owned partitions.
 pub fn owning(id: &str, epoch: i32, owned: &[(&str, &[i32])]) -> ConsumerGroupHeartbeatRequest {
     let each = |(name, partitions): &(&str, &[i32])| ConsumerGroupHeartbeatTopicPartitions {
         topic_id: topic_id(name),
@@ -172,7 +172,7 @@ pub fn owning(id: &str, epoch: i32, owned: &[(&str, &[i32])]) -> ConsumerGroupHe
     }
 }
 
-/// The assignment in an answer, if there is one.
+/// Returns the assignment in a response, if there is one.
 pub fn assigned(answer: &ConsumerGroupHeartbeatResponse) -> Option<Vec<AssignedPartition>> {
     let each = answer.assignment.as_ref()?.topic_partitions.iter();
     Some(
@@ -181,12 +181,12 @@ pub fn assigned(answer: &ConsumerGroupHeartbeatResponse) -> Option<Vec<AssignedP
     )
 }
 
-/// Partitions of one topic.
+/// Builds an expected assignment of one topic's partitions.
 pub fn of(name: &str, partitions: &[i32]) -> Option<Vec<AssignedPartition>> {
     Some(partitions.iter().map(|index| (topic_id(name), *index)).collect())
 }
 
-/// The error code of a refusal.
+/// Returns the error code of a rejected request.
 pub fn code<A: std::fmt::Debug>(answer: Result<A, GroupError>) -> ErrorCode {
     answer.unwrap_err().code
 }

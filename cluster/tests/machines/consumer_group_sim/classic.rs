@@ -67,7 +67,7 @@ impl<R: ConsumerGroupRules> ConsumerGroupSimulation<R> {
         }
     }
 
-    /// An answer is lost, so the consumer starts again with JoinGroup.
+    /// Handles a lost response: the consumer starts again with JoinGroup.
     fn misses_classic(&mut self, at: usize) {
         let now = self.now;
         if let Some(consumer) = self.consumers.get_mut(at) {

@@ -14,7 +14,7 @@ use crate::consumer_group_sim::classic::ClassicStep;
 
 pub type ConsumedPartition = (Uuid, i32);
 
-/// How long a client waits for an answer.
+/// How long a client waits for a response.
 pub const PATIENCE_MS: u64 = 1000;
 /// How long it waits before it retries after a retriable error.
 const BACKOFF_MS: u64 = 500;
@@ -35,7 +35,7 @@ pub struct SimulatedConsumer {
     pub revokes_until: Option<u64>,
     /// Whether its owned partitions have changed since its last report.
     pub has_news: bool,
-    /// Whether the next request is a full one: the first, and after a lost answer.
+    /// Whether the next request is a full one, as the first is and the one after a lost response.
     pub says_all: bool,
     /// Whether its subscription has changed since its last request.
     pub resubscribes: bool,
@@ -115,7 +115,7 @@ impl SimulatedConsumer {
         request
     }
 
-    /// Handles a lost answer.
+    /// Handles a lost response.
     pub fn misses(&mut self, now: u64) {
         self.says_all = true;
         self.next_at = now + PATIENCE_MS;
@@ -141,8 +141,8 @@ impl SimulatedConsumer {
         }
     }
 
-    /// Handles an error. Returns false if another member has taken its instance id, so that it
-    /// ends.
+    /// Handles an error. Returns false if the consumer must exit because another member has taken
+    /// its instance id.
     pub fn is_refused(&mut self, now: u64, code: ErrorCode) -> bool {
         match code {
             ErrorCode::FENCED_MEMBER_EPOCH

@@ -1,4 +1,4 @@
-//! Simulates a consumer group and its members with lost messages, changes of the coordinator, slow,
+//! Simulates a consumer group and its members with lost messages, coordinator failovers, slow,
 //! stuck, silent and dying consumers, and changing subscriptions and topics.
 //!
 //! A seed determines the whole run: `CONSUMER_GROUP_SEEDS=N` runs that many,
@@ -25,7 +25,6 @@ fn run<R: ConsumerGroupRules>(seed: u64, is_traced: bool) -> Outcome {
     (world.report(), violation)
 }
 
-/// Two consumers would read one partition, or a partition would have no reader for ever.
 #[test]
 fn every_partition_has_one_reader_in_the_end_and_never_two() {
     let expected = [
@@ -55,7 +54,6 @@ fn every_partition_has_one_reader_in_the_end_and_never_two() {
     simulation::holds("CONSUMER_GROUP", SEEDS, run::<Kip848Rules>, &expected);
 }
 
-/// A violation could not be reproduced.
 #[test]
 fn a_seed_gives_the_same_run_again() {
     simulation::repeats(run::<Kip848Rules>);
@@ -65,7 +63,6 @@ fn found<R: ConsumerGroupRules>(name: &str) -> bool {
     simulation::finds("CONSUMER_GROUP", name, run::<R>)
 }
 
-/// The checks would not detect violations.
 #[test]
 fn planted_bugs_are_found() {
     let found = [

@@ -24,8 +24,7 @@ use crate::consumer_topics::Topics;
 use crate::simulation::Report;
 use crate::simulation::rng::Rng;
 
-/// How many things happen while times are bad.
-/// The time at which a run begins.
+/// The start time of a run.
 const BEGIN: u64 = 1_000;
 const BAD_STEPS: usize = 150;
 /// The longest silence of a consumer, which is longer than its session.
@@ -101,7 +100,6 @@ impl<R: ConsumerGroupRules> ConsumerGroupSimulation<R> {
         self.check_healed()
     }
 
-    /// The report of the run.
     pub fn report(self) -> Report {
         Report { millis: self.now - BEGIN, ..self.report }
     }
@@ -133,7 +131,8 @@ impl<R: ConsumerGroupRules> ConsumerGroupSimulation<R> {
         self.check_owners()
     }
 
-    /// Each consumer reads only partitions that the group knows it owns, so no two read the same.
+    /// Checks that each consumer reads only partitions that the group knows it owns, so no two read
+    /// the same.
     pub fn check_owners(&self) -> Result<(), String> {
         for consumer in &self.consumers {
             let Some(member) = self.group.member(&consumer.id) else { continue };
@@ -288,7 +287,7 @@ impl<R: ConsumerGroupRules> ConsumerGroupSimulation<R> {
         let GroupDecision { records, answer } =
             self.group.heartbeat(self.now(), &caller, request, &self.topics.image, &self.settings);
         if self.goes_wrong(30) && !records.is_empty() {
-            // The records are not committed, so no answer is sent.
+            // The records are not committed, so no response is sent.
             self.meet("records lost");
             self.restart();
             let lost = GroupError { code: ErrorCode::NOT_COORDINATOR, message: String::new() };
@@ -321,8 +320,8 @@ impl<R: ConsumerGroupRules> ConsumerGroupSimulation<R> {
         }
         let answer = self.decide(&request)?;
         if self.goes_wrong(50) {
-            // A client without an answer sends a full request next, so only the answer to the first
-            // copy may be used.
+            // A client that gets no response sends a full request next, so only the response to the
+            // first copy may be used.
             self.meet("request doubled");
             let _ = self.decide(&request)?;
         }
@@ -391,7 +390,7 @@ impl<R: ConsumerGroupRules> ConsumerGroupSimulation<R> {
         Ok(())
     }
 
-    /// A delayed request of an earlier epoch must be refused.
+    /// Checks that a delayed request from an earlier epoch is rejected.
     fn send_an_old_request(&mut self, at: usize) -> Result<(), String> {
         if !self.goes_wrong(100) {
             return Ok(());
@@ -410,7 +409,8 @@ impl<R: ConsumerGroupRules> ConsumerGroupSimulation<R> {
         }
     }
 
-    /// All members have their target assignment, and every subscribed partition has a reader.
+    /// Checks that all members have their target assignment, and every subscribed partition has a
+    /// reader.
     fn check_healed(&mut self) -> Result<(), String> {
         let ids: BTreeSet<&str> = self.consumers.iter().map(|it| it.id.as_str()).collect();
         let members: BTreeSet<&str> = self.group.members().map(|it| it.id.as_str()).collect();

@@ -6,7 +6,7 @@ use milena_protocol::metadata_record::{
     MetadataRecord, PartitionRecord, RemoveTopicRecord, TopicRecord,
 };
 
-/// The id of a topic that was deleted and created again `count` times.
+/// Returns the id of a topic that was deleted and recreated `count` times.
 pub fn incarnation(name: &str, count: u128) -> Uuid {
     let number = name.bytes().fold(1000u128, |sum, byte| sum * 256 + u128::from(byte));
     Uuid::from_u128(number + (count << 64))

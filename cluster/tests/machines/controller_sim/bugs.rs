@@ -1,7 +1,7 @@
-//! Bugs planted on purpose: what the checkers are worth shows in whether they find them.
+//! Planted bugs, which show that the checks work.
 //!
-//! Each does one thing badly around the controller: with what it is asked, what it is told, or what
-//! it has decided. None is in the machine.
+//! Each corrupts one of the controller's requests, inputs or decisions. None is in the state
+//! machine itself.
 
 use milena_cluster::controller::brokers::UncheckedRegistration;
 use milena_cluster::controller::isr::IsrChange;
@@ -9,7 +9,7 @@ use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::ids::NodeId;
 use milena_protocol::metadata_record::{MetadataRecord, PartitionChangeRecord};
 
-/// What is decided on, for bugs that alter what follows.
+/// The kind of a decision, for bugs that alter its records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DecisionKind {
     Fence,
@@ -18,25 +18,26 @@ pub enum DecisionKind {
     Other,
 }
 
-/// What could be done badly; as it stands, nothing is.
+/// Hooks for planting bugs. The default implementations plant none.
 pub trait ControllerBugs {
-    /// What a leader proposes, as it reaches the controller.
+    /// Alters a leader's ISR proposal before it reaches the controller.
     fn proposal(_: &MetadataImage, _: &mut IsrChange) {}
-    /// What a broker applies with, as it reaches the controller.
+    /// Alters a broker's registration before it reaches the controller.
     fn application(_: &MetadataImage, _: &mut UncheckedRegistration) {}
-    /// Whether whoever was heard of before counts as heard of by a new controller.
+    /// Returns whether a new controller gives known brokers a grace period for their first
+    /// heartbeat.
     fn has_grace() -> bool {
         true
     }
-    /// Whether the others' reading counts for who stops.
+    /// Returns whether a controlled shutdown waits until the other brokers have read the metadata.
     fn waits_for_others() -> bool {
         true
     }
-    /// Whether a live session keeps another process out.
+    /// Returns whether a live session blocks the registration of another process.
     fn keeps_out() -> bool {
         true
     }
-    /// What was decided, as it is replayed.
+    /// Alters a decision's records before they are replayed.
     fn records(
         _: &MetadataImage,
         _: DecisionKind,
@@ -46,7 +47,7 @@ pub trait ControllerBugs {
     }
 }
 
-/// Nothing is done badly.
+/// The correct behaviour.
 #[derive(Debug)]
 pub enum NoBugs {}
 
@@ -63,7 +64,7 @@ fn changed(
     each.collect()
 }
 
-/// Whoever is fenced keeps its partitions.
+/// A fenced broker keeps its partitions.
 #[derive(Debug)]
 pub enum FencedStays {}
 
@@ -79,7 +80,7 @@ impl ControllerBugs for FencedStays {
     }
 }
 
-/// Nobody asks on which state of a partition a proposal was made.
+/// The partition epoch of a proposal is not checked.
 #[derive(Debug)]
 pub enum AnyPartitionEpoch {}
 
@@ -91,7 +92,7 @@ impl ControllerBugs for AnyPartitionEpoch {
     }
 }
 
-/// A controller that takes over fences whoever has not found it yet.
+/// A new controller fences brokers that have not found it yet.
 #[derive(Debug)]
 pub enum NoGrace {}
 
@@ -101,7 +102,7 @@ impl ControllerBugs for NoGrace {
     }
 }
 
-/// Whoever stops is let go though others would still send clients to it.
+/// A broker may shut down while other brokers still direct clients to it.
 #[derive(Debug)]
 pub enum StopsAtOnce {}
 
@@ -111,7 +112,7 @@ impl ControllerBugs for StopsAtOnce {
     }
 }
 
-/// Whoever was there before is taken for having everything it had.
+/// A returning broker is assumed to have lost no data.
 #[derive(Debug)]
 pub enum LossyIsClean {}
 
@@ -122,7 +123,7 @@ impl ControllerBugs for LossyIsClean {
     }
 }
 
-/// A second process takes the id of one that lives.
+/// A second process takes the id of a live broker.
 #[derive(Debug)]
 pub enum AnybodyRegisters {}
 
@@ -132,7 +133,7 @@ impl ControllerBugs for AnybodyRegisters {
     }
 }
 
-/// The replicas of before are taken away as a move begins.
+/// The old replicas are removed as soon as a reassignment starts.
 #[derive(Debug)]
 pub enum EarlyEnd {}
 
@@ -169,7 +170,7 @@ impl ControllerBugs for EarlyEnd {
     }
 }
 
-/// The leader goes on in its epoch when a replica was taken away.
+/// The leader epoch is not bumped when a replica is removed.
 #[derive(Debug)]
 pub enum EpochStays {}
 
@@ -222,7 +223,7 @@ impl ControllerBugs for NewDiskElectsNobody {
     }
 }
 
-/// What was given away is not noted down.
+/// Allocated producer id blocks are not recorded.
 #[derive(Debug)]
 pub enum SameBlock {}
 

@@ -1,4 +1,4 @@
-//! What has to hold whatever happens.
+//! The controller's invariants.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,29 +7,29 @@ use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId};
 
 use crate::controller_sim::host::{BrokerHost, PartitionKey};
 
-/// What went wrong.
+/// The result of a check, with a description of any violation.
 pub type CheckResult = Result<(), String>;
 
-/// Something that has to hold.
+/// Fails with the given description unless the condition holds.
 pub fn ensure(holds: bool, what: impl FnOnce() -> String) -> CheckResult {
     if holds { Ok(()) } else { Err(what()) }
 }
 
-/// What a decision made of the metadata.
+/// The metadata before and after a decision.
 pub struct MetadataTransition<'a> {
     pub before: &'a MetadataImage,
     pub after: &'a MetadataImage,
-    /// Whom a leader said to be in sync.
+    /// The ISR that a leader proposed.
     pub proposed: &'a [NodeId],
-    /// Whether records may be given up.
+    /// Whether the decision may lose records.
     pub may_lose: bool,
     pub min_in_sync: usize,
     pub has_eligible: bool,
     pub hosts: &'a BTreeMap<NodeId, BrokerHost>,
 }
 
-/// A partition without any eligible replica is led by its last known leader as soon as that has a
-/// working directory again.
+/// Checks that a partition without any eligible replica is led by its last known leader as soon as
+/// that broker has a working directory again.
 fn last_leader_returns(
     image: &MetadataImage,
     before: &PartitionImage,
@@ -48,22 +48,22 @@ fn last_leader_returns(
     })
 }
 
-/// What was seen so far.
+/// The history that the invariants are checked against.
 #[derive(Debug, Default)]
 pub struct ControllerInvariants {
     leaders: BTreeMap<(PartitionKey, LeaderEpoch), NodeId>,
     epochs: BTreeMap<NodeId, BrokerEpoch>,
     blocks: Vec<(i64, i64)>,
-    /// What was acknowledged, of partitions that never gave up records.
+    /// The acknowledged records of the partitions that never lost any.
     acknowledged: BTreeMap<PartitionKey, Vec<u64>>,
-    /// Partitions with one replica, or whose leader began when there was one.
+    /// Partitions with one replica, or whose leader was elected when there was only one.
     alone: BTreeMap<PartitionKey, NodeId>,
-    /// Partitions that gave up records.
+    /// Partitions that were allowed to lose records.
     pub unclean: BTreeSet<PartitionKey>,
 }
 
 impl ControllerInvariants {
-    /// Looks at everything that a decision changed.
+    /// Checks everything that a decision changed.
     pub fn changed(&mut self, change: &MetadataTransition<'_>) -> CheckResult {
         for broker in change.after.brokers() {
             let last = self.epochs.insert(broker.id, broker.epoch);
@@ -90,7 +90,8 @@ impl ControllerInvariants {
         Ok(())
     }
 
-    /// Who leads and who is in sync is there. Who was the only replica is waited for as it is.
+    /// Checks that the leader and the ISR members are available. A sole replica is waited for,
+    /// whatever its state.
     fn place(
         &self,
         change: &MetadataTransition<'_>,
@@ -134,7 +135,7 @@ impl ControllerInvariants {
         self.contents(change, key, after)
     }
 
-    /// Who is elected has everything, or is said to be one who may not.
+    /// Checks that an elected leader has all records, or is marked as possibly lacking some.
     fn election(
         &mut self,
         change: &MetadataTransition<'_>,
@@ -150,7 +151,8 @@ impl ControllerInvariants {
         if eligible.iter().any(|it| it.contains(&leader)) {
             return Ok(());
         }
-        // Whoever had everything has just told that it has not, and the last leader returns.
+        // The replicas that had all records have just reported data loss, so the last leader
+        // returns.
         let epoch = |image: &MetadataImage, id| image.broker(id).map(|broker| broker.epoch);
         let has_lost = |id: &NodeId| {
             let is_restarted = epoch(change.before, *id) != epoch(change.after, *id);
@@ -172,7 +174,7 @@ impl ControllerInvariants {
         Ok(())
     }
 
-    /// A replica goes only in another epoch, and not at the cost of safety.
+    /// Checks that a replica is removed only with a new epoch, and never at the cost of safety.
     fn moved(
         &self,
         change: &MetadataTransition<'_>,
@@ -194,8 +196,8 @@ impl ControllerInvariants {
         })
     }
 
-    /// Whoever may be elected has what was acknowledged. What a machine has lost that nobody has
-    /// told the controller of yet is not held against it.
+    /// Checks that every electable replica has all acknowledged records. Losses not yet reported to
+    /// the controller are exempt.
     fn contents(
         &self,
         change: &MetadataTransition<'_>,
@@ -219,7 +221,8 @@ impl ControllerInvariants {
         Ok(())
     }
 
-    /// A leader acknowledges all that it has.
+    /// Records a leader's whole log as acknowledged, and checks that earlier acknowledgements
+    /// survive.
     pub fn acknowledged(&mut self, key: PartitionKey, records: &[u64]) -> CheckResult {
         let before = self.acknowledged.entry(key).or_default();
         let is_kept = records.starts_with(before);
@@ -229,7 +232,7 @@ impl ControllerInvariants {
         })
     }
 
-    /// Somebody was given producer ids.
+    /// Records an allocated block of producer ids, and checks that it overlaps no other.
     pub fn block(&mut self, block: (i64, i64)) -> CheckResult {
         let is_apart = self.blocks.iter().all(|it| it.1 <= block.0 || block.1 <= it.0);
         self.blocks.push(block);

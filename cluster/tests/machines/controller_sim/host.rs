@@ -1,4 +1,4 @@
-//! A broker's machine: disks that outlive its processes, and the process that runs.
+//! A broker's machine: its disks, which outlive processes, and the running process.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,61 +8,60 @@ use milena_protocol::ids::{BrokerEpoch, NodeId, PartitionIndex, Uuid};
 
 use crate::simulation::rng::Rng;
 
-/// A partition.
+/// A topic id and partition index.
 pub type PartitionKey = (Uuid, PartitionIndex);
 
 /// A log on a disk.
 #[derive(Clone, Debug)]
 pub struct ReplicaLog {
     pub directory: Uuid,
-    /// Each record is told from all others by its number.
+    /// Each record is identified by a unique number.
     pub records: Vec<u64>,
 }
 
-/// A machine.
 #[derive(Debug)]
 pub struct BrokerHost {
     pub id: NodeId,
     pub directories: Vec<Uuid>,
-    /// Those that failed since the process began.
+    /// The directories that failed since the process started.
     pub failed: Vec<Uuid>,
     pub logs: BTreeMap<PartitionKey, ReplicaLog>,
     pub process: Option<BrokerProcess>,
-    /// The epoch that a process finds on disk, where all that it acknowledged is there too.
+    /// The broker epoch stored on disk, if all acknowledged records are on disk too.
     pub witness: Option<BrokerEpoch>,
-    /// Processes that were started.
+    /// The number of processes started.
     pub starts: u64,
-    /// The first process that knows of a loss the controller has not been told of.
+    /// The first process that knows of a loss not yet reported to the controller.
     pub lost_before: Option<u64>,
-    /// Directories that were ever used.
+    /// The number of directories ever used.
     disks: u64,
 }
 
-/// A process.
 #[derive(Clone, Debug)]
 pub struct BrokerProcess {
     pub start: u64,
-    /// What it was registered with.
+    /// The broker epoch from its registration.
     pub epoch: Option<BrokerEpoch>,
     /// The metadata that it has read.
     pub view: MetadataImage,
     pub wants_stop: bool,
-    /// What it has proposed and does not know the outcome of.
+    /// ISR proposals whose outcome it does not know yet.
     pub pending: BTreeMap<PartitionKey, PendingProposal>,
 }
 
-/// What a leader has proposed on one state of a partition.
+/// A leader's proposals for one partition epoch.
 #[derive(Clone, Debug)]
 pub struct PendingProposal {
     pub change: IsrChange,
-    /// Everybody who was proposed on that state: a copy of any proposal may still be accepted.
+    /// All replicas proposed in that epoch, since a duplicate of any proposal may still be
+    /// accepted.
     pub counted: BTreeSet<NodeId>,
-    /// Whether it names somebody who may not join, so that another one has to be made.
+    /// Whether it names an ineligible replica, so that a new proposal is needed.
     pub is_refused: bool,
 }
 
 impl BrokerHost {
-    /// A machine with two disks, whose process runs.
+    /// Creates a machine with two disks and a running process.
     pub fn new(id: i32) -> Self {
         let mut host = Self {
             id: NodeId(id),
@@ -79,7 +78,7 @@ impl BrokerHost {
         host
     }
 
-    /// What tells a process from all others.
+    /// Returns the unique incarnation id of a process.
     pub fn incarnation(&self, start: u64) -> Uuid {
         Uuid::from_u128(1_000_000 * (1 + self.id.0 as u128) + start as u128)
     }
@@ -109,7 +108,7 @@ impl BrokerHost {
         });
     }
 
-    /// The machine goes down, and with it what was not synced.
+    /// Powers off the machine, losing unsynced data.
     pub fn cut_power(&mut self, rng: &mut Rng) {
         self.process = None;
         self.witness = None;
@@ -120,7 +119,7 @@ impl BrokerHost {
         }
     }
 
-    /// A disk fails; the process ends with the last one.
+    /// Fails a disk. The process exits when its last disk fails.
     pub fn lose_disk(&mut self, directory: Uuid) {
         self.failed.push(directory);
         self.logs.retain(|_, log| log.directory != directory);
@@ -131,7 +130,7 @@ impl BrokerHost {
         }
     }
 
-    /// The process, once it is registered and has read that it is.
+    /// Returns the process once it is registered and has read its own registration.
     pub fn current(&self) -> Option<&BrokerProcess> {
         let process = self.process.as_ref()?;
         let epoch = process.epoch?;
@@ -139,21 +138,21 @@ impl BrokerHost {
         (known.epoch == epoch).then_some(process)
     }
 
-    /// What the process knows of a partition that it has a replica of, and whose log it can use.
+    /// Returns the process's view of a partition for which it has a replica with a usable log.
     pub fn replica(&self, key: PartitionKey) -> Option<&PartitionImage> {
         let partition = self.current()?.view.partition(key.0, key.1)?;
         let is_there = partition.replicas.contains(&self.id) && self.logs.contains_key(&key);
         is_there.then_some(partition)
     }
 
-    /// The same, where it believes that it leads.
+    /// Returns the process's view of a partition that it believes it leads.
     pub fn led(&self, key: PartitionKey) -> Option<&PartitionImage> {
         let is_fenced = self.current()?.view.broker(self.id)?.fenced;
         self.replica(key).filter(|partition| partition.leader == self.id && !is_fenced)
     }
 
-    /// The process reads the metadata: it makes logs that it is to have, and forgets those of
-    /// partitions that it has no longer.
+    /// Applies new metadata: creates the logs of assigned partitions and drops those no longer
+    /// assigned.
     pub fn read(&mut self, image: &MetadataImage, rng: &mut Rng) {
         let Some(process) = &mut self.process else { return };
         process.view = image.clone();
@@ -178,8 +177,8 @@ impl BrokerHost {
             for (index, partition) in topic.partitions() {
                 let key = (topic.id(), index);
                 let place = partition.directory_of(id);
-                // What is in a directory that failed, or may have been, is not made anew elsewhere
-                // meanwhile.
+                // A log that is, or may have been, in a failed directory is not recreated elsewhere
+                // for now.
                 let is_lost = place.is_some_and(|place| {
                     let is_unknown = place == Uuid::UNASSIGNED_DIRECTORY;
                     self.failed.contains(&place) || (is_unknown && !self.failed.is_empty())

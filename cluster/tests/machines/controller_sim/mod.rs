@@ -1,6 +1,6 @@
-//! The controller's rules alone, with brokers, their logs, the network and time that are simulated.
+//! Tests the controller's rules in isolation, with simulated brokers, logs, network and time.
 //!
-//! Everything follows from one seed: `CONTROLLER_SEEDS=N` runs that many, `CONTROLLER_SEED=S` shows
+//! A seed determines the whole run: `CONTROLLER_SEEDS=N` runs that many, `CONTROLLER_SEED=S` shows
 //! one.
 
 mod bugs;
@@ -14,7 +14,7 @@ use crate::simulation::{Outcome, quietly};
 use bugs::{ControllerBugs, NoBugs};
 use world::ControllerSimulation;
 
-/// Seeds that every `cargo test` runs.
+/// The number of seeds in every `cargo test`.
 const SEEDS: u64 = 300;
 
 /// Runs a seed.
@@ -24,7 +24,8 @@ fn run<B: ControllerBugs>(seed: u64, is_traced: bool) -> Outcome {
     (world.report(), violation)
 }
 
-/// A partition would be led by two, by one that lacks what was acknowledged, or by nobody.
+/// A partition must not have two leaders, a leader that lacks acknowledged records, or stay
+/// leaderless.
 #[test]
 fn partitions_are_led_by_who_has_everything_whatever_happens() {
     let expected = [
@@ -52,7 +53,6 @@ fn partitions_are_led_by_who_has_everything_whatever_happens() {
     simulation::holds("CONTROLLER", SEEDS, run::<NoBugs>, &expected);
 }
 
-/// A violation could not be looked at again.
 #[test]
 fn a_seed_gives_the_same_run_again() {
     simulation::repeats(run::<NoBugs>);
@@ -62,7 +62,6 @@ fn found<B: ControllerBugs>(name: &str) -> bool {
     simulation::finds("CONTROLLER", name, run::<B>)
 }
 
-/// The checkers would see nothing, and their silence mean nothing.
 #[test]
 fn planted_bugs_are_found() {
     let found = [

@@ -1,11 +1,11 @@
-//! What happens in a run besides the controller: drawn from the seed.
+//! The faults and conditions of a run, drawn from its seed.
 
 use crate::simulation::rng::Rng;
 
-/// How bad a run is.
+/// The cluster configuration and fault rates of a run.
 #[derive(Clone, Debug)]
 pub struct ControllerFaultPlan {
-    /// How many brokers there are.
+    /// The number of brokers.
     pub brokers: i32,
     /// Whether replicas outside of the ISR may be eligible (KIP-966).
     pub has_eligible: bool,
@@ -13,7 +13,7 @@ pub struct ControllerFaultPlan {
     pub min_in_sync: usize,
     /// `unclean.leader.election.enable`.
     pub is_unclean: bool,
-    /// What may happen, with its weight.
+    /// The relative frequency of each event.
     pub kills: u64,
     pub power_cuts: u64,
     pub stops: u64,
@@ -21,19 +21,19 @@ pub struct ControllerFaultPlan {
     pub moves: u64,
     pub disks: u64,
     pub twins: u64,
-    /// How many topics there are at most.
+    /// The maximum number of topics.
     pub topics: usize,
-    /// Messages lost, and doubled, in a thousand.
+    /// Lost and duplicated messages, per thousand.
     pub loss: u64,
     pub doubled: u64,
-    /// Steps that a message takes at most.
+    /// The maximum delay of a message, in steps.
     pub delay: u64,
-    /// Steps until everything heals.
+    /// The number of steps before faults stop.
     pub steps: u64,
 }
 
 impl ControllerFaultPlan {
-    /// The plan of a seed.
+    /// Draws a random plan.
     pub fn draw(rng: &mut Rng) -> Self {
         let mut of = |list: &[u64]| *rng.pick(list).unwrap_or(&0);
         let has_eligible = of(&[0, 1, 1]) == 1;
@@ -43,7 +43,8 @@ impl ControllerFaultPlan {
             min_in_sync: of(&[1, 2, 2]) as usize,
             is_unclean: of(&[0, 0, 0, 1]) == 1,
             kills: of(&[0, 1, 3]),
-            // Without eligible leaders the last in sync is waited for, whatever it has lost.
+            // Without eligible leaders, the controller waits for the last in-sync replica, whatever
+            // it has lost.
             power_cuts: if has_eligible { of(&[0, 2, 5]) } else { 0 },
             stops: of(&[0, 1, 3]),
             failovers: of(&[0, 1, 2]),

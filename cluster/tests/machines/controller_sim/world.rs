@@ -1,4 +1,4 @@
-//! The controller, the brokers' machines, and what is on its way between them.
+//! The controller, the brokers' machines, and the messages in flight between them.
 
 mod brokers;
 mod calm;
@@ -26,16 +26,16 @@ use crate::controller_sim::plan::ControllerFaultPlan;
 use crate::simulation::Report;
 use crate::simulation::rng::Rng;
 
-/// Steps that a second copy of a message takes longer, at most.
+/// The maximum extra delay of a duplicate message, in steps.
 const LATE: u64 = 100;
 
-/// When a run begins.
+/// The start time of a run.
 const BEGIN: MonotonicTime = MonotonicTime(10_000);
 
-/// Something that may happen.
+/// An action that the simulation may choose.
 type SimulationAction<B> = fn(&mut ControllerSimulation<B>) -> CheckResult;
 
-/// Something on its way to the controller.
+/// A message to the controller.
 #[derive(Clone, Debug)]
 pub enum ControllerMessage {
     Register { start: u64, application: UncheckedRegistration },
@@ -45,7 +45,7 @@ pub enum ControllerMessage {
     ProducerIds { epoch: BrokerEpoch },
 }
 
-/// A world of one seed.
+/// The simulation of one seed.
 pub struct ControllerSimulation<B> {
     rng: Rng,
     plan: ControllerFaultPlan,
@@ -57,9 +57,9 @@ pub struct ControllerSimulation<B> {
     hosts: BTreeMap<NodeId, BrokerHost>,
     mail: Vec<(u64, NodeId, ControllerMessage)>,
     checks: ControllerInvariants,
-    /// Since when each registered broker has had no reason to be fenced.
+    /// For each registered broker, the last time that there was no reason to fence it.
     heard: BTreeMap<NodeId, (BrokerEpoch, MonotonicTime)>,
-    /// Brokers whose processes were said to be gone.
+    /// Brokers whose processes were reported as gone.
     gone: BTreeSet<NodeId>,
     topics: u64,
     records: u64,
@@ -69,7 +69,6 @@ pub struct ControllerSimulation<B> {
 }
 
 impl<B: ControllerBugs> ControllerSimulation<B> {
-    /// The world of a seed.
     pub fn new(seed: u64, is_traced: bool) -> Self {
         let mut rng = Rng::new(seed);
         let plan = ControllerFaultPlan::draw(&mut rng);
@@ -102,7 +101,7 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
         }
     }
 
-    /// Runs it: everything happens, then it heals, and all has to be well.
+    /// Runs with faults, then without, and checks that the cluster recovers.
     pub fn run(&mut self) -> CheckResult {
         self.begin()?;
         for _ in 0..self.plan.steps {
@@ -115,7 +114,6 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
         self.heal()
     }
 
-    /// What came of it.
     pub fn report(self) -> Report {
         let millis = self.now.since(BEGIN).as_millis() as u64;
         Report { steps: self.step, millis, ..self.report }
@@ -139,7 +137,7 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
         Ok(())
     }
 
-    /// Something happens.
+    /// Performs a random action.
     fn happen(&mut self) -> CheckResult {
         let plan = &self.plan;
         let weights: [(u64, SimulationAction<B>); 19] = [
@@ -206,7 +204,7 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
         self.rng.pick(&all).cloned()
     }
 
-    /// Sends a message, which may be lost, doubled or late.
+    /// Sends a message, which may be lost, duplicated or delayed.
     fn send(&mut self, from: NodeId, message: ControllerMessage) {
         let copies = match self.rng.below(1000) {
             chance if chance < self.plan.loss => 0,
@@ -214,7 +212,7 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
             _ => 1,
         };
         for copy in 0..copies {
-            // A second copy may come when nobody thinks of the first any more.
+            // A duplicate may arrive long after the original.
             let longest = self.plan.delay + copy * LATE;
             let due = self.step + self.rng.below(longest + 1);
             self.mail.push((due, from, message.clone()));

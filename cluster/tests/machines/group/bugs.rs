@@ -13,12 +13,12 @@ const OFFSET_KEYS: [[u8; 2]; 2] = [[0, 0], [0, 1]];
 /// A bug of the driver.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum CoordinatorBug {
-    /// Nothing.
+    /// No bug.
     #[default]
     None,
     /// The record of a new generation is lost.
     GenerationNotRecorded,
-    /// The coordinator answered for a record that was not written when it crashed.
+    /// The coordinator responded for a record that was not yet written when it crashed.
     UnwrittenCounts,
     /// A new coordinator reads the log only up to the high watermark that was known, without the
     /// last record.
@@ -27,14 +27,14 @@ pub enum CoordinatorBug {
     GroupsForgotten,
     /// A member of an older generation gets no error.
     NoGenerationFence,
-    /// Members are not told to join the next generation.
+    /// Members are not notified to join the next generation.
     NoRejoinRequest,
     /// A removed member gets no error.
     NoRemovalNotice,
 }
 
 impl CoordinatorBug {
-    /// Whether this record is lost.
+    /// Returns whether this record is lost.
     pub fn loses(self, record: &CoordinatorRecord) -> bool {
         let begins = |value: &GroupMetadataValue| {
             value.leader.is_none() && !value.members.is_empty() && value.generation > 0
@@ -43,7 +43,8 @@ impl CoordinatorBug {
         self == Self::GenerationNotRecorded && stored.as_ref().is_some_and(begins)
     }
 
-    /// Whether a new coordinator loads a record, which is at this index of `count` in the log.
+    /// Returns whether a new coordinator loads the record at this index in a log of `count`
+    /// records.
     pub fn is_loaded(self, place: usize, count: usize, key: &[u8]) -> bool {
         match self {
             Self::LoadedToHighWatermark => place + 1 < count,
@@ -52,7 +53,7 @@ impl CoordinatorBug {
         }
     }
 
-    /// The error code that a member gets instead of this one.
+    /// Returns the error code that a member gets instead of this one.
     pub fn told(self, code: ErrorCode) -> ErrorCode {
         let is_hidden = match self {
             Self::NoGenerationFence => code == ErrorCode::ILLEGAL_GENERATION,

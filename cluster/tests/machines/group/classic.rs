@@ -11,7 +11,7 @@ use super::world::{CoordinatorFixture, GROUP, JoiningMember, REBALANCE_MS, SESSI
 
 const NONE: ErrorCode = ErrorCode::NONE;
 
-/// A client that joins again after a lost answer would be two members.
+/// Otherwise, a client that rejoins after a lost response would become two members.
 #[test]
 fn a_new_member_gets_its_id_first() {
     let mut world = CoordinatorFixture::new();
@@ -24,15 +24,15 @@ fn a_new_member_gets_its_id_first() {
     let ticket = world.send_join(&member);
     let joined = world.joined(ticket).unwrap();
     assert_eq!((joined.error_code, joined.generation_id, joined.members.len()), (NONE, 1, 1));
-    // Older clients do not know this.
+    // Older clients do not support this.
     let old = JoiningMember { version: 3, ..JoiningMember::new() };
     let mut world = CoordinatorFixture::new();
     let ticket = world.send_join(&old);
     assert_eq!(world.joined(ticket).unwrap().error_code, NONE);
 }
 
-/// One request could stop the broker: a member id is longer than the client id that it starts with,
-/// and neither a response nor a record can hold one of more than 32,767 bytes.
+/// A member id is longer than the client id that it starts with, and neither a response nor a
+/// record can hold more than 32,767 bytes. Such a request must not crash the broker.
 #[test]
 fn an_id_that_is_too_long_is_refused() {
     let uuid_bytes = 37;
@@ -52,7 +52,7 @@ fn an_id_that_is_too_long_is_refused() {
     assert_eq!(world.joined(ticket).unwrap().error_code, ErrorCode::INVALID_REQUEST);
 }
 
-/// An unknown member id would bring back members of a deleted group.
+/// Accepting an unknown member id would bring back members of a deleted group.
 #[test]
 fn an_unknown_id_is_refused() {
     let mut world = CoordinatorFixture::new();
@@ -64,7 +64,7 @@ fn an_unknown_id_is_refused() {
     assert_eq!(world.joined(ticket).unwrap().error_code, ErrorCode::UNKNOWN_MEMBER_ID);
 }
 
-/// Every member of a new group would cause another rebalance.
+/// The delay avoids one rebalance per member of a new group.
 #[test]
 fn the_first_generation_waits_for_more_members() {
     let mut world = CoordinatorFixture::with(GroupSettings {
@@ -87,7 +87,6 @@ fn the_first_generation_waits_for_more_members() {
     );
 }
 
-/// Members would consume the same partitions, or none.
 #[test]
 fn members_get_the_assignment_of_the_leader() {
     let mut world = CoordinatorFixture::new();
@@ -100,7 +99,6 @@ fn members_get_the_assignment_of_the_leader() {
     }
 }
 
-/// Members would miss a rebalance, or be removed without reason.
 #[test]
 fn heartbeats_announce_a_rebalance() {
     let mut world = CoordinatorFixture::new();
@@ -117,7 +115,6 @@ fn heartbeats_announce_a_rebalance() {
     assert_eq!(refused, ErrorCode::REBALANCE_IN_PROGRESS);
 }
 
-/// The partitions of a member that died would have no reader.
 #[test]
 fn a_silent_member_is_removed() {
     let mut world = CoordinatorFixture::new();
@@ -133,7 +130,7 @@ fn a_silent_member_is_removed() {
     assert_eq!(world.heartbeat(&members[1].id, generation), ErrorCode::UNKNOWN_MEMBER_ID);
 }
 
-/// One member that hangs would block the others for ever.
+/// One hanging member must not block the others.
 #[test]
 fn a_rebalance_does_not_wait_for_ever() {
     let mut world = CoordinatorFixture::new();
@@ -155,7 +152,7 @@ fn a_rebalance_does_not_wait_for_ever() {
     assert_eq!(world.heartbeat(leader, generation + 1), ErrorCode::UNKNOWN_MEMBER_ID);
 }
 
-/// Every lost answer to a join would cause a rebalance.
+/// A lost JoinGroup response must not cause a rebalance.
 #[test]
 fn a_follower_that_joins_again_causes_no_rebalance() {
     let mut world = CoordinatorFixture::new();
@@ -171,7 +168,7 @@ fn a_follower_that_joins_again_causes_no_rebalance() {
     assert_eq!(world.joined(follower).unwrap().generation_id, generation + 1);
 }
 
-/// The partitions of a consumer that was closed would have no reader until its session ends.
+/// The partitions of a closed consumer are reassigned without waiting for its session to expire.
 #[test]
 fn leaving_starts_a_rebalance_at_once() {
     let mut world = CoordinatorFixture::new();
@@ -186,8 +183,8 @@ fn leaving_starts_a_rebalance_at_once() {
     assert_eq!(world.leave(&left.id), ErrorCode::UNKNOWN_MEMBER_ID);
 }
 
-/// A restart of a static member would cause a rebalance, and a hanging old process could still
-/// commit offsets.
+/// Restarting a static member causes no rebalance, and its hanging old process can no longer commit
+/// offsets.
 #[test]
 fn a_returning_static_member_keeps_its_place() {
     let mut world = CoordinatorFixture::new();
@@ -208,7 +205,8 @@ fn a_returning_static_member_keeps_its_place() {
     let stale = JoiningMember { id: old, ..JoiningMember::named("one") };
     let ticket = world.send_join(&stale);
     assert_eq!(world.joined(ticket).unwrap().error_code, ErrorCode::FENCED_INSTANCE_ID);
-    // An older client must not believe to be the leader, because its assignment would be ignored.
+    // An older client must not believe that it is the leader, because its assignment would be
+    // ignored.
     let older = JoiningMember { version: 8, ..JoiningMember::named("one") };
     let ticket = world.send_join(&older);
     let told = world.joined(ticket).unwrap();
@@ -216,7 +214,8 @@ fn a_returning_static_member_keeps_its_place() {
     assert!(told.members.is_empty());
 }
 
-/// Java clients include their generation in the metadata, so each restart would cause a rebalance.
+/// Java clients include their generation in the metadata, which must not cause a rebalance on each
+/// restart.
 #[test]
 fn a_static_member_may_change_its_metadata() {
     let mut world = CoordinatorFixture::new();
@@ -237,7 +236,7 @@ fn a_static_member_may_change_its_metadata() {
     assert_eq!((joined.generation_id, joined.protocol_name.as_deref()), (2, Some("sticky")));
 }
 
-/// A member would use the assignment of another protocol (KIP-559).
+/// A member must not use the assignment of another protocol (KIP-559).
 #[test]
 fn a_sync_names_its_protocol() {
     let mut world = CoordinatorFixture::new();
@@ -265,14 +264,14 @@ fn a_sync_names_its_protocol() {
     assert_eq!(sync([Some("consumer"), Some("range")], 5), NONE);
 }
 
-/// A restart of the broker would make all its groups rebalance.
+/// A broker restart must not make its groups rebalance.
 #[test]
 fn a_group_survives_its_coordinator() {
     let mut world = CoordinatorFixture::new();
     let (members, generation) = world.stable(3);
     world.pass(SESSION_MS as u64 - 1);
     world.crash();
-    // All sessions start anew, because no member could send a heartbeat.
+    // All session timeouts restart, because no member could send a heartbeat.
     world.pass(SESSION_MS as u64 - 1);
     for member in &members {
         assert_eq!(world.heartbeat(&member.id, generation), NONE);
@@ -284,7 +283,7 @@ fn a_group_survives_its_coordinator() {
     assert!(world.joined(ticket).is_none(), "the leader causes a rebalance");
 }
 
-/// A group could exceed its maximum size, or a session be too short for heartbeats or never end.
+/// Checks the maximum group size and the minimum and maximum session timeouts.
 #[test]
 fn groups_and_sessions_have_bounds() {
     let settings = GroupSettings {
@@ -305,8 +304,8 @@ fn groups_and_sessions_have_bounds() {
     assert_eq!(world.written(), 0, "{GROUP} was never there");
 }
 
-/// Comparing the many protocols of two members would block the coordinator, and a protocol that is
-/// named twice would count for two members.
+/// Comparing long protocol lists would block the coordinator, and a protocol that is listed twice
+/// must not count for two members.
 #[test]
 fn protocols_are_few_and_count_once() {
     let mut world = CoordinatorFixture::new();
@@ -326,13 +325,13 @@ fn protocols_are_few_and_count_once() {
     });
     assert_eq!(world.joined(ticket).unwrap().protocol_name.as_deref(), Some("p7"));
     assert_eq!(world.joined(second).unwrap().protocol_name.as_deref(), Some("p7"));
-    // A member without a common protocol is refused, however often it names one.
+    // A member without a common protocol is rejected, however often it lists one.
     let ticket = world.send_join(&JoiningMember { protocols: vec!["other".into(); 2], ..old() });
     let refused = world.joined(ticket).unwrap().error_code;
     assert_eq!(refused, ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
 }
 
-/// A group that fits no record would stop all other groups of its coordinator.
+/// A group that does not fit in a record must not stop the coordinator's other groups.
 #[test]
 fn a_group_that_is_too_large_is_refused_alone() {
     let mut world = CoordinatorFixture::with(GroupSettings {
@@ -364,7 +363,8 @@ fn a_group_that_is_too_large_is_refused_alone() {
     assert_eq!(world.synced(ticket).unwrap().error_code, NONE);
 }
 
-/// After a broken connection a client sends its request again; the first one would wait for ever.
+/// A client resends its request after a broken connection. The first request must not wait for
+/// ever.
 #[test]
 fn an_older_request_of_a_member_is_answered() {
     let mut world = CoordinatorFixture::new();
@@ -376,8 +376,8 @@ fn an_older_request_of_a_member_is_answered() {
     assert!(world.joined(second).is_none());
 }
 
-/// A new member that joins while another dies would be removed with it: it waits for its first
-/// answer, does not know its id, and cannot send heartbeats.
+/// A new member that joins while another dies must not be removed with it. It is still waiting for
+/// its first response, does not know its id, and cannot send heartbeats.
 #[test]
 fn a_new_member_outlives_the_members_it_waits_for() {
     let mut world = CoordinatorFixture::new();

@@ -1,4 +1,5 @@
-//! Groups whose log was compacted: what is left of a group can begin with any kind of record.
+//! Groups whose log was compacted, so that a group's remaining records can start with any record
+//! type.
 
 use milena_cluster::group::{GroupRequest, GroupRequestContext, GroupSettings};
 use milena_protocol::api::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
@@ -24,7 +25,7 @@ fn survives(join: impl Fn(&mut CoordinatorFixture, bool), describe: fn(Text) -> 
     assert_eq!(group.ask(describe(GROUP.into())), before);
 }
 
-/// After its coordinator has moved, a group would not know who is to read which partition.
+/// A group must keep its target assignment after a coordinator failover.
 #[test]
 fn a_target_assignment_can_be_the_first_record_of_its_group() {
     // There is no second topic, so it changes the subscription and not the assignment.

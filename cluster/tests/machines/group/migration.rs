@@ -57,14 +57,14 @@ fn part_with(partitions: &[i32], user_data: Option<Bytes>) -> Bytes {
     record::value(1, &assigned).unwrap()
 }
 
-/// The partitions in a SyncGroup assignment.
+/// Returns the partitions in a SyncGroup assignment.
 pub fn partitions(part: &Bytes) -> Vec<i32> {
     let (version, rest) = record::split(part).unwrap();
     let part = ConsumerProtocolAssignment::read(&mut Reader::new(rest), version).unwrap();
     part.assigned_partitions.iter().flat_map(|it| &it.partitions).map(|it| it.0).collect()
 }
 
-/// The subscription of a member that owns these partitions.
+/// Encodes the subscription of a member that owns these partitions.
 pub fn owning(partitions: &[i32]) -> Bytes {
     let partitions = indexes(partitions);
     let owned = ConsumerProtocolSubscriptionTopicPartition { topic: TOPIC.into(), partitions };
@@ -76,7 +76,7 @@ pub fn owning(partitions: &[i32]) -> Bytes {
     record::value(1, &said).unwrap()
 }
 
-/// A stable classic group of two members with two partitions each.
+/// Builds a stable classic group of two members with two partitions each.
 fn pair(world: &mut CoordinatorFixture) -> (Vec<JoiningMember>, i32) {
     world.stable_with(2, |place, _| part(&[[0, 1], [2, 3]][place]))
 }
@@ -104,7 +104,7 @@ pub fn assigned(answer: &ConsumerGroupHeartbeatResponse) -> Option<Vec<i32>> {
     Some(topics.iter().flat_map(|topic| &topic.partitions).map(|it| it.0).collect())
 }
 
-/// The type and state of the group in ListGroups.
+/// Returns the type and state of the group in ListGroups.
 pub fn listed(world: &mut CoordinatorFixture) -> String {
     match world.ask(GroupRequest::List { states: Vec::new(), types: Vec::new() }) {
         Answer::List(groups) => {
@@ -172,7 +172,7 @@ fn fetch(world: &mut CoordinatorFixture, id: &str, epoch: i32) -> Result<i64, Er
     }
 }
 
-/// A group of two classic members and a new consumer member, with its epoch.
+/// Builds a group of two classic members and a new consumer member, and returns its epoch too.
 fn mixed(world: &mut CoordinatorFixture) -> (Vec<JoiningMember>, i32) {
     let (members, generation) = pair(world);
     assert_eq!(listed(world), "classic Stable");
@@ -181,8 +181,8 @@ fn mixed(world: &mut CoordinatorFixture) -> (Vec<JoiningMember>, i32) {
     (members, answer.member_epoch)
 }
 
-/// A rolling restart to the consumer protocol would stop at the first member, or two members would
-/// read the same partition, also if the coordinator changes in between.
+/// A rolling restart to the consumer protocol must proceed without giving a partition two owners,
+/// even across a coordinator failover.
 #[test]
 fn a_group_with_members_is_converted_to_the_consumer_protocol() {
     for crashes in [false, true] {
@@ -195,7 +195,7 @@ fn a_group_with_members_is_converted_to_the_consumer_protocol() {
         let (mut members, epoch) = mixed(&mut world);
         crash(&mut world);
         assert_eq!(listed(&mut world), "consumer Reconciling");
-        // Members keep their partitions until they are told to revoke some.
+        // Members keep their partitions until they are instructed to revoke some.
         let generation = epoch - 1;
         assert_eq!(commit(&mut world, &members[0].id, generation), NONE);
         let mut owned = Vec::new();
@@ -228,7 +228,7 @@ fn a_group_with_members_is_converted_to_the_consumer_protocol() {
     }
 }
 
-/// Requests that wait for the next generation of a converted group would never be answered.
+/// Requests that wait for the next generation must get a response when the group is converted.
 #[test]
 fn waiting_members_of_the_classic_group_join_again() {
     let mut world = world(GroupMigrationPolicy::Bidirectional);
@@ -254,8 +254,7 @@ fn waiting_members_of_the_classic_group_join_again() {
     assert_eq!(world.synced(waits).unwrap().error_code, ErrorCode::REBALANCE_IN_PROGRESS);
 }
 
-/// A group would be converted against the policy, or although the broker cannot read its members'
-/// metadata.
+/// Conversion requires the policy to allow it and the members' metadata to be readable.
 #[test]
 fn not_every_classic_group_is_converted() {
     for migration in [GroupMigrationPolicy::Disabled, GroupMigrationPolicy::Downgrade] {
@@ -277,7 +276,7 @@ fn not_every_classic_group_is_converted() {
     let (members, generation) = world.stable(2);
     assert_eq!(world.beat(join("new")).error_code, ErrorCode::GROUP_ID_NOT_FOUND);
     assert_eq!(world.heartbeat(&members[0].id, generation), NONE);
-    // If the new group refuses the member, the classic group stays unchanged.
+    // If the new group rejects the member, the classic group stays unchanged.
     let mut world = self::world(GroupMigrationPolicy::Bidirectional);
     let (members, generation) = pair(&mut world);
     let written = world.written();
@@ -290,7 +289,7 @@ fn not_every_classic_group_is_converted() {
     let (streams, at) = world.stable_with(1, |_, _| part_with(&[0, 1, 2, 3], Some("tasks".into())));
     assert_eq!(world.beat(join("new")).error_code, ErrorCode::GROUP_ID_NOT_FOUND);
     assert_eq!(world.heartbeat(&streams[0].id, at), NONE);
-    // Groups that are not of consumers are not converted.
+    // Groups whose members are not consumers are not converted.
     let mut world = self::world(GroupMigrationPolicy::Bidirectional);
     let connect = JoiningMember { protocol_type: "connect", version: 3, ..JoiningMember::new() };
     let ticket = world.send_join(&connect);
@@ -301,7 +300,7 @@ fn not_every_classic_group_is_converted() {
     assert_eq!(world.beat(request("new", -1)).error_code, ErrorCode::GROUP_ID_NOT_FOUND);
 }
 
-/// Members would read a deleted topic, or another one of the same name.
+/// Members must not read a deleted topic, or a new one with the same name.
 #[test]
 fn a_deleted_topic_is_omitted() {
     let mut world = world(GroupMigrationPolicy::Bidirectional);
@@ -323,8 +322,7 @@ fn a_deleted_topic_is_omitted() {
     assert_eq!(owned, [0]);
 }
 
-/// A consumer that has not been restarted yet, or that returns to the old release, could not join
-/// its group.
+/// Covers a consumer that has not been restarted yet, or that is rolled back to the old release.
 #[test]
 fn a_classic_member_joins_a_consumer_group() {
     let mut world = world(GroupMigrationPolicy::Bidirectional);
@@ -365,7 +363,7 @@ fn a_classic_member_joins_a_consumer_group() {
     assert_eq!(fetch(&mut world, &old.id, generation), Ok(5));
     assert_eq!(fetch(&mut world, &old.id, generation - 1), Err(ErrorCode::ILLEGAL_GENERATION));
 
-    // Clients that are not consumers, and unknown members, are refused.
+    // Clients that are not consumers, and unknown members, are rejected.
     let connect = JoiningMember { protocol_type: "connect", version: 3, ..JoiningMember::new() };
     let ticket = world.send_join(&connect);
     let refused = world.joined(ticket).unwrap().error_code;
@@ -382,7 +380,6 @@ fn a_classic_member_joins_a_consumer_group() {
     assert_eq!(world.leave("new"), ErrorCode::UNKNOWN_MEMBER_ID);
 }
 
-/// A group would have members of both protocols although the policy forbids it.
 #[test]
 fn the_policy_can_keep_the_protocols_apart() {
     let mut world = world(GroupMigrationPolicy::Disabled);
@@ -394,8 +391,8 @@ fn the_policy_can_keep_the_protocols_apart() {
     assert_eq!(world.written(), written);
 }
 
-/// When a rolling restart is reverted, the classic members would have no leader, and the partitions
-/// of the last consumer member no reader.
+/// When a rolling restart is reverted, the classic members need a leader, and the last consumer
+/// member's partitions a new owner.
 #[test]
 fn a_group_is_converted_back_after_its_last_consumer_member_has_left() {
     for (crashes, leaves) in [(false, true), (true, true), (false, false)] {
@@ -434,9 +431,9 @@ fn a_group_is_converted_back_after_its_last_consumer_member_has_left() {
     }
 }
 
-/// With epoch 0 a consumer's next request would look like a join without the required fields, and
-/// be refused for good. The previous assignment could not be written, and the next one is not due
-/// yet.
+/// The previous assignment could not be written, and the next one is not due yet. With epoch 0, the
+/// consumer's next request would look like a join without the required fields, and fail
+/// permanently.
 #[test]
 fn the_first_member_is_assigned_at_once_also_when_the_disk_was_full_before() {
     let mut world = world(GroupMigrationPolicy::Bidirectional);
@@ -446,8 +443,8 @@ fn the_first_member_is_assigned_at_once_also_when_the_disk_was_full_before() {
     assert_eq!((first.error_code, first.member_epoch > 0), (NONE, true));
 }
 
-/// If the disk is full while a group is converted, its members would be in no group, or in one that
-/// is lost with the coordinator.
+/// If the disk is full during a conversion, members must not end up in no group, or in one that is
+/// lost with the coordinator.
 #[test]
 fn a_conversion_that_cannot_be_written_has_no_effect() {
     let mut world = world(GroupMigrationPolicy::Bidirectional);
@@ -470,8 +467,7 @@ fn a_conversion_that_cannot_be_written_has_no_effect() {
     assert_eq!(listed(&mut world), "classic PreparingRebalance");
 }
 
-/// A group would be converted back against the policy, or stay although the policy has changed
-/// before the coordinator started.
+/// Also covers a policy that changed before the coordinator started.
 #[test]
 fn the_policy_determines_whether_a_group_is_converted_back() {
     let mut world = world(GroupMigrationPolicy::Upgrade);
@@ -492,7 +488,7 @@ fn the_policy_determines_whether_a_group_is_converted_back() {
     assert_eq!(world.written(), written, "it is converted once");
 }
 
-/// A static member that returns as the last one with the classic protocol would join a group that
+/// A static member that is the last to return to the classic protocol must not join a group that
 /// cannot have a leader.
 #[test]
 fn a_group_is_converted_back_when_its_last_consumer_member_is_replaced() {
@@ -513,8 +509,8 @@ fn a_group_is_converted_back_when_its_last_consumer_member_is_replaced() {
     assert_eq!((joined.error_code, joined.members.len()), (NONE, 1));
 }
 
-/// The partitions of a consumer that joins and dies at once, or of classic members that die in a
-/// consumer group, would have no reader.
+/// Covers a consumer that dies right after joining, and classic members that die in a consumer
+/// group.
 #[test]
 fn sessions_end_in_groups_that_have_just_begun() {
     let mut world = world(GroupMigrationPolicy::Bidirectional);

@@ -33,7 +33,7 @@ const STEPS: usize = 150;
 enum MigrationPhase {
     #[default]
     Out,
-    /// A classic member waits for the answer to its join.
+    /// A classic member waits for its JoinGroup response.
     Joining(RequestTicket),
     /// It is in a generation, and knows all member ids if it is the leader.
     Joined(i32, Vec<String>),
@@ -150,7 +150,7 @@ impl MigrationSimulation {
                 None => client.phase = MigrationPhase::Syncing(ticket, generation),
                 Some(answer) if answer.error_code.is_none() => {
                     client.phase = MigrationPhase::In(generation);
-                    // The answer may be old; only a heartbeat shows that it is still a member.
+                    // The response may be stale; only a heartbeat shows that it is still a member.
                     let code = world.heartbeat(&client.joiner.id, generation);
                     if code.is_none() {
                         client.owned = partitions(&answer.assignment).into_iter().collect();
@@ -173,7 +173,7 @@ impl MigrationSimulation {
         }
     }
 
-    /// The next request of a consumer member.
+    /// Builds the next request of a consumer member.
     fn asks(&self, index: usize) -> ConsumerGroupHeartbeatRequest {
         let client = &self.clients[index];
         let id = client.joiner.id.as_str();
@@ -212,7 +212,7 @@ impl MigrationSimulation {
         self.world.pass(ms);
     }
 
-    /// Answers in flight are lost with the connections.
+    /// Drops the in-flight responses, which are lost with the connections.
     fn lose_answers(&mut self) {
         for client in &mut self.clients {
             if matches!(client.phase, MigrationPhase::Joining(_) | MigrationPhase::Syncing(..)) {
@@ -221,7 +221,7 @@ impl MigrationSimulation {
         }
     }
 
-    /// Members whose session would have ended by then drop their partitions.
+    /// Makes members whose session would have expired by then drop their partitions.
     fn forget(&mut self, ms: u64) {
         let at = self.world.now().instant.0 + ms;
         for (index, client) in self.clients.iter_mut().enumerate() {
@@ -298,7 +298,7 @@ impl MigrationSimulation {
         client.start_over(index);
     }
 
-    /// Without further faults every partition gets a reader.
+    /// Runs without further faults until every partition has a reader.
     fn heal(&mut self) {
         for _ in 0..400 {
             for index in 0..self.clients.len() {
@@ -315,7 +315,7 @@ impl MigrationSimulation {
     }
 }
 
-/// The reaction of a classic member to an error.
+/// Applies a classic member's reaction to an error.
 fn after(client: &mut MigratingClient, index: usize, code: ErrorCode, id: &str) {
     client.phase = MigrationPhase::Out;
     client.owned.clear();
@@ -343,7 +343,8 @@ fn run(bug: CoordinatorBug) -> impl Fn(u64, bool) -> Outcome {
     }
 }
 
-/// During a rolling restart in either direction partitions would have two readers or none.
+/// During a rolling restart in either direction, no partition gets two readers or is left without
+/// one.
 #[test]
 fn groups_of_both_protocols_converge() {
     simulation::holds(
@@ -354,9 +355,8 @@ fn groups_of_both_protocols_converge() {
     );
 }
 
-/// Known failures could return. In all of these the first member's assignment could not be written.
-/// When the member sent its next request no assignment was due, so it got epoch 0 and was refused
-/// after that.
+/// Regression seeds. In all of them, the first member's assignment could not be written. No
+/// assignment was due at its next request, so it got epoch 0 and was rejected from then on.
 #[test]
 fn seeds_that_failed_hold() {
     let found: &[u64] = &[2_000_376, 2_000_507, 2_000_860, 2_003_087];
@@ -365,7 +365,6 @@ fn seeds_that_failed_hold() {
     }
 }
 
-/// A violation could not be reproduced.
 #[test]
 fn a_seed_gives_the_same_run_again() {
     simulation::repeats(run(CoordinatorBug::None));
@@ -375,7 +374,6 @@ fn found(name: &str, bug: CoordinatorBug) -> bool {
     simulation::finds("MIGRATION", name, run(bug))
 }
 
-/// The checks would not detect violations.
 #[test]
 fn planted_bugs_are_found() {
     let found = [

@@ -1,5 +1,5 @@
 //! Tests of the group coordinator as a state machine: requests and time as input, records and
-//! answers as output.
+//! responses as output.
 
 mod bugs;
 mod classic;

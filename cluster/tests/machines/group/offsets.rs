@@ -111,7 +111,7 @@ fn committed(world: &mut CoordinatorFixture) -> i64 {
     fetch(world, false, 1).0
 }
 
-/// Consumers would start at a wrong offset, before or after a restart of the broker.
+/// Holds both before and after a broker restart.
 #[test]
 fn the_last_committed_offset_is_returned() {
     let mut world = CoordinatorFixture::new();
@@ -121,11 +121,11 @@ fn the_last_committed_offset_is_returned() {
     assert_eq!(committed(&mut world), 6);
     world.crash();
     assert_eq!(committed(&mut world), 6);
-    // A topic that was deleted and created again has no offsets of the old one.
+    // A recreated topic does not inherit the old one's offsets.
     assert_eq!(fetch(&mut world, false, 2).0, -1);
 }
 
-/// A member that missed a rebalance would reset the group's offsets.
+/// A member that missed a rebalance must not overwrite the group's offsets.
 #[test]
 fn only_members_of_the_generation_commit() {
     let mut world = CoordinatorFixture::new();
@@ -148,8 +148,8 @@ fn only_members_of_the_generation_commit() {
     assert_eq!(committed(&mut world), 3);
 }
 
-/// Clients could fill the log with large metadata; or texts in Chinese could be only a third as
-/// long as others.
+/// The limit keeps clients from filling the log. It counts characters, so that Chinese text is not
+/// limited to a third of the length.
 #[test]
 fn metadata_is_limited_in_characters() {
     let mut world = CoordinatorFixture::new();
@@ -172,8 +172,8 @@ fn metadata_is_limited_in_characters() {
     }
 }
 
-/// A producer of Kafka 4.4 could not tell a deleted group from one that it has to join again, and
-/// an older one would get unknown error codes.
+/// A Kafka 4.4 producer must be able to distinguish a deleted group from one that it has to rejoin,
+/// while older producers must only get error codes that they know.
 #[test]
 fn errors_of_a_transactional_commit_depend_on_the_version() {
     let mut world = CoordinatorFixture::new();
@@ -184,8 +184,7 @@ fn errors_of_a_transactional_commit_depend_on_the_version() {
     assert_eq!(absent(&mut world, 6), ErrorCode::GROUP_ID_NOT_FOUND);
 }
 
-/// An open transaction would restore offsets after an administrator deleted them, the group or the
-/// topic.
+/// Covers an administrator deleting the offsets, the group or the topic.
 #[test]
 fn an_open_transaction_does_not_restore_deleted_offsets() {
     let delete_offset = || {
@@ -218,7 +217,7 @@ fn an_open_transaction_does_not_restore_deleted_offsets() {
     }
 }
 
-/// Offsets would change although the transaction is aborted, or be visible before its end.
+/// Transactional offsets become visible on commit and are discarded on abort.
 #[test]
 fn offsets_of_a_transaction_wait_for_its_end() {
     for (is_commit, after) in [(true, 9), (false, 5)] {
@@ -241,7 +240,7 @@ fn offsets_of_a_transaction_wait_for_its_end() {
     }
 }
 
-/// A transaction would overwrite a later commit when it ends.
+/// A transaction that ends must not overwrite a later commit.
 #[test]
 fn a_later_commit_outlives_a_transaction() {
     let mut world = CoordinatorFixture::new();
@@ -251,7 +250,7 @@ fn a_later_commit_outlives_a_transaction() {
     assert_eq!(committed(&mut world), 12);
 }
 
-/// Offsets of unused groups would stay for ever, or expire while a group is in use.
+/// Also checks that offsets do not expire while the group is in use.
 #[test]
 fn offsets_of_unused_groups_expire() {
     let minute = 60_000;
@@ -286,7 +285,7 @@ fn offsets_of_unused_groups_expire() {
     assert_eq!(world.heartbeat(id, generation), ErrorCode::UNKNOWN_MEMBER_ID);
 }
 
-/// Members that read the topic would overwrite a reset of its offsets.
+/// Members that read the topic would immediately overwrite the deletion.
 #[test]
 fn offsets_of_subscribed_topics_cannot_be_deleted() {
     let mut world = CoordinatorFixture::new();
@@ -313,7 +312,7 @@ fn offsets_of_subscribed_topics_cannot_be_deleted() {
     assert_eq!(committed(&mut world), -1);
 }
 
-/// A new topic would be read from the offsets of a deleted one with the same name.
+/// A new topic must not inherit the offsets of a deleted one with the same name.
 #[test]
 fn the_offsets_of_a_deleted_topic_are_deleted() {
     let mut world = CoordinatorFixture::new();
@@ -324,7 +323,7 @@ fn the_offsets_of_a_deleted_topic_are_deleted() {
     assert_eq!(committed(&mut world), -1);
 }
 
-/// A consumer with exactly-once semantics would skip records of a topic that was created again.
+/// An exactly-once consumer must not skip records of a recreated topic.
 #[test]
 fn a_transactional_commit_belongs_to_one_topic_id() {
     let mut world = CoordinatorFixture::new();
@@ -336,8 +335,8 @@ fn a_transactional_commit_belongs_to_one_topic_id() {
     assert_eq!(fetch(&mut world, false, 2).0, -1);
 }
 
-/// If the broker died before it deleted the offsets of a deleted topic, they would be kept for ever
-/// and returned to clients that do not know the topic id.
+/// If the broker dies before it deletes a deleted topic's offsets, they must not stay for ever and
+/// be returned to clients that do not know the topic id.
 #[test]
 fn offsets_of_a_topic_deleted_before_the_start_are_deleted() {
     let mut topics = Topics::new(&[(TOPIC, 1), ("other", 1)]);

@@ -34,7 +34,6 @@ fn delete(world: &mut CoordinatorFixture) -> ErrorCode {
     }
 }
 
-/// Tools would show a deleted group, or wrong assignments.
 #[test]
 fn a_group_is_described() {
     let mut world = CoordinatorFixture::new();
@@ -55,7 +54,6 @@ fn a_group_is_described() {
     assert!(group.members.iter().all(|member| member.member_assignment.is_empty()));
 }
 
-/// Filtered lists would omit matching groups.
 #[test]
 fn lists_are_filtered_by_state_and_type() {
     let mut world = CoordinatorFixture::new();
@@ -67,7 +65,7 @@ fn lists_are_filtered_by_state_and_type() {
     assert!(list(&mut world, &[], &["consumer"]).is_empty());
 }
 
-/// A group with members would lose its offsets, or a deleted one return.
+/// A group with members keeps its offsets, and a deleted group does not come back.
 #[test]
 fn only_groups_without_members_are_deleted() {
     let mut world = CoordinatorFixture::new();

@@ -46,7 +46,7 @@ fn shown(row: &GroupProgress) -> String {
     format!("{} {}{}", row.group, row.members, committed.unwrap_or_default())
 }
 
-/// Depending on the page size, dashboards would miss a group or show an offset twice.
+/// No page size may omit a group or list an offset twice.
 #[test]
 fn all_pages_together_are_complete() {
     let mut world = CoordinatorFixture::new();

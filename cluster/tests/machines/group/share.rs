@@ -42,7 +42,7 @@ pub fn share_join(id: &str, topics: &[&str]) -> ShareGroupHeartbeatRequest {
     ShareGroupHeartbeatRequest { subscribed_topic_names: Some(names), ..share_heartbeat(id, 0) }
 }
 
-/// The assignment in an answer, if there is one.
+/// Returns the assignment in a response, if there is one.
 pub fn told(answer: &ShareGroupHeartbeatResponse) -> Option<Vec<(Uuid, i32)>> {
     let topics = answer.assignment.as_ref()?.topic_partitions.iter();
     Some(topics.flat_map(|it| it.partitions.iter().map(|index| (it.topic_id, index.0))).collect())
@@ -56,7 +56,7 @@ fn group(topics: &[(&str, i32)]) -> CoordinatorFixture {
     CoordinatorFixture::with_topics(GroupSettings::default(), topics)
 }
 
-/// The first offsets of created states.
+/// Returns the start offsets of the created states.
 fn starts(effect: &ShareStatesEffect) -> BTreeMap<StatePartition, Option<Offset>> {
     match &effect.change {
         ShareStatesChange::Create { starts, .. } => starts.clone(),
@@ -82,7 +82,7 @@ impl CoordinatorFixture {
         self.share_answer(ticket).expect("an answer at once")
     }
 
-    /// The only change of states that is asked for.
+    /// Takes the only requested state change.
     fn effect(&mut self) -> ShareStatesEffect {
         assert_eq!(self.effects.len(), 1, "{:?}", self.effects);
         self.effects.remove(0)
@@ -96,7 +96,7 @@ impl CoordinatorFixture {
         }));
     }
 
-    /// Lets a member join whose partitions get their state at once.
+    /// Joins a member whose partitions get their state immediately.
     fn share_joined(&mut self, id: &str, topics: &[&str]) -> ShareGroupHeartbeatResponse {
         let ticket = self.send_share(share_join(id, topics));
         if !self.effects.is_empty() {
@@ -158,7 +158,7 @@ impl CoordinatorFixture {
         }
     }
 
-    /// The number of partitions that have an offset.
+    /// Returns the number of partitions that have an offset.
     fn known_partitions(&mut self) -> usize {
         match self.ask(GroupRequest::SharePartitions(GROUP.into())) {
             Answer::SharePartitions(known) => known.0.iter().map(|(_, it)| it.len()).sum(),
@@ -167,7 +167,7 @@ impl CoordinatorFixture {
     }
 }
 
-/// The first records would come a heartbeat late, or a partition would be read that has no state.
+/// The assignment must not come a heartbeat late, nor before the partitions have a state.
 #[test]
 fn a_member_gets_its_partitions_with_the_first_answer() {
     let mut world = group(&[("t", 3), ("other", 1)]);
@@ -188,12 +188,12 @@ fn a_member_gets_its_partitions_with_the_first_answer() {
     let next = world.share(share_heartbeat("a", 2));
     assert_eq!((next.member_epoch, told(&next)), (2, None));
     assert_eq!(world.written(), written);
-    // A full request gets a full answer.
+    // A full request gets a full response.
     let full = ShareGroupHeartbeatRequest { member_epoch: 2, ..share_join("a", &["t", "absent"]) };
     assert_eq!(told(&world.share(full)), of("t", &[0, 1, 2]));
 }
 
-/// A topic that exists in the group would make a member wait, or be created again.
+/// A topic that already has a state in the group is assigned immediately and not initialised again.
 #[test]
 fn members_share_what_has_a_state() {
     let mut world = group(&[("t", 2)]);
@@ -211,7 +211,7 @@ fn members_share_what_has_a_state() {
     assert_eq!(told(&world.share(share_join("c", &["t"]))).unwrap().len(), 1);
 }
 
-/// Clients would stay in a group that has thrown them out, or join with half a request.
+/// Rejects heartbeats of removed members and incomplete join requests.
 #[test]
 fn heartbeats_are_checked_in_kafkas_order() {
     let mut world = group(&[("t", 1)]);
@@ -243,7 +243,6 @@ fn heartbeats_are_checked_in_kafkas_order() {
     assert_eq!(code, ErrorCode::FENCED_MEMBER_EPOCH);
 }
 
-/// A group would grow without bound.
 #[test]
 fn a_full_group_takes_no_more_members() {
     let mut settings = GroupSettings::default();
@@ -255,7 +254,7 @@ fn a_full_group_takes_no_more_members() {
     assert_eq!(world.share(share_heartbeat("a", 2)).error_code, ErrorCode::NONE);
 }
 
-/// A member whose answer was lost would lose its place, or one that slept would keep it.
+/// A member whose response was lost stays in the group, but one that missed more epochs is fenced.
 #[test]
 fn only_the_previous_epoch_is_accepted_again() {
     let mut world = group(&[("t", 4)]);
@@ -266,7 +265,7 @@ fn only_the_previous_epoch_is_accepted_again() {
         let answer = world.share(share_heartbeat("a", epoch - 1));
         assert_eq!(answer.member_epoch, epoch);
     }
-    // The last answer was lost, several times.
+    // The last response was lost, several times.
     for _ in 0..3 {
         assert_eq!(world.share(share_heartbeat("a", 3)).member_epoch, 4);
     }
@@ -275,7 +274,7 @@ fn only_the_previous_epoch_is_accepted_again() {
     assert_eq!(world.share(share_join("a", &["t"])).member_epoch, 4, "it may join again");
 }
 
-/// Records that are written before the first heartbeat after a change would be skipped.
+/// Records written before the first heartbeat after a change must not be skipped.
 #[test]
 fn new_partitions_are_read_from_their_first_record() {
     let mut world = group(&[("t", 1)]);
@@ -307,7 +306,8 @@ fn new_partitions_are_read_from_their_first_record() {
     assert_eq!(world.known_partitions(), 1, "the deleted topic is still known");
 }
 
-/// Members would hang while the share coordinator is away, or never get their partitions.
+/// Members must not hang while the share coordinator is unavailable, and must get their partitions
+/// later.
 #[test]
 fn a_member_joins_without_partitions_if_they_get_no_state() {
     let mut world = group(&[("t", 1)]);
@@ -328,7 +328,7 @@ fn a_member_joins_without_partitions_if_they_get_no_state() {
     let next = world.share(share_heartbeat("a", answer.member_epoch));
     assert_eq!(told(&next), of("t", &[0]));
 
-    // Without any report it is answered after a while.
+    // Without any report, it gets a response after a timeout.
     let mut world = group(&[("t", 1)]);
     let ticket = world.send_share(share_join("a", &["t"]));
     world.pass(4_999);
@@ -341,7 +341,7 @@ fn a_member_joins_without_partitions_if_they_get_no_state() {
     assert_eq!(told(&world.share(share_heartbeat("a", answer.member_epoch))), of("t", &[0]));
 }
 
-/// Partitions would stay without a state if the coordinator moved at the wrong moment.
+/// A failover at the wrong moment must not leave partitions without a state.
 #[test]
 fn another_coordinator_creates_what_is_missing() {
     let mut world = group(&[("t", 1)]);
@@ -358,7 +358,7 @@ fn another_coordinator_creates_what_is_missing() {
     assert!(world.effects.is_empty());
 }
 
-/// A group whose first record cannot be written would refuse all members for good.
+/// A group whose first record cannot be written must still accept members later.
 #[test]
 fn a_refused_record_does_not_block_the_group() {
     let mut world = group(&[("t", 1)]);
@@ -371,7 +371,6 @@ fn join_request(id: &str) -> GroupRequest {
     GroupRequest::ShareHeartbeat(GroupRequestContext::default(), share_join(id, &["t"]))
 }
 
-/// Partitions of a consumer that died would have no reader.
 #[test]
 fn a_silent_member_is_removed() {
     let mut world = group(&[("t", 2)]);
@@ -391,7 +390,7 @@ fn a_silent_member_is_removed() {
     assert_eq!(world.share(share_heartbeat("b", 4)).error_code, ErrorCode::UNKNOWN_MEMBER_ID);
 }
 
-/// States would be left behind for ever, or the offsets of a group be lost before it is deleted.
+/// States must not be leaked, and a group's offsets must not be lost before it is deleted.
 #[test]
 fn a_group_lives_until_it_is_deleted_with_its_states() {
     let mut world = group(&[("t", 2)]);
@@ -402,7 +401,8 @@ fn a_group_lives_until_it_is_deleted_with_its_states() {
     assert_eq!((left.error_code, left.member_epoch), (ErrorCode::NONE, -1));
     world.pass(30 * 24 * 3600 * 1000);
     assert_eq!(world.known_partitions(), 2);
-    // An error leaves the group, and it can be tried again, also by another coordinator.
+    // An error leaves the group in place, and the deletion can be retried, even by another
+    // coordinator.
     for attempt in 0..3 {
         let ticket = world.delete_share();
         assert_eq!(world.deleted(ticket), None);
@@ -428,11 +428,11 @@ fn a_group_lives_until_it_is_deleted_with_its_states() {
     }
     let ticket = world.delete_share();
     assert_eq!(world.deleted(ticket), Some(ErrorCode::GROUP_ID_NOT_FOUND));
-    // It begins anew.
+    // The group starts from scratch.
     assert_eq!(world.share_joined("a", &["t"]).member_epoch, 2);
 }
 
-/// Groups of tests that nobody deletes would stay for ever, although a limit is set.
+/// Cleans up groups that nobody deletes, such as those of tests.
 #[test]
 fn a_deserted_group_expires_if_a_limit_is_set() {
     let mut settings = GroupSettings::default();
@@ -454,7 +454,7 @@ fn a_deserted_group_expires_if_a_limit_is_set() {
     assert_eq!(world.deleted(ticket), Some(ErrorCode::GROUP_ID_NOT_FOUND));
 }
 
-/// A share group would take over the offsets of a group of another type, or the other way round.
+/// A share group must not take over the offsets of a group of another type, or vice versa.
 #[test]
 fn groups_of_other_types_stay_what_they_are() {
     let mut world = CoordinatorFixture::new();
@@ -492,7 +492,7 @@ fn groups_of_other_types_stay_what_they_are() {
     assert_eq!(world.share(share_heartbeat("a", 2)).error_code, ErrorCode::NONE);
 }
 
-/// A reset would be undone by a leader that still has the old state, or move a running group.
+/// A reset must not affect an active group, or be undone by a leader that still has the old state.
 #[test]
 fn offsets_are_set_while_nobody_reads() {
     let mut world = group(&[("t", 2)]);
@@ -528,7 +528,7 @@ fn offsets_are_set_while_nobody_reads() {
     assert_eq!(world.altered(ticket).unwrap().error_code, ErrorCode::NON_EMPTY_GROUP);
 }
 
-/// A group would go on with a topic where it was, although its offsets were deleted.
+/// After the deletion, the group must not resume the topic from its old offsets.
 #[test]
 fn offsets_of_topics_are_deleted() {
     let mut world = group(&[("t", 2), ("u", 1)]);
@@ -548,7 +548,7 @@ fn offsets_of_topics_are_deleted() {
     let codes: Vec<ErrorCode> = answer.responses.iter().map(|topic| topic.error_code).collect();
     assert_eq!(codes, [ErrorCode::NONE, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION]);
     assert_eq!(world.known_partitions(), 1);
-    // The group starts anew with the topic, as its settings say.
+    // The group starts the topic from scratch, according to its settings.
     world.send_share(share_join("a", &["t"]));
     assert!(starts(&world.effect()).values().all(Option::is_none));
 }

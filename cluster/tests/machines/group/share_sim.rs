@@ -1,6 +1,6 @@
 //! Simulates the members of a share group with lost messages, silence, changing subscriptions and
-//! topics, a coordinator that dies, and share coordinators that are slow or fail. No member is told
-//! to read a partition without a state, and at the end every partition has its readers.
+//! topics, a coordinator that dies, and share coordinators that are slow or fail. No member is
+//! assigned a partition without a state, and at the end every partition has its readers.
 //!
 //! A seed determines the whole run: `SHARE_GROUP_SEEDS=N` runs that many, `SHARE_GROUP_SEED=S`
 //! shows one.
@@ -25,9 +25,9 @@ use crate::simulation::{self, Outcome, Report, quietly};
 const SEEDS: u64 = 100;
 const BAD_STEPS: usize = 150;
 const MAX_MEMBERS: usize = 6;
-/// How long a client waits for an answer.
+/// How long a client waits for a response.
 const PATIENCE_MS: u64 = 3_000;
-/// A session, and some heartbeats.
+/// The time allowed for recovery: a session timeout plus a few heartbeats.
 const HEALING_MS: u64 = 90_000;
 const SUBSCRIPTIONS: [&[&str]; 4] = [&["t"], &["t", "u"], &["u"], &["u", "v"]];
 
@@ -39,7 +39,7 @@ struct ShareConsumer {
     next_at: u64,
     /// Whether its next request names its topics, although it does not join.
     says_all: bool,
-    /// The request that it waits for, and until when.
+    /// Its in-flight request, and the deadline for it.
     asked: Option<(RequestTicket, u64)>,
 }
 
@@ -51,9 +51,9 @@ struct ShareGroupSimulation {
     born: usize,
     /// The partitions with a state.
     states: BTreeSet<(Uuid, i32)>,
-    /// Changes of states that are under way, by the time when they are made.
+    /// State changes in progress, with their completion times.
     under_way: Vec<(u64, ShareStatesEffect)>,
-    /// A planted bug: the share coordinators say that states exist which they did not create.
+    /// A planted bug: the share coordinators report states that they did not create.
     are_lying: bool,
     is_bad: bool,
     is_traced: bool,
@@ -146,10 +146,10 @@ impl ShareGroupSimulation {
                 self.meet("coordinator died");
                 self.world.crash();
                 for consumer in &mut self.consumers {
-                    // Its answer may have been lost with the connection.
+                    // Its response may have been lost with the connection.
                     consumer.says_all |= consumer.asked.take().is_some();
                 }
-                // What it asked for may be done all the same, and nobody hears of it.
+                // The requested changes may still be applied, without any report.
                 for (_, effect) in std::mem::take(&mut self.under_way) {
                     if self.rng.chance(500) {
                         self.perform(&effect, &BTreeMap::new());
@@ -185,7 +185,7 @@ impl ShareGroupSimulation {
         }
     }
 
-    /// Takes over what the coordinator asks for.
+    /// Collects the state changes that the coordinator requests.
     fn collect(&mut self) {
         for effect in std::mem::take(&mut self.world.effects) {
             let takes = if self.goes_wrong(100) { 15_000 } else { 200 };
@@ -206,8 +206,8 @@ impl ShareGroupSimulation {
         }
     }
 
-    /// Lets the next thing happen: a change of states is done, or a member sends a heartbeat or
-    /// reads an answer.
+    /// Handles the next event: a state change completes, or a member sends a heartbeat or reads a
+    /// response.
     fn step(&mut self) -> Result<(), String> {
         self.report.steps += 1;
         let done_at = self.under_way.iter().map(|(at, _)| *at).min().unwrap_or(u64::MAX);
@@ -334,8 +334,8 @@ impl ShareGroupSimulation {
         Ok(())
     }
 
-    /// Every partition of a subscribed topic has a reader, and members with the same subscription
-    /// have equal shares.
+    /// Checks that every partition of a subscribed topic has a reader, and that members with the
+    /// same subscription have equal shares.
     fn check_healed(&mut self) -> Result<(), String> {
         let mut expected = BTreeSet::new();
         let mut read = BTreeSet::new();
@@ -375,7 +375,7 @@ fn run(seed: u64, are_lying: bool, is_traced: bool) -> Outcome {
     (Report { millis, ..simulation.report }, violation)
 }
 
-/// A member would read a partition that has no state, or a partition would have no reader for ever.
+/// Also checks that no member reads a partition without a state.
 #[test]
 fn every_partition_of_a_share_group_has_a_reader_in_the_end() {
     let expected = [
@@ -396,7 +396,6 @@ fn every_partition_of_a_share_group_has_a_reader_in_the_end() {
     simulation::holds("SHARE_GROUP", SEEDS, |seed, traced| run(seed, false, traced), &expected);
 }
 
-/// A violation could not be reproduced, or would not be detected.
 #[test]
 fn runs_of_share_groups_repeat_and_find_a_planted_bug() {
     simulation::repeats(|seed, traced| run(seed, false, traced));

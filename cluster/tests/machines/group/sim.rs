@@ -167,7 +167,7 @@ impl ClassicGroupSimulation {
                 1 => {
                     self.meet("coordinator died");
                     self.world.crash();
-                    // Answers in flight are lost with the connections.
+                    // In-flight responses are lost with the connections.
                     for client in &mut self.clients {
                         if matches!(
                             client.phase,
@@ -205,7 +205,7 @@ impl ClassicGroupSimulation {
         }
     }
 
-    /// A request of the previous generation arrives only now.
+    /// Delivers a late request from the previous generation.
     fn ask_late(&mut self, index: usize) {
         let client = &self.clients[index];
         if client.newest < 2 || client.joiner.id.is_empty() {
@@ -216,7 +216,7 @@ impl ClassicGroupSimulation {
         self.meet("late request");
     }
 
-    /// Without further faults every member gets an assignment.
+    /// Runs without further faults until every member has an assignment.
     fn heal(&mut self) {
         for _ in 0..400 {
             for index in 0..self.clients.len() {
@@ -235,7 +235,7 @@ impl ClassicGroupSimulation {
     }
 }
 
-/// The reaction of a client to an error.
+/// Applies a client's reaction to an error.
 fn after(client: &mut ClassicClient, code: ErrorCode, id: &str) {
     client.phase = MemberPhase::Out;
     match code {
@@ -262,7 +262,6 @@ fn run(bug: CoordinatorBug) -> impl Fn(u64, bool) -> Outcome {
     }
 }
 
-/// Two members would get the same partitions, or a group would rebalance for ever.
 #[test]
 fn groups_converge_with_distinct_assignments() {
     let expected =
@@ -270,7 +269,6 @@ fn groups_converge_with_distinct_assignments() {
     simulation::holds("CLASSIC_GROUP", SEEDS, run(CoordinatorBug::None), &expected);
 }
 
-/// A violation could not be reproduced.
 #[test]
 fn a_seed_gives_the_same_run_again() {
     simulation::repeats(run(CoordinatorBug::None));
@@ -280,7 +278,6 @@ fn found(name: &str, bug: CoordinatorBug) -> bool {
     simulation::finds("CLASSIC_GROUP", name, run(bug))
 }
 
-/// The checks would not detect violations.
 #[test]
 fn planted_bugs_are_found() {
     let found = [

@@ -1,5 +1,5 @@
-//! Simulates the threads of an application of Kafka Streams with lost, doubled and late messages,
-//! processes that restart with and without their state, releases of the application, changing
+//! Simulates the threads of a Kafka Streams application with lost, duplicated and late messages,
+//! processes that restart with and without their state, new releases of the application, changing
 //! topics, and a coordinator that dies. No task runs twice, and at the end all of them run.
 //!
 //! A seed determines the whole run: `STREAMS_GROUP_SEEDS=N` runs that many, `STREAMS_GROUP_SEED=S`
@@ -27,7 +27,6 @@ fn run<H: StreamsHost>(seed: u64, is_traced: bool) -> Outcome {
     (world.report(), violation)
 }
 
-/// Two threads would process the same records, or no thread would.
 #[test]
 fn every_task_has_one_owner_in_the_end_and_never_two() {
     let expected = [
@@ -60,7 +59,6 @@ fn every_task_has_one_owner_in_the_end_and_never_two() {
     simulation::holds("STREAMS_GROUP", SEEDS, run::<GroupCoordinator>, &expected);
 }
 
-/// A violation could not be reproduced.
 #[test]
 fn a_seed_of_streams_groups_gives_the_same_run_again() {
     simulation::repeats(run::<GroupCoordinator>);
@@ -70,7 +68,6 @@ fn found<H: StreamsHost>(name: &str) -> bool {
     simulation::finds("STREAMS_GROUP", name, run::<H>)
 }
 
-/// The checks would not detect violations.
 #[test]
 fn planted_bugs_of_streams_groups_are_found() {
     let found = [

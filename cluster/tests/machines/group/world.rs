@@ -33,7 +33,7 @@ use super::bugs::CoordinatorBug;
 use crate::consumer_topics::Topics;
 
 pub const GROUP: &str = "group";
-/// The time at which a test begins.
+/// The start time of a test.
 const BEGIN_MS: u64 = 1_000_000;
 pub const SESSION_MS: i32 = 10_000;
 pub const REBALANCE_MS: i32 = 30_000;
@@ -54,7 +54,7 @@ pub struct CoordinatorFixture {
     now_ms: u64,
     next: u64,
     answers: BTreeMap<RequestTicket, Answer>,
-    /// Changes of states that nobody has made yet.
+    /// Share state changes that have not been applied yet.
     pub effects: Vec<ShareStatesEffect>,
     /// Whether appends fail.
     appends_fail: bool,
@@ -62,7 +62,7 @@ pub struct CoordinatorFixture {
 }
 
 impl CoordinatorFixture {
-    /// A coordinator without the initial rebalance delay.
+    /// Creates a coordinator without the initial rebalance delay.
     pub fn new() -> Self {
         Self::with(GroupSettings {
             initial_rebalance_delay: Duration::ZERO,
@@ -74,7 +74,7 @@ impl CoordinatorFixture {
         Self::with_topics(settings, &[])
     }
 
-    /// A coordinator in a cluster with topics of these partition counts.
+    /// Creates a coordinator in a cluster with topics of these partition counts.
     pub fn with_topics(settings: GroupSettings, topics: &[(&str, i32)]) -> Self {
         let settings = Arc::new(settings);
         let topics = Arc::new(Topics::new(topics).image);
@@ -100,7 +100,7 @@ impl CoordinatorFixture {
         self.bug = bug;
     }
 
-    /// Milliseconds since the test began.
+    /// Returns the milliseconds since the start of the test.
     pub fn elapsed_ms(&self) -> u64 {
         self.now_ms - BEGIN_MS
     }
@@ -126,7 +126,7 @@ impl CoordinatorFixture {
                     }
                     is_refused = true;
                 }
-                // The driver answers with the error instead.
+                // The driver responds with the error instead.
                 CoordinatorOutput::Answer(..) if is_refused => {}
                 CoordinatorOutput::Append(append) => {
                     for record in append.records {
@@ -149,7 +149,7 @@ impl CoordinatorFixture {
         self.coordinator.check_invariants();
     }
 
-    /// Sends a request without waiting for the answer.
+    /// Sends a request without waiting for the response.
     pub fn send(&mut self, request: GroupRequest) -> RequestTicket {
         let ticket = RequestTicket(self.next);
         self.next += 1;
@@ -157,19 +157,19 @@ impl CoordinatorFixture {
         ticket
     }
 
-    /// The answer to a request, if there is one.
+    /// Takes the response to a request, if there is one.
     pub fn answer(&mut self, ticket: RequestTicket) -> Option<Answer> {
         self.answers.remove(&ticket)
     }
 
-    /// Sends a request that is answered at once.
+    /// Sends a request that gets an immediate response.
     pub fn ask(&mut self, request: GroupRequest) -> Answer {
         let ticket = self.send(request);
         self.answer(ticket).expect("an answer at once")
     }
 
-    /// Sends a request while appends fail. Answers that depend on the append are not sent, and the
-    /// coordinator is rebuilt if necessary.
+    /// Sends a request while appends fail. Responses that depend on the append are not sent, and
+    /// the coordinator is rebuilt if necessary.
     pub fn ask_in_vain(&mut self, request: GroupRequest) -> Option<Answer> {
         self.appends_fail = true;
         let ticket = self.send(request);
@@ -202,7 +202,7 @@ impl CoordinatorFixture {
         self.now_ms = end;
     }
 
-    /// Leaves the last record of each key in the log.
+    /// Keeps only the last record of each key in the log.
     pub fn compact(&mut self) {
         let mut newer = BTreeSet::new();
         self.log.reverse();
@@ -241,7 +241,7 @@ impl CoordinatorFixture {
         self.coordinator.replay_marker(producer, is_commit);
     }
 
-    /// The number of records in the log.
+    /// Returns the number of records in the log.
     pub fn written(&self) -> usize {
         self.log.len()
     }
@@ -363,12 +363,13 @@ impl CoordinatorFixture {
         GroupRequest::ConsumerHeartbeat(caller, request)
     }
 
-    /// A stable group of this many members, the leader first.
+    /// Builds a stable group of this many members, the leader first.
     pub fn stable(&mut self, count: usize) -> (Vec<JoiningMember>, i32) {
         self.stable_with(count, |_, id| format!("of {id}").into())
     }
 
-    /// A stable group in which `part` computes the assignment of each member from its index and id.
+    /// Builds a stable group in which `part` computes each member's assignment from its index and
+    /// id.
     pub fn stable_with(
         &mut self,
         count: usize,
@@ -462,7 +463,7 @@ impl Default for JoiningMember {
     }
 }
 
-/// The subscription of a consumer to these topics.
+/// Encodes a consumer's subscription to these topics.
 pub fn reads(topics: &[&str]) -> Bytes {
     let mut bytes = vec![0, 0];
     bytes.extend((topics.len() as i32).to_be_bytes());

@@ -21,7 +21,7 @@ const MAX_DELAY: u64 = 50;
 const ELECTION: u64 = 400;
 /// No node is reported for a shorter fault.
 const TOLERATED: u64 = 900;
-/// By then the active controller has reported a frozen broker.
+/// The time by which the active controller must have reported a frozen broker.
 const BROKER_LIMIT: u64 = 1_750;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,7 +59,6 @@ struct Node<R> {
     fetch_at: u64,
 }
 
-/// A run.
 pub struct LivenessSimulation<R> {
     rng: Rng,
     bug: DriverBug,
@@ -243,7 +242,7 @@ impl<R: DetectorRules> LivenessSimulation<R> {
         (fault.node, fault.kind) == (node, kind) && (fault.start..fault.end).contains(&self.now)
     }
 
-    /// Whether the node's thread for the metadata log is blocked.
+    /// Returns whether the node's metadata log thread is blocked.
     fn is_blocked(&self, node: usize) -> bool {
         self.suffers(node, FaultKind::Freeze) || self.suffers(node, FaultKind::SlowSync)
     }

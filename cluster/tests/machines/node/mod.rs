@@ -38,7 +38,7 @@ pub struct Node {
 pub const OWN: NodeId = NodeId(1);
 
 impl Node {
-    /// A node with an empty disk, which becomes the leader at once.
+    /// Creates a node with an empty disk, which becomes the leader immediately.
     pub fn new(static_values: StaticValues) -> Self {
         let state = QuorumState::default();
         let mut node = Self {

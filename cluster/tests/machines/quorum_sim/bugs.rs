@@ -9,7 +9,7 @@ use milena_protocol::ids::Offset;
 /// A bug of the driver.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum DriverBug {
-    /// Not at all.
+    /// No bug.
     #[default]
     None,
     /// It reports data as flushed that it only wrote.
@@ -81,7 +81,7 @@ impl QuorumRules for OverlappingVoterChange {
     }
 }
 
-/// Answers are accepted for any request of the same type.
+/// Responses are accepted for any request of the same type.
 pub enum NoCorrelation {}
 
 impl QuorumRules for NoCorrelation {

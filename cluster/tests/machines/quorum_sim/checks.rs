@@ -25,7 +25,7 @@ fn require(holds: bool, violation: impl FnOnce() -> Violation) -> Result<(), Vio
 }
 
 impl Checks {
-    /// The highest offset that any member has committed.
+    /// Returns the highest offset that any member has committed.
     pub fn committed_end(&self) -> Offset {
         self.committed.last().map_or(Offset::ZERO, |(last, _)| last.end_offset)
     }

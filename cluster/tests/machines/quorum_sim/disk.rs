@@ -38,13 +38,13 @@ impl LogImage {
         self.batches.last().map_or(self.start(), |last| last.end_offset.max(self.start()))
     }
 
-    /// The batch that ends at an offset.
+    /// Returns the batch that ends at an offset.
     pub fn ending_at(&self, end_offset: Offset) -> Option<&ReplicatedBatch> {
         let found = self.batches.binary_search_by_key(&end_offset, |batch| batch.end_offset);
         found.ok().map(|index| &self.batches[index])
     }
 
-    /// Consecutive batches from an offset on.
+    /// Reads consecutive batches from an offset.
     pub fn read(&self, from: Offset, end: Offset, max_bytes: usize) -> Vec<ReplicatedBatch> {
         let first = self.batches.partition_point(|batch| batch.base_offset < from);
         let mut bytes = 0;
@@ -86,7 +86,7 @@ pub struct Disk {
     pub state: QuorumState,
     /// The log that the process reads.
     pub cached: LogImage,
-    /// The least that a power cut leaves of the log.
+    /// The part of the log that is guaranteed to survive a power cut.
     pub durable: LogImage,
     unsynced: VecDeque<Change>,
     /// The number of changes so far.
@@ -142,7 +142,7 @@ impl Disk {
         self.unsynced.clear();
     }
 
-    /// A power cut: a random number of the first unsynced changes survives.
+    /// Simulates a power cut, which a random prefix of the unsynced changes survives.
     pub fn crash(&mut self, rng: &mut Rng) {
         let kept = match rng.below(3) {
             0 => 0,
@@ -156,7 +156,7 @@ impl Disk {
         self.cached = self.durable.clone();
     }
 
-    /// The log as found at start.
+    /// Returns the log as found on startup.
     pub fn restored(&self) -> RestoredLog {
         let mut epochs: Vec<EpochStart> = Vec::new();
         for batch in &self.cached.batches {

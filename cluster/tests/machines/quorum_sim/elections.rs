@@ -79,7 +79,6 @@ fn play<R: QuorumRules>(waits: &str, elections: u64, scene: (usize, u64, Timeout
     again
 }
 
-/// Voters that time out at once would split their votes again and again.
 #[test]
 fn voters_that_time_out_at_once_rarely_need_a_second_round() {
     let elections = simulation::number("QUORUM", "ELECTIONS").unwrap_or(ELECTIONS);

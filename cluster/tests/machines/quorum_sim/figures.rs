@@ -1,4 +1,4 @@
-//! Scenarios, step by step, that random runs reach too rarely.
+//! Scripted scenarios that random runs reach too rarely.
 
 use milena_cluster::quorum::QuorumRules;
 use milena_protocol::ids::NodeId;

@@ -43,7 +43,7 @@ fn run<R: QuorumRules>(bug: DriverBug) -> impl Fn(u64, bool) -> Outcome {
     }
 }
 
-/// Two leaders would be elected in one epoch, a vote forgotten, or committed records lost.
+/// Checks that no epoch has two leaders, no vote is forgotten, and no committed record is lost.
 #[test]
 fn nothing_committed_is_lost_whatever_happens() {
     simulation::holds("QUORUM", SEEDS, run::<KraftRules>(DriverBug::None), &SITUATIONS);
@@ -70,8 +70,8 @@ fn wrong_verdicts_of_the_failure_detector_lose_nothing() {
     }
 }
 
-/// Known failures could return. 2015172: a candidate gets its last vote after a leader of a later
-/// epoch has committed records. It leads without them, and cannot commit anything.
+/// Regression seeds. In 2015172, a candidate gets its last vote after a leader of a later epoch has
+/// committed records. It leads without them, and cannot commit anything.
 #[test]
 fn seeds_that_failed_hold() {
     let found: &[u64] = &[2_015_172];
@@ -80,7 +80,6 @@ fn seeds_that_failed_hold() {
     }
 }
 
-/// A violation could not be reproduced.
 #[test]
 fn a_seed_gives_the_same_run_again() {
     simulation::repeats(run::<KraftRules>(DriverBug::None));
@@ -94,7 +93,6 @@ fn scripted(name: &str, figure: impl Fn(u64) -> Result<(), String>) -> bool {
     script::finds("QUORUM", name, figure)
 }
 
-/// The checkers would not detect violations.
 #[test]
 fn planted_bugs_are_found() {
     use bugs::{EarlyVoterChange, OlderEpochCommits};
@@ -126,7 +124,7 @@ fn a_voter_that_lost_its_log_elects_no_leader_without_committed_records() {
     }
 }
 
-/// Scenarios that random runs reach too rarely would not be tested.
+/// Runs the scenarios that random runs reach too rarely.
 #[test]
 fn the_classic_figures_end_well() {
     for seed in 0..20 {

@@ -35,7 +35,7 @@ pub struct QuorumFaultPlan {
     pub eager_changes: bool,
     /// New leaders that are soon killed or cut off with some of the others, per thousand.
     pub frail_leaders: u64,
-    /// The size of a fetch answer, which is small so that logs differ in length.
+    /// The size of a fetch response, which is small so that logs differ in length.
     pub fetch_bytes: usize,
     /// The approximate election timeout in milliseconds.
     pub election_timeout: u64,
@@ -46,7 +46,7 @@ pub struct QuorumFaultPlan {
 }
 
 impl QuorumFaultPlan {
-    /// The plan of a seed.
+    /// Draws a random plan.
     pub fn draw(rng: &mut Rng) -> Self {
         let frail_leaders = *rng.pick(&[0, 0, 500, 900]).unwrap_or(&0);
         let is_frail = frail_leaders > 0;
@@ -77,7 +77,7 @@ impl QuorumFaultPlan {
         }
     }
 
-    /// Only the actions of a script.
+    /// Returns a plan without random faults, for scripted scenarios.
     pub fn scripted(voters: usize) -> Self {
         Self {
             voters,
@@ -104,7 +104,7 @@ impl QuorumFaultPlan {
         }
     }
 
-    /// Only an election, with the timeouts of a real node, over a network with this delay.
+    /// Returns a plan for a single election, with production timeouts and this network delay.
     pub fn election(voters: usize, delay: u64) -> Self {
         Self { delay, election_timeout: 1_000, ..Self::scripted(voters) }
     }

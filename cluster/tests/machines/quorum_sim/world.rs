@@ -28,7 +28,7 @@ use crate::simulation::rng::Rng;
 
 /// More ticks of a node than this in one millisecond are a busy loop.
 const SPINNING: u32 = 100;
-/// A run with more inputs than this never comes to rest.
+/// A run with more inputs than this is considered not to converge.
 const RESTLESS: u64 = 100_000;
 /// The time in milliseconds in which everything has to recover after the faults.
 const HEALING: u64 = 8_000;
@@ -90,7 +90,7 @@ enum Event {
     Propose,
 }
 
-/// A run.
+/// The simulation of one run.
 pub struct World<R> {
     plan: QuorumFaultPlan,
     rng: Rng,
@@ -110,7 +110,8 @@ pub struct World<R> {
     checks: Checks,
     proposals: u64,
     is_calm: bool,
-    /// Whether members get wrong verdicts on their leaders and on their own stalls.
+    /// Whether members get wrong failure detector verdicts on their leaders and on their own
+    /// stalls.
     pub has_false_verdicts: bool,
     is_traced: bool,
     /// Whether the report contains all events. Scripts do not need them.
@@ -119,19 +120,19 @@ pub struct World<R> {
 }
 
 impl<R: QuorumRules> World<R> {
-    /// The simulation of a seed.
+    /// Creates the simulation for a seed.
     pub fn new(seed: u64, bug: DriverBug, is_traced: bool) -> Self {
         let mut rng = Rng::new(seed);
         let plan = QuorumFaultPlan::draw(&mut rng);
         Self::of(seed, rng, plan, bug, is_traced)
     }
 
-    /// A simulation in which only a script acts.
+    /// Creates a simulation that is driven only by a script.
     pub fn scripted(seed: u64, voters: usize) -> Self {
         Self::planned(seed, QuorumFaultPlan::scripted(voters))
     }
 
-    /// A simulation with this plan.
+    /// Creates a simulation with this plan.
     pub fn planned(seed: u64, plan: QuorumFaultPlan) -> Self {
         let mut world = Self::of(seed, Rng::new(seed), plan, DriverBug::None, false);
         world.is_noted = false;
@@ -212,7 +213,6 @@ impl<R: QuorumRules> World<R> {
         self.check_healed()
     }
 
-    /// The report so far.
     pub fn report(self) -> Report {
         Report { millis: self.now, ..self.report }
     }
@@ -336,32 +336,31 @@ impl<R: QuorumRules> World<R> {
         Ok(())
     }
 
-    /// The epoch of a node.
+    /// Returns the epoch of a running node.
     pub fn epoch(&self, id: NodeId) -> Option<LeaderEpoch> {
         self.nodes[&id].machine.as_ref().map(|machine| machine.epoch())
     }
 
-    /// The end of what a node has applied.
+    /// Returns the offset up to which a node has applied the log.
     pub fn applied(&self, id: NodeId) -> Offset {
         self.nodes[&id].applied
     }
 
-    /// The log end offset of a node.
     pub fn log_end(&self, id: NodeId) -> Offset {
         self.nodes[&id].disk.cached.end()
     }
 
-    /// Milliseconds since the beginning.
+    /// Returns the milliseconds since the start.
     pub fn now(&self) -> u64 {
         self.now
     }
 
-    /// The nodes that believe to lead.
+    /// Returns the nodes that believe they are the leader.
     pub fn leaders(&self) -> Vec<NodeId> {
         self.nodes.iter().filter(|(_, node)| is_leading(node)).map(|(id, _)| *id).collect()
     }
 
-    /// Whether one node considers another a voter.
+    /// Returns whether one node considers another a voter.
     pub fn is_voter_by(&self, node: NodeId, other: NodeId) -> bool {
         let machine = self.nodes.get(&node).and_then(|node| node.machine.as_ref());
         machine.is_some_and(|machine| machine.voters().voter(other).is_some())
@@ -419,7 +418,7 @@ fn is_leading<R: QuorumRules>(node: &Node<R>) -> bool {
     role == Some("leader")
 }
 
-/// Shorter timeouts than usual, so that more happens in a run.
+/// Returns shorter timeouts than usual, so that more happens in a run.
 fn timing(plan: &QuorumFaultPlan) -> QuorumTimeouts {
     QuorumTimeouts {
         election_timeout: Duration::from_millis(plan.election_timeout),

@@ -19,21 +19,18 @@ pub struct BrokerDisk {
     pub log: SimulatedLog,
     /// The high watermark at the last checkpoint.
     pub high_watermark: usize,
-    /// Identifies the run of the operating system that holds its page cache.
+    /// Identifies the current boot of the operating system, which holds the page cache.
     pub boot: u64,
-    /// The loss witness: the broker epoch, and the run of the operating system in which it was
-    /// registered.
+    /// The loss witness: the broker epoch, and the boot in which it was registered.
     pub witness: Option<(BrokerEpoch, u64)>,
-    /// The incarnation id of a registration without an answer, and the run of the operating system
-    /// in which it was sent. The next process registers with the same id: a process that never
-    /// learned its epoch has done nothing in it, and another registration would cost its place in
-    /// the ISR.
+    /// The incarnation id of a registration that got no response, and the boot in which it was
+    /// sent. The next process registers with the same id: a process that never learned its epoch
+    /// has done nothing in it, and a new registration would remove the broker from the ISR.
     pub unanswered: Option<(Uuid, u64)>,
     /// Whether the log is marked as incomplete.
     pub is_marked: bool,
 }
 
-/// A broker.
 pub struct SimulatedBroker<R> {
     pub id: NodeId,
     /// The number of starts of its process.
@@ -89,7 +86,7 @@ pub struct WantedFetch {
     pub last_epoch: LeaderEpoch,
 }
 
-/// The incarnation id of a run of a broker's process.
+/// Returns the incarnation id of a run of a broker's process.
 pub fn incarnation(id: NodeId, run: u64) -> Uuid {
     Uuid::from_u128((id.0 as u128) << 32 | u128::from(run) << 8 | 1)
 }
@@ -106,7 +103,7 @@ impl<R: ReplicaRules> SimulatedBroker<R> {
         }
     }
 
-    /// The incarnation id for the next registration, which is persisted first.
+    /// Persists and returns the incarnation id for the next registration.
     fn next_incarnation(&mut self) -> Uuid {
         let known = self.disk.unanswered.filter(|(_, boot)| *boot == self.disk.boot);
         let id = known.map_or_else(|| incarnation(self.id, self.run), |(id, _)| id);
@@ -120,13 +117,13 @@ impl<R: ReplicaRules> SimulatedBroker<R> {
         self.disk.unanswered = None;
     }
 
-    /// The epoch of the previous registration if no records were lost since.
+    /// Returns the epoch of the previous registration if no records were lost since.
     pub fn previous_epoch(&self) -> Option<BrokerEpoch> {
         let (epoch, boot) = self.disk.witness?;
         (boot == self.disk.boot).then_some(epoch)
     }
 
-    /// The offsets of the log, with this high watermark.
+    /// Returns the offsets of the log, with this high watermark.
     pub fn position(&self, high_watermark: Offset) -> LogPosition {
         let log = &self.disk.log;
         LogPosition {
@@ -137,7 +134,7 @@ impl<R: ReplicaRules> SimulatedBroker<R> {
         }
     }
 
-    /// The process ends; its high watermark is that of an earlier checkpoint.
+    /// Kills the process. The high watermark falls back to an earlier checkpoint.
     pub fn kill(&mut self, rng: &mut Rng) {
         if let Some(process) = self.process.take() {
             let known = count(process.high_watermark) as u64;
@@ -146,7 +143,7 @@ impl<R: ReplicaRules> SimulatedBroker<R> {
         }
     }
 
-    /// The operating system ends too, and some unsynced records are lost.
+    /// Kills the process and the operating system, losing some unsynced records.
     pub fn cut_power(&mut self, rng: &mut Rng) {
         self.kill(rng);
         let (synced, end) = (self.disk.log.synced as u64, self.disk.log.records.len() as u64);
@@ -177,12 +174,12 @@ impl<R: ReplicaRules> SimulatedBroker<R> {
         });
     }
 
-    /// Whether it knows, or will know at its start, that its log may lack records.
+    /// Returns whether the broker knows, or will know on startup, that its log may lack records.
     pub fn is_incomplete(&self) -> bool {
         self.disk.is_marked || self.process.as_ref().is_some_and(|it| it.incomplete.is_some())
     }
 
-    /// When the leader needs its next tick.
+    /// Returns when the leader needs its next tick.
     pub fn deadline(&self) -> Option<MonotonicTime> {
         match &self.process.as_ref()?.role {
             PartitionRole::Leader { machine, .. } => machine.deadline(),

@@ -9,7 +9,7 @@ use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, Offset};
 /// A bug of a driver or the controller.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Bug {
-    /// Not at all.
+    /// No bug.
     #[default]
     None,
     /// A follower truncates its log to its high watermark when the leader changes.
@@ -18,7 +18,7 @@ pub enum Bug {
     UnvalidatedFetch,
     /// Proposals do not contain the broker epochs of the replicas.
     JoinWithoutBrokerEpoch,
-    /// A broker that has lost records keeps its place in the ISR.
+    /// A broker that has lost records stays in the ISR.
     LossyRestartKept,
     /// A broker that has lost records leaves the ISR and stays eligible.
     LossyEligible,
@@ -34,9 +34,9 @@ pub enum Bug {
     /// then repeats the registration, and with it the same leader epochs.
     RoleWithoutWitness,
     /// A broker does not persist its incarnation id before it registers. If it is killed before the
-    /// answer, it counts as a broker that has lost records.
+    /// response, it counts as a broker that has lost records.
     UnnotedRegistration,
-    /// A broker does not notice that its log has less than it had.
+    /// A broker does not notice that its log has shrunk.
     LossIgnored,
     /// Only the first process after a loss knows that the log is incomplete.
     MarkForgotten,

@@ -84,8 +84,8 @@ impl ReplicaInvariants {
         })
     }
 
-    /// After a leader's high watermark has increased, no other leader has shown different records
-    /// below it.
+    /// Checks, after a leader's high watermark has increased, that no other leader has exposed
+    /// different records below it.
     pub fn acknowledges(
         &mut self,
         id: NodeId,
@@ -108,14 +108,15 @@ impl ReplicaInvariants {
         Ok(())
     }
 
-    /// A follower shows only records that a leader has shown (KIP-392).
+    /// Checks that a follower exposes only records that a leader has exposed (KIP-392).
     pub fn follower_shows(&self, id: NodeId, shown: &[SimulatedRecord]) -> Result<(), Violation> {
         ensure(self.had_unclean() || self.shown.starts_with(shown), || {
             format!("{id} follows and shows what no leader has acknowledged")
         })
     }
 
-    /// A follower truncates its log.
+    /// Checks that a follower does not truncate below its high watermark, unless there was an
+    /// unclean election.
     pub fn cuts(&self, id: NodeId, end: usize, high_watermark: usize) -> Result<(), Violation> {
         ensure(self.had_unclean() || end >= high_watermark, || {
             format!("{id} truncates its log to {end}, below its high watermark {high_watermark}")

@@ -1,4 +1,4 @@
-//! Scenarios, step by step, that random runs reach too rarely.
+//! Scripted scenarios that random runs reach too rarely.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

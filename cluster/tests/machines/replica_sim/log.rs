@@ -18,7 +18,7 @@ pub struct SimulatedLog {
     pub synced: usize,
 }
 
-/// An offset as a number of records.
+/// Converts an offset to a number of records.
 pub fn count(offset: Offset) -> usize {
     usize::try_from(offset.0).unwrap_or(0)
 }
@@ -45,19 +45,19 @@ impl SimulatedLog {
         self.records.starts_with(prefix)
     }
 
-    /// The number of records that both logs have in common at their start.
+    /// Returns the length of the common prefix of both logs.
     pub fn common(&self, other: &[SimulatedRecord]) -> usize {
         self.records.iter().zip(other).take_while(|(own, other)| own == other).count()
     }
 
-    /// The end of the highest epoch that is not above this one.
+    /// Returns the end of the highest epoch that is not above this one.
     pub fn epoch_end(&self, epoch: LeaderEpoch) -> EpochEnd {
         let end = self.records.partition_point(|record| record.epoch <= epoch);
         let epoch = end.checked_sub(1).map_or(LeaderEpoch::NONE, |last| self.records[last].epoch);
         EpochEnd { epoch, end_offset: Offset(end as i64) }
     }
 
-    /// The epoch end at which a follower's log with this end diverges from this log, if it does.
+    /// Returns the epoch end at which a follower's log diverges from this log, if it does.
     pub fn diverges(&self, fetch_offset: Offset, last_epoch: LeaderEpoch) -> Option<EpochEnd> {
         let known = self.epoch_end(last_epoch);
         let is_prefix = fetch_offset == Offset::ZERO

@@ -25,7 +25,7 @@ use world::ReplicaSimulation;
 /// The number of seeds in every `cargo test`.
 const SEEDS: u64 = 200;
 
-/// Runs seeds with a bug of the leader's surroundings.
+/// Runs seeds with a bug in the driver or the controller.
 fn run<R: ReplicaRules>(bug: Bug) -> impl Fn(u64, bool) -> Outcome {
     move |seed, is_traced| {
         let mut world = ReplicaSimulation::<R>::new(seed, bug, is_traced);
@@ -67,7 +67,7 @@ fn nothing_acknowledged_is_lost_while_one_replica_has_a_good_copy() {
     simulation::holds("REPLICA", SEEDS, run_damaged::<KafkaReplicaRules>(Bug::None), &expected);
 }
 
-/// Acknowledged records would be lost, or a partition stay blocked after all faults have ended.
+/// Also checks that no partition stays blocked after all faults have ended.
 #[test]
 fn nothing_acknowledged_is_lost_whatever_happens() {
     let expected = [
@@ -92,7 +92,6 @@ fn nothing_acknowledged_is_lost_whatever_happens() {
     simulation::holds("REPLICA", SEEDS, run::<KafkaReplicaRules>(Bug::None), &expected);
 }
 
-/// A violation could not be reproduced.
 #[test]
 fn a_seed_gives_the_same_run_again() {
     simulation::repeats(run::<KafkaReplicaRules>(Bug::None));
@@ -110,7 +109,6 @@ fn scripted(name: &str, figure: impl Fn(u64) -> Result<(), String>) -> bool {
     script::finds("REPLICA", name, figure)
 }
 
-/// The checkers would not detect violations.
 #[test]
 fn planted_bugs_are_found() {
     let found = [
@@ -170,13 +168,14 @@ fn a_frozen_follower_is_demoted_only_if_writes_continue_without_it() {
     }
 }
 
-/// Scenarios that random runs reach too rarely would not be tested.
+/// Scripted, because random runs reach this scenario too rarely.
 #[test]
 fn a_late_fetch_of_an_earlier_incarnation_acknowledges_nothing() {
     assert_eq!(figures::earlier_incarnation::<KafkaReplicaRules>(), Ok(()));
 }
 
-/// A replica that was in sync alone would lead without records that others acknowledged with it.
+/// The last in-sync replica must not lead without records that were acknowledged together with
+/// others.
 #[test]
 fn the_last_replica_standing_waits_for_a_complete_one() {
     for seed in 0..20 {

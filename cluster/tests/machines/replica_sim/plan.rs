@@ -29,7 +29,7 @@ pub struct ReplicaFaultPlan {
     pub controller_delay: u64,
     /// The longest delay of a proposal in milliseconds, if it is longer than that.
     pub proposal_delay: u64,
-    /// How long a leader waits for the controller's answer, in milliseconds.
+    /// How long a leader waits for the controller's response, in milliseconds.
     pub patience: u64,
     /// The longest delay of new metadata in milliseconds.
     pub metadata_delay: u64,
@@ -60,7 +60,7 @@ pub struct ReplicaFaultPlan {
 }
 
 impl ReplicaFaultPlan {
-    /// The plan of a seed.
+    /// Draws a random plan.
     pub fn draw(rng: &mut Rng) -> Self {
         let is_frail = rng.chance(150);
         let mut of = |list: &[u64]| *rng.pick(list).unwrap_or(&0);
@@ -103,8 +103,8 @@ impl ReplicaFaultPlan {
         if is_frail { plan.frail() } else { plan }
     }
 
-    /// Only the actions of a script, with three brokers of which two must be in sync. Records are
-    /// never synced.
+    /// Returns a plan without random faults, with three brokers of which two must be in sync.
+    /// Records are never synced.
     pub fn scripted(has_eligible: bool) -> Self {
         Self {
             brokers: 3,
@@ -176,8 +176,8 @@ impl ReplicaFaultPlan {
         }
     }
 
-    /// Whether no acknowledged record may be lost. Without eligible leader replicas the last one
-    /// stays in the ISR whatever it has lost, and the partition is only marked.
+    /// Returns whether no acknowledged record may be lost. Without eligible leader replicas, the
+    /// last replica stays in the ISR whatever it has lost, and the partition is only marked.
     pub fn promises(&self) -> bool {
         !self.is_unclean && (self.is_durable || !self.is_reckless && self.has_eligible)
     }

@@ -22,13 +22,12 @@ use crate::replica_sim::plan::ReplicaFaultPlan;
 /// The topic, which has one partition.
 pub const TOPIC: Uuid = Uuid::from_u128(4711 << 64);
 pub const INDEX: PartitionIndex = PartitionIndex(0);
-/// The controller's own clock stands still, so no session times out by itself.
+/// The controller's clock never advances, so no session times out on its own.
 const NOW: MonotonicTime = MonotonicTime(0);
 const CONTROLLER_EPOCH: LeaderEpoch = LeaderEpoch(1);
-/// In a partition change, keeps the leader.
+/// The leader value in a partition change that keeps the current leader.
 const UNCHANGED: NodeId = NodeId(-2);
 
-/// The controller.
 pub struct SimulatedController {
     machine: Controller,
     bug: Bug,
@@ -63,27 +62,27 @@ impl SimulatedController {
         register
     }
 
-    /// The current metadata.
+    /// Returns the current metadata.
     pub fn image(&self) -> Arc<MetadataImage> {
         Arc::new(self.machine.image().clone())
     }
 
-    /// The current state of the partition.
+    /// Returns the current state of the partition.
     pub fn partition(&self) -> &PartitionImage {
         self.machine.image().partition(TOPIC, INDEX).expect("the partition is there")
     }
 
-    /// Whether a broker is registered and not fenced.
+    /// Returns whether a broker is registered and not fenced.
     pub fn is_live(&self, id: NodeId) -> bool {
         self.machine.image().is_live(id)
     }
 
-    /// The broker epoch of a broker.
+    /// Returns a broker's current epoch.
     pub fn epoch_of(&self, id: NodeId) -> Option<BrokerEpoch> {
         self.machine.image().broker(id).map(|broker| broker.epoch)
     }
 
-    /// Makes a decision; returns the answer and whether anything changed.
+    /// Makes a decision, and returns the response and whether anything changed.
     pub fn decide<A>(
         &mut self,
         decide: impl FnOnce(&Controller) -> ControllerDecision<A>,
@@ -191,7 +190,7 @@ impl SimulatedController {
     }
 }
 
-/// The only data directory of a broker.
+/// Returns the id of a broker's only data directory.
 pub fn directory_of(id: NodeId) -> Uuid {
     Uuid::from_u128(1000 + id.0 as u128)
 }

@@ -28,12 +28,12 @@ use crate::replica_sim::register::SimulatedController;
 use crate::simulation::Report;
 use crate::simulation::rng::Rng;
 
-/// How long a follower waits for the answer to a fetch, in milliseconds.
+/// How long a follower waits for a fetch response, in milliseconds.
 const PATIENCE: u64 = 150;
 /// The interval of ticks and heartbeats in milliseconds.
 const TICK: u64 = 25;
 const HEARTBEAT: u64 = 30;
-/// The time without faults in milliseconds, after which everything has to be well.
+/// The time without faults in milliseconds, after which the partition must have recovered.
 const CALM: u64 = 5_500;
 /// The time at the end without producers, in milliseconds.
 const REST: u64 = 1_500;
@@ -60,7 +60,7 @@ enum ReplicaEvent {
         run: u64,
         serial: u64,
     },
-    /// A leader stops waiting for an answer.
+    /// A leader stops waiting for a response.
     GiveUp {
         id: NodeId,
         run: u64,
@@ -68,7 +68,7 @@ enum ReplicaEvent {
     },
     /// A log is synced.
     Sync(NodeId, u64),
-    /// The controller looks for silent brokers.
+    /// The controller checks for silent brokers.
     LookForSilence,
     /// A producer writes records.
     Produce,
@@ -215,8 +215,8 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
         Report { millis: self.now, ..self.report }
     }
 
-    /// Runs with faults and heals. No invariant may be violated, and everything has to be well at
-    /// the end.
+    /// Runs with faults, then heals. No invariant may be violated, and the partition must have
+    /// recovered at the end.
     pub fn run(&mut self) -> Result<(), Violation> {
         loop {
             let Some(((time, _), event)) = self.events.pop_first() else { break };
@@ -286,7 +286,7 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
             ReplicaEvent::Produce => {
                 let pause = self.rng.within(1, 2 * self.plan.produce_interval);
                 self.at(if self.is_calm { 200 } else { pause }, ReplicaEvent::Produce);
-                // At the end everything comes to rest.
+                // Stop producing near the end, so that the replicas can converge.
                 if self.now < self.plan.length + CALM - REST {
                     self.produce()?;
                 }
@@ -331,7 +331,8 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
             self.decide(from, run, message);
             return Ok(());
         }
-        // A request reaches the current run of a process, an answer only the run that asked.
+        // A request reaches the current run of a process, but a response only the run that sent the
+        // request.
         let run = match message {
             ReplicaMessage::Fetch { .. } => self.brokers[&to].run,
             _ => run,
@@ -401,7 +402,7 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
         }
     }
 
-    /// The invariants that hold after every change.
+    /// Checks the invariants that hold after every change.
     fn check(&self) -> Result<(), Violation> {
         let partition = self.register.partition();
         for broker in self.brokers.values() {
@@ -439,7 +440,7 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
         })
     }
 
-    /// The conditions at the end: all brokers run, are in sync, and have all records.
+    /// Checks that at the end all brokers are running, are in sync, and have all records.
     fn check_end(&mut self) -> Result<(), Violation> {
         let partition = self.register.partition().clone();
         ensure(partition.leader != NodeId::NONE, || format!("there is no leader: {partition:?}"))?;

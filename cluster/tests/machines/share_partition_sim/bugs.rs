@@ -13,7 +13,7 @@ impl ShareRules for AnyoneAcknowledges {
     }
 }
 
-/// A record is delivered once more than the limit says.
+/// A record is delivered once more than the limit allows.
 pub enum OneDeliveryMore {}
 
 impl ShareRules for OneDeliveryMore {
@@ -40,7 +40,7 @@ impl ShareRules for EndlessLocks {
     }
 }
 
-/// A lock ends when any other one does.
+/// A lock expires when any other one does.
 pub enum ShortLocks {}
 
 impl ShareRules for ShortLocks {
@@ -49,7 +49,7 @@ impl ShareRules for ShortLocks {
     }
 }
 
-/// An acknowledgement counts with a write that began before it.
+/// An acknowledgement is confirmed by a write that started before it.
 pub enum EarlierWriteCounts {}
 
 impl ShareRules for EarlierWriteCounts {
@@ -58,7 +58,7 @@ impl ShareRules for EarlierWriteCounts {
     }
 }
 
-/// The valid acknowledgements of a refused request count.
+/// The valid acknowledgements in a rejected request take effect.
 pub enum HalfARequest {}
 
 impl ShareRules for HalfARequest {
@@ -67,7 +67,7 @@ impl ShareRules for HalfARequest {
     }
 }
 
-/// The stored start is the end of what was delivered.
+/// The stored start offset advances past all delivered records.
 pub enum StartPassesAll {}
 
 impl ShareRules for StartPassesAll {
@@ -85,7 +85,7 @@ impl ShareRules for FormerMembersKeep {
     }
 }
 
-/// A record counts as finished although that could not be stored.
+/// A record counts as finished although its state could not be stored.
 pub enum FailedWriteCounts {}
 
 impl ShareRules for FailedWriteCounts {
@@ -94,7 +94,7 @@ impl ShareRules for FailedWriteCounts {
     }
 }
 
-/// A dead letter is written although the record may still come back.
+/// A dead letter is written although the record may still be redelivered.
 pub enum EarlyLetters {}
 
 impl ShareRules for EarlyLetters {

@@ -1,4 +1,4 @@
-//! The dead letters: which there are, and which there should be.
+//! Tracks the dead letters that were written and those that are expected.
 
 use std::collections::BTreeSet;
 
@@ -11,16 +11,16 @@ use crate::share_partition_sim::store::StateStore;
 
 #[derive(Default)]
 pub struct LetterBox {
-    /// Those that the machine wants to have written.
+    /// The dead letters that the machine has requested to be written.
     pub begun: Option<Vec<DeadLetters>>,
-    /// The records that have a letter.
+    /// The records that have a dead letter.
     written: BTreeSet<i64>,
     /// The records that need one.
     needed: BTreeSet<i64>,
 }
 
 impl LetterBox {
-    /// The machine asks for letters.
+    /// Handles the machine's request to write dead letters.
     pub fn begin(
         &mut self,
         letters: Vec<DeadLetters>,
@@ -35,8 +35,7 @@ impl LetterBox {
                 }
                 match store.state(offset) {
                     Some(DeliveryState::Archiving) => _ = self.needed.insert(offset),
-                    // A member has finished it, was told that this was not stored, and has rejected
-                    // it then.
+                    // A member finished it, learned that this was not stored, and then rejected it.
                     Some(state) if state.is_over() => {}
                     _ => return Err(format!("{offset} may still come back, and gets a letter")),
                 }
@@ -48,18 +47,19 @@ impl LetterBox {
         }
     }
 
-    /// Letters of records before this offset are written.
+    /// Marks the dead letters of records before this offset as written.
     pub fn write(&mut self, letters: &[DeadLetters], end: i64) {
         let offsets = letters.iter().flat_map(|letters| letters.span.start.0..letters.span.end.0);
         self.written.extend(offsets.filter(|offset| *offset < end));
     }
 
-    /// The group has no dead letters any more.
+    /// Drops the expected dead letters, because the group no longer uses a dead-letter queue.
     pub fn waive(&mut self) {
         self.needed.clear();
     }
 
-    /// A record with a letter is never delivered, and one that needs a letter is not passed over.
+    /// Checks that a dead-lettered record is never delivered, and that one that needs a dead letter
+    /// is not skipped.
     pub fn check(&self, start: i64, log: &SimulatedLog, model: &Model) -> Result<(), String> {
         let lacks = |offset: &&i64| log.is_record(**offset) && !self.written.contains(*offset);
         if let Some(lost) = self.needed.range(..start).find(lacks) {

@@ -8,7 +8,7 @@ use milena_protocol::ids::Offset;
 
 use crate::simulation::rng::Rng;
 
-/// The largest batch.
+/// The maximum number of records per batch.
 const MAX_RECORDS: u64 = 12;
 
 #[derive(Default)]
@@ -37,12 +37,12 @@ impl SimulatedLog {
         self.is_record.resize(self.end as usize, is_for_consumers);
     }
 
-    /// Whether there is a record for consumers.
+    /// Returns whether the offset has a record that is visible to consumers.
     pub fn is_record(&self, offset: i64) -> bool {
         offset >= self.start && self.is_record.get(offset as usize).copied().unwrap_or(false)
     }
 
-    /// The batches that overlap with a range; the one behind it if there is none.
+    /// Returns the batches that overlap a range, or the next batch if there is none.
     pub fn read(&self, range: Range<Offset>, most: usize) -> Vec<LogBatch> {
         let found = self.batches.iter().skip_while(|batch| batch.end <= range.start);
         let mut found = found.copied().take(most);
@@ -50,7 +50,7 @@ impl SimulatedLog {
         first.into_iter().chain(found.take_while(|batch| batch.first < range.end)).collect()
     }
 
-    /// The batch of a record.
+    /// Returns the batch that contains an offset.
     pub fn batch_of(&self, offset: i64) -> Option<&LogBatch> {
         self.batches.iter().find(|batch| (batch.first.0..batch.end.0).contains(&offset))
     }

@@ -28,7 +28,6 @@ fn run<R: ShareRules>(seed: u64, is_traced: bool) -> Outcome {
     (world.report(), violation)
 }
 
-/// Records of a queue would be lost, or be with two consumers at a time.
 #[test]
 fn every_record_is_finished_once_and_held_by_one_member() {
     let expected = [
@@ -53,7 +52,6 @@ fn every_record_is_finished_once_and_held_by_one_member() {
     simulation::holds("SHARE_PARTITION", SEEDS, run::<KafkaShareRules>, &expected);
 }
 
-/// A violation could not be reproduced.
 #[test]
 fn a_seed_gives_the_same_run_again() {
     simulation::repeats(run::<KafkaShareRules>);
@@ -63,7 +61,6 @@ fn found<R: ShareRules>(name: &str) -> bool {
     simulation::finds("SHARE_PARTITION", name, run::<R>)
 }
 
-/// The checks would not detect violations.
 #[test]
 fn planted_bugs_are_found() {
     let found = [

@@ -1,4 +1,4 @@
-//! What should happen, with one entry for each offset.
+//! The reference model, with one entry for each offset.
 
 use milena_cluster::share::partition::{AcknowledgeType, ShareSettings};
 use milena_cluster::share::state::DeliveryState;
@@ -21,7 +21,7 @@ pub enum Phase {
         /// Whether it gets a dead letter.
         is_rejected: bool,
     },
-    /// Delivered too often, which is being written, or waits for the next write.
+    /// Over the delivery limit. That is being written, or waits for the next write.
     GivenUp {
         is_written: bool,
     },
@@ -34,7 +34,7 @@ pub enum Phase {
 pub struct Entry {
     pub count: i16,
     pub phase: Phase,
-    /// Who has released it, and until when others go first.
+    /// The member that released it, and until when other members have priority.
     pub returned_by: Option<(usize, u64)>,
 }
 
@@ -50,7 +50,7 @@ impl Model {
         Self { entries: Vec::new(), settings }
     }
 
-    /// Looks at records that nobody has seen.
+    /// Extends the model with new records up to `end`.
     pub fn grow(&mut self, end: i64) {
         self.entries.resize(self.entries.len().max(end as usize), NEW);
     }
@@ -59,7 +59,7 @@ impl Model {
         self.entries.get(offset as usize).copied().unwrap_or(NEW)
     }
 
-    /// The state that a new leader should have.
+    /// Resets the model to the state that a new leader should have.
     pub fn restore(&mut self, store: &StateStore, log: &SimulatedLog) {
         for (offset, entry) in self.entries.iter_mut().enumerate() {
             let offset = offset as i64;
@@ -77,7 +77,7 @@ impl Model {
         }
     }
 
-    /// The records that are not finished, and those that wait for their dead letter only.
+    /// Counts the unfinished records, and those that only wait for their dead letter.
     pub fn unfinished(&self, log: &SimulatedLog, end: i64) -> (i64, i64) {
         let (mut open, mut archiving) = (0, 0);
         for offset in (0..end).filter(|offset| log.is_record(*offset)) {
@@ -92,7 +92,7 @@ impl Model {
         (open, archiving)
     }
 
-    /// Whether nobody gets a record any more.
+    /// Returns whether a record will not be delivered any more.
     pub fn is_given_up(&self, offset: i64) -> bool {
         let phase = self.entry(offset).phase;
         matches!(phase, Phase::GivenUp { .. } | Phase::Archiving | Phase::Finished)
@@ -197,7 +197,7 @@ impl Model {
         }
     }
 
-    /// The letters of these records are written.
+    /// Marks the dead letters of these records as written.
     pub fn archive(&mut self, offsets: impl Iterator<Item = i64>) {
         for offset in offsets {
             if let Some(entry) = self.entries.get_mut(offset as usize)

@@ -14,7 +14,7 @@ pub struct StateStore {
 }
 
 impl StateStore {
-    /// The higher delivery count and state win.
+    /// Applies a change. The higher delivery count and state win.
     pub fn write(&mut self, change: &ShareStateChange) {
         for batch in &change.batches {
             for offset in batch.first.0..=batch.last.0 {
@@ -27,23 +27,23 @@ impl StateStore {
         self.entries = self.entries.split_off(&self.start);
     }
 
-    /// Whether a record will not be delivered by a new leader.
+    /// Returns whether a record will not be delivered by a new leader.
     pub fn is_finished(&self, offset: i64) -> bool {
         let entry = self.entries.get(&offset);
         offset < self.start || entry.is_some_and(|(_, state)| *state != DeliveryState::Available)
     }
 
-    /// What is stored of a record.
+    /// Returns the stored state of a record.
     pub fn state(&self, offset: i64) -> Option<DeliveryState> {
         self.entries.get(&offset).map(|(_, state)| *state)
     }
 
-    /// How often a record was delivered.
+    /// Returns the stored delivery count of a record.
     pub fn count(&self, offset: i64) -> i16 {
         self.entries.get(&offset).map_or(0, |(count, _)| *count)
     }
 
-    /// The state for a new leader.
+    /// Reads the state for a new leader.
     pub fn read(&mut self) -> ShareState {
         self.leader_epoch += 1;
         let mut batches: Vec<StateBatch> = Vec::new();

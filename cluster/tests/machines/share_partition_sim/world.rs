@@ -22,15 +22,15 @@ use crate::share_partition_sim::store::StateStore;
 use crate::simulation::Report;
 use crate::simulation::rng::Rng;
 
-/// How many things happen while times are bad.
+/// The number of steps with faults.
 const BAD_STEPS: usize = 300;
-/// Within so many rounds without faults all records have to be finished.
+/// The number of fault-free rounds within which all records must be finished.
 const HEALING_ROUNDS: usize = 2_000;
 const MEMBERS: usize = 4;
-/// The largest batch of the log.
+/// The maximum number of records in a batch of the log.
 const LARGEST_BATCH: i64 = 12;
 
-/// A request that waits for its answer.
+/// A request that awaits its response.
 struct Request {
     member: usize,
     acknowledgements: Vec<Acknowledgement>,
@@ -45,7 +45,7 @@ pub struct SharePartitionSimulation<R: ShareRules> {
     store: StateStore,
     machine: SharePartition<R>,
     model: Model,
-    /// What each member believes to have.
+    /// The records that each member believes it holds.
     members: [Vec<Range<i64>>; MEMBERS],
     requests: BTreeMap<u64, Request>,
     last_request: u64,
@@ -53,7 +53,7 @@ pub struct SharePartitionSimulation<R: ShareRules> {
     letters: LetterBox,
     /// Records that a member has finished, or that were delivered too often.
     ended: BTreeSet<i64>,
-    /// Records whose end was confirmed to a member.
+    /// Records whose completion was confirmed to a member.
     confirmed: BTreeSet<i64>,
     is_traced: bool,
     report: Report,
@@ -134,7 +134,7 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
         *self.report.met.entry(what).or_default() += 1;
     }
 
-    /// One random event.
+    /// Performs one random event.
     fn chance(&mut self) -> Result<(), String> {
         let member = self.rng.below(MEMBERS as u64) as usize;
         match self.rng.below(100) {
@@ -162,7 +162,7 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
         }
     }
 
-    /// One round in which nothing fails, and everybody accepts what it gets.
+    /// Runs one fault-free round in which every member accepts what it receives.
     fn heal(&mut self) -> Result<(), String> {
         if self.write.is_some() {
             self.finish_write(true, true)?;
@@ -181,7 +181,7 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
         self.pass_time(5_000)
     }
 
-    /// Steps the machine. The model follows before the outputs are looked at.
+    /// Steps the machine. The model is updated before the outputs are checked.
     fn step(
         &mut self,
         input: ShareInput,
@@ -261,7 +261,7 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
         Ok(())
     }
 
-    /// Checks what a member got.
+    /// Checks the records that a member acquired.
     fn take(
         &mut self,
         member: usize,
@@ -335,7 +335,7 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
         Ok(())
     }
 
-    /// Records that came back often are delivered alone, in ever smaller parts.
+    /// Checks that frequently redelivered records are delivered separately, in ever smaller groups.
     fn check_parts(
         &mut self,
         acquired: &[AcquiredRange],
@@ -363,7 +363,8 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
         }
     }
 
-    /// A member answers for some of what it has, and sometimes for what it does not have.
+    /// Makes a member acknowledge some of the records that it holds, and sometimes ones that it
+    /// does not.
     fn acknowledge(&mut self, member: usize) -> Result<(), String> {
         let mut held = std::mem::take(&mut self.members[member]);
         held.sort_by_key(|span| span.start);
@@ -442,7 +443,7 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
         }
     }
 
-    /// The answer that a request should get.
+    /// Returns the expected response to a request.
     fn expected(&self, member: usize, request: &[Acknowledgement]) -> Result<(), ErrorCode> {
         for Acknowledgement { span, kind } in request {
             if span.end > self.machine.end() {
@@ -458,7 +459,7 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
         Ok(())
     }
 
-    /// What a member is told must be stored.
+    /// Checks that whatever is confirmed to a member has been stored.
     fn answered(
         &mut self,
         AcknowledgeId(id): AcknowledgeId,
@@ -534,7 +535,7 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
         self.write_letters(is_ok)
     }
 
-    /// Ends the writing of letters: some of them are there, and fewer are known to be.
+    /// Completes a dead-letter write, in which only some may be written and fewer confirmed.
     fn write_letters(&mut self, is_ok: bool) -> Result<(), String> {
         let Some(letters) = self.letters.begun.take() else { return Ok(()) };
         let [first, .., end] = [letters.first(), letters.last()]
@@ -589,7 +590,7 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
         Ok(())
     }
 
-    /// Another broker leads. A write may still arrive.
+    /// Fails over to another leader. A pending write may still arrive.
     fn change_leader(&mut self) -> Result<(), String> {
         if let Some(change) = self.write.take()
             && self.rng.chance(500)
@@ -637,7 +638,7 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
         Ok(())
     }
 
-    /// No record is passed over, here or in the stored state.
+    /// Checks that no record is skipped, in memory or in the stored state.
     fn check_start(&self) -> Result<(), String> {
         for start in [self.machine.start().0, self.store.start] {
             let is_lost = |at: &i64| self.log.is_record(*at) && !self.ended.contains(at);

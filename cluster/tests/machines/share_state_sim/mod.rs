@@ -1,4 +1,4 @@
-//! Simulates a share coordinator with its log under refused writes, restarts and deleted topics.
+//! Simulates a share coordinator with its log under rejected writes, restarts and deleted topics.
 //! Its states are compared with a model that has one entry for each offset.
 //!
 //! A seed determines the whole run: `SHARE_STATE_SEEDS=N` runs that many, `SHARE_STATE_SEED=S`
@@ -33,7 +33,7 @@ fn run_with(bug: DriverBug, seed: u64, is_traced: bool) -> Outcome {
     (world.report, violation)
 }
 
-/// Records would be delivered again that a consumer has accepted, or never be delivered at all.
+/// A wrong state would redeliver accepted records, or never deliver others.
 #[test]
 fn states_are_what_was_written_after_every_restart() {
     let expected = [
@@ -50,13 +50,11 @@ fn states_are_what_was_written_after_every_restart() {
     simulation::holds("SHARE_STATE", SEEDS, run, &expected);
 }
 
-/// A violation could not be reproduced.
 #[test]
 fn a_seed_gives_the_same_run_again() {
     simulation::repeats(run);
 }
 
-/// The checks would not detect violations.
 #[test]
 fn planted_bugs_are_found() {
     for bug in [DriverBug::DeletesTooMuch, DriverBug::ForgetsTheLastRecord] {
@@ -66,7 +64,7 @@ fn planted_bugs_are_found() {
     }
 }
 
-/// The state of an offset would be lost or doubled, or the list of ranges grow without need.
+/// No offset's state is lost or duplicated, and the list of ranges stays minimal.
 #[test]
 fn merged_ranges_are_those_of_a_model_with_one_entry_for_each_offset() {
     for seed in 0..5_000 {
@@ -87,7 +85,7 @@ fn merged_ranges_are_those_of_a_model_with_one_entry_for_each_offset() {
     }
 }
 
-/// An offset at the end of the number range would stop the coordinator.
+/// The maximum offset must not crash the coordinator.
 #[test]
 fn ranges_reach_to_the_last_offset() {
     let batch = |first, state| StateBatch {
@@ -102,7 +100,7 @@ fn ranges_reach_to_the_last_offset() {
     assert_eq!(merged[1], accepted);
 }
 
-/// A leader that was replaced, or a group that was reset, would change the new state.
+/// A replaced leader, or a group from before a reset, must not change the new state.
 #[test]
 fn older_leaders_and_older_groups_are_refused() {
     let mut world = ShareStateSimulation::new(0, false);
@@ -135,7 +133,7 @@ fn older_leaders_and_older_groups_are_refused() {
     }
 }
 
-/// The answer to the first request was lost: what consumers have accepted since would come again.
+/// If the first response was lost, the retry must not cause accepted records to be redelivered.
 #[test]
 fn a_repeated_creation_keeps_the_state() {
     let mut world = ShareStateSimulation::new(0, false);
@@ -149,7 +147,7 @@ fn a_repeated_creation_keeps_the_state() {
     assert_eq!(world.ask(&key, ShareStateAsk::Read(LeaderEpoch(0))), Ok(before));
 }
 
-/// A queue that nobody reads would keep every change of all others on disk.
+/// A queue that nobody reads must not keep every change of all other queues on disk.
 #[test]
 fn an_idle_state_does_not_hold_the_log() {
     let mut world = ShareStateSimulation::new(0, false);

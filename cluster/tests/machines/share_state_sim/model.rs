@@ -42,7 +42,7 @@ impl Model {
     }
 }
 
-/// Up to eight batches, in any order, which may overlap.
+/// Generates up to eight batches, in any order, which may overlap.
 pub fn random_batches(rng: &mut Rng) -> Vec<StateBatch> {
     let states = [DeliveryState::Available, DeliveryState::Acknowledged, DeliveryState::Archived];
     let mut batches: Vec<StateBatch> = Vec::new();

@@ -30,20 +30,20 @@ const STEPS: usize = 400;
 const PARTITIONS: u64 = 4;
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(300);
 const STATES_TOPIC: Uuid = Uuid::from_u128(1 << 64);
-/// The partition of the states' topic that the coordinator leads.
+/// The partition of the state topic that the coordinator leads.
 const OWN: PartitionIndex = PartitionIndex(0);
 
 /// A bug of the driver, to test the checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DriverBug {
     None,
-    /// One record more is deleted than may be.
+    /// One record too many is deleted.
     DeletesTooMuch,
     /// The last record is not read again after a restart.
     ForgetsTheLastRecord,
 }
 
-/// What is known of a share partition, with one entry for each offset.
+/// The expected state of a share partition, with one entry for each offset.
 #[derive(Clone, Debug)]
 struct Expected {
     state_epoch: i32,
@@ -59,7 +59,7 @@ pub struct ShareStateSimulation {
     machine: ShareCoordinator,
     log: VecDeque<CoordinatorRecord>,
     log_start: Offset,
-    /// Whether appends are refused.
+    /// Whether appends are rejected.
     is_read_only: bool,
     now: ClockReading,
     image: Arc<MetadataImage>,
@@ -67,14 +67,14 @@ pub struct ShareStateSimulation {
     pub bug: DriverBug,
 }
 
-/// Every share partition has a topic of its own.
+/// Returns the key of a share partition. Each has its own topic.
 pub fn key(index: u64) -> SharePartitionKey {
     let group = if index.is_multiple_of(2) { "even" } else { "odd" }.into();
     let topic_id = Uuid::from_u128((100 + u128::from(index)) << 64);
     SharePartitionKey { group, topic_id, partition: PartitionIndex(0) }
 }
 
-/// A record is accepted.
+/// Builds a change that accepts one record.
 pub fn change(state_epoch: i32, leader_epoch: i32) -> ShareStateChange {
     let (first, last) = (Offset(3), Offset(3));
     let batch = StateBatch { first, last, state: DeliveryState::Acknowledged, delivery_count: 1 };
@@ -239,7 +239,7 @@ impl ShareStateSimulation {
         Ok(())
     }
 
-    /// Asks the coordinator, and executes what it wants.
+    /// Sends a request to the coordinator and executes its outputs.
     pub fn ask(
         &mut self,
         key: &SharePartitionKey,
@@ -252,7 +252,7 @@ impl ShareStateSimulation {
         self.execute(outputs).expect("every request is answered at once")
     }
 
-    /// Lets the time for upkeep come.
+    /// Advances the clock to the next periodic maintenance.
     pub fn upkeep(&mut self) {
         self.now.instant = self.machine.deadline().expect("there is always a next upkeep");
         let mut outputs = Vec::new();
@@ -305,7 +305,7 @@ impl ShareStateSimulation {
         self.log.len()
     }
 
-    /// Has a new coordinator read the log.
+    /// Replaces the coordinator with a new one that loads the log.
     pub fn load(&mut self) {
         self.machine = machine(&mut self.rng);
         let unread = usize::from(self.bug == DriverBug::ForgetsTheLastRecord);

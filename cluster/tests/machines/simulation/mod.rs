@@ -60,7 +60,7 @@ pub fn quietly(run: impl FnOnce() -> Result<(), String>) -> Result<(), String> {
     })
 }
 
-/// The value of an environment variable of a simulation.
+/// Reads a numeric environment variable of a simulation.
 pub fn number(simulation: &str, what: &str) -> Option<u64> {
     let name = format!("{simulation}_{what}");
     let text = std::env::var(&name).ok()?;
@@ -111,7 +111,7 @@ pub fn repeats(run: impl Fn(u64, bool) -> Outcome) {
     }
 }
 
-/// Whether a planted bug is found; prints the result.
+/// Returns whether a planted bug is found, and prints the result.
 pub fn finds(simulation: &str, bug: &str, run: impl Fn(u64, bool) -> Outcome) -> bool {
     let seeds = number(simulation, "BUG_SEEDS");
     let mut findings = Vec::new();

@@ -2,8 +2,9 @@
 
 use crate::simulation::{self, Report, quietly};
 
-/// Whether a script finds a planted bug; prints the result. A seed varies what the script leaves
-/// open. Runs in which the script does not reach its scenario ("no figure") prove nothing.
+/// Returns whether a script finds a planted bug, and prints the result. A seed varies what the
+/// script leaves open. Runs in which the script does not reach its scenario ("no figure") prove
+/// nothing.
 pub fn finds(simulation: &str, bug: &str, script: impl Fn(u64) -> Result<(), String>) -> bool {
     simulation::finds(simulation, bug, |seed, _| {
         let violation = quietly(|| script(seed)).err();

@@ -15,7 +15,7 @@ const DONE_V1: ProducerResult = Ok(ProducerIdentity {
 const WRONG_STATE: ProducerResult = Err(ErrorCode::INVALID_TXN_STATE);
 const FENCED: ProducerResult = Err(ErrorCode::PRODUCER_FENCED);
 
-/// A producer would wait for all markers, or get its answer before the decision is in the log.
+/// A producer gets its response once the decision is in the log, without waiting for the markers.
 #[test]
 fn the_answer_follows_the_decision_and_precedes_the_markers() {
     let mut node = TransactionFixture::new();
@@ -33,7 +33,7 @@ fn the_answer_follows_the_decision_and_precedes_the_markers() {
     assert!(node.known().partitions.is_empty());
 }
 
-/// The epoch would change without an older client's knowledge, or its retry be refused.
+/// An older client cannot learn of an epoch change, and its retry must succeed.
 #[test]
 fn version_1_keeps_the_epoch_and_repeats_the_answer() {
     let mut node = TransactionFixture::new();
@@ -63,7 +63,7 @@ fn version_1_keeps_the_epoch_and_repeats_the_answer() {
     assert_eq!(stranger, Err(ErrorCode::INVALID_PRODUCER_ID_MAPPING));
 }
 
-/// A node whose producer (epoch 5) has just ended a transaction, or none.
+/// Builds a node whose producer (epoch 5) has just ended a transaction, or has had none.
 fn ended(is_commit: Option<bool>) -> TransactionFixture {
     let mut node = TransactionFixture::new();
     let mut holder = node.begin();
@@ -83,7 +83,7 @@ fn ended(is_commit: Option<bool>) -> TransactionFixture {
     node
 }
 
-/// A retry would end the next transaction, or the end of the next one count as a retry.
+/// A retry must not end the next transaction, nor the next EndTxn count as a retry.
 #[test]
 fn version_2_tells_a_retry_from_the_next_end_by_the_epoch() {
     let (retry, current) = (producer(FIRST, 4), producer(FIRST, 5));
@@ -107,8 +107,8 @@ fn version_2_tells_a_retry_from_the_next_end_by_the_epoch() {
     }
 }
 
-/// A client that missed the answer to its commit would not learn its epoch until the markers are
-/// written.
+/// A client that missed the response to its commit learns its epoch without waiting for the
+/// markers.
 #[test]
 fn a_retry_gets_the_decision_at_once() {
     let mut node = TransactionFixture::new();
@@ -122,7 +122,7 @@ fn a_retry_gets_the_decision_at_once() {
     assert_eq!(node.markers.len(), 1);
 }
 
-/// A producer whose epochs are exhausted could not continue, or would reuse an epoch.
+/// A producer whose epochs are exhausted must be able to continue without reusing one.
 #[test]
 fn the_last_epochs_transaction_ends_with_another_id() {
     let mut node = TransactionFixture::new();
@@ -149,7 +149,7 @@ fn the_last_epochs_transaction_ends_with_another_id() {
 
 const FENCED_BY_ID: ProducerResult = Err(ErrorCode::INVALID_PRODUCER_ID_MAPPING);
 
-/// The abort of an empty transaction would never complete, or keep the epoch.
+/// Also checks that the abort bumps the epoch.
 #[test]
 fn an_empty_abort_completes_at_once() {
     let mut node = TransactionFixture::new();
@@ -164,7 +164,7 @@ fn an_empty_abort_completes_at_once() {
     assert_eq!(node.now_answered(5, init(None)), Ok(producer(FIRST, 2)));
 }
 
-/// A producer that an older client fenced would get that client's epoch, as in Kafka.
+/// Kafka gives a producer that an older client fenced that client's epoch. Milena must not.
 #[test]
 fn a_fenced_producer_does_not_get_the_epoch_of_an_older_client() {
     let mut node = TransactionFixture::new();

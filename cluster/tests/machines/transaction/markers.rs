@@ -7,7 +7,7 @@ use milena_protocol::error_code::ErrorCode;
 
 use crate::transaction::node::{TransactionFixture, add, end, partition};
 
-/// A node that has just committed a transaction with three partitions.
+/// Builds a node that has just committed a transaction with three partitions.
 fn committed() -> TransactionFixture {
     let mut node = TransactionFixture::new();
     let holder = node.begin();
@@ -16,7 +16,7 @@ fn committed() -> TransactionFixture {
     node
 }
 
-/// A partition without a leader would never get its marker.
+/// A partition without a leader must eventually get its marker.
 #[test]
 fn only_failed_markers_are_written_again() {
     let mut node = committed();
@@ -42,7 +42,7 @@ fn only_failed_markers_are_written_again() {
     assert_eq!(node.state(), TransactionState::CompleteCommit);
 }
 
-/// A transaction would never complete if a topic was deleted, or if a partition has a newer epoch.
+/// A transaction completes even if a topic was deleted or a partition has a newer epoch.
 #[test]
 fn partitions_that_need_no_marker_are_skipped() {
     let mut node = committed();
@@ -56,7 +56,6 @@ fn partitions_that_need_no_marker_are_skipped() {
     assert_eq!(node.state(), TransactionState::CompleteCommit);
 }
 
-/// A new coordinator would forget the decisions of its predecessor.
 #[test]
 fn a_new_coordinator_writes_the_markers_again() {
     let mut node = committed();
@@ -73,7 +72,7 @@ fn a_new_coordinator_writes_the_markers_again() {
     assert!(node.markers.is_empty());
 }
 
-/// A lost report would leave a transaction incomplete for ever.
+/// A lost report must not leave a transaction incomplete for ever.
 #[test]
 fn without_a_report_the_markers_are_written_again() {
     let mut node = committed();
@@ -89,7 +88,7 @@ fn without_a_report_the_markers_are_written_again() {
     assert_eq!(node.state(), TransactionState::CompleteCommit);
 }
 
-/// With version 1 a late marker would end the next transaction.
+/// With version 1, a late marker could end the next transaction.
 #[test]
 fn with_version_1_attempts_do_not_overlap() {
     let mut node = TransactionFixture::new();
@@ -113,7 +112,7 @@ fn with_version_1_attempts_do_not_overlap() {
     assert_eq!(node.state(), TransactionState::CompleteCommit);
 }
 
-/// With version 1 the epoch stays the same, so a late report would complete a transaction without
+/// With version 1 the epoch stays the same, so a late report could complete a transaction without
 /// markers.
 #[test]
 fn a_report_counts_only_for_its_own_transaction() {
@@ -136,7 +135,7 @@ fn a_report_counts_only_for_its_own_transaction() {
     assert_eq!(node.state(), TransactionState::CompleteAbort);
 }
 
-/// The same after a restart, with a report to the previous coordinator.
+/// Covers a report to the previous coordinator.
 #[test]
 fn a_report_from_before_a_restart_counts_only_for_its_own_transaction() {
     let mut node = TransactionFixture::new();
@@ -160,8 +159,8 @@ fn a_report_from_before_a_restart_counts_only_for_its_own_transaction() {
     }
 }
 
-/// With version 1 the next transaction could start while a marker of the new coordinator is in
-/// flight, which would then end it.
+/// Otherwise, with version 1, the next transaction could start while a marker of the new
+/// coordinator is in flight, which would then end it.
 #[test]
 fn reports_to_the_previous_coordinator_do_not_count() {
     let mut node = TransactionFixture::new();

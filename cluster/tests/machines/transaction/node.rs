@@ -28,7 +28,7 @@ use milena_protocol::ids::{
 pub const ID: &str = "txn-1";
 /// The first producer id that the node assigns.
 pub const FIRST: i64 = 4000;
-/// The wall-clock time at which a test begins.
+/// The wall-clock time at which a test starts.
 pub const BEGIN: u64 = 1_700_000_000_000;
 pub const PATIENCE: Duration = Duration::from_secs(5);
 pub const TIMEOUT_MS: i32 = 60_000;
@@ -38,10 +38,10 @@ pub struct TransactionFixture {
     pub machine: TransactionCoordinator,
     pub log: Vec<CoordinatorRecord>,
     pub settings: TransactionSettings,
-    /// Milliseconds since the test began.
+    /// Milliseconds since the start of the test.
     pub now: u64,
     pub epoch: i32,
-    /// Whether appends are refused.
+    /// Whether appends are rejected.
     pub is_read_only: bool,
     pub answers: BTreeMap<RequestTicket, TransactionResponse>,
     /// Markers that were requested and are not reported yet.
@@ -157,7 +157,7 @@ impl TransactionFixture {
         self.producer_ids = id;
     }
 
-    /// Sends a request, and again with a producer id if one is needed. The answer may come later.
+    /// Sends a request, and again with a producer id if one is needed. The response may come later.
     pub fn ask(&mut self, version: i16, ask: ProducerRequest) -> RequestTicket {
         let asked = DeferrableRequest { version, max_wait: PATIENCE, fresh_producer_id: None, ask };
         let ticket = self.request(TransactionRequest::Ask(asked.clone()));
@@ -169,7 +169,7 @@ impl TransactionFixture {
         self.request(TransactionRequest::Ask(DeferrableRequest { fresh_producer_id, ..asked }))
     }
 
-    /// The answer to a request in short: the producer or the error code.
+    /// Summarises the response to a request as the producer or the error code.
     pub fn answered(&self, ticket: RequestTicket) -> Option<ProducerResult> {
         Some(match self.answers.get(&ticket)? {
             TransactionResponse::InitProducerId(answer) => {

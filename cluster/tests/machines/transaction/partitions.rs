@@ -7,7 +7,7 @@ use crate::transaction::node::{
     FIRST, TransactionFixture, add, add_offsets, end, partition, producer, verify,
 };
 
-/// A fenced producer could add partitions to a transaction, or its holder could not.
+/// The current producer can add partitions, and a fenced one cannot.
 #[test]
 fn only_the_holder_adds_partitions() {
     let mut node = TransactionFixture::new();
@@ -29,7 +29,7 @@ fn only_the_holder_adds_partitions() {
     assert_eq!(node.known().client_version, 0);
 }
 
-/// Every batch of a transaction would cost a record.
+/// Avoids one coordinator record per batch of a transaction.
 #[test]
 fn known_partitions_cause_no_record() {
     let mut node = TransactionFixture::new();
@@ -43,7 +43,7 @@ fn known_partitions_cause_no_record() {
     assert_eq!(node.known().client_version, 2);
 }
 
-/// The timeout would start with the last partition instead of the first.
+/// The timeout starts with the first partition, not the last.
 #[test]
 fn a_transaction_begins_with_its_first_partition() {
     let mut node = TransactionFixture::new();
@@ -56,7 +56,6 @@ fn a_transaction_begins_with_its_first_partition() {
     assert_eq!(node.known().updated_at.0, began.0 + 500);
 }
 
-/// Offsets would be committed outside their transaction.
 #[test]
 fn a_groups_offsets_are_a_partition_of_the_transaction() {
     let mut node = TransactionFixture::new();
@@ -68,7 +67,7 @@ fn a_groups_offsets_are_a_partition_of_the_transaction() {
     assert_eq!(node.now_answered(1, other), Err(ErrorCode::INVALID_PRODUCER_EPOCH));
 }
 
-/// Records could be written to a partition that gets no marker.
+/// Records must not be written to a partition that gets no marker.
 #[test]
 fn verification_checks_partitions_and_adds_none() {
     let mut node = TransactionFixture::new();
@@ -87,7 +86,7 @@ fn verification_checks_partitions_and_adds_none() {
     assert_eq!(fenced, Err(ErrorCode::PRODUCER_FENCED));
 }
 
-/// Delayed records of an ended transaction would enter the next one.
+/// Delayed records of an ended transaction must not enter the next one.
 #[test]
 fn an_ended_transaction_accepts_no_partitions() {
     let mut node = TransactionFixture::new();

@@ -10,7 +10,6 @@ use crate::transaction::node::{
     FIRST, ID, PATIENCE, TransactionFixture, add, end, init, init_with, producer,
 };
 
-/// Two producers would share an epoch, or one would never get a producer id.
 #[test]
 fn every_producer_has_an_epoch_of_its_own() {
     let mut node = TransactionFixture::new();
@@ -24,7 +23,6 @@ fn every_producer_has_an_epoch_of_its_own() {
     assert_eq!(fenced, Err(ErrorCode::PRODUCER_FENCED));
 }
 
-/// Producer ids would be allocated without need, or be missing.
 #[test]
 fn a_producer_id_is_requested_only_if_needed() {
     let mut node = TransactionFixture::new();
@@ -43,7 +41,7 @@ fn a_producer_id_is_requested_only_if_needed() {
     assert_eq!(node.answered(ticket), Some(Ok(producer(77, 1))));
 }
 
-/// Invalid requests would be accepted, or a transaction could stay open for ever.
+/// Includes timeouts that would let a transaction stay open for ever.
 #[test]
 fn invalid_requests_are_refused() {
     let mut node = TransactionFixture::new();
@@ -57,7 +55,7 @@ fn invalid_requests_are_refused() {
     assert_eq!(node.now_answered(5, init(Some(producer(-1, 0)))), invalid);
 }
 
-/// A producer that continues after an error would be fenced, or a fenced one could continue.
+/// A producer can continue after an error, but a fenced one cannot.
 #[test]
 fn a_producer_continues_only_with_its_own_epoch() {
     let mut node = TransactionFixture::new();
@@ -66,13 +64,13 @@ fn a_producer_continues_only_with_its_own_epoch() {
     assert_eq!(node.now_answered(5, other_id.clone()), Err(ErrorCode::PRODUCER_FENCED));
     assert_eq!(node.now_answered(3, other_id), Err(ErrorCode::INVALID_PRODUCER_EPOCH));
     assert_eq!(node.now_answered(5, init(Some(first))), Ok(producer(FIRST, 1)));
-    // The answer was lost: the same request gets the same answer.
+    // The response was lost: the same request gets the same response.
     assert_eq!(node.now_answered(5, init(Some(first))), Ok(producer(FIRST, 1)));
     assert_eq!(node.now_answered(5, init(Some(producer(FIRST, 1)))), Ok(producer(FIRST, 2)));
     assert_eq!(node.now_answered(5, init(Some(first))), Err(ErrorCode::PRODUCER_FENCED));
 }
 
-/// A producer and its successor would write with the same epoch.
+/// A producer and its successor must not write with the same epoch.
 #[test]
 fn an_epoch_of_another_producer_is_not_repeated() {
     let mut node = TransactionFixture::new();
@@ -81,7 +79,7 @@ fn an_epoch_of_another_producer_is_not_repeated() {
     assert_eq!(node.now_answered(5, init(Some(first))), Err(ErrorCode::PRODUCER_FENCED));
 }
 
-/// A transactional id whose epochs are exhausted would start them again, or be stuck.
+/// A transactional id whose epochs are exhausted must neither reuse them nor get stuck.
 #[test]
 fn an_id_without_epochs_left_is_replaced() {
     let mut node = TransactionFixture::new();
@@ -91,13 +89,12 @@ fn an_id_without_epochs_left_is_replaced() {
     }
     assert_eq!(last, producer(FIRST, 32766));
     assert_eq!(node.now_answered(5, init(Some(last))), Ok(producer(FIRST + 1, 0)));
-    // The answer was lost.
+    // The response was lost.
     assert_eq!(node.now_answered(5, init(Some(last))), Ok(producer(FIRST + 1, 0)));
     assert_eq!(node.now_answered(5, init(None)), Ok(producer(FIRST + 1, 1)));
     assert_eq!(node.now_answered(5, init(Some(last))), Err(ErrorCode::PRODUCER_FENCED));
 }
 
-/// A transaction of the previous producer would stay open under the next one.
 #[test]
 fn an_open_transaction_is_aborted_before_the_next_producer_starts() {
     let mut node = TransactionFixture::new();
@@ -118,7 +115,7 @@ fn an_open_transaction_is_aborted_before_the_next_producer_starts() {
     assert_eq!(node.now_answered(5, end(first, true)), Err(ErrorCode::PRODUCER_FENCED));
 }
 
-/// A producer that initializes again would be fenced by its own request.
+/// The producer must not be fenced by its own request.
 #[test]
 fn a_producer_may_abort_its_transaction_by_initializing_again() {
     let mut node = TransactionFixture::new();
@@ -132,7 +129,7 @@ fn a_producer_may_abort_its_transaction_by_initializing_again() {
     node.open(next, 0);
 }
 
-/// A delayed request from before the transaction would abort it.
+/// A delayed request from before the transaction must not abort it.
 #[test]
 fn a_late_request_aborts_nothing() {
     let mut node = TransactionFixture::new();

@@ -63,7 +63,7 @@ fn kafkas(values: &[&str]) -> Vec<CoordinatorRecord> {
         .collect()
 }
 
-/// Milena could not read a log of Kafka, or Kafka one of Milena.
+/// Milena and Kafka must be able to read each other's logs.
 #[test]
 fn records_of_kafka_are_read_and_written_unchanged() {
     for (values, level) in [(&VERSION_2[..], 2), (&VERSION_0[..], 0), (&ROTATING[..], 2)] {
@@ -81,7 +81,6 @@ fn records_of_kafka_are_read_and_written_unchanged() {
     }
 }
 
-/// Milena's transactions would look different from Kafka's in the log.
 #[test]
 fn a_transaction_leaves_the_records_that_kafka_writes() {
     for (values, level, api) in [(VERSION_2, 2, 5), (VERSION_0, 0, 3)] {
@@ -107,7 +106,7 @@ fn a_transaction_leaves_the_records_that_kafka_writes() {
     }
 }
 
-/// A transaction that Kafka had decided but not completed would never be completed.
+/// A transaction that Kafka decided but did not complete must be completed.
 #[test]
 fn a_log_of_kafka_is_continued() {
     let mut node =
@@ -133,7 +132,7 @@ fn a_log_of_kafka_is_continued() {
     assert_eq!(node.known().producer, producer(5000, 0));
 }
 
-/// A record of a later release would stop the coordinator, or be misread.
+/// A record from a later release must not stop the coordinator or be misread.
 #[test]
 fn unknown_records_are_skipped() {
     let mut log = kafkas(&VERSION_2[..1]);

@@ -31,7 +31,7 @@ fn list(
     }
 }
 
-/// An operator could not see why a transaction hangs.
+/// Operators need this to see why a transaction hangs.
 #[test]
 fn a_transaction_shows_its_state_and_its_partitions() {
     let mut node = TransactionFixture::new();
@@ -58,7 +58,7 @@ fn a_transaction_shows_its_state_and_its_partitions() {
     assert_eq!(shown.topics[0].partitions.len(), 1);
 }
 
-/// A filtered list would omit matching transactions, or not report an unknown filter.
+/// Also checks that unknown filters are reported.
 #[test]
 fn a_list_is_filtered() {
     let mut node = TransactionFixture::new();

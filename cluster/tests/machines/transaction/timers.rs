@@ -15,7 +15,7 @@ use crate::transaction::node::{FIRST, ID, TransactionFixture, add, end, init, pr
 const TIMEOUT: Duration = Duration::from_secs(60);
 const WEEK: Duration = Duration::from_secs(7 * 24 * 3600);
 
-/// A producer that died would block all read_committed consumers.
+/// A dead producer must not block read_committed consumers.
 #[test]
 fn a_transaction_that_takes_too_long_is_aborted_and_its_producer_fenced() {
     let mut node = TransactionFixture::new();
@@ -36,7 +36,6 @@ fn a_transaction_that_takes_too_long_is_aborted_and_its_producer_fenced() {
     assert_eq!(node.now_answered(5, init(Some(holder))), Ok(producer(FIRST, 1)));
 }
 
-/// A restart would extend the timeout of every open transaction.
 #[test]
 fn a_restart_does_not_extend_a_transaction() {
     let mut node = TransactionFixture::new();
@@ -56,7 +55,7 @@ fn a_restart_does_not_extend_a_transaction() {
     assert_eq!(node.state(), TransactionState::PrepareAbort);
 }
 
-/// A transaction would stay open for ever after one refused append.
+/// One rejected append must not leave a transaction open for ever.
 #[test]
 fn an_abort_that_is_refused_is_tried_again() {
     let mut node = TransactionFixture::new();
@@ -72,7 +71,7 @@ fn an_abort_that_is_refused_is_tried_again() {
     assert_eq!(node.markers[0].producer, producer(FIRST, 1));
 }
 
-/// The last epoch would overflow, or a client receive it.
+/// The epoch must not overflow, and no client may receive the last one.
 #[test]
 fn a_producer_with_the_last_epoch_can_be_fenced() {
     let mut node = TransactionFixture::new();
@@ -91,7 +90,7 @@ fn a_producer_with_the_last_epoch_can_be_fenced() {
     assert_eq!(node.now_answered(5, init(Some(holder))), Ok(producer(FIRST + 1, 0)));
 }
 
-/// Unused transactional ids would be kept for ever, or ids in use expire.
+/// Also checks that ids in use do not expire.
 #[test]
 fn an_unused_id_expires() {
     let mut node = TransactionFixture::new();
@@ -112,7 +111,7 @@ fn an_unused_id_expires() {
     assert_eq!(node.now_answered(5, init(Some(holder))), Ok(producer(FIRST + 1, 0)));
 }
 
-/// An open or incomplete transaction would be deleted with its transactional id.
+/// Covers both open and incomplete transactions.
 #[test]
 fn an_id_with_a_transaction_does_not_expire() {
     let mut node = TransactionFixture::new();
@@ -127,7 +126,7 @@ fn an_id_with_a_transaction_does_not_expire() {
     assert!(node.machine.transaction(ID).is_none());
 }
 
-/// A level of `transaction.version` that increases at runtime would have no effect.
+/// A `transaction.version` level that is raised at runtime must take effect.
 #[test]
 fn under_version_1_the_coordinator_fences_as_well() {
     let mut node = TransactionFixture::new();
@@ -145,7 +144,7 @@ fn under_version_1_the_coordinator_fences_as_well() {
     assert_eq!(node.markers[0].transaction_version, 2);
 }
 
-/// A metadata image with this level of `transaction.version`.
+/// Builds a metadata image with this level of `transaction.version`.
 fn at_level(level: i16) -> Arc<MetadataImage> {
     let mut image = MetadataImage::default();
     let record = FeatureLevelRecord { name: "transaction.version".into(), feature_level: level };

@@ -1,4 +1,4 @@
-//! Requests that arrive while markers are written wait for them, instead of being refused.
+//! Requests that arrive while markers are being written wait for them instead of being rejected.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::transaction::node::{
 const CONCURRENT: Option<crate::transaction::node::ProducerResult> =
     Some(Err(ErrorCode::CONCURRENT_TRANSACTIONS));
 
-/// Clients would retry after a pause that is longer than the markers take.
+/// Waiting is faster than a client retry, whose backoff is longer than the markers take.
 #[test]
 fn the_next_transaction_starts_after_the_markers() {
     let mut node = TransactionFixture::new();
@@ -50,7 +50,7 @@ fn version_1_waits_as_well() {
     assert_eq!(node.answered(seen), Some(Err(ErrorCode::NONE)));
 }
 
-/// A request would hang as long as a partition has no leader.
+/// A request must not hang for as long as a partition has no leader.
 #[test]
 fn a_request_waits_no_longer_than_its_limit() {
     let mut node = TransactionFixture::new();
@@ -75,7 +75,7 @@ fn a_request_waits_no_longer_than_its_limit() {
     assert_eq!(node.known().partitions, [partition("t", 2)].into());
 }
 
-/// One transactional id could hold an unlimited number of requests.
+/// The limit applies per transactional id.
 #[test]
 fn the_number_of_waiting_requests_is_limited() {
     let mut node = TransactionFixture::new();
@@ -89,7 +89,7 @@ fn the_number_of_waiting_requests_is_limited() {
     assert!(waiting.iter().all(|ticket| node.answered(*ticket) == Some(Err(ErrorCode::NONE))));
 }
 
-/// Two producers that wait to initialize would both believe to hold the transactional id.
+/// Two producers that wait to initialize must not both end up holding the transactional id.
 #[test]
 fn waiting_requests_are_decided_on_the_new_state() {
     let mut node = TransactionFixture::new();
@@ -104,7 +104,7 @@ fn waiting_requests_are_decided_on_the_new_state() {
     assert_eq!(node.answered(own), Some(Err(ErrorCode::PRODUCER_FENCED)));
 }
 
-/// The end of the next transaction would look like a request of a fenced producer, as in Kafka.
+/// In Kafka, ending the next transaction here looks like a request from a fenced producer.
 #[test]
 fn an_empty_abort_waits_for_the_previous_transaction() {
     let mut node = TransactionFixture::new();
@@ -118,7 +118,7 @@ fn an_empty_abort_waits_for_the_previous_transaction() {
     assert_eq!(node.state(), TransactionState::CompleteAbort);
 }
 
-/// Waiting requests would never be answered after a refused append.
+/// Waiting requests must get a response after a rejected append.
 #[test]
 fn a_completion_that_is_refused_is_tried_again() {
     let mut node = TransactionFixture::new();
@@ -128,7 +128,7 @@ fn a_completion_that_is_refused_is_tried_again() {
     let refused = node.ask(5, add(next, &[1]));
     node.is_read_only = true;
     node.write_markers();
-    // The driver answers with the error of the log.
+    // The driver responds with the log's error.
     assert_eq!(node.answered(refused), None);
     assert_eq!((node.state(), node.machine.waiting_count()), (TransactionState::PrepareCommit, 0));
     let later = node.ask(5, add(next, &[1]));
@@ -138,7 +138,7 @@ fn a_completion_that_is_refused_is_tried_again() {
     assert_eq!(node.answered(later), Some(Err(ErrorCode::NONE)));
 }
 
-/// The next transaction could start before a slow partition has the marker of the last one.
+/// The next transaction must not start before a slow partition has the previous one's marker.
 #[test]
 fn all_markers_are_needed() {
     let mut node = TransactionFixture::new();

@@ -16,7 +16,8 @@ pub enum PartitionBug {
     UnreplicatedMarkers,
     /// They accept a duplicate of a marker as a new one, which ends the next transaction.
     MarkerTwice,
-    /// They do not ask the coordinator before a producer writes in a transaction (KIP-890).
+    /// They do not verify a transaction with the coordinator before a producer writes in it
+    /// (KIP-890).
     UnaskedTransactions,
 }
 

@@ -33,7 +33,7 @@ pub struct LogCheck {
 }
 
 impl LogCheck {
-    /// A record is committed.
+    /// Checks a newly committed record.
     pub fn committed(
         &mut self,
         record: &CoordinatorRecord,
@@ -81,7 +81,7 @@ impl LogCheck {
         ensure(!decides || before.partitions == now.partitions, text)
     }
 
-    /// A marker is written. It must belong to a decision, and to the last one if it ends a
+    /// Checks a written marker. It must belong to a decision, and to the last one if it ends a
     /// transaction.
     pub fn marked(&self, markers: &TransactionMarkers, ends: bool) -> Result<(), Violation> {
         let decided = self.decisions.get(&markers.producer);
@@ -92,7 +92,7 @@ impl LogCheck {
     }
 }
 
-/// A transaction is complete, so none of its partitions has anything open of its producer.
+/// Checks that a completed transaction's producer has nothing open in any of its partitions.
 fn check_marked(
     id: &Text,
     transaction: &TransactionMetadata,
@@ -112,13 +112,13 @@ fn check_marked(
 /// One transaction, which takes effect completely or not at all.
 #[derive(Clone, Copy, Debug, Default)]
 struct TransactionFate {
-    /// The answer that its producer got.
+    /// The outcome reported to its producer.
     told: Option<bool>,
     /// The decision in its markers.
     marked: Option<bool>,
 }
 
-/// Checks the fate of the written records.
+/// Checks the outcome of the written records.
 #[derive(Clone, Debug, Default)]
 pub struct FateCheck {
     fates: BTreeMap<TransactionUid, TransactionFate>,
@@ -127,7 +127,7 @@ pub struct FateCheck {
 }
 
 impl FateCheck {
-    /// A partition has records of a transaction.
+    /// Notes that a partition has records of a transaction.
     pub fn written(
         &mut self,
         uid: TransactionUid,
@@ -143,7 +143,7 @@ impl FateCheck {
         ensure(joined.is_none(), || format!("two transactions overlap: {joined:?}"))
     }
 
-    /// A marker ended the transaction in a partition.
+    /// Notes that a marker ended the transaction in a partition.
     pub fn marked(&mut self, uid: TransactionUid, is_commit: bool) -> Result<(), Violation> {
         let fate = self.fates.entry(uid).or_default();
         ensure(fate.marked.is_none_or(|before| before == is_commit), || {
@@ -153,14 +153,14 @@ impl FateCheck {
         fate.check(uid)
     }
 
-    /// Its producer got an answer.
+    /// Notes the outcome that was reported to the producer.
     pub fn told(&mut self, uid: TransactionUid, is_commit: bool) -> Result<(), Violation> {
         let fate = self.fates.entry(uid).or_default();
         fate.told = Some(is_commit);
         fate.check(uid)
     }
 
-    /// A producer got an epoch.
+    /// Notes that a producer received an epoch.
     pub fn given(&mut self, producer: ProducerIdentity, to: usize) -> Result<(), Violation> {
         let holder = *self.holders.entry(producer).or_insert(to);
         ensure(holder == to, || format!("{producer:?} is given to {holder} and to {to}"))

@@ -34,8 +34,7 @@ fn run_correct() -> impl Fn(u64, bool) -> Outcome {
     run::<KafkaTransactionRules>(PartitionBug::None)
 }
 
-/// A transaction would take effect partly, be decided twice or never, or two producers get one
-/// epoch.
+/// Also checks that no transaction takes partial effect and no two producers share an epoch.
 #[test]
 fn every_transaction_is_decided_once_whatever_happens() {
     let expected = [
@@ -53,8 +52,8 @@ fn every_transaction_is_decided_once_whatever_happens() {
     simulation::holds("TRANSACTION", SEEDS, run_correct(), &expected);
 }
 
-/// Known failures could return. 30342: the second attempt at a marker was dropped with the refused
-/// records of another transaction in the same step, and never repeated.
+/// Regression seeds. In 30342, the second attempt at a marker was dropped with the rejected records
+/// of another transaction in the same step, and never repeated.
 #[test]
 fn seeds_that_failed_hold() {
     let found: &[u64] = &[30_342];
@@ -63,7 +62,6 @@ fn seeds_that_failed_hold() {
     }
 }
 
-/// A violation could not be reproduced.
 #[test]
 fn a_seed_gives_the_same_run_again() {
     simulation::repeats(run_correct());
@@ -77,7 +75,6 @@ fn found_in_partitions(name: &str, bug: PartitionBug) -> bool {
     simulation::finds("TRANSACTION", name, run::<KafkaTransactionRules>(bug))
 }
 
-/// The checkers would not detect violations.
 #[test]
 fn planted_bugs_are_found() {
     let found = [

@@ -21,7 +21,6 @@ pub struct ObservedProducer {
     pub open: BTreeSet<TransactionUid>,
 }
 
-/// A partition.
 #[derive(Clone, Debug, Default)]
 pub struct TransactionalPartition {
     pub producers: BTreeMap<ProducerId, ObservedProducer>,
@@ -36,7 +35,7 @@ pub struct TransactionalPartition {
 }
 
 impl TransactionalPartition {
-    /// A partition whose leaders have a bug.
+    /// Creates a partition whose leaders have a bug.
     pub fn new(bug: PartitionBug) -> Self {
         Self { bug, ..Self::default() }
     }

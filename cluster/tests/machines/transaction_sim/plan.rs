@@ -20,7 +20,7 @@ pub struct TransactionFaultPlan {
     pub delay: u64,
     /// The longest time until a record is committed, in milliseconds.
     pub commit: u64,
-    /// Refused appends, per thousand.
+    /// Rejected appends, per thousand.
     pub refused: u64,
     /// Lost reports of markers, per thousand.
     pub lost_reports: u64,
@@ -43,7 +43,7 @@ pub struct TransactionFaultPlan {
 }
 
 impl TransactionFaultPlan {
-    /// The plan of a seed.
+    /// Draws a random plan.
     pub fn draw(rng: &mut Rng) -> Self {
         let mut of = |list: &[u64]| *rng.pick(list).unwrap_or(&0);
         Self {

@@ -1,4 +1,4 @@
-//! Producers: their next requests, and their reaction to answers.
+//! Producers: their next requests, and their reaction to responses.
 
 use milena_cluster::coordinator::ProducerIdentity;
 use milena_protocol::error_code::ErrorCode;
@@ -20,7 +20,6 @@ pub enum ProducerAction {
     Rest,
 }
 
-/// A producer.
 #[derive(Clone, Debug)]
 pub struct SimulatedProducer {
     /// The index of its transactional id.
@@ -28,7 +27,7 @@ pub struct SimulatedProducer {
     /// Whether it uses transaction version 2.
     pub is_v2: bool,
     pub producer: Option<ProducerIdentity>,
-    /// The action whose answer it waits for, and the number of that attempt.
+    /// The action whose response it awaits, and the number of that attempt.
     pub act: ProducerAction,
     pub attempt: u64,
     /// Its transaction, and the partitions that it will still add.
@@ -83,13 +82,13 @@ impl SimulatedProducer {
         matches!(self.act, ProducerAction::Write(_))
     }
 
-    /// Handles a refusal; returns true to repeat the request.
+    /// Handles an error response. Returns true to retry the request.
     pub fn refused(&mut self, code: ErrorCode, rng: &mut Rng) -> bool {
         if code.is_retriable() {
             return true;
         }
         let own = self.producer.filter(|_| rng.chance(500));
-        // An epoch that was refused in its own InitProducerId is lost.
+        // An epoch that was rejected in its own InitProducerId is lost.
         let own = if matches!(self.act, ProducerAction::Init(_)) { None } else { own };
         self.act = if self.is_last { ProducerAction::Rest } else { ProducerAction::Init(own) };
         false

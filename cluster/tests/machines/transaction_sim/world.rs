@@ -28,7 +28,7 @@ use crate::transaction_sim::partition::{TransactionUid, TransactionalPartition};
 use crate::transaction_sim::plan::TransactionFaultPlan;
 use crate::transaction_sim::producer::{ProducerAction, SimulatedProducer};
 
-/// The wall-clock time at which a run begins.
+/// The wall-clock time at which a run starts.
 const BEGIN: i64 = 1_700_000_000_000;
 /// How long a producer waits before it repeats a request, in milliseconds. No message of version 1
 /// is in flight that long.
@@ -51,7 +51,7 @@ enum TransactionEvent {
         attempt: u64,
         asked: DeferrableRequest,
     },
-    /// An answer reaches a producer.
+    /// A response reaches a producer.
     Answer {
         client: usize,
         attempt: u64,
@@ -71,7 +71,7 @@ enum TransactionEvent {
         attempt: u64,
         result: Result<(), ErrorCode>,
     },
-    /// A producer's wait ends.
+    /// A producer's request times out.
     Timeout {
         client: usize,
         attempt: u64,
@@ -97,13 +97,13 @@ enum TransactionEvent {
     Fault,
 }
 
-/// A request that waits for the coordinator's answer.
+/// A request that awaits the coordinator's response.
 #[derive(Clone, Debug)]
 struct PendingAnswer {
     client: usize,
     attempt: u64,
     asked: DeferrableRequest,
-    /// When the machine must have answered.
+    /// The time by which the machine must have responded.
     deadline: u64,
 }
 
@@ -415,7 +415,7 @@ impl<R: TransactionRules> TransactionSimulation<R> {
                     self.later(after, TransactionEvent::Commit { end, epoch: self.epoch });
                 }
                 CoordinatorOutput::Answer(ticket, answer) => {
-                    // Reports get an answer too, which is dropped.
+                    // Reports get a response too, which is dropped.
                     let Some(pending) = live.pending.remove(&ticket) else { continue };
                     let error = ErrorCode::COORDINATOR_NOT_AVAILABLE;
                     let answer = if is_refused { Err(error) } else { Ok(answer) };
@@ -533,7 +533,7 @@ fn replay<R: TransactionRules>(
     });
 }
 
-/// The producer in an answer, if it has one.
+/// Returns the producer in a response, if it has one.
 fn told(answer: &TransactionResponse) -> Result<Option<ProducerIdentity>, ErrorCode> {
     let (code, producer) = match answer {
         TransactionResponse::InitProducerId(told) => (

@@ -13,14 +13,14 @@ const CHUNK_SLOTS: usize = 256;
 
 static FIRST_CHUNK: Chunk = Chunk::new();
 static FREE_SLOTS: Mutex<FreeSlots> = Mutex::new(FreeSlots { slots: Vec::new(), last_chunk: None });
-/// Live mappings that have faulted. Never too low.
+/// The number of live mappings that have faulted. Never an undercount.
 static FAULTED_MAPPINGS: AtomicUsize = AtomicUsize::new(0);
 /// Faults since the process started.
 static FAULTS: AtomicU64 = AtomicU64::new(0);
 
 struct Chunk {
     slots: [Slot; CHUNK_SLOTS],
-    /// Slots whose mappings have faulted. Never too low.
+    /// The number of slots whose mappings have faulted. Never an undercount.
     faulted: AtomicUsize,
     next: OnceLock<Box<Chunk>>,
 }
@@ -72,7 +72,7 @@ impl Chunk {
         self.slots.iter().find_map(|slot| {
             let version = slot.version.load(SeqCst);
             let (start, len) = (slot.start.load(SeqCst), slot.len.load(SeqCst));
-            // A slot that changes cannot be the one: the caller is using the mapping.
+            // A changing slot cannot be the match, because the caller is using the mapping.
             let is_stable = version.is_multiple_of(2) && slot.version.load(SeqCst) == version;
             let entry = SlotRef { chunk: self, slot };
             (is_stable && address.wrapping_sub(start) < len).then_some(FoundMapping {
@@ -104,7 +104,8 @@ impl Slot {
 
 impl SlotRef {
     fn mark_faulted(self, position: usize) {
-        // The counts rise first: a second thread that faults goes on as soon as it sees the mark.
+        // Increment the counts first, because a second faulting thread continues as soon as it sees
+        // the mark.
         self.chunk.faulted.fetch_add(1, SeqCst);
         FAULTED_MAPPINGS.fetch_add(1, SeqCst);
         if self.slot.fault.compare_exchange(0, position + 1, SeqCst, SeqCst).is_err() {
@@ -187,7 +188,7 @@ pub(super) fn has_faulted_mappings() -> bool {
     FAULTED_MAPPINGS.load(SeqCst) != 0
 }
 
-/// Whether an address lies in a mapping that has faulted.
+/// Returns whether an address is in a mapping that has faulted.
 #[cold]
 pub(super) fn is_faulted(address: usize) -> bool {
     let mut affected = Chunk::all().filter(|chunk| chunk.faulted.load(SeqCst) != 0);
@@ -195,8 +196,8 @@ pub(super) fn is_faulted(address: usize) -> bool {
     found.is_some_and(|found| found.entry.slot.fault.load(SeqCst) != 0)
 }
 
-/// The number of faults so far. It rises after a mapping is marked and before its pages are
-/// replaced.
+/// Returns the number of faults so far. It is incremented after a mapping is marked and before its
+/// pages are replaced.
 #[inline]
 pub(super) fn fault_count() -> u64 {
     FAULTS.load(SeqCst)

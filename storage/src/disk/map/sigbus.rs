@@ -1,4 +1,4 @@
-//! The SIGBUS handler: a fault on one of our mappings marks it instead of ending the process.
+//! The SIGBUS handler: a fault on one of our mappings marks it instead of terminating the process.
 //!
 //! The faulting instruction is repeated when the handler returns, so the handler replaces the
 //! pages around the address by anonymous memory. The mark is set before that: a thread that has
@@ -16,7 +16,7 @@ use super::{registry, views};
 /// Bytes that are replaced at once; a multiple of every page size. Single pages could exceed
 /// `vm.max_map_count`, and a whole segment the commit limit.
 const WINDOW_BYTES: usize = 2 << 20;
-/// Sends in progress are awaited for at most this many milliseconds.
+/// The maximum time to wait for sends in progress, in milliseconds.
 const MAX_SEND_WAIT_MS: u32 = 60_000;
 
 type Handler = extern "C" fn(c_int);
@@ -24,7 +24,8 @@ type HandlerWithInfo = extern "C" fn(c_int, *mut libc::siginfo_t, *mut c_void);
 
 static PREVIOUS: OnceLock<libc::sigaction> = OnceLock::new();
 
-/// Installs the handler, once per process. Where a sandbox denies that, a fault ends the process.
+/// Installs the handler, once per process. If a sandbox denies that, a fault terminates the
+/// process.
 pub(super) fn install() {
     static INSTALL: Once = Once::new();
     INSTALL.call_once(|| {
@@ -87,12 +88,13 @@ fn contain_fault(address: usize) -> bool {
     let len = WINDOW_BYTES.min(mapping.len - window);
     let protection = libc::PROT_READ | libc::PROT_WRITE;
     let flags = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS | libc::MAP_FIXED | libc::MAP_NORESERVE;
-    // SAFETY: the range starts on a page and lies within a mapping of ours, which the faulting
-    // thread keeps alive and whose owner unmaps the whole range. The addresses stay accessible.
+    // SAFETY: the range is page-aligned and within one of our mappings, which the faulting thread
+    // keeps alive and whose owner unmaps the whole range. The addresses stay accessible.
     unsafe { libc::mmap(start, len, protection, flags, -1, 0) != libc::MAP_FAILED }
 }
 
-/// `repeats` says whether the signal comes again when the handler returns.
+/// Calls the previous handler. `repeats` is whether the signal is raised again when the handler
+/// returns.
 fn call_previous(signal: c_int, info: *mut libc::siginfo_t, context: *mut c_void, repeats: bool) {
     let previous = PREVIOUS.get().copied().unwrap_or_else(default_action);
     match previous.sa_sigaction {

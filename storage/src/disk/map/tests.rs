@@ -7,7 +7,7 @@ fn file() -> File {
     tempfile::tempfile().unwrap()
 }
 
-/// Readers would see bytes that are still being written, or none at all.
+/// Readers see exactly the published bytes.
 #[test]
 fn views_end_where_publishing_ended() {
     let file = file();
@@ -26,7 +26,7 @@ fn views_end_where_publishing_ended() {
     assert_eq!(&map.view(4..12).unwrap()[..], b"bodyHEAD");
 }
 
-/// On an old kernel every read would fail, or a bad page end the process.
+/// On old kernels, reads must work and a bad page must not terminate the process.
 #[test]
 fn pages_are_read_where_the_kernel_does_not_offer_it() {
     let file = file();
@@ -35,7 +35,7 @@ fn pages_are_read_where_the_kernel_does_not_offer_it() {
     let map = SegmentMap::read_only(&file, len).unwrap();
     read_pages(map.bytes(0..len).unwrap()).unwrap();
     read_pages(map.bytes(100..100).unwrap()).unwrap();
-    // Pages behind the end of the file stand for pages that the disk cannot read.
+    // Pages past the end of the file simulate unreadable pages.
     file.set_len((len - PAGE_BYTES) as u64).unwrap();
     for start in [0, len - PAGE_BYTES - 1, len - 1] {
         assert!(read_pages(map.bytes(start..len).unwrap()).is_err(), "from {start}");
@@ -44,7 +44,6 @@ fn pages_are_read_where_the_kernel_does_not_offer_it() {
     read_pages(map.bytes(1..len - PAGE_BYTES).unwrap()).unwrap();
 }
 
-/// A view would dangle once its segment is deleted.
 #[test]
 fn views_outlive_their_map() {
     let file = file();

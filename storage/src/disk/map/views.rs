@@ -1,8 +1,8 @@
 //! Checks for code that holds a view of a log ([`ReadSlice::records`](crate::ReadSlice::records)).
 //!
-//! The file behind a view can fail or be truncated at any time. The view then reads as zeros, so
-//! whoever parses or copies one calls [`is_intact`] afterwards, and whoever passes one to the
-//! kernel uses [`send_views`].
+//! The file that backs a view can fail or be truncated at any time, and the view then reads as
+//! zeros. So code that parses or copies a view calls [`is_intact`] afterwards, and code that passes
+//! one to the kernel uses [`send_views`].
 
 use std::io::{self, IoSlice};
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release, SeqCst};
@@ -12,7 +12,7 @@ use rustix::io::Errno;
 
 use super::registry;
 
-/// The smallest page of any machine.
+/// The smallest page size of any platform.
 pub(super) const PAGE_BYTES: usize = 4096;
 
 /// Calls of [`send_views`] in progress. Threads are spread over the counters.

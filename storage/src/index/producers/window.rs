@@ -1,9 +1,9 @@
-//! All that is known of a log's producers, in a file beside the tail mark.
+//! The full producer state of a log, stored in a file that accompanies the tail mark.
 //!
-//! Kafka's snapshot has only the last batch of a producer, so a process that begins with one would
-//! not recognise a retry of an older batch, although the client may send all five again. This file
-//! has them. It is `<offset>.producers`, describes the log up to that offset, is never synced and
-//! is believed only together with a tail mark at its offset. All big-endian:
+//! Kafka's snapshot has only a producer's last batch, so a process that starts from one would not
+//! recognise a retry of an older batch, although the client may resend all five. This file has all
+//! five. It is named `<offset>.producers`, describes the log up to that offset, is never synced,
+//! and is trusted only together with a tail mark at its offset. All big-endian:
 //!
 //! | size | field |
 //! |---|---|
@@ -34,7 +34,7 @@ const HEADER_BYTES: usize = 10;
 const PRODUCER_BYTES: usize = 31;
 const BATCH_BYTES: usize = 24;
 
-/// The file's bytes.
+/// Encodes the file.
 pub(crate) fn encode(producers: &ProducerStateManager) -> Vec<u8> {
     let count = u32::try_from(producers.by_id.len()).unwrap_or(u32::MAX);
     let mut body = Vec::with_capacity(
@@ -63,7 +63,7 @@ pub(crate) fn encode(producers: &ProducerStateManager) -> Vec<u8> {
     bytes
 }
 
-/// Reads the file; `None` when it is not whole.
+/// Decodes the file, or returns `None` if it is damaged.
 pub(crate) fn decode(bytes: &[u8]) -> Option<ProducerStateManager> {
     let mut fields = SnapshotFieldReader(bytes);
     if i16::from_be_bytes(fields.take()?) != VERSION
@@ -113,8 +113,8 @@ mod tests {
     use super::*;
     use crate::index::producers::ProducerWrite;
 
-    /// A retry of any but the last batch would be refused after a restart, or a damaged file be
-    /// believed.
+    /// Retries of all five batches must be recognised after a restart, and a damaged file must be
+    /// rejected.
     #[test]
     fn all_of_the_window_comes_back() {
         let mut producers = ProducerStateManager::default();

@@ -3,7 +3,7 @@
 //! A missing `.txnindex` is normal, so nothing in Kafka's files shows that one was lost. The index
 //! of a segment is used only if this process built it, if it matches its check file, or after it
 //! was rebuilt from the batches. Only segments that a caller depends on are verified: those in
-//! which a transaction of the records at hand can end.
+//! which a transaction of the requested records can end.
 
 use std::io;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ use crate::segment::{Segment, SegmentFileKind};
 
 /// Seconds before a segment with a damaged batch is scanned again.
 const RESCAN_SECONDS: u32 = 10;
-/// How often a search starts again because segments were replaced during it.
+/// The maximum number of times a search restarts because segments were replaced during it.
 const MAX_RESTARTS: usize = 8;
 
 /// A search for the aborted transactions with records in `from..upper`.
@@ -39,12 +39,12 @@ pub(crate) struct AbortedSearch<'a> {
 }
 
 impl AbortedSearch<'_> {
-    /// The result, if it needs no index that is not verified yet.
+    /// Runs the search, unless it needs an index that is not verified yet.
     pub(crate) fn run_in_memory(&self, state: &LogState) -> Option<Vec<AbortedTransaction>> {
         self.collect(&state.segments.load_full(), |_| Err(())).ok()
     }
 
-    /// The result. Blocks while indexes are verified or rebuilt.
+    /// Runs the search. Blocks while indexes are verified or rebuilt.
     pub(crate) fn run(&self, state: &LogState) -> Result<Vec<AbortedTransaction>, ReadError> {
         let attempt = || {
             let segments = state.segments.load_full();
@@ -61,7 +61,7 @@ impl AbortedSearch<'_> {
         attempt()
     }
 
-    /// What the index files say, verified or not.
+    /// Runs the search without verifying the index files.
     pub(crate) fn run_unverified(&self, state: &LogState) -> Vec<AbortedTransaction> {
         self.collect(&state.segments.load_full(), |_| Ok::<(), ()>(())).unwrap_or_default()
     }
@@ -75,7 +75,7 @@ impl AbortedSearch<'_> {
         let mut needed_below = None;
         let first = LogState::segment_index(segments, self.from);
         for (index, segment) in segments.iter().enumerate().skip(first) {
-            // An abort marker may be among records that are missing behind the segment.
+            // An abort marker may be among records that are missing after the segment.
             let may_have_hole = index + 1 < segments.len() && !segment.is_end_checked();
             if may_have_hole || !segment.verification.are_transactions_verified() {
                 let Some(end) = *needed_below.get_or_insert_with(|| self.needed_below()) else {
@@ -96,7 +96,7 @@ impl AbortedSearch<'_> {
         Ok(found)
     }
 
-    /// Transactions that begin below this offset must be found; `None` if none must.
+    /// Returns the offset below which all transactions must be found, or `None` if none are needed.
     fn needed_below(&self) -> Option<Offset> {
         let Some(records) = self.records else { return Some(self.upper) };
         let transactional = Batches::new(records).filter(|it| it.attributes().is_transactional());

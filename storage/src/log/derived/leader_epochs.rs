@@ -24,7 +24,7 @@ pub(crate) struct UnreadLog<'a> {
 }
 
 impl UnreadLog<'_> {
-    /// The epochs that begin below the end, and whether the file has to be written again.
+    /// Returns the epochs that start below the end, and whether the file must be rewritten.
     pub(crate) fn load_epochs(
         &self,
         directory: &Path,
@@ -41,7 +41,7 @@ impl UnreadLog<'_> {
         if is_unchanged || self.agrees_with(&stored, checksum.is_some()) {
             return Ok((stored, false));
         }
-        // No checksum covers the epoch in a batch either: the damage may be there.
+        // The epoch in a batch has no checksum either, so the damage may be in the batch.
         let (rebuilt, is_plausible) = self.rebuild()?;
         Ok(if is_plausible { (rebuilt, true) } else { (stored, false) })
     }
@@ -101,8 +101,8 @@ impl UnreadLog<'_> {
         Ok(agrees && is_placed)
     }
 
-    /// The epochs of the batches, and whether all batches could be read and their epochs never
-    /// decrease, up to the first batch from the end on.
+    /// Rebuilds the epochs from the batches, up to the first batch at or after the end. Also
+    /// returns whether all batches were readable and their epochs never decrease.
     fn rebuild(&self) -> Result<(LeaderEpochHistory, bool), StorageError> {
         let mut epochs = LeaderEpochHistory::default();
         let mut is_plausible = true;

@@ -32,7 +32,7 @@ pub(crate) fn restore(
     Some(start)
 }
 
-/// Writes the copy. A full disk is no error: the checkpoint has the offset.
+/// Writes the copy. A full disk is not an error, because the checkpoint has the offset.
 pub(crate) fn write(
     environment: &DirectoryEnvironment,
     directory: &Path,

@@ -1,7 +1,7 @@
 //! Rebuilding the offset and time indexes of a segment.
 //!
-//! Lookups return the right batch also with a damaged or incomplete index, but have to read more.
-//! So a cheap check for entries out of order and for missing entries is enough.
+//! Lookups return the correct batch even with a damaged or incomplete index, but have to read more.
+//! So a cheap check for out-of-order and missing entries is enough.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

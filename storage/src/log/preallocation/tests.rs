@@ -33,13 +33,13 @@ fn append(log: &mut Log) -> Result<(), crate::AppendError> {
     log.append_as_leader(&batch, context).map(drop)
 }
 
-/// Files that have no offset yet.
+/// Counts the prepared segment files.
 fn prepared_files(root: &Path) -> usize {
     let names = std::fs::read_dir(root.join("orders-0")).unwrap();
     names.filter(|one| one.as_ref().unwrap().path().extension() == Some("tmp".as_ref())).count()
 }
 
-/// Fills a log until its next segment is wanted, and has it made.
+/// Fills a log until it requests its next segment, then creates that.
 fn prepare(directory: &LogDirectory, log: &mut Log) {
     while !matches!(log.state.tail.lock().next, NextSegment::Requested(_)) {
         append(log).unwrap();
@@ -47,7 +47,7 @@ fn prepare(directory: &LogDirectory, log: &mut Log) {
     directory.maintain().unwrap();
 }
 
-/// Producers would wait at each new segment until the file system has found space for it.
+/// Otherwise producers stall at every roll while the file system allocates space.
 #[test]
 fn a_busy_log_has_its_next_segment_before_it_is_full() {
     let root = tempfile::tempdir().unwrap();
@@ -63,7 +63,7 @@ fn a_busy_log_has_its_next_segment_before_it_is_full() {
     assert!(writer.allocated() > LARGEST_CHUNK, "{} bytes", writer.allocated());
 }
 
-/// The log would forget the file, whose space would stay taken for as long as the log exists.
+/// Otherwise the file's space leaks for the lifetime of the log.
 #[test]
 fn a_prepared_file_goes_when_the_log_is_opened_cut_or_at_rest() {
     for way in ["opened", "cut", "at rest"] {
@@ -82,8 +82,7 @@ fn a_prepared_file_goes_when_the_log_is_opened_cut_or_at_rest() {
     }
 }
 
-/// A log would refuse records although there is space for them, in a file that it does not need
-/// yet.
+/// Records must not be rejected while an unused prepared file holds the space they need.
 #[test]
 fn a_full_log_takes_the_space_of_its_next_segment() {
     let root = tempfile::tempdir().unwrap();

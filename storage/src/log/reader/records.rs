@@ -1,11 +1,11 @@
-//! What consumers are given: batches with records, as long as there are any.
+//! Skips empty batches in reads for consumers, as long as records follow.
 //!
-//! By the protocol a consumer continues behind the last batch of an answer, even if compaction has
-//! emptied that batch. Many clients continue behind the last record instead, so an answer without
-//! records makes them ask for the same offset for ever; some misread what follows several empty
-//! batches. So an answer begins with a batch that holds a record at or behind the offset asked for,
-//! in whichever segment it is, and ends before the next empty batch. Only where no record is left,
-//! the answer is the last empty batch, by which clients that follow the protocol reach the end.
+//! The protocol has a consumer continue after the last batch of a response, even if compaction has
+//! emptied that batch. Many clients continue after the last record instead, so a response without
+//! records makes them fetch the same offset forever, and some misread what follows several empty
+//! batches. So a response starts with a batch that holds a record at or after the requested offset,
+//! in whichever segment that is, and ends before the next empty batch. Only if no record is left is
+//! the response the last empty batch, which lets conforming clients reach the end.
 
 use bytes::Bytes;
 use milena_protocol::ids::Offset;
@@ -18,17 +18,17 @@ use crate::error::ReadError;
 use crate::log::admission;
 use crate::segment::{BatchPosition, Segment};
 
-/// What a search in a segment found.
+/// The result of a search in a segment.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum SearchOutcome {
     /// The first batch to return.
     Found(BatchPosition),
-    /// Only batches that are to be left out, of which this is the last.
+    /// Only batches to skip, of which this is the last.
     Skipped(BatchPosition),
     NotFound,
 }
 
-/// Looks in a segment for a batch below `upper` with a record at or behind `from`.
+/// Searches a segment for a batch below `upper` with a record at or after `from`.
 pub(super) fn search(
     environment: &DirectoryEnvironment,
     segment: &Segment,
@@ -54,8 +54,8 @@ pub(super) fn search(
     })
 }
 
-/// Whether a batch that reaches to `from` or further has a record there. The header tells, unless
-/// compaction took records out of the batch and `from` lies within it.
+/// Returns whether a batch that reaches `from` has a record at or after it. The header suffices,
+/// unless compaction removed records from the batch and `from` is inside it.
 fn holds_record_from(batch: &Batch<'_>, from: Offset) -> bool {
     let count = batch.record_count();
     let is_whole = count == batch.last_offset_delta().saturating_add(1);
@@ -67,7 +67,7 @@ fn holds_record_from(batch: &Batch<'_>, from: Offset) -> bool {
         || count > 0 && admission::last_record_offset(batch).is_none_or(|last| last >= from)
 }
 
-/// Consecutive batches up to the next one without records, but for the first.
+/// Returns the batches up to the next empty one, always including the first.
 pub(super) fn until_empty(records: Bytes) -> Bytes {
     let mut batches = Batches::new(&records);
     batches.next();

@@ -1,5 +1,5 @@
-//! Every record is copied once: what the logs hold of committed transactions, and what auditors
-//! were handed, is what the topic holds, in its order.
+//! Checks exactly-once copying: the committed records in the logs, and the records that auditors
+//! received, must match the source topic in content and order.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use super::{InvariantViolation, NodeLogs, RecordKind, StoredRecord};
 use crate::clients::{AUDITORS, PARTITIONS};
 use crate::history::{ClientObservations, PartitionNumber};
 
-/// Checks the copies of a node against the topic that it has, and what auditors were handed.
+/// Compares a node's copies, and the records that auditors received, with the node's source topic.
 pub(super) fn every_record_is_copied_once(
     seen: &ClientObservations,
     logs: &NodeLogs,
@@ -19,7 +19,7 @@ pub(super) fn every_record_is_copied_once(
         let values: Vec<&[u8]> = records.iter().map(|record| &record.value[..]).collect();
         let copies = logs.copies.get(&partition).map_or(&[][..], |log| log);
         let committed = committed(partition, copies)?;
-        // The oldest copies are deleted.
+        // The oldest copies may have been deleted.
         let deleted = values.len().saturating_sub(committed.len());
         let name = format!("the copies of {partition}");
         is_same(&name, &values[deleted..], committed.into_iter())?;
@@ -32,7 +32,7 @@ pub(super) fn every_record_is_copied_once(
     Ok(())
 }
 
-/// The offsets and values of records that belong to no transaction or to a committed one.
+/// Returns the offsets and values of the non-transactional and the committed records.
 fn committed(
     partition: PartitionNumber,
     log: &[StoredRecord],
@@ -87,7 +87,7 @@ fn is_same<'a>(
     }
 }
 
-/// Deleted records stay deleted, and no others are gone.
+/// Checks that deleted records stay deleted and that no others are missing.
 pub(super) fn deleted_copies_stay_deleted(
     seen: &ClientObservations,
     logs: &[NodeLogs],

@@ -1,5 +1,5 @@
-//! An administrator: while there are faults it deletes copies that all auditors have read, moves
-//! partitions between brokers, and lets preferred leaders return.
+//! An admin client. While faults are injected, it deletes copies that all auditors have read,
+//! reassigns partitions, and triggers preferred leader elections.
 
 use std::time::Duration;
 
@@ -13,12 +13,13 @@ use crate::history::{PartitionNumber, RunHistory};
 use crate::plan::NODES;
 use crate::rng::Rng;
 
-/// Milliseconds between two commands at most.
+/// The maximum interval between two commands, in milliseconds.
 const MAX_INTERVAL: u64 = 3_000;
-/// Keeps this chance apart from that of the plan, which follows from the same seed.
+/// Decorrelates this PRNG from the fault plan's, which uses the same seed.
 const APART: u64 = 138;
 
-/// Gives commands until the faults are over; then every broker gets a replica of everything.
+/// Issues admin commands until the faults end, then gives every broker a replica of every
+/// partition.
 pub async fn administer(seed: u64, progress: RunProgress, history: RunHistory) -> turmoil::Result {
     progress.wait_for(RunPhase::Faulty).await;
     let admin = Admin::new(connect().await);
@@ -27,7 +28,7 @@ pub async fn administer(seed: u64, progress: RunProgress, history: RunHistory) -
         sleep(Duration::from_millis(rng.within(500, MAX_INTERVAL))).await;
         match rng.below(4) {
             0 => {
-                // What became of it, the partitions show.
+                // The partition metadata shows the result.
                 let _ = admin.elect_leaders(Election::Preferred, None).await;
             }
             1 => {
@@ -58,7 +59,7 @@ fn all_nodes() -> Vec<NodeId> {
     (1..=NODES as i32).map(NodeId).collect()
 }
 
-/// Two brokers or all of them in any order, the preferred leader first.
+/// Returns a reassignment to two or all brokers in random order, with the preferred leader first.
 fn random_move(rng: &mut Rng) -> Move {
     let topic = CLIENT_TOPICS[rng.below(CLIENT_TOPICS.len() as u64) as usize];
     let partition = rng.below(PARTITIONS as u64) as PartitionNumber;

@@ -1,5 +1,5 @@
-//! Auditors read the copies as far as they are committed: one from the leaders, through the client,
-//! and one from all replicas by turns (KIP-392).
+//! Auditors consume the committed copies: one from the leaders through the client library, the
+//! other from each replica in turn (KIP-392).
 
 use std::collections::BTreeSet;
 
@@ -23,24 +23,25 @@ use crate::history::RunHistory;
 use crate::plan::NODES;
 use crate::planted::PlantedBug;
 
-/// Auditors.
+/// The number of auditors.
 pub const AUDITORS: usize = 2;
-/// The one that reads from leaders.
+/// The index of the auditor that reads from leaders.
 const AT_LEADERS: usize = 0;
-/// The one that reads from any replica.
+/// The index of the auditor that reads from any replica.
 const AT_REPLICAS: usize = 1;
 
-/// How long a replica may wait for news.
+/// How long a replica may wait for new records before it responds.
 const MAX_WAIT_MS: i32 = 200;
-/// Bytes of a partition in one answer, few so that transactions are cut.
+/// The fetch limit per partition, in bytes. It is small so that transactions span several
+/// responses.
 const MAX_BYTES: i32 = 2_000;
 
-/// What an auditor asks for; with a bug it is shown everything.
+/// Returns the auditor's isolation level: read committed, unless the bug `planted` is active.
 fn isolation(bug: Option<PlantedBug>, planted: PlantedBug) -> Isolation {
     if bug == Some(planted) { Isolation::ReadUncommitted } else { Isolation::ReadCommitted }
 }
 
-/// Reads the copies from the leaders until all are there.
+/// Consumes all copies from the leaders.
 pub async fn audit_leaders(
     bug: Option<PlantedBug>,
     progress: RunProgress,
@@ -55,7 +56,7 @@ pub async fn audit_leaders(
     read_topic("auditor 0", COPIES, isolation, &progress, &history, is_over, take).await
 }
 
-/// Reads the copies from any replica until all are there.
+/// Consumes all copies from any replica.
 pub async fn audit_replicas(
     bug: Option<PlantedBug>,
     progress: RunProgress,
@@ -122,15 +123,15 @@ async fn fetch(
     Ok(answer.responses.into_iter().flat_map(|topic| topic.partitions).collect())
 }
 
-/// What an answer shows of a partition.
+/// The records of one partition in a fetch response that are visible to a consumer.
 struct ShownRecords {
     /// Offsets and values.
     records: Vec<(i64, Vec<u8>)>,
-    /// Where to go on.
+    /// The next offset to fetch.
     next: i64,
 }
 
-/// Leaves out what the answer says to be aborted, as any consumer does.
+/// Filters out the transactions that the response lists as aborted, as any consumer does.
 fn shown_records(
     answer: &FetchPartitionResponse,
     from: i64,

@@ -1,6 +1,6 @@
-//! Copiers: members of one group that copy every record of the topic to another one. Each batch is
-//! copied in one transaction, together with the offsets up to which the group has read. So every
-//! record is copied exactly once, whatever happens to brokers and copiers.
+//! Copiers are members of one consumer group that copy every record of the topic to a second topic.
+//! Each batch is copied in one transaction that also commits the group's offsets, so every record
+//! is copied exactly once despite broker and copier failures.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,35 +20,34 @@ use tokio::time::sleep;
 use super::{COPIES, PARTITIONS, REST, RunPhase, RunProgress, TOPIC, connect};
 use crate::history::RunHistory;
 
-/// The group of the copiers.
+/// The copiers' group id.
 pub const GROUP: &str = "copiers";
-/// Copiers.
+/// The number of copiers.
 pub const COPIERS: usize = 2;
 
-/// Records of one transaction at most.
+/// The maximum number of records per transaction.
 const MAX_BATCH: usize = 20;
-/// Of so many transactions each copier aborts one.
+/// Each copier aborts one in this many transactions.
 const ABORTED_OF: u64 = 5;
-/// The rest between two polls, so that a transaction has more than one record.
+/// The pause between two polls, so that a transaction has more than one record.
 const PACE: Duration = Duration::from_millis(200);
 /// How long one poll waits.
 const POLL: Duration = Duration::from_millis(300);
-/// How long a copier may be silent, or hold up a rebalance, before the group goes on without it.
+/// How long a copier may miss heartbeats or delay a rebalance before it is removed from the group.
 const SESSION: Duration = Duration::from_secs(5);
 /// How long a transaction may stay open.
 const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(8);
-/// Polls in a row that find everything copied, before a copier believes it: a new leader may not
-/// know the end of its log yet.
+/// The number of consecutive polls that must find everything copied before a copier stops. A new
+/// leader may not know the end of its log yet.
 const MAX_IDLE_POLLS: u32 = 5;
 
-/// The transactional id of a copier.
 #[must_use]
 pub fn transactional_id(copier: usize) -> String {
     format!("copier-{copier}")
 }
 
-/// Copies until every record is copied and the faults are over. After an error the copier begins
-/// anew, as an application does that is restarted.
+/// Copies until every record is copied and the faults have ended. After an error, the copier starts
+/// over like a restarted application.
 pub async fn copy(
     copier: usize,
     protocol: GroupProtocol,
@@ -72,7 +71,7 @@ struct Copier {
     protocol: GroupProtocol,
     progress: RunProgress,
     history: RunHistory,
-    /// Transactions that were begun.
+    /// The number of transactions started.
     transactions: u64,
 }
 
@@ -124,15 +123,15 @@ impl Copier {
         group.close().await
     }
 
-    /// Copies records in one transaction, or aborts it and goes back to read them again.
+    /// Copies records in one transaction, or aborts it and seeks back to consume them again.
     async fn copy_batch(
         &mut self,
         producer: &Producer,
         group: &mut GroupConsumer,
         records: &[ConsumedRecord],
     ) -> Result<(), ClientError> {
-        // As the member that was handed these records: should it lose them now and join again, its
-        // new epoch would count for partitions that are another member's.
+        // Use the membership under which these records were received. If the member lost them now
+        // and rejoined, its new epoch would be accepted for another member's partitions.
         let member = group.metadata();
         self.transactions += 1;
         producer.begin_transaction()?;
@@ -140,7 +139,7 @@ impl Copier {
         for record in records {
             let value = record.value.clone().unwrap_or_default();
             let copy = NewRecord::new(COPIES).partition(record.partition).value(value);
-            // A copy that is not written fails the transaction.
+            // A failed send fails the transaction.
             drop(producer.send(copy).await?);
             let key: Key = (record.topic.clone(), record.partition);
             begins.entry(key.clone()).or_insert(record.offset);
@@ -148,7 +147,7 @@ impl Copier {
         }
         let copier = self.copier;
         if self.transactions.is_multiple_of(ABORTED_OF) {
-            // All of them are written, so that readers have something to leave out.
+            // Flush first, so that consumers have aborted records to filter out.
             producer.flush().await;
             producer.abort_transaction().await?;
             self.history.note(None, format_args!("copier {copier} aborts {begins:?}"));
@@ -165,7 +164,7 @@ impl Copier {
     }
 }
 
-/// Whether the group has committed the ends of all partitions.
+/// Returns whether the group has committed the end offsets of all partitions.
 async fn is_all_copied(group: &GroupConsumer, admin: &Admin) -> Result<bool, ClientError> {
     let keys: Vec<Key> =
         (0..PARTITIONS).map(|index| (TOPIC.into(), PartitionIndex(index))).collect();

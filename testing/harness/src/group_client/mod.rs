@@ -26,11 +26,11 @@ use milena_protocol::record::BatchOptions;
 use crate::process::Connection;
 use crate::process::broker::{batch_with, produce_request};
 
-/// Rebalances start at once.
+/// The setting that makes rebalances start immediately.
 pub const NO_DELAY: &str = "group.initial.rebalance.delay.ms=0";
 
-/// Looks up a coordinator, which creates its internal topic: of a group (0) or a transactional id
-/// (1).
+/// Looks up the coordinator of a group (key type 0) or a transactional id (1), which creates its
+/// internal topic.
 pub fn find(connection: &mut Connection, key: &str, key_type: i8) {
     let coordinator_keys = vec![key.into()];
     let request = FindCoordinatorRequest { key_type, coordinator_keys, ..Default::default() };

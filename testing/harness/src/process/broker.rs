@@ -1,4 +1,4 @@
-//! A broker with a directory of its own, and the requests that most tests need.
+//! A broker with its own directory, and the requests that most tests need.
 
 use std::time::{Duration, Instant};
 
@@ -37,7 +37,7 @@ pub const TOPIC: i8 = 2;
 /// The resource type of a broker.
 pub const BROKER: i8 = 4;
 
-/// A broker with a directory of its own, and a connection to it.
+/// A broker with its own directory, and a connection to it.
 pub struct Broker {
     pub directory: tempfile::TempDir,
     pub process: Process,
@@ -102,13 +102,13 @@ impl Broker {
         self.connection.ask(&request, 4).responses[0].error_code
     }
 
-    /// Sets keys of a topic, of a broker or, with an empty name, of all brokers.
+    /// Sets configs of a topic, of a broker or, with an empty name, of all brokers.
     pub fn alter(&mut self, kind: i8, name: &str, configs: &[(&str, &str)]) -> ErrorCode {
         alter(&mut self.connection, kind, name, configs)
     }
 }
 
-/// Sets keys of a topic, of a broker or, with an empty name, of all brokers.
+/// Sets configs of a topic, of a broker or, with an empty name, of all brokers.
 pub fn alter(
     connection: &mut Connection,
     kind: i8,
@@ -133,10 +133,10 @@ pub fn alter(
     connection.ask(&request, 1).responses[0].error_code
 }
 
-/// The pause between two checks of a condition, which leaves the cores to the brokers.
+/// The pause between two checks of a condition, which leaves the CPU to the brokers.
 pub const POLL_PAUSE: Duration = Duration::from_millis(5);
 
-/// Polls until a condition holds. Panics with `what` after a time limit.
+/// Polls until a condition holds. Panics with `what` on timeout.
 pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(20);
     while !holds() {
@@ -154,7 +154,7 @@ pub fn create(
     create_replicated(connection, name, partitions, 1, configs)
 }
 
-/// Creates a topic with this many replicas of each partition.
+/// Creates a topic with the given replication factor.
 pub fn create_replicated(
     connection: &mut Connection,
     name: &str,
@@ -208,7 +208,7 @@ pub fn produce(
     response.responses[0].partition_responses[0].clone()
 }
 
-/// A partition to fetch from an offset, up to a mebibyte.
+/// Builds a fetch of up to 1 MiB from an offset of a partition.
 pub fn fetch_partition(partition: i32, offset: i64) -> FetchPartition {
     FetchPartition {
         partition: PartitionIndex(partition),
@@ -233,7 +233,7 @@ pub fn fetch_request(topic: &str, offset: i64, max_wait_ms: i32) -> FetchRequest
     }
 }
 
-/// The record bytes in a partition's answer.
+/// Returns the record bytes in a partition's response.
 pub fn records_of(answer: &FetchPartitionResponse) -> Bytes {
     answer.records.clone().map(|records| records.0).unwrap_or_default()
 }
@@ -259,13 +259,13 @@ pub fn list(
     connection.ask(&request, version).topics[0].partitions[0].clone()
 }
 
-/// The current time in milliseconds since 1970.
+/// Returns the current time in milliseconds since the Unix epoch.
 pub fn now_ms() -> i64 {
     let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap();
     since.as_millis() as i64
 }
 
-/// A batch of records with these timestamps.
+/// Builds a batch of records with these timestamps.
 pub fn batch(timestamps: &[i64]) -> Bytes {
     batch_with(BatchOptions::default(), timestamps)
 }
@@ -278,7 +278,7 @@ pub fn batch_with(options: BatchOptions, timestamps: &[i64]) -> Bytes {
     builder.build().unwrap()
 }
 
-/// A batch of one record with a value of this size.
+/// Builds a batch of one record with a value of this size.
 pub fn large(value_bytes: usize) -> Bytes {
     let mut builder = BatchBuilder::new(BatchOptions::default());
     builder.append(Timestamp(1), None, Some(&vec![7; value_bytes]), &[]);

@@ -1,4 +1,4 @@
-//! A cluster of several nodes, each a process with a directory of its own.
+//! A multi-node cluster. Each node is a process with its own directory.
 
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::Path;
@@ -17,7 +17,8 @@ use super::broker::until;
 use super::{Connection, Process, moment};
 use crate::binary::milena;
 
-/// Longer than the leader holds a request for a vote back while another change is in progress.
+/// Longer than the leader delays a request to become a voter while another voter change is in
+/// progress.
 const QUIET: Duration = Duration::from_secs(2);
 
 /// A node of a cluster, running or stopped.
@@ -44,7 +45,7 @@ pub enum FindBy {
     BootstrapServers,
 }
 
-/// Free ports.
+/// Finds `count` free ports.
 pub fn free_ports(count: usize) -> Vec<u16> {
     let held: Vec<TcpListener> = (0..count)
         .map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port"))
@@ -62,22 +63,20 @@ impl Node {
         Self { id, directory, settings, join, process: None }
     }
 
-    /// Whether it is running.
     pub fn is_up(&self) -> bool {
         self.process.is_some()
     }
 
-    /// Its process. Panics if it is not running.
+    /// Returns the node's process. Panics if it is not running.
     pub fn process(&self) -> &Process {
         self.process.as_ref().expect("a running node")
     }
 
-    /// Connects to it.
     pub fn connect(&self) -> Connection {
         self.process().connect()
     }
 
-    /// Starts it on its existing directory.
+    /// Starts the node on its existing directory.
     pub fn start(&mut self) {
         let settings: Vec<&str> = self.settings.iter().map(String::as_str).collect();
         let mut command = Command::new(milena());
@@ -87,48 +86,48 @@ impl Node {
         self.process = Some(Process::launch(command, self.directory.path(), &settings));
     }
 
-    /// Starts it without waiting for it to serve. Its output goes to a file.
+    /// Starts the node without waiting for it to serve. Its output goes to a file.
     pub fn attempt(&self, said: std::fs::File) -> std::process::Child {
         let settings: Vec<&str> = self.settings.iter().map(String::as_str).collect();
         Process::attempted(self.directory(), &settings, said)
     }
 
-    /// From now on it starts without an address to join.
+    /// Omits the address to join from later starts.
     pub fn forget_join_address(&mut self) {
         self.join = None;
     }
 
-    /// Its data directory.
+    /// Returns the data directory.
     pub fn directory(&self) -> &Path {
         self.directory.path()
     }
 
-    /// Its address, also while it is stopped.
+    /// Returns the node's address, even while it is stopped.
     pub fn address(&self) -> String {
         let named =
             |setting: &String| Some(setting.strip_prefix("listeners=PLAINTEXT://")?.to_owned());
         self.settings.iter().find_map(named).expect("a node with a port of its own")
     }
 
-    /// Whether it is configured to become a voter, now or at its next start.
+    /// Returns whether the node is configured to become a voter, now or at its next start.
     pub fn wants_vote(&self) -> bool {
         let found = std::fs::read_to_string(self.directory().join("bootstrap-servers"));
         found.is_ok_and(|found| found.contains("wants.vote=true"))
     }
 
-    /// Pauses it with SIGSTOP. Dropping the returned process kills it.
+    /// Pauses the node with SIGSTOP. Dropping the returned process kills it.
     pub fn pause(&mut self) -> Process {
         let process = self.process.take().expect("a running node");
         process.pause();
         process
     }
 
-    /// Kills it with SIGKILL.
+    /// Kills the node with SIGKILL.
     pub fn kill(&mut self) {
         self.process.take().expect("a running node").kill();
     }
 
-    /// Stops it with SIGTERM, so that it hands over before it ends.
+    /// Stops the node with SIGTERM, so that it hands over leadership before it exits.
     pub fn stop(&mut self) -> ExitStatus {
         self.process.take().expect("a running node").stop()
     }
@@ -198,7 +197,7 @@ impl Cluster {
         cluster
     }
 
-    /// New, stopped nodes that are all configured with the same controllers: themselves.
+    /// Creates stopped nodes that all list each other as the controllers.
     pub fn listed(count: usize, more: &[&str]) -> Self {
         let ports = free_ports(2 * count);
         let (client, quorum) = ports.split_at(count);
@@ -255,8 +254,8 @@ impl Cluster {
         self.start_all();
     }
 
-    /// Waits until every running node sees exactly these voters, and they know that their vote is
-    /// permanent.
+    /// Waits until every running node sees exactly these voters, and the voters know that their
+    /// membership is permanent.
     pub fn until_voters(&self, ids: &[i32]) {
         for node in self.up() {
             let mut connection = node.connect();
@@ -265,12 +264,12 @@ impl Cluster {
         until("they stay", || self.are_settled(ids));
     }
 
-    /// Whether none of the running voters among these is still trying to become a voter.
+    /// Returns whether none of these nodes is running and still trying to become a voter.
     fn are_settled(&self, ids: &[i32]) -> bool {
         !self.up().any(|node| ids.contains(&node.id) && node.wants_vote())
     }
 
-    /// The voters, once there are at least this many and they have stopped changing.
+    /// Waits until there are at least `least` voters and the set is stable, then returns it.
     pub fn settled_voters(&self, least: usize) -> Vec<i32> {
         let mut connection = self.connect();
         let (mut known, mut since): (Vec<i32>, _) = (Vec::new(), Instant::now());
@@ -319,18 +318,18 @@ impl Cluster {
         });
     }
 
-    /// A node by its id.
+    /// Returns the node with this id.
     pub fn node(&mut self, id: i32) -> &mut Node {
         self.nodes.iter_mut().find(|node| node.id == id).expect("a node of the cluster")
     }
 
-    /// The running nodes that are brokers.
+    /// Returns the running brokers.
     pub fn brokers(&self) -> impl Iterator<Item = &Node> {
         let is_no_broker = |setting: &String| setting == "process.roles=controller";
         self.up().filter(move |node| !node.settings.iter().any(is_no_broker))
     }
 
-    /// The running nodes.
+    /// Returns the running nodes.
     pub fn up(&self) -> impl Iterator<Item = &Node> {
         self.nodes.iter().filter(|node| node.is_up())
     }
@@ -340,7 +339,7 @@ impl Cluster {
         self.brokers().next().expect("a running broker").connect()
     }
 
-    /// The node with the active controller, once there is a live one.
+    /// Waits for a live active controller and returns its node id.
     pub fn controller(&self) -> i32 {
         let mut found = NodeId::NONE;
         until("an active controller", || {
@@ -367,7 +366,7 @@ impl Cluster {
     }
 }
 
-/// The voters of the metadata quorum, by id.
+/// Returns the sorted ids of the metadata quorum's voters.
 pub fn voters(connection: &mut Connection) -> Vec<i32> {
     let described = quorum(connection);
     let mut ids: Vec<i32> = described.current_voters.iter().map(|it| it.replica_id.0).collect();
@@ -392,12 +391,12 @@ pub fn quorum(connection: &mut Connection) -> DescribeQuorumPartitionResponse {
     response.topics.into_iter().flat_map(|topic| topic.partitions).next().unwrap_or_default()
 }
 
-/// A topic as a node sees it. Creates the topic if it is missing.
+/// Returns a node's metadata for a topic, creating the topic if it is missing.
 pub fn made(connection: &mut Connection, name: &str) -> MetadataTopic {
     ask_for(connection, name, true)
 }
 
-/// A topic as a node sees it.
+/// Returns a node's metadata for a topic.
 pub fn topic(connection: &mut Connection, name: &str) -> MetadataTopic {
     ask_for(connection, name, false)
 }

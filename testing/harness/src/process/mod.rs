@@ -1,4 +1,4 @@
-//! A real broker process and a raw connection to it, for tests at the level of bytes.
+//! A real broker process and a raw connection to it, for wire-level tests.
 
 pub mod broker;
 pub mod cluster;
@@ -21,17 +21,17 @@ use milena_protocol::message::Message;
 
 use crate::binary::milena;
 
-/// Time limit for an answer.
+/// How long to wait for a response.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// If the broker reads nothing for this long, it will read nothing more.
+/// A broker that reads nothing for this long is assumed to have stopped reading.
 const FULL_AFTER: Duration = Duration::from_millis(300);
 
 /// A broker process, killed on drop.
 pub struct Process {
     child: Child,
     pub address: String,
-    /// The address of HTTP, if it is served.
+    /// The HTTP address, if HTTP is enabled.
     pub http: Option<String>,
     /// The address of each listener, by its name.
     pub listeners: BTreeMap<String, String>,
@@ -43,7 +43,7 @@ impl Process {
         Self::launch(Command::new(milena()), directory, settings)
     }
 
-    /// Starts a broker with a command that ends with the name of its program.
+    /// Starts a broker using a command whose last word is the broker binary.
     pub fn launch(mut command: Command, directory: &Path, settings: &[&str]) -> Self {
         Self::arguments(&mut command, directory, settings);
         let mut child = command.stdout(Stdio::piped()).spawn().expect("the broker starts");
@@ -61,7 +61,7 @@ impl Process {
                 listeners.insert(name.to_owned(), address.trim().to_owned());
             }
         }
-        // A node that is only a controller has no listener for clients.
+        // A controller-only node has no client listener.
         let address = listeners.get("PLAINTEXT").or_else(|| listeners.get("CONTROLLER"));
         let address = address.expect("the screen names the listener").clone();
         Self { child, address, http, listeners }
@@ -102,18 +102,18 @@ impl Process {
         }
     }
 
-    /// The process id.
+    /// Returns the process id.
     pub fn id(&self) -> u32 {
         self.child.id()
     }
 
-    /// Kills it with SIGKILL.
+    /// Kills the process with SIGKILL.
     pub fn kill(mut self) {
         self.child.kill().expect("the process is ours");
         self.child.wait().expect("it ends");
     }
 
-    /// Stops it with SIGTERM, and waits for its exit status.
+    /// Stops the process with SIGTERM and waits for its exit status.
     pub fn stop(mut self) -> ExitStatus {
         self.signal("-TERM");
         let mut ended = None;
@@ -124,12 +124,12 @@ impl Process {
         ended.expect("it has ended")
     }
 
-    /// Pauses it with SIGSTOP until it is resumed or killed.
+    /// Pauses the process with SIGSTOP until it is resumed or killed.
     pub fn pause(&self) {
         self.signal("-STOP");
     }
 
-    /// Resumes it with SIGCONT.
+    /// Resumes the process with SIGCONT.
     pub fn resume(&self) {
         self.signal("-CONT");
     }
@@ -139,7 +139,7 @@ impl Process {
         assert!(sent.is_ok_and(|status| status.success()), "the process is ours");
     }
 
-    /// Its exit status, if it has ended.
+    /// Returns the exit status if the process has exited.
     pub fn ended(&mut self) -> Option<ExitStatus> {
         self.child.try_wait().expect("the process is ours")
     }
@@ -162,7 +162,7 @@ impl Process {
     }
 }
 
-/// Pauses for a moment, for kills at random moments. Not for waiting until something happens.
+/// Busy-waits for a duration, to time kills randomly. Do not use it to wait for a condition.
 pub fn moment(moment: Duration) {
     let until = std::time::Instant::now() + moment;
     while std::time::Instant::now() < until {
@@ -185,25 +185,25 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Connects to a node that may not have finished its start; `None` if it does not listen yet.
+    /// Connects to a node that may still be starting. Returns `None` if it is not listening yet.
     pub fn open(address: &str) -> Option<Self> {
         let stream = TcpStream::connect(address).ok()?;
         stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
         Some(Self { stream, correlation_id: 0 })
     }
 
-    /// Sends bytes as they are.
+    /// Sends raw bytes.
     pub fn send_raw(&mut self, bytes: &[u8]) {
         self.stream.write_all(bytes).expect("the connection is open");
     }
 
-    /// Sends a request without waiting for its answer.
+    /// Sends a request without waiting for the response.
     pub fn send<R: Request>(&mut self, request: &R, version: i16) {
         let frame = self.request(request, version);
         self.send_raw(&frame);
     }
 
-    /// Sends a request. Returns false if the broker does not read any more.
+    /// Sends a request. Returns false if the broker has stopped reading.
     pub fn send_unless_full<R: Request>(&mut self, request: &R, version: i16) -> bool {
         let frame = self.request(request, version);
         self.stream.set_write_timeout(Some(FULL_AFTER)).expect("a timeout");
@@ -226,12 +226,12 @@ impl Connection {
         writer.into_bytes().expect("a request that can be written")
     }
 
-    /// The correlation id of the last request.
+    /// Returns the correlation id of the last request.
     pub fn sent(&self) -> i32 {
         self.correlation_id
     }
 
-    /// The next frame; `None` if the broker has closed the connection.
+    /// Reads the next frame. Returns `None` if the broker has closed the connection.
     pub fn frame(&mut self) -> Option<Bytes> {
         let mut length = [0; 4];
         self.stream.read_exact(&mut length).ok()?;
@@ -240,7 +240,7 @@ impl Connection {
         Some(Bytes::from(frame))
     }
 
-    /// Whether nothing arrives for a moment and the connection stays open.
+    /// Returns whether the connection stays open and briefly receives nothing.
     pub fn is_silent(&mut self) -> bool {
         let stream = &self.stream;
         stream.set_read_timeout(Some(Duration::from_millis(200))).expect("a timeout");
@@ -249,7 +249,7 @@ impl Connection {
         peeked.is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock)
     }
 
-    /// Receives the answer to a request.
+    /// Receives the response to a request.
     pub fn receive<R: Request>(&mut self, version: i16) -> R::Response {
         let mut reader = Reader::new(self.frame().expect("an answer"));
         ResponseHeader::read(&mut reader, response_header_version::<R>(version)).expect("header");
@@ -258,7 +258,7 @@ impl Connection {
         response
     }
 
-    /// Sends one request after the other for a while.
+    /// Sends requests back to back for the given duration.
     pub fn work_for(&mut self, span: Duration) {
         let began = std::time::Instant::now();
         while began.elapsed() < span {
@@ -266,7 +266,7 @@ impl Connection {
         }
     }
 
-    /// Sends a request and waits for its answer.
+    /// Sends a request and waits for the response.
     pub fn ask<R: Request>(&mut self, request: &R, version: i16) -> R::Response {
         self.send(request, version);
         self.receive::<R>(version)

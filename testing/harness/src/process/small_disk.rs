@@ -1,6 +1,6 @@
-//! Small disks for tests: file systems in memory, each in a mount namespace of its own.
+//! Small disks for tests: in-memory file systems, each in its own mount namespace.
 //!
-//! Needs no root, if the system allows user namespaces.
+//! Does not require root if the system allows user namespaces.
 
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
@@ -21,7 +21,7 @@ impl SmallDisk {
     /// Creates a disk with a shell command that mounts it at `$1`.
     pub fn mounted(mount: &str) -> Option<Self> {
         let place = tempfile::tempdir().unwrap();
-        // This process holds the namespace until its input ends.
+        // This process keeps the namespace alive until its stdin is closed.
         let script = format!("{mount} && echo ready && exec cat");
         let keeper = Command::new("unshare")
             .args(["--user", "--map-root-user", "--mount", "sh", "-c", &script, "sh"])
@@ -47,18 +47,18 @@ impl SmallDisk {
         Some(Self { place, keeper })
     }
 
-    /// Its path for processes on this disk.
+    /// Returns the path as seen inside the disk's mount namespace.
     pub fn path(&self) -> &Path {
         self.place.path()
     }
 
-    /// Its path for all other processes.
+    /// Returns the path as seen by all other processes.
     pub fn seen_from_outside(&self) -> PathBuf {
         let root = PathBuf::from(format!("/proc/{}/root", self.keeper.id()));
         root.join(self.path().strip_prefix("/").unwrap())
     }
 
-    /// A command that runs with access to this disk.
+    /// Builds a command that runs with access to this disk.
     pub fn command(&self, program: &str) -> Command {
         let mut command = Command::new("nsenter");
         command
@@ -87,7 +87,7 @@ impl SmallDisk {
 
 impl Drop for SmallDisk {
     fn drop(&mut self) {
-        // Its input has ended with the pipe.
+        // Closing the pipe makes the process exit.
         drop(self.keeper.stdin.take());
         let _ = self.keeper.wait();
     }

@@ -16,52 +16,50 @@ use crate::binary::milena;
 use crate::process::Process;
 use crate::process::cluster::Node;
 
-/// A broker that serves HTTP, with a directory of its own.
+/// A broker that serves HTTP, with its own directory.
 pub struct Rest {
     _directory: tempfile::TempDir,
-    /// The process.
     pub process: Process,
-    /// Its HTTP address.
+    /// The HTTP address.
     pub address: String,
-    /// The id of its cluster.
+    /// The cluster id.
     pub cluster: String,
-    /// How requests are encrypted, for a broker that serves HTTPS.
+    /// The TLS configuration, for a broker that serves HTTPS.
     pub tls: Option<Arc<ClientConfig>>,
-    /// The header that logs requests in; empty for none.
+    /// The authentication header to send, or empty for none.
     pub login: String,
 }
 
 /// An HTTP response.
 #[derive(Debug)]
 pub struct Answer {
-    /// The status.
     pub status: u16,
-    /// The head of the response as received.
+    /// The status line and headers as received.
     pub head: String,
     /// The body, without chunk framing.
     pub body: String,
 }
 
 impl Answer {
-    /// The body as JSON; null if it is not JSON.
+    /// Parses the body as JSON. Returns null if it is not JSON.
     pub fn json(&self) -> Value {
         serde_json::from_str(&self.body).unwrap_or(Value::Null)
     }
 
-    /// The lines of the body as JSON.
+    /// Parses each line of the body as JSON.
     pub fn lines(&self) -> Vec<Value> {
         let lines = self.body.lines().map(|line| serde_json::from_str(line).expect("JSON"));
         lines.collect()
     }
 
-    /// A header, by its name in lower case.
+    /// Looks up a header by its lower-case name.
     pub fn header(&self, name: &str) -> Option<&str> {
         let headers = self.head.lines().filter_map(|line| line.split_once(": "));
         let mut found = headers.filter(|(key, _)| key.eq_ignore_ascii_case(name));
         found.next().map(|(_, value)| value)
     }
 
-    /// Reads a response until the connection ends.
+    /// Reads a response until the connection is closed.
     pub fn read(stream: impl Read) -> Self {
         let mut reader = BufReader::new(stream);
         let mut head = String::new();
@@ -97,7 +95,7 @@ pub fn call(node: &Node, method: &str, path: &str, body: &str) -> Answer {
     call_as("", node, method, path, body)
 }
 
-/// Sends a JSON request to a node of a cluster, with a header that logs it in.
+/// Sends a JSON request with an authentication header to a node of a cluster.
 pub fn call_as(login: &str, node: &Node, method: &str, path: &str, body: &str) -> Answer {
     let address = node.process().http.clone().expect("a node that serves HTTP");
     let mut stream = TcpStream::connect(&address).expect("the node listens");
@@ -111,7 +109,7 @@ pub fn call_as(login: &str, node: &Node, method: &str, path: &str, body: &str) -
     Answer::read(stream)
 }
 
-/// The path of the cluster at one of its nodes.
+/// Queries a node for the URL path of its cluster.
 pub fn cluster_path(node: &Node) -> String {
     let clusters = call(node, "GET", "/v3/clusters", "").json();
     format!("/v3/clusters/{}", clusters["data"][0]["cluster_id"].as_str().expect("an id"))
@@ -125,8 +123,8 @@ impl Rest {
         rest
     }
 
-    /// Starts a broker with a command that ends with the name of its program. The cluster is not
-    /// known yet.
+    /// Starts a broker using a command whose last word is the broker binary. Does not fetch the
+    /// cluster id.
     pub fn launch(command: Command, settings: &[&str]) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let mut all = vec!["http.listeners=http://127.0.0.1:0"];
@@ -137,7 +135,7 @@ impl Rest {
         Self { _directory: directory, process, address, cluster, tls: None, login }
     }
 
-    /// Asks for the id of the cluster.
+    /// Fetches and stores the cluster id.
     pub fn find_cluster(&mut self) {
         let (status, clusters) = self.get("/v3/clusters");
         assert_eq!(status, 200, "{clusters}");
@@ -156,11 +154,11 @@ impl Rest {
         stream
     }
 
-    /// Sends bytes as they are and reads the response.
+    /// Sends raw bytes and reads the response.
     pub fn raw(&self, request: &[u8]) -> Answer {
         let mut stream = self.connect();
         let Some(tls) = &self.tls else {
-            // The server may refuse before it has read everything.
+            // The server may reject the request before it has read all of it.
             let _ = stream.write_all(request);
             return Answer::read(stream);
         };
@@ -189,12 +187,12 @@ impl Rest {
         (answer.status, answer.json())
     }
 
-    /// The status and the JSON at a path.
+    /// Sends a GET request. Returns the status and the JSON of the response.
     pub fn get(&self, path: &str) -> (u16, Value) {
         self.json("GET", path, "")
     }
 
-    /// A path below the cluster.
+    /// Prefixes a path with the cluster's path.
     pub fn at(&self, path: &str) -> String {
         format!("/v3/clusters/{}{path}", self.cluster)
     }

@@ -1,8 +1,8 @@
-//! Validates responses against the part of JSON Schema that the OpenAPI document uses.
+//! Validates responses against the subset of JSON Schema that the OpenAPI document uses.
 
 use serde_json::Value;
 
-/// The errors of a value, each with its place in the value.
+/// Returns a value's schema violations, each with its path in the value.
 pub fn faults(document: &Value, schema: &Value, value: &Value) -> Vec<String> {
     let mut faults = Vec::new();
     check(document, schema, value, "", &mut faults);

@@ -1,5 +1,5 @@
-//! Models Ben-Or's randomised consensus, with a coin for each voter or a common one. It is the
-//! alternative to a quorum with leaders that `docs/decisions/0007` compares.
+//! Models Ben-Or's randomised consensus, with a local coin per voter or a common coin.
+//! `docs/decisions/0007` compares it with a leader-based quorum.
 
 mod model;
 mod rounds;

@@ -16,7 +16,7 @@ use stateright::{Model, Property};
 
 use crate::check::DesignModel;
 
-/// The most voters.
+/// The maximum number of voters.
 const CAPACITY: usize = 7;
 
 const AGREEMENT: &str = "no two voters decide differently";
@@ -25,7 +25,7 @@ const ONE_PROPOSAL: &str = "no round has two values proposed";
 const SOME_COIN: &str = "a voter flips a coin";
 const SOME_LATER: &str = "two voters decide in different rounds";
 
-/// The right rules, and designs that break one of them.
+/// The correct rules, and designs that break one of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConsensusDesign {
     /// The rules of Ben-Or.
@@ -61,11 +61,8 @@ pub struct ConsensusScope {
 /// Consensus on one bit with one design, within a scope.
 #[derive(Clone, Copy, Debug)]
 pub struct ConsensusModel {
-    /// The design.
     pub design: ConsensusDesign,
-    /// The kind of coin.
     pub coin: CoinKind,
-    /// The limits.
     pub scope: ConsensusScope,
 }
 
@@ -74,11 +71,10 @@ pub struct ConsensusModel {
 enum VoterPhase {
     Reports,
     Proposals,
-    /// Nothing: it has finished all rounds.
+    /// Nothing, because it has finished all rounds.
     Over,
 }
 
-/// A voter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Voter {
     value: bool,
@@ -100,11 +96,11 @@ struct RoundMessages {
 /// The messages that a voter receives, counted by value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MessageTally {
-    /// Those with value 0.
+    /// The number of messages with value 0.
     pub zeros: u8,
-    /// Those with value 1.
+    /// The number of messages with value 1.
     pub ones: u8,
-    /// Those without a value.
+    /// The number of messages without a value.
     pub nothing: u8,
 }
 
@@ -113,7 +109,7 @@ impl MessageTally {
         if value { self.ones } else { self.zeros }
     }
 
-    /// The more frequent of the two values.
+    /// Returns the more frequent of the two values.
     fn majority_value(&self) -> Option<bool> {
         (self.ones + self.zeros > 0).then_some(self.ones > self.zeros)
     }
@@ -122,10 +118,10 @@ impl MessageTally {
 /// A step of a voter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConsensusAction {
-    /// It has received these reports, and proposes.
+    /// The voter receives these reports and proposes.
     Propose(u8, MessageTally),
-    /// It has received these proposals, and ends the round. The flag is the result of its coin,
-    /// should it flip one.
+    /// The voter receives these proposals and ends the round. The flag is the result of its coin,
+    /// if it flips one.
     Conclude(u8, MessageTally, bool),
 }
 
@@ -134,13 +130,13 @@ pub enum ConsensusAction {
 pub struct ConsensusState {
     voters: Vec<Voter>,
     rounds: Vec<RoundMessages>,
-    /// Whether any voter began with 0, and with 1.
+    /// Whether any voter started with 0, and whether any started with 1.
     inputs: [bool; 2],
     has_thrown: bool,
 }
 
 impl ConsensusState {
-    /// The round in which the last voter decided, if all have.
+    /// Returns the round in which the last voter decided, if all have.
     #[must_use]
     pub fn decided_in(&self) -> Option<usize> {
         let rounds = self.voters.iter().map(|voter| voter.decided.map(|(_, round)| round));
@@ -153,7 +149,7 @@ impl ConsensusState {
 }
 
 impl ConsensusModel {
-    /// The first state, with these values of the voters.
+    /// Builds the initial state from the voters' input values.
     #[must_use]
     pub fn begin(&self, values: &[bool]) -> ConsensusState {
         let voter = |value: &bool| Voter {
@@ -174,13 +170,13 @@ impl ConsensusModel {
         state
     }
 
-    /// The number of messages that a voter waits for.
+    /// Returns the number of messages that a voter waits for.
     #[must_use]
     pub fn required_messages(&self) -> u8 {
         self.scope.voters - self.scope.faults
     }
 
-    /// All messages of the phase in which a voter waits; none if it has finished.
+    /// Returns all messages of the voter's current phase, or `None` if it has finished.
     #[must_use]
     pub fn available_messages(&self, state: &ConsensusState, id: u8) -> Option<MessageTally> {
         let voter = &state.voters[usize::from(id)];
@@ -204,7 +200,7 @@ impl ConsensusModel {
         (sent.zeros + sent.ones + sent.nothing >= self.required_messages()).then_some(sent)
     }
 
-    /// The step of a voter that receives these messages. `heads` is the result of its coin.
+    /// Returns the step of a voter that receives these messages. `heads` is the result of its coin.
     #[must_use]
     pub fn action(
         &self,
@@ -274,7 +270,7 @@ impl ConsensusModel {
         state.rounds[voter.round].reports[at] = Some(voter.value);
     }
 
-    /// Every selection of messages that a voter may receive.
+    /// Returns every selection of messages that a voter may receive.
     fn possible_tallies(&self, sent: MessageTally) -> Vec<MessageTally> {
         let awaited = self.required_messages();
         let mut choices = Vec::new();

@@ -4,33 +4,33 @@ use super::model::{
     CoinKind, ConsensusDesign, ConsensusModel, ConsensusScope, ConsensusState, MessageTally,
 };
 
-/// Rounds after which a run counts as endless.
+/// The number of rounds after which a run counts as non-terminating.
 const ENDLESS: usize = 100_000;
 
 /// Decides which voter takes the next step, and which messages it receives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MessageScheduler {
-    /// At random.
+    /// Chooses at random.
     Chance,
     /// An adversary that tries to prevent a decision. It sees everything except future coins, and
     /// lets each voter receive both values if both were sent.
     Adversary,
 }
 
-/// The rounds of several runs.
+/// Round counts over several runs.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct RoundStatistics {
     /// The mean number of rounds until all voters have decided.
     pub rounds: f64,
-    /// The rounds of the longest run.
+    /// The number of rounds in the longest run.
     pub longest: usize,
 }
 
-/// Measures the rounds until all voters have decided. Half of them begin with each value. A little
-/// less than half may stop, but none does.
+/// Measures the rounds until all voters have decided. Half of them start with each value. Just
+/// under half may stop, but none does.
 ///
 /// # Panics
-/// When a run does not end.
+/// If a run does not terminate.
 #[must_use]
 pub fn mean_rounds(
     voters: u8,
@@ -47,7 +47,7 @@ pub fn mean_rounds(
     RoundStatistics { rounds: all as f64 / runs.max(1) as f64, longest }
 }
 
-/// Makes one run. Returns the round, from 1 on, in which the last voter decided.
+/// Runs the model once. Returns the 1-based round in which the last voter decided.
 fn run(model: &ConsensusModel, schedule: MessageScheduler, dice: &mut SeededDice) -> usize {
     let values: Vec<bool> = (0..model.scope.voters).map(|at| at % 2 == 1).collect();
     let mut state = model.begin(&values);
@@ -58,7 +58,7 @@ fn run(model: &ConsensusModel, schedule: MessageScheduler, dice: &mut SeededDice
         }
         let id = match schedule {
             MessageScheduler::Chance => dice.below(model.scope.voters),
-            // Voters take turns, so that none goes on before all have sent their messages.
+            // Voters take turns, so that none proceeds before all have sent their messages.
             MessageScheduler::Adversary => turn % model.scope.voters,
         };
         turn = (turn + 1) % model.scope.voters;
@@ -84,7 +84,7 @@ fn step(
     model.apply(state, action);
 }
 
-/// A random selection of `awaited` messages.
+/// Selects `awaited` messages at random.
 fn random_messages(sent: MessageTally, awaited: u8, dice: &mut SeededDice) -> MessageTally {
     let mut left = sent;
     let mut heard = MessageTally { zeros: 0, ones: 0, nothing: 0 };
@@ -103,7 +103,7 @@ fn random_messages(sent: MessageTally, awaited: u8, dice: &mut SeededDice) -> Me
     heard
 }
 
-/// The selection of `awaited` messages that is least decisive.
+/// Selects the `awaited` messages that are least decisive.
 fn least_decisive_messages(sent: MessageTally, awaited: u8) -> MessageTally {
     let nothing = sent.nothing.min(awaited);
     let rest = awaited - nothing;
@@ -111,7 +111,7 @@ fn least_decisive_messages(sent: MessageTally, awaited: u8) -> MessageTally {
     MessageTally { zeros, ones: rest - zeros, nothing }
 }
 
-/// A seeded generator.
+/// A seeded PRNG.
 struct SeededDice(u64);
 
 impl SeededDice {

@@ -1,4 +1,4 @@
-//! The controller: its state of a partition and the brokers, and its decisions.
+//! The controller's view of a partition and the brokers, and its decisions.
 //!
 //! It never fails, since the metadata quorum has a model of its own.
 
@@ -7,7 +7,6 @@ use super::model::{ReplicationDesign, ReplicationMessage, ReplicationScope};
 /// A set of replicas, one bit each.
 pub(super) type ReplicaSet = u8;
 
-/// Whether a replica is in a set.
 pub(super) fn contains_replica(set: ReplicaSet, id: u8) -> bool {
     set >> id & 1 == 1
 }
@@ -27,7 +26,7 @@ pub(super) struct Controller {
     pub(super) broker_epochs: [u8; 3],
 }
 
-/// The rules of its decisions.
+/// The design and scope that govern the controller's decisions.
 #[derive(Clone, Copy)]
 pub(super) struct ReplicationRules {
     pub(super) design: ReplicationDesign,
@@ -35,7 +34,7 @@ pub(super) struct ReplicationRules {
 }
 
 impl Controller {
-    /// The first state: all replicas are in sync, and the first one leads epoch 1.
+    /// Creates the initial state: all replicas are in sync, and the first one leads epoch 1.
     pub(super) fn new(replicas: u8) -> Self {
         let all = (1 << replicas) - 1;
         Self {
@@ -49,7 +48,7 @@ impl Controller {
         }
     }
 
-    /// The session of a broker expires: `controller::elections::without_broker`.
+    /// Fences a broker whose session has expired: `controller::elections::without_broker`.
     pub(super) fn fence(&mut self, rules: ReplicationRules, id: u8) {
         self.active &= !(1 << id);
         if self.leader == Some(id) || contains_replica(self.isr, id) {
@@ -58,9 +57,9 @@ impl Controller {
         }
     }
 
-    /// A broker registers after a restart. If it may have lost records, it leaves the ISR and the
-    /// eligible replicas until it has caught up. If it is the leader, it begins a new epoch, since
-    /// it may append other records at the offsets that it lost
+    /// Registers a broker after a restart. If it may have lost records, it leaves the ISR and the
+    /// eligible replicas until it has caught up. If it is the leader, it starts a new epoch, since
+    /// it may append different records at the offsets that it lost
     /// (`controller::elections::after_lossy_restart`).
     pub(super) fn register(&mut self, rules: ReplicationRules, id: u8, is_lossy: bool) {
         self.broker_epochs[usize::from(id)] += 1;
@@ -79,7 +78,8 @@ impl Controller {
         }
     }
 
-    /// A broker has caught up with the metadata: `controller::elections::with_broker`.
+    /// Unfences a broker that has caught up with the metadata:
+    /// `controller::elections::with_broker`.
     pub(super) fn unfence(&mut self, id: u8) {
         self.active |= 1 << id;
         if self.leader.is_none() {
@@ -120,8 +120,8 @@ impl Controller {
         true
     }
 
-    /// A replica reports its log as lost: `controller::directories::place_replica`. The last one
-    /// that may be elected stays.
+    /// Handles a replica that reports its log as lost: `controller::directories::place_replica`.
+    /// The last electable replica is kept.
     pub(super) fn withdraw(&mut self, rules: ReplicationRules, id: u8) -> Option<()> {
         let electable = self.isr | self.elr;
         (contains_replica(electable, id) && electable != 1 << id).then_some(())?;
@@ -142,17 +142,17 @@ impl Controller {
         self.update_elr(rules, left);
     }
 
-    /// An ISR that is too small acknowledges nothing, so a replica that leaves it misses no
-    /// acknowledged record and becomes eligible.
+    /// Updates the eligible replicas. An ISR below the minimum acknowledges nothing, so a replica
+    /// that leaves it misses no acknowledged record and becomes eligible.
     fn update_elr(&mut self, rules: ReplicationRules, left: ReplicaSet) {
         let is_small = self.isr.count_ones() < u32::from(rules.scope.min_insync);
         let is_kept = is_small && rules.design != ReplicationDesign::NoEligibleLeaders;
         self.elr = if is_kept { (self.elr | left) & !self.isr } else { 0 };
     }
 
-    /// Elects a leader: the current one if possible, or else the first replica in the ISR, or if
+    /// Elects a leader: the current one if possible, otherwise the first replica in the ISR or, if
     /// that is empty, the first eligible one (`controller::elections::clean_leader`). If `renewed`
-    /// leads, it begins a new epoch.
+    /// leads, it starts a new epoch.
     fn elect(&mut self, renewed: Option<u8>) {
         let eligible = if self.isr == 0 { self.elr } else { self.isr };
         let may_lead =

@@ -2,12 +2,12 @@
 //!
 //! The model leaves these out without missing a run:
 //! - **Time.** A session may expire, and a follower may fall behind, at any moment.
-//! - **The network.** As in the model of elections, a request stays in it for ever, and the answer
+//! - **The network.** As in the election model, a request stays in it for ever, and the response
 //!   to a fetch arrives together with the request or not at all.
 //! - **The metadata log.** A broker may learn the current state at any time, and may miss earlier
 //!   ones.
-//! - **Syncs in the background.** After a power cut any part of a log's end may be missing.
-//! - **acks=1 and the start of the log.** The properties do not concern them.
+//! - **Background syncs.** After a power cut, any part of a log's tail may be missing.
+//! - **acks=1 and the log start offset.** The properties do not concern them.
 
 use std::collections::BTreeSet;
 
@@ -28,7 +28,7 @@ const SOME_RETURN: &str = "a replica that lost records is in sync again";
 const SOME_SUCCESSOR: &str = "a replica leads in place of one that has lost records";
 const SOME_ELIGIBLE: &str = "a replica is eligible but not in sync";
 
-/// The right rules, and designs that break one of them.
+/// The correct rules, and designs that break one of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplicationDesign {
     /// The rules of Milena.
@@ -47,9 +47,9 @@ pub enum ReplicationDesign {
     OldEpochCounts,
     /// A leader counts a fetch that a follower sent before a restart.
     OldIncarnationCounts,
-    /// A leader drops a refused proposal although a duplicate of the request was accepted.
+    /// A leader drops a rejected proposal although a duplicate of the request was accepted.
     RefusedProposalForgotten,
-    /// A broker stays in the ISR although it restarted after a crash of its kernel.
+    /// A broker stays in the ISR although it restarted after a kernel crash.
     LossyRestartKept,
     /// The last replica in sync stays in the ISR, and no other one is eligible.
     NoEligibleLeaders,
@@ -62,19 +62,19 @@ pub enum ReplicationDesign {
 /// The limits of an exploration.
 #[derive(Clone, Copy, Debug)]
 pub struct ReplicationScope {
-    /// Replicas; two or three.
+    /// The number of replicas: two or three.
     pub replicas: u8,
     /// `min.insync.replicas`.
     pub min_insync: u8,
-    /// Records that are produced.
+    /// The number of records produced.
     pub records: u8,
-    /// Leader epochs.
+    /// The number of leader epochs.
     pub epochs: u8,
-    /// Partition epochs.
+    /// The number of partition epochs.
     pub changes: u8,
-    /// Crashes.
     pub crashes: u8,
-    /// Logs that lose records while their brokers are down, and another replica has a good copy.
+    /// The number of logs that lose records while their broker is down and another replica is
+    /// intact.
     pub damages: u8,
     /// Whether records are synced before they are acknowledged. If so, power may fail at all
     /// replicas at once. Otherwise it fails at fewer than `min.insync.replicas` until they have
@@ -85,11 +85,9 @@ pub struct ReplicationScope {
 /// The partition with one design, within a scope.
 #[derive(Clone, Debug)]
 pub struct ReplicationModel {
-    /// The design.
     pub design: ReplicationDesign,
-    /// The limits.
     pub scope: ReplicationScope,
-    /// Steps with which every run begins, to reach states that are too many steps away otherwise.
+    /// The steps that every run starts with, to reach states that would otherwise be too deep.
     pub opening: Vec<ReplicationAction>,
 }
 
@@ -104,18 +102,17 @@ pub enum ReplicationMessage {
         to: u8,
         /// The follower's broker epoch.
         broker_epoch: u8,
-        /// The leader epoch that it knows.
+        /// The leader epoch known to the follower.
         epoch: u8,
-        /// Epoch and end of its log.
+        /// The last epoch and end offset of the follower's log.
         log_end: (u8, u8),
     },
     /// A leader proposes a new ISR.
     Alter {
         /// The leader.
         from: u8,
-        /// Its leader epoch.
         leader_epoch: u8,
-        /// The partition epoch that it knows.
+        /// The partition epoch known to the leader.
         partition_epoch: u8,
         /// The proposed ISR, one bit each.
         isr: u8,
@@ -144,7 +141,7 @@ pub struct ReplicationState {
     damages: u8,
 }
 
-/// A step.
+/// A state transition of the model.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplicationAction {
     /// A leader appends a record.
@@ -153,7 +150,7 @@ pub enum ReplicationAction {
     Sync(u8),
     /// A follower fetches.
     Fetch(u8),
-    /// A leader receives a fetch. The flag says whether its answer arrives.
+    /// A leader receives a fetch. The flag says whether the response arrives.
     Serve(ReplicationMessage, bool),
     /// A leader proposes that a follower leaves or joins the ISR.
     Propose(u8, u8),
@@ -167,7 +164,7 @@ pub enum ReplicationAction {
     Kill(u8),
     /// Power fails at a replica, which keeps this many records.
     PowerCut(u8, u8),
-    /// The log of a broker that is down is cut to this many records.
+    /// The log of a stopped broker is truncated to this many records.
     Damage(u8, u8),
     /// An incomplete replica reports its log as lost.
     Withdraw(u8),
@@ -253,8 +250,8 @@ impl ReplicationModel {
         Some(())
     }
 
-    /// `replica::IncompleteReplica::compare_logs`. A follower's log does not change in the leader's
-    /// epoch, since nothing is served, so its fetch and the comparison are one step.
+    /// Models `replica::IncompleteReplica::compare_logs`. Nothing is served, so a follower's log
+    /// does not change in the leader's epoch, and its fetch and the comparison are one step.
     fn compare(&self, state: &mut ReplicationState, id: u8) -> Option<()> {
         let controller = &mut state.controller;
         let is_last = controller.leader == Some(id) && controller.isr | controller.elr == 1 << id;

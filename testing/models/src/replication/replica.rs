@@ -9,18 +9,18 @@ use crate::log::Log;
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Replica {
     pub(super) is_up: bool,
-    /// Whether the loss witness will report at the next start that the kernel is another one, so
-    /// that unsynced records may be missing.
+    /// Whether the loss witness will report a reboot at the next start, so that unsynced records
+    /// may be missing.
     pub(super) is_lossy: bool,
-    /// Whether its log is marked as one that has lost records.
+    /// Whether the log is marked as having lost records.
     pub(super) is_incomplete: bool,
-    /// Whether this process has seen it outside the ISR and the eligible replicas.
+    /// Whether this process has seen the replica outside the ISR and the eligible replicas.
     was_excluded: bool,
     pub(super) log: Log,
     /// The end of the synced records. Used only if records are synced before they are acknowledged.
     pub(super) synced: u8,
     pub(super) high_watermark: u8,
-    /// The leader epoch that it knows.
+    /// The leader epoch known to the replica.
     pub(super) epoch: u8,
     pub(super) leader: Option<u8>,
     pub(super) leads: Option<LeaderState>,
@@ -31,7 +31,7 @@ pub(super) struct Replica {
 pub(super) struct LeaderState {
     partition_epoch: u8,
     isr: ReplicaSet,
-    /// The ISR that it has proposed without an answer so far.
+    /// The proposed ISR that still awaits a response.
     pub(super) proposed: Option<ReplicaSet>,
     epoch_start: u8,
     /// The end offset of each follower, and its broker epoch; 0 if unknown.
@@ -55,7 +55,7 @@ impl Replica {
         }
     }
 
-    /// The end of the records that count for the high watermark.
+    /// Returns the end offset of the records that count for the high watermark.
     pub(super) fn durable_end(&self, rules: ReplicationRules) -> u8 {
         if rules.scope.is_durable { self.synced } else { self.log.end_offset() }
     }
@@ -69,7 +69,8 @@ impl Replica {
         let is_new = image.leader_epoch > self.epoch;
         (self.epoch, self.leader) = (image.leader_epoch, image.leader);
         if self.is_incomplete {
-            // Only a leader that has its fetches adds it again: `replica::IncompleteReplica`.
+            // Only a leader that has received its fetches adds it back:
+            // `replica::IncompleteReplica`.
             let is_electable = contains_replica(image.isr | image.elr, id);
             self.is_incomplete = !(self.was_excluded && is_electable);
             self.was_excluded = !is_electable;
@@ -103,7 +104,7 @@ impl Replica {
         }
     }
 
-    /// Whether it accepts records with acks=all: `replica::PartitionLeader::admit`.
+    /// Returns whether the leader accepts records with acks=all: `replica::PartitionLeader::admit`.
     pub(super) fn has_min_isr(&self, rules: ReplicationRules) -> bool {
         let isr = self.leads.as_ref().map_or(0, |leads| leads.isr);
         rules.design == ReplicationDesign::AcknowledgeBelowMinInsync
@@ -146,9 +147,9 @@ impl Replica {
         }
     }
 
-    /// Proposes that a follower leaves the ISR, or joins it. To join, it must have every record
-    /// that may be acknowledged. At the start of an epoch the high watermark alone does not show
-    /// that.
+    /// Proposes removing a follower from the ISR, or adding it. To be added, it must have every
+    /// record that may have been acknowledged. At the start of an epoch, the high watermark alone
+    /// does not prove that.
     pub(super) fn propose(
         &mut self,
         rules: ReplicationRules,
@@ -178,7 +179,7 @@ impl Replica {
         })
     }
 
-    /// All replicas that the controller may count as in sync, as far as the leader knows.
+    /// Returns all replicas that the controller may count as in sync, as far as the leader knows.
     pub(super) fn maximal_isr(&self) -> Option<(ReplicaSet, u8)> {
         let leads = self.leads.as_ref()?;
         Some((leads.isr | leads.proposed.unwrap_or(0), leads.partition_epoch))
@@ -190,7 +191,8 @@ impl Replica {
         (self.synced, self.high_watermark) = (self.synced.min(end), self.high_watermark.min(end));
     }
 
-    /// The process is killed. With `kept`, power fails, and only this many records stay.
+    /// Kills the process. With `kept`, simulates a power failure that only this many records
+    /// survive.
     pub(super) fn crash(&mut self, kept: Option<u8>) {
         let mut log = self.log;
         log.truncate(kept.unwrap_or(log.end_offset()));

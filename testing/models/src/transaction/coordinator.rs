@@ -20,7 +20,7 @@ pub(super) struct TransactionMetadata {
     pub(super) status: TransactionStatus,
     /// The partitions of the transaction, one bit each.
     pub(super) partitions: u8,
-    /// Whether the epoch was raised to fence the producer, which must not learn it.
+    /// Whether the epoch was bumped to fence the producer, which must not learn it.
     pub(super) is_fenced: bool,
 }
 
@@ -30,7 +30,7 @@ pub(super) struct TransactionCoordinator {
     /// The leader epoch of its partition of `__transaction_state`.
     pub(super) epoch: u8,
     pub(super) known: TransactionMetadata,
-    /// The record that is not committed yet, and the answer to send once it is.
+    /// The uncommitted record, and the response to send once it is committed.
     pub(super) pending: Option<(TransactionMetadata, Option<TransactionMessage>)>,
     /// The partitions that have not acknowledged this coordinator's marker yet.
     remaining: u8,
@@ -47,7 +47,7 @@ impl TransactionCoordinator {
         Self { epoch: 1, known, pending: None, remaining: 0 }
     }
 
-    /// Decides on a request, unless it has to wait. Some requests are answered at once.
+    /// Handles a request, unless it has to wait. Some requests get an immediate response.
     pub(super) fn decide(
         &mut self,
         design: TransactionDesign,
@@ -77,7 +77,8 @@ impl TransactionCoordinator {
         }
     }
 
-    /// `add_partitions::decide`: only for the current epoch, and not while the transaction ends.
+    /// Models `add_partitions::decide`: accepts only the current epoch, and not while the
+    /// transaction is ending.
     fn add_partition(
         &mut self,
         partition: u8,
@@ -103,8 +104,8 @@ impl TransactionCoordinator {
         None
     }
 
-    /// `end_transaction::decide`: each end raises the epoch. A repeated request gets the same
-    /// answer.
+    /// Models `end_transaction::decide`: each commit or abort bumps the epoch. A retry gets the
+    /// same response.
     fn end_transaction(
         &mut self,
         design: TransactionDesign,
@@ -139,7 +140,7 @@ impl TransactionCoordinator {
         None
     }
 
-    /// `init_producer_id::decide`: aborts an open transaction, then returns the next epoch.
+    /// Models `init_producer_id::decide`: aborts an open transaction, then returns the next epoch.
     fn init_producer_id(
         &mut self,
         design: TransactionDesign,
@@ -166,7 +167,7 @@ impl TransactionCoordinator {
             Some((TransactionMetadata { epoch, status, is_fenced: true, ..self.known }, None));
     }
 
-    /// The pending record is committed.
+    /// Commits the pending record.
     pub(super) fn commit(&mut self, mut send: impl FnMut(TransactionMessage)) {
         let Some((known, answer)) = self.pending.take() else { return };
         self.known = known;
@@ -202,7 +203,7 @@ impl TransactionCoordinator {
         }
     }
 
-    /// Another node becomes coordinator. If the log holds a decision, it sends the markers again.
+    /// Fails over to another coordinator, which resends the markers if the log holds a decision.
     pub(super) fn reload(
         &mut self,
         design: TransactionDesign,

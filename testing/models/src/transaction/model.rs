@@ -3,13 +3,14 @@
 //!
 //! The model leaves these out without missing a run:
 //! - **Replication.** The logs of partitions and coordinator never lose a committed record. The
-//!   model of replication checks that.
-//! - **The network.** A request or answer stays in it for ever, and may arrive at any time and any
-//!   number of times. This includes the retries of producers.
+//!   replication model checks that.
+//! - **The network.** A request or response stays in it for ever, and may arrive at any time and
+//!   any
+//!   number of times. This includes producer retries.
 //! - **Sequences.** Each transaction has one record for each partition, which is appended once.
 //! - **Time.** An open transaction may time out at any moment.
 //!
-//! It does not cover epochs that overflow, offsets of groups, and producers of older versions.
+//! It does not cover epoch overflow, group offsets, or producers that use older versions.
 
 use std::collections::BTreeSet;
 
@@ -28,7 +29,7 @@ const SOME_COMMIT: &str = "two partitions commit a transaction";
 const SOME_ABORT: &str = "a record is aborted";
 const SOME_TAKE_OVER: &str = "the second producer commits";
 
-/// The right rules, and designs that break one of them.
+/// The correct rules, and designs that break one of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TransactionDesign {
     /// The rules of version 2.
@@ -39,7 +40,7 @@ pub enum TransactionDesign {
     NoBumpOnEnd,
     /// Markers are sent before the decision is committed.
     MarkersBeforeDecision,
-    /// A partition does not ask the coordinator whether the transaction is open.
+    /// A partition does not verify with the coordinator that the transaction is open.
     NoVerification,
     /// A partition accepts a marker of any epoch.
     OlderMarkerAccepted,
@@ -50,26 +51,23 @@ pub enum TransactionDesign {
 /// The limits of an exploration.
 #[derive(Clone, Copy, Debug)]
 pub struct TransactionScope {
-    /// Producers with the transactional id, one after the other: one or two.
+    /// The number of successive producers with the transactional id: one or two.
     pub producers: u8,
-    /// Transactions of each.
+    /// The number of transactions per producer.
     pub transactions: u8,
-    /// Crashes of the coordinator.
+    /// The number of coordinator crashes.
     pub crashes: u8,
 }
 
 /// A transactional id with one design, within a scope.
 #[derive(Clone, Debug)]
 pub struct TransactionModel {
-    /// The design.
     pub design: TransactionDesign,
-    /// The limits.
     pub scope: TransactionScope,
 }
 
-/// A request or an answer. It stays in the network for ever.
+/// A request or a response. It stays in the network for ever.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[allow(missing_docs, reason = "the fields are what their names say")]
 pub enum TransactionMessage {
     /// Producer to partition: a record.
     Write { producer: u8, transaction: u8, partition: u8, epoch: u8 },
@@ -83,7 +81,7 @@ pub enum TransactionMessage {
     End { producer: u8, epoch: u8, is_commit: bool },
     /// Coordinator to producer: the decision is committed; this is the next epoch.
     Ended { producer: u8, epoch: u8, next_epoch: u8, is_commit: bool },
-    /// Producer to coordinator: asks for an epoch.
+    /// Producer to coordinator: requests an epoch.
     Init { producer: u8 },
     /// Coordinator to producer: its epoch.
     Initialized { producer: u8, epoch: u8 },
@@ -101,10 +99,10 @@ struct ModelProducer {
     transaction: u8,
     /// The partitions that it has written to, one bit each.
     written: u8,
-    /// The end that it has asked for in this transaction; true to commit.
+    /// The outcome requested for this transaction: true to commit.
     ending: Option<bool>,
-    /// The transactions that it has asked to commit, and those whose commit was acknowledged, one
-    /// bit each.
+    /// The transactions for which it requested a commit, and those whose commit was acknowledged,
+    /// one bit each.
     asked: u8,
     told: u8,
     told_aborted: u8,
@@ -120,12 +118,12 @@ pub struct TransactionState {
     crashes: u8,
 }
 
-/// A step.
+/// A state transition of the model.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TransactionAction {
     /// A producer writes to a partition.
     Write(u8, u8),
-    /// A producer asks to commit or to abort.
+    /// A producer requests a commit or an abort.
     End(u8, bool),
     /// A message arrives.
     Receive(TransactionMessage),
@@ -217,8 +215,8 @@ impl TransactionModel {
         Some(())
     }
 
-    /// For each partition the transactions that have records there, by producer and number, with
-    /// their end.
+    /// Returns the transactions with records in each partition, by producer and number, with their
+    /// outcome.
     fn ends(state: &TransactionState) -> impl Iterator<Item = ((u8, u8), bool)> {
         let all = state.partitions.iter().flat_map(PartitionState::transactions);
         all.flat_map(|TransactionRecords { records, end }| {
@@ -277,7 +275,7 @@ impl Model for TransactionModel {
         let has_epoch = |id: u8| state.messages.iter().any(|message| is_answer(message, id));
         for message in &state.messages {
             match message {
-                // A producer that has an epoch does not ask again.
+                // A producer that has an epoch does not request another.
                 TransactionMessage::Init { producer } if has_epoch(*producer) => {}
                 TransactionMessage::Appended { .. } => {}
                 TransactionMessage::Added { partition, epoch, .. } => {

@@ -13,7 +13,7 @@ pub(super) enum LogEntry {
     Marker { is_commit: bool },
 }
 
-/// The partition's log and its state of the producer.
+/// The partition's log and producer state.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default)]
 pub(super) struct PartitionState {
     pub(super) log: Vec<LogEntry>,
@@ -25,7 +25,7 @@ pub(super) struct PartitionState {
 }
 
 impl PartitionState {
-    /// A record arrives. The partition asks the coordinator to verify its transaction.
+    /// Handles a produced record by having the coordinator verify its transaction.
     pub(super) fn write(
         &mut self,
         design: TransactionDesign,
@@ -66,8 +66,9 @@ impl PartitionState {
         }
     }
 
-    /// A marker arrives. In version 2 its epoch is higher than that of the transaction that it
-    /// ends. With the same epoch it is a duplicate of the previous transaction's marker (KIP-1228).
+    /// Appends a marker. In version 2, its epoch is higher than that of the transaction that it
+    /// ends. A marker with the same epoch is a duplicate of the previous transaction's marker
+    /// (KIP-1228).
     pub(super) fn append_marker(
         &mut self,
         design: TransactionDesign,
@@ -98,7 +99,7 @@ impl PartitionState {
         Some(TransactionMessage::Marked { partition, epoch, coordinator_epoch })
     }
 
-    /// The records between each two markers.
+    /// Splits the log into transactions at the markers.
     pub(super) fn transactions(&self) -> Vec<TransactionRecords> {
         let mut transactions = vec![TransactionRecords::default()];
         for entry in &self.log {
@@ -122,6 +123,6 @@ impl PartitionState {
 pub(super) struct TransactionRecords {
     /// The producer and the number of the transaction of each record.
     pub(super) records: Vec<(u8, u8)>,
-    /// Whether they are committed; none while the transaction is open.
+    /// Whether they are committed, or `None` while the transaction is open.
     pub(super) end: Option<bool>,
 }

@@ -5,7 +5,7 @@ use milena_models::check::check;
 use milena_models::consensus::{CoinKind, MessageScheduler, mean_rounds};
 use milena_models::runs::{ExplorationSize, consensuses, wrong_consensuses};
 
-/// `docs/decisions/0007` would compare the quorum with an algorithm that gives no consensus.
+/// The comparison in `docs/decisions/0007` assumes that this algorithm reaches consensus.
 #[test]
 fn the_rules_hold() {
     for consensus in consensuses(ExplorationSize::Small) {
@@ -15,7 +15,6 @@ fn the_rules_hold() {
     }
 }
 
-/// The model would not detect wrong designs.
 #[test]
 fn every_wrong_rule_has_a_counterexample() {
     for consensus in wrong_consensuses() {
@@ -25,8 +24,8 @@ fn every_wrong_rule_has_a_counterexample() {
     }
 }
 
-/// The documented effect of the coins would be wrong: against an adversary, a common coin leads to
-/// a decision in two rounds, and separate coins only once all show the same side.
+/// Checks the documented effect of the coins: against an adversary, a common coin decides in two
+/// rounds, while local coins decide only once all show the same side.
 #[test]
 fn a_common_coin_decides_in_two_rounds_against_an_adversary() {
     for voters in [3, 5, 7] {

@@ -3,7 +3,7 @@
 use milena_models::check::check;
 use milena_models::runs::{ExplorationSize, elections, wrong_elections};
 
-/// A committed record could be lost, or two leaders could lead one epoch.
+/// No committed record is lost, and each epoch has at most one leader.
 #[test]
 fn the_rules_hold() {
     for election in elections(ExplorationSize::Small) {
@@ -13,7 +13,6 @@ fn the_rules_hold() {
     }
 }
 
-/// The model would not detect wrong designs.
 #[test]
 fn every_wrong_rule_has_a_counterexample() {
     for election in wrong_elections() {

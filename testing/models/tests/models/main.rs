@@ -1,4 +1,4 @@
-//! Each model holds for the right design, and finds the bugs of the wrong ones.
+//! Checks that each model holds for the correct design and finds the bugs in the faulty ones.
 
 mod consensus;
 mod election;

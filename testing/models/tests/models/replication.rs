@@ -3,7 +3,7 @@
 use milena_models::check::check;
 use milena_models::runs::{ExplorationSize, replications, wrong_replications};
 
-/// An acknowledged record could be lost, or a consumer could read a record that is lost later.
+/// No acknowledged record is lost, and no consumer reads a record that is lost later.
 #[test]
 fn the_rules_hold() {
     for replication in replications(ExplorationSize::Small) {
@@ -13,7 +13,6 @@ fn the_rules_hold() {
     }
 }
 
-/// The model would not detect wrong designs.
 #[test]
 fn every_wrong_rule_has_a_counterexample() {
     for replication in wrong_replications() {

@@ -4,7 +4,7 @@
 use milena_models::check::check;
 use milena_models::runs::{ExplorationSize, transactions, wrong_transactions};
 
-/// A transaction could be committed in part, or block its partitions for ever.
+/// No transaction is partially committed or blocks its partitions for ever.
 #[test]
 fn the_rules_hold() {
     for transactions in transactions(ExplorationSize::Small) {
@@ -14,7 +14,6 @@ fn the_rules_hold() {
     }
 }
 
-/// The model would not detect wrong designs.
 #[test]
 fn every_wrong_rule_has_a_counterexample() {
     for transactions in wrong_transactions() {

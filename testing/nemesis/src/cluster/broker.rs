@@ -8,23 +8,22 @@ use std::process::Command;
 use super::plan::ClusterNode;
 use super::{kafka, milena};
 
-/// The program that the nodes run.
+/// The broker implementation that the nodes run.
 #[derive(Clone, Debug)]
 pub enum BrokerProgram {
-    /// Milena.
     Milena {
-        /// Its program.
+        /// The path of the `milena` binary.
         binary: PathBuf,
     },
     /// Apache Kafka.
     Kafka {
-        /// Its jars.
+        /// The class path of its jars.
         class_path: String,
     },
 }
 
 impl BrokerProgram {
-    /// Settings of a node that only this broker knows.
+    /// Returns the node settings specific to this implementation.
     #[must_use]
     pub fn settings(&self, node: &ClusterNode) -> Vec<String> {
         match self {
@@ -45,7 +44,7 @@ impl BrokerProgram {
         }
     }
 
-    /// The command that starts a node.
+    /// Builds the command that starts a node.
     #[must_use]
     pub fn command(&self, node: &ClusterNode) -> Command {
         match self {
@@ -54,7 +53,6 @@ impl BrokerProgram {
         }
     }
 
-    /// Its name.
     #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
@@ -63,7 +61,7 @@ impl BrokerProgram {
         }
     }
 
-    /// Milena, from this binary or from where it is usually found.
+    /// Locates Milena at the given path or in the default locations.
     ///
     /// # Errors
     /// When there is no such binary.
@@ -71,7 +69,7 @@ impl BrokerProgram {
         Ok(Self::Milena { binary: milena::binary(binary)? })
     }
 
-    /// Apache Kafka, from these jars or from where they are usually found.
+    /// Locates Apache Kafka's jars in the given directory or in the default locations.
     ///
     /// # Errors
     /// When there are no jars.

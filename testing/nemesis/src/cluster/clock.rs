@@ -1,5 +1,5 @@
-//! A wall clock for each node that can jump, through libfaketime. The monotonic clock stays real,
-//! as it does when an administrator or NTP sets the time.
+//! Gives each node a wall clock that can jump, using libfaketime. The monotonic clock is
+//! unaffected, as when an administrator or NTP sets the time.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -21,7 +21,7 @@ pub fn find_library() -> io::Result<PathBuf> {
         .ok_or_else(|| io::Error::other("the fault `clock` needs libfaketime: install it"))
 }
 
-/// The command that runs a node's program with the node's own clock.
+/// Wraps a node's command so that it runs with the node's own clock.
 #[must_use]
 pub fn with_own_clock(library: &Path, node: &ClusterNode, program: &Command) -> Command {
     let mut command = Command::new("env");

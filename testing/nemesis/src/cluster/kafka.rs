@@ -6,16 +6,17 @@ use std::process::{Command, Stdio};
 
 use super::plan::ClusterNode;
 
-/// Where the jars may be, below the root of the tree; `cargo xtask interop` installs the first.
+/// The default jar directories, relative to the repository root. `cargo xtask interop` installs the
+/// first.
 const JARS: [&str; 2] = ["target/interop/kafka", "target/kafka"];
 /// Any 16 bytes in base64.
 const CLUSTER_ID: &str = "bWlsZW5hLW5lbWVzaXMtMQ";
 /// The heap of a node, as in the other comparisons.
 const HEAP: [&str; 3] = ["-Xms1g", "-Xmx1g", "-XX:+UseG1GC"];
-/// Options that make a short program start quickly.
+/// JVM options that make a short-lived tool start quickly.
 const QUICK: [&str; 3] = ["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xmx256m"];
 
-/// The class path of the jars in this directory, or where they are usually found.
+/// Returns the class path of the jars in the given directory or in the default locations.
 ///
 /// # Errors
 /// When there are none.
@@ -33,7 +34,7 @@ pub fn class_path(given: Option<&Path>) -> io::Result<String> {
 /// Formats a node's directory, which Kafka needs before the first start.
 ///
 /// # Errors
-/// When the tool cannot be run or refuses.
+/// When the tool cannot be run or fails.
 pub fn format(class_path: &str, node: &ClusterNode) -> io::Result<()> {
     let output = Command::new("java")
         .args(QUICK)
@@ -49,7 +50,7 @@ pub fn format(class_path: &str, node: &ClusterNode) -> io::Result<()> {
     Err(io::Error::other(String::from_utf8_lossy(&words).into_owned()))
 }
 
-/// The command that starts a node.
+/// Builds the command that starts a node.
 #[must_use]
 pub fn command(class_path: &str, node: &ClusterNode) -> Command {
     let mut command = Command::new("java");

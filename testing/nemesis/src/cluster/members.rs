@@ -1,4 +1,4 @@
-//! The processes of a cluster: starts, kills, and nodes that ended by themselves.
+//! Starts and kills the processes of a cluster, and detects nodes that exit on their own.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -28,7 +28,7 @@ pub struct LaunchOptions {
     pub previous: Option<BrokerProgram>,
     /// How nodes find the metadata quorum.
     pub quorum: QuorumKind,
-    /// More settings, as `KEY=VALUE`.
+    /// Additional settings, as `KEY=VALUE`.
     pub settings: Vec<String>,
     /// The path of libfaketime, if clocks jump.
     pub clock_library: Option<PathBuf>,
@@ -41,7 +41,7 @@ pub struct LaunchOptions {
 pub struct NodeProcesses {
     options: LaunchOptions,
     nodes: Vec<ClusterNode>,
-    /// An address that no node has, if nodes change their addresses.
+    /// An unused address, if nodes change their addresses.
     spare: Option<ClusterNode>,
     /// The nodes that start with the previous release.
     rolled_back: BTreeSet<NodeId>,
@@ -50,8 +50,8 @@ pub struct NodeProcesses {
 }
 
 impl NodeProcesses {
-    /// Writes the files that the nodes need. It starts none of them. All nodes begin with the
-    /// previous release if there is one, so that the cluster has that release's feature levels.
+    /// Writes the files that the nodes need, without starting them. All nodes start on the previous
+    /// release if there is one, so that the cluster has that release's feature levels.
     ///
     /// # Errors
     /// When they cannot be written.
@@ -82,7 +82,7 @@ impl NodeProcesses {
         )
     }
 
-    /// The node with an id.
+    /// Returns the node with this id.
     ///
     /// # Errors
     /// When there is none.
@@ -109,7 +109,7 @@ impl NodeProcesses {
         }
     }
 
-    /// Runs a command of `milena` against the cluster.
+    /// Runs a `milena` command against the cluster.
     ///
     /// # Errors
     /// When it fails, with its output, or when the broker under test is not Milena.
@@ -117,7 +117,7 @@ impl NodeProcesses {
         tool::run(&mut self.admin_command(arguments)?, "")
     }
 
-    /// The command of [`Self::administer`].
+    /// Builds the command that [`Self::administer`] runs.
     ///
     /// # Errors
     /// When the broker under test is not Milena.
@@ -130,29 +130,28 @@ impl NodeProcesses {
         Ok(command)
     }
 
-    /// The nodes.
     #[must_use]
     pub fn nodes(&self) -> &[ClusterNode] {
         &self.nodes
     }
 
-    /// The process ids of the running nodes, kept up to date.
+    /// Returns a live view of the running nodes' process ids.
     #[must_use]
     pub fn pids(&self) -> NodePids {
         Arc::clone(&self.ids)
     }
 
-    /// The bootstrap servers for clients.
+    /// Returns the bootstrap servers for clients.
     #[must_use]
     pub fn bootstrap(&self) -> String {
         let address = |node: &ClusterNode| node.client_address().to_string();
         self.nodes.iter().chain(&self.spare).map(address).collect::<Vec<_>>().join(",")
     }
 
-    /// Starts a node unless it runs. The calling thread must outlive the node.
+    /// Starts a node unless it is running. The calling thread must outlive the node.
     ///
     /// # Errors
-    /// When its program cannot be run.
+    /// When the broker cannot be launched.
     pub fn start(&mut self, id: NodeId) -> io::Result<()> {
         let node = self.node(id)?;
         if self.running.contains_key(&id) {
@@ -181,10 +180,10 @@ impl NodeProcesses {
         Ok(())
     }
 
-    /// Starts all nodes that do not run.
+    /// Starts all nodes that are not running.
     ///
     /// # Errors
-    /// When a program cannot be run.
+    /// When a broker cannot be launched.
     pub fn start_missing(&mut self) -> io::Result<()> {
         let mut ids: Vec<NodeId> = self.nodes.iter().map(|node| node.id).collect();
         // A secure node without data needs a token of the running cluster.
@@ -193,10 +192,11 @@ impl NodeProcesses {
         ids.into_iter().try_for_each(|id| self.start(id))
     }
 
-    /// kill -9. A node that has ended by itself is left for [`Self::take_exited`] to report.
+    /// Kills a node with SIGKILL. A node that has exited on its own is left for
+    /// [`Self::take_exited`] to report.
     ///
     /// # Errors
-    /// When the kernel refuses.
+    /// When the signal cannot be sent.
     pub fn kill(&mut self, id: NodeId) -> io::Result<()> {
         let Some(process) = self.running.get_mut(&id) else { return Ok(()) };
         if process.ended()?.is_some() {
@@ -214,15 +214,15 @@ impl NodeProcesses {
         self.ids.lock().remove(&id);
     }
 
-    /// The process of a node, if it runs.
+    /// Returns the process of a running node.
     pub fn process(&mut self, id: NodeId) -> Option<&mut ChildProcess> {
         self.running.get_mut(&id)
     }
 
-    /// Removes the processes that ended by themselves, and returns them.
+    /// Removes and returns the processes that exited on their own.
     ///
     /// # Errors
-    /// When the kernel does not tell.
+    /// When a process's status cannot be queried.
     pub fn take_exited(&mut self) -> io::Result<Vec<(NodeId, ExitStatus)>> {
         let mut ended = Vec::new();
         for (id, process) in &mut self.running {
@@ -237,7 +237,7 @@ impl NodeProcesses {
         Ok(ended)
     }
 
-    /// The last lines that a node printed.
+    /// Returns the last lines of a node's output.
     #[must_use]
     pub fn log_tail(&self, id: NodeId) -> String {
         const LINES: usize = 15;

@@ -6,9 +6,9 @@ use std::process::Command;
 
 use super::plan::ClusterNode;
 
-/// The variable that names the binary if the command line does not.
+/// The environment variable that names the binary if the command line does not.
 const BINARY_VARIABLE: &str = "MILENA_BIN";
-/// Where it is looked for otherwise, below the root of the tree.
+/// The fallback locations, relative to the repository root.
 const BINARIES: [&str; 2] = ["target/release/milena", "target/debug/milena"];
 
 /// Finds the binary.
@@ -30,7 +30,7 @@ pub fn binary(given: Option<&Path>) -> io::Result<PathBuf> {
     })
 }
 
-/// The command that starts a node.
+/// Builds the command that starts a node.
 #[must_use]
 pub fn command(binary: &Path, node: &ClusterNode) -> Command {
     let mut command = Command::new(binary);
@@ -38,7 +38,7 @@ pub fn command(binary: &Path, node: &ClusterNode) -> Command {
     command
 }
 
-/// Settings that only Milena knows.
+/// Returns the settings specific to Milena.
 #[must_use]
 pub fn settings(node: &ClusterNode) -> Vec<String> {
     vec![format!("http.listeners=http://127.0.0.1:{}", node.http_port)]

@@ -1,4 +1,4 @@
-//! Brokers as processes: their settings, their start and end, and what they report.
+//! Broker processes: their settings, their lifecycle, and the state that they report.
 
 pub mod broker;
 pub mod clock;

@@ -6,13 +6,12 @@ use std::path::{Path, PathBuf};
 
 use crate::random::SeededRng;
 
-/// The range of ports. It is below the one that Linux uses for outgoing connections, so that no
-/// connection takes a node's port while the node is down.
+/// The port range. It is below Linux's ephemeral range, so that no outgoing connection takes a
+/// node's port while the node is down.
 const PORTS: (u16, u16) = (20_000, 32_000);
 /// How many ports are tried.
 const MAX_ATTEMPTS: usize = 1_000;
 
-/// The id of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize)]
 #[serde(transparent)]
 pub struct NodeId(pub i32);
@@ -22,20 +21,19 @@ pub struct NodeId(pub i32);
 pub struct NodeEndpoint {
     /// The port on which the process listens.
     pub port: u16,
-    /// The port on which it is reached: the same, or that of a proxy before it.
+    /// The port that others connect to: the same one, or that of a proxy in front of it.
     pub advertised: u16,
 }
 
 /// One node: broker and controller.
 #[derive(Clone, Debug)]
 pub struct ClusterNode {
-    /// Its id.
     pub id: NodeId,
-    /// The directory of its settings, data and log.
+    /// The directory for the node's settings, data and log.
     pub directory: PathBuf,
     /// The address on which it listens.
     pub address: Ipv4Addr,
-    /// The file of the network that it lives in, if it has one of its own.
+    /// The file of the node's network namespace, if it has its own.
     pub network: Option<PathBuf>,
     /// The id by which the network knows this address: the node's own, until it changes address.
     pub link: NodeId,
@@ -50,7 +48,7 @@ pub struct ClusterNode {
 }
 
 impl ClusterNode {
-    /// The address that it advertises to clients.
+    /// Returns the address advertised to clients.
     #[must_use]
     pub fn client_address(&self) -> SocketAddrV4 {
         match self.gateway_port {
@@ -59,39 +57,39 @@ impl ClusterNode {
         }
     }
 
-    /// The address that it advertises to the metadata quorum.
+    /// Returns the address advertised to the metadata quorum.
     #[must_use]
     pub fn controller_address(&self) -> SocketAddrV4 {
         SocketAddrV4::new(self.address, self.controllers.advertised)
     }
 
-    /// Takes the address, network and ports of another node, and gives it its own.
+    /// Swaps address, network namespace and ports with another node.
     pub fn swap_addresses(&mut self, other: &mut Self) {
         std::mem::swap(self, other);
         std::mem::swap(&mut self.id, &mut other.id);
         std::mem::swap(&mut self.directory, &mut other.directory);
     }
 
-    /// Its data directory.
+    /// Returns the data directory.
     #[must_use]
     pub fn data(&self) -> PathBuf {
         self.directory.join("data")
     }
 
-    /// The file of its settings.
+    /// Returns the path of the settings file.
     #[must_use]
     pub fn properties(&self) -> PathBuf {
         self.directory.join("server.properties")
     }
 
-    /// The file of its output.
+    /// Returns the path of the file that receives the node's output.
     #[must_use]
     pub fn log(&self) -> PathBuf {
         self.directory.join("log")
     }
 }
 
-/// Plans this many nodes on loopback, with their files below a directory.
+/// Plans `count` nodes on loopback, with their files under a directory.
 ///
 /// # Errors
 /// When there are no free ports.
@@ -148,7 +146,8 @@ impl PortAllocator {
         for _ in 0..MAX_ATTEMPTS {
             let port =
                 first + u16::try_from(self.random.below(u64::from(end - first))).unwrap_or(0);
-            // On any address: in a network that is new, loopback is not up yet.
+            // Bind to the wildcard address, because loopback is not up yet in a new network
+            // namespace.
             let is_free = || TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).is_ok();
             if !self.taken.contains(&port) && is_free() {
                 self.taken.push(port);
@@ -163,7 +162,6 @@ impl PortAllocator {
 mod tests {
     use super::*;
 
-    /// Two nodes would try to listen on one port.
     #[test]
     fn every_port_is_given_once() {
         let nodes = nodes(5, Path::new("/"), true).unwrap();

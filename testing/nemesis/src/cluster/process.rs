@@ -1,8 +1,8 @@
 //! Child processes that do not outlive this one.
 //!
-//! A program is started through this program's own subcommand `under`, which asks the kernel to
-//! kill it when its parent ends, and then becomes the program. The kernel watches the thread that
-//! started the child, so that thread must live as long as the child is needed.
+//! A program is started through this binary's `under` subcommand, which sets a parent death signal
+//! and then execs the program. The kernel watches the thread that started the child, so that thread
+//! must live as long as the child is needed.
 
 use std::ffi::OsString;
 use std::fs::{self, File};
@@ -14,10 +14,10 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal};
 
-/// How often a started process is checked until it runs its program.
+/// The interval at which a new process is polled until it has exec'd.
 const EXEC_POLL: Duration = Duration::from_micros(200);
 
-/// A running program; killed when it is dropped.
+/// A child process, killed on drop.
 #[derive(Debug)]
 pub struct ChildProcess {
     child: Child,
@@ -35,17 +35,17 @@ impl ChildProcess {
         Ok(Self { child: command.spawn()? })
     }
 
-    /// Its process id.
+    /// Returns the process id.
     #[must_use]
     pub fn id(&self) -> u32 {
         self.child.id()
     }
 
-    /// Waits until it has become its program, or has ended. Before that it is a copy of this
-    /// program.
+    /// Waits until the child has exec'd its program or exited. Until then it is a copy of this
+    /// binary.
     ///
     /// # Errors
-    /// When the kernel does not tell.
+    /// When the process's status cannot be queried.
     pub fn wait_for_exec(&mut self) -> io::Result<()> {
         let own = std::env::current_exe()?;
         let running = format!("/proc/{}/exe", self.id());
@@ -55,49 +55,50 @@ impl ChildProcess {
         Ok(())
     }
 
-    /// Its exit status, if it has ended.
+    /// Returns the exit status if the process has exited.
     ///
     /// # Errors
-    /// When the kernel does not tell.
+    /// When the process's status cannot be queried.
     pub fn ended(&mut self) -> io::Result<Option<ExitStatus>> {
         self.child.try_wait()
     }
 
-    /// kill -9, and waits for the end.
+    /// Sends SIGKILL and waits for the process to exit.
     ///
     /// # Errors
-    /// When the kernel refuses.
+    /// When the kill or the wait fails.
     pub fn kill(&mut self) -> io::Result<()> {
         self.child.kill()?;
         self.child.wait()?;
         Ok(())
     }
 
-    /// Suspends it (SIGSTOP).
+    /// Suspends the process with SIGSTOP.
     ///
     /// # Errors
-    /// When it has ended.
+    /// When it has exited.
     pub fn pause(&mut self) -> io::Result<()> {
         self.signal(Signal::STOP)
     }
 
-    /// Resumes it (SIGCONT).
+    /// Resumes the process with SIGCONT.
     ///
     /// # Errors
-    /// When it has ended.
+    /// When it has exited.
     pub fn resume(&mut self) -> io::Result<()> {
         self.signal(Signal::CONT)
     }
 
-    /// Asks it to end (SIGINT).
+    /// Interrupts the process with SIGINT.
     ///
     /// # Errors
-    /// When it has ended.
+    /// When it has exited.
     pub fn interrupt(&mut self) -> io::Result<()> {
         self.signal(Signal::INT)
     }
 
-    /// The process id cannot belong to another process: this one has not been waited for.
+    /// Sends a signal. The process id cannot have been reused, because the child has not been
+    /// reaped.
     fn signal(&mut self, signal: Signal) -> io::Result<()> {
         if let Some(status) = self.ended()? {
             return Err(io::Error::other(format!("it has ended: {status}")));
@@ -110,15 +111,15 @@ impl ChildProcess {
 
 impl Drop for ChildProcess {
     fn drop(&mut self) {
-        // It may have ended already.
+        // It may have exited already.
         let _ = self.kill();
     }
 }
 
-/// The command of a program that is killed when the thread that starts it ends.
+/// Wraps a command so that it is killed when the thread that starts it exits.
 ///
 /// # Errors
-/// When the path of this program's binary is not known.
+/// When the path of the current executable is unknown.
 pub fn with_parent_death_signal(program: &Command) -> io::Result<Command> {
     let mut command = Command::new(std::env::current_exe()?);
     command.arg("under").arg(std::process::id().to_string()).arg("--");
@@ -126,7 +127,7 @@ pub fn with_parent_death_signal(program: &Command) -> io::Result<Command> {
     Ok(command)
 }
 
-/// Becomes a program that is killed when `parent` ends. Returns only when that fails.
+/// Execs a program that is killed when `parent` exits. Returns only on failure.
 #[must_use]
 pub fn exec_with_parent_death_signal(parent: u32, program: &[OsString]) -> io::Error {
     let Some((name, arguments)) = program.split_first() else {
@@ -135,7 +136,7 @@ pub fn exec_with_parent_death_signal(parent: u32, program: &[OsString]) -> io::E
     if let Err(error) = rustix::process::set_parent_process_death_signal(Some(Signal::KILL)) {
         return error.into();
     }
-    // The parent may have ended before the kernel was asked.
+    // The parent may have exited before the death signal was set.
     let is_there = rustix::process::getppid()
         .is_some_and(|id| u32::try_from(id.as_raw_nonzero().get()) == Ok(parent));
     if !is_there {

@@ -5,8 +5,8 @@ use std::fmt::Write;
 use super::plan::ClusterNode;
 use super::secure::ClientIdentity;
 
-/// Partitions of each internal topic. With few of them, the time of a restart is that of the topic
-/// under test.
+/// The partition count of each internal topic. It is low so that the topic under test dominates
+/// restart time.
 const INTERNAL_PARTITIONS: usize = 8;
 
 /// How nodes find the metadata quorum.
@@ -18,7 +18,7 @@ pub enum QuorumKind {
     Dynamic,
 }
 
-/// The text of a node's settings file. `more` are lines to add.
+/// Renders a node's settings file. `more` holds additional lines.
 #[must_use]
 pub fn text(
     node: &ClusterNode,
@@ -75,7 +75,7 @@ pub fn text(
     text
 }
 
-/// `min.insync.replicas` for a cluster of this many nodes.
+/// Returns `min.insync.replicas` for a cluster of this many nodes.
 #[must_use]
 pub fn min_in_sync(nodes: usize) -> usize {
     if nodes < 3 { 1 } else { 2 }
@@ -88,7 +88,7 @@ mod tests {
     use super::super::plan;
     use super::*;
 
-    /// Nodes would not find each other, or would bypass the proxies.
+    /// Nodes must advertise their proxies, or traffic would bypass them.
     #[test]
     fn others_are_told_of_the_proxies() {
         let nodes = plan::nodes(3, Path::new("/x"), true).unwrap();
@@ -103,7 +103,7 @@ mod tests {
         assert_eq!(line("a="), "a=b");
     }
 
-    /// Nodes with networks of their own would look for each other on loopback.
+    /// Nodes in their own network namespaces must not advertise loopback.
     #[test]
     fn others_are_told_of_addresses() {
         let mut nodes = plan::nodes(3, Path::new("/x"), false).unwrap();

@@ -1,4 +1,4 @@
-//! The state of the cluster as each node reports it, asked for many times a second.
+//! Polls each node for its view of the cluster many times a second.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,17 +17,15 @@ use tokio::runtime::Handle;
 
 use super::plan::{ClusterNode, NodeId};
 
-/// How often a node is asked.
+/// The polling interval.
 const PERIOD: Duration = Duration::from_millis(20);
-/// How long an answer may take.
+/// How long to wait for a response.
 const PATIENCE: Duration = Duration::from_secs(2);
 
 /// A partition as a node sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionView {
-    /// Its index.
     pub index: i32,
-    /// Its leader.
     pub leader: Option<NodeId>,
     /// The nodes that have a replica.
     pub replicas: Vec<NodeId>,
@@ -44,17 +42,17 @@ pub struct ClusterView {
     pub partitions: Vec<PartitionView>,
 }
 
-/// The last answer of each node. A node that does not answer has none.
+/// The latest view from each node. An unresponsive node has none.
 #[derive(Clone, Debug, Default)]
 pub struct ClusterWatcher {
     views: Arc<Mutex<BTreeMap<NodeId, ClusterView>>>,
-    /// When a fault hit a node. Answers to questions from before do not count.
+    /// When a fault last hit each node. Responses to earlier requests are ignored.
     forgotten_at: Arc<Mutex<BTreeMap<NodeId, Instant>>>,
     addresses: Arc<Mutex<BTreeMap<NodeId, String>>>,
 }
 
 impl ClusterWatcher {
-    /// Starts asking each node about a topic, for as long as the runtime lives.
+    /// Starts polling each node about a topic, for as long as the runtime lives.
     #[must_use]
     pub fn begin(runtime: &Handle, nodes: &[ClusterNode], topic: &str) -> Self {
         let watch = Self::default();
@@ -71,7 +69,7 @@ impl ClusterWatcher {
         *self.addresses.lock() = addresses.collect();
     }
 
-    /// Drops what a node said so far, because a fault has hit it.
+    /// Discards a node's view because a fault has hit the node.
     pub fn forget(&self, id: NodeId) {
         let mut views = self.views.lock();
         self.forgotten_at.lock().insert(id, Instant::now());
@@ -85,13 +83,13 @@ impl ClusterWatcher {
         }
     }
 
-    /// The current answers.
+    /// Returns the current views.
     #[must_use]
     pub fn views(&self) -> BTreeMap<NodeId, ClusterView> {
         self.views.lock().clone()
     }
 
-    /// The leader of the quorum that most nodes name. `except` is not asked.
+    /// Returns the quorum leader that most nodes report, ignoring the view of `except`.
     #[must_use]
     pub fn controller(&self, except: Option<NodeId>) -> Option<NodeId> {
         let mut named: BTreeMap<NodeId, usize> = BTreeMap::new();
@@ -105,7 +103,7 @@ impl ClusterWatcher {
         named.into_iter().max_by_key(|(_, count)| *count).map(|(id, _)| id)
     }
 
-    /// The partitions that a node leads, as it says itself, or else as another one says.
+    /// Returns the partitions that a node leads, according to its own view or else another node's.
     #[must_use]
     pub fn led_by(&self, id: NodeId) -> Vec<i32> {
         let views = self.views.lock();
@@ -116,7 +114,7 @@ impl ClusterWatcher {
         led.map(|partition| partition.index).collect()
     }
 
-    /// The partitions that a node follows.
+    /// Returns the partitions that a node follows.
     #[must_use]
     pub fn followed_by(&self, id: NodeId) -> Vec<i32> {
         let views = self.views.lock();
@@ -126,7 +124,7 @@ impl ClusterWatcher {
         copies.map(|partition| partition.index).collect()
     }
 
-    /// The leader of a partition.
+    /// Returns the leader of a partition.
     #[must_use]
     pub fn leader(&self, index: i32) -> Option<NodeId> {
         let views = self.views.lock();
@@ -134,7 +132,7 @@ impl ClusterWatcher {
         partitions.filter(|partition| partition.index == index).find_map(|it| it.leader)
     }
 
-    /// Whether a node answers, and all others that answer say that its replicas are in sync.
+    /// Returns whether a node responds, and all other responding nodes report its replicas in sync.
     #[must_use]
     pub fn is_in_sync(&self, id: NodeId) -> bool {
         let views = self.views.lock();
@@ -146,7 +144,8 @@ impl ClusterWatcher {
         views.contains_key(&id) && others.all(|(_, view)| is_in_sync(view))
     }
 
-    /// Whether this many nodes answer, agree on all leaders, and say that every replica is in sync.
+    /// Returns whether this many nodes respond, agree on all leaders, and report every replica in
+    /// sync.
     #[must_use]
     pub fn is_fully_replicated(&self, nodes: usize) -> bool {
         let views = self.views.lock();
@@ -259,8 +258,7 @@ mod tests {
         watch
     }
 
-    /// The next fault could come before the cluster has recovered from the last one, and hit the
-    /// only replica in sync.
+    /// A fault injected before the cluster has recovered could hit the only in-sync replica.
     #[test]
     fn a_cluster_has_recovered_once_all_agree_and_every_replica_is_in_sync() {
         let good = view(Some(1), &[1, 2]);
@@ -272,7 +270,7 @@ mod tests {
         assert!(!watch(&[ClusterView::default(), ClusterView::default()]).is_fully_replicated(2));
     }
 
-    /// A node that was just killed would count as back before it has started again.
+    /// A node that was just killed must not count as recovered before it has restarted.
     #[test]
     fn an_answer_from_before_a_fault_does_not_count() {
         let good = view(Some(1), &[1, 2]);
@@ -285,7 +283,7 @@ mod tests {
         assert!(watch.is_fully_replicated(2));
     }
 
-    /// A replica that is behind would count as recovered.
+    /// A lagging replica must not count as recovered.
     #[test]
     fn a_node_is_in_sync_once_the_others_say_so() {
         let (with, without) = (view(Some(1), &[1, 2]), view(Some(1), &[1]));
@@ -294,7 +292,7 @@ mod tests {
         assert!(!watch(&[view(Some(1), &[1, 2])]).is_in_sync(NodeId(2)));
     }
 
-    /// A fault would hit the wrong node.
+    /// Faults choose their target by these lookups.
     #[test]
     fn leaders_are_found() {
         let watch = watch(&[view(Some(2), &[1, 2]), view(Some(2), &[1, 2])]);

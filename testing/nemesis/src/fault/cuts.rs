@@ -6,7 +6,7 @@ use crate::network::disturbance::NetworkDisturbance;
 use crate::network::link::LinkQuality;
 use crate::random::SeededRng;
 
-/// The disturbance of the network when a fault hits a node. Cuts do not touch clients; loss and
+/// Returns the network disturbance for a fault on a node. Cuts do not affect clients; loss and
 /// delay do.
 #[must_use]
 pub fn disturbance(
@@ -49,7 +49,7 @@ mod tests {
 
     const VICTIM: NodeId = NodeId(2);
 
-    /// The links that are cut, as pairs of sender and receiver, sorted.
+    /// Returns the cut links as sorted pairs of sender and receiver.
     fn cuts(kind: Kind, nodes: i32, seed: u64) -> Vec<(i32, i32)> {
         let nodes: Vec<NodeId> = (1..=nodes).map(NodeId).collect();
         match disturbance(kind, VICTIM, &nodes, &mut SeededRng::of(seed)) {
@@ -62,13 +62,12 @@ mod tests {
         }
     }
 
-    /// A partition would leave a link open, or cut one between other nodes.
     #[test]
     fn a_partition_is_between_the_victim_and_all_others() {
         assert_eq!(cuts(Kind::Partition, 3, 1), [(1, 2), (2, 1), (2, 3), (3, 2)]);
     }
 
-    /// One of the two directions would never be cut, or both at once.
+    /// Each direction is cut for some seed, but never both at once.
     #[test]
     fn one_way_is_either_way() {
         let seen: Vec<_> = (0..20).map(|seed| cuts(Kind::Oneway, 3, seed)).collect();
@@ -77,7 +76,7 @@ mod tests {
         assert!(seen.iter().all(|cuts| *cuts == deaf || *cuts == mute));
     }
 
-    /// The victim would be cut off, or the halves would reach each other.
+    /// The halves cannot reach each other, but both reach the victim.
     #[test]
     fn a_bridge_hears_both_halves() {
         let halves = [(1, 4), (1, 5), (3, 4), (3, 5), (4, 1), (4, 3), (5, 1), (5, 3)];
@@ -85,7 +84,7 @@ mod tests {
         assert_eq!(cuts(Kind::Bridge, 3, 1), [(1, 3), (3, 1)]);
     }
 
-    /// Loss would delay packets, which only proxies can do.
+    /// Packet loss must not delay packets, which only proxies can do.
     #[test]
     fn loss_holds_nothing() {
         let around = |kind| match disturbance(kind, VICTIM, &[VICTIM], &mut SeededRng::of(1)) {

@@ -26,7 +26,7 @@ pub enum Damage {
     FlipBaseOffset,
     /// A segment loses all its bytes.
     EmptySegment,
-    /// A segment loses its end.
+    /// A segment loses its tail.
     CutSegment,
     /// A segment is deleted.
     DeleteSegment,
@@ -36,7 +36,7 @@ pub enum Damage {
     DeleteDerived,
     /// One bit of such a file flips.
     FlipDerived,
-    /// The partition directory moves away, and a symbolic link takes its place.
+    /// The partition directory is moved and replaced by a symbolic link.
     LinkDirectory,
 }
 
@@ -75,7 +75,7 @@ pub fn inject(
         return Ok(None);
     };
     let Some(damage) = damages.get(random.position(damages.len())) else { return Ok(None) };
-    // The last segment has code of its own: recovery reads it at the start.
+    // Favour the last segment, which has its own code path: recovery reads it on startup.
     let index = if random.one_in(3) { written.len() - 1 } else { random.position(written.len()) };
     let (segment, positions) = &written[index];
     let detail = apply(*damage, directory, segment, positions, random)?;
@@ -131,8 +131,8 @@ impl DamagedReplica {
     /// Reads the replica's segments without the broker's code.
     ///
     /// # Errors
-    /// With the first defect, while a batch is invalid or offsets are missing. A running node can
-    /// cause a passing error by changing a file.
+    /// Reports the first invalid batch or missing offset. A running node can cause a transient
+    /// error by changing a file.
     pub fn verify(&self) -> io::Result<()> {
         let partition = file_name(&self.directory).rsplit_once('-');
         // The other topics are compacted, so they have gaps.
@@ -142,7 +142,7 @@ impl DamagedReplica {
             let defect = |what: String| io::Error::other(format!("{}: {what}", segment.display()));
             let bytes = fs::read(&segment)?;
             let mut rest = bytes.as_slice();
-            // Zeros are space that was allocated ahead.
+            // Zeros are preallocated space.
             while rest.iter().take(HEADER_BYTES).any(|byte| *byte != 0) {
                 let (batch, after) = Batch::parse(rest).map_err(|it| defect(it.to_string()))?;
                 batch.verify_crc().map_err(|error| defect(error.to_string()))?;
@@ -157,7 +157,7 @@ impl DamagedReplica {
     }
 }
 
-/// The position of each batch, and the end of the last one.
+/// Returns the position of each batch, and the end of the last one.
 fn batch_positions(segment: &[u8]) -> Vec<u64> {
     let (mut positions, mut rest) = (vec![0], segment);
     while let Ok((_, after)) = Batch::parse(rest) {
@@ -167,7 +167,7 @@ fn batch_positions(segment: &[u8]) -> Vec<u64> {
     positions
 }
 
-/// Whether this is a partition directory that stays for the whole run.
+/// Returns whether this is a partition directory that exists for the whole run.
 fn is_target(path: &Path) -> bool {
     let name = file_name(path);
     let is_partition = name.rsplit_once('-').is_some_and(|(_, index)| index.parse::<u32>().is_ok());
@@ -188,7 +188,7 @@ fn derived_files(directory: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// The entries of a directory, sorted by name.
+/// Lists a directory, sorted by name.
 fn list(directory: &Path) -> io::Result<Vec<PathBuf>> {
     let entries = fs::read_dir(directory)?.map(|entry| Ok(entry?.path()));
     let mut paths = entries.collect::<io::Result<Vec<_>>>()?;
@@ -209,7 +209,7 @@ mod tests {
 
     use super::*;
 
-    /// The header of a batch that covers one offset.
+    /// Builds the header of a batch that covers one offset.
     fn batch(offset: i64) -> Vec<u8> {
         let mut bytes = vec![0; HEADER_BYTES];
         let length = u32::try_from(HEADER_BYTES - LOG_OVERHEAD_BYTES).unwrap();

@@ -1,7 +1,7 @@
 //! A full disk: each node's directory is a small file system, which one large file fills.
 //!
-//! The file systems are in the mount namespace of this process, so the kernel removes them when it
-//! and its children have ended.
+//! The file systems are in this process's mount namespace, so the kernel removes them when the
+//! process and its children have exited.
 
 use std::fs::File;
 use std::io;
@@ -11,20 +11,20 @@ use rustix::fs::{FallocateFlags, fallocate};
 use rustix::io::Errno;
 use rustix::mount::{MountFlags, mount};
 
-/// The sizes by which the large file grows, in bytes; the next one when the last no longer fits.
+/// The increments by which the file grows, in bytes. The next is used when one no longer fits.
 const PIECES: [u64; 4] = [64 << 20, 1 << 20, 1 << 16, 1 << 12];
 
-/// Mounts a file system of this many MiB, in memory, on a directory.
+/// Mounts an in-memory file system of this many MiB on a directory.
 ///
 /// # Errors
-/// When the kernel refuses.
+/// When the mount fails.
 pub fn mount_small(directory: &Path, mib: u64) -> io::Result<()> {
     std::fs::create_dir_all(directory)?;
     let size = std::ffi::CString::new(format!("size={mib}m"))?;
     Ok(mount("nemesis", directory, "tmpfs", MountFlags::empty(), Some(size.as_c_str()))?)
 }
 
-/// Fills the file system of a directory; returns the file that does it.
+/// Fills the file system of a directory, and returns the path of the ballast file.
 ///
 /// # Errors
 /// When the file cannot be created.

@@ -17,7 +17,7 @@ use crate::cluster::process::ChildProcess;
 use crate::network::faults::FaultyNetwork;
 use crate::random::SeededRng;
 
-/// The longest time into a start at which a node is killed, in milliseconds.
+/// The latest point during startup at which a node is killed, in milliseconds.
 const STARTING_MS: u64 = 40;
 
 /// The sizes of clock jumps, in seconds. All are below `producer.id.expiration.ms`, beyond which
@@ -31,7 +31,6 @@ const REMOVAL_PAUSE: Duration = Duration::from_millis(50);
 /// The nodes, the network between them, and the faults that are active.
 #[derive(Debug)]
 pub struct FaultInjector {
-    /// The nodes.
     pub members: NodeProcesses,
     network: Option<FaultyNetwork>,
     ballast: Option<PathBuf>,
@@ -42,7 +41,7 @@ pub struct FaultInjector {
     damaged: Option<DamagedReplica>,
     /// The node that was removed from the voters, until it is a voter again.
     removed_voter: Option<NodeId>,
-    /// The node that is being drained, and the command that began it.
+    /// The node that is being drained, and the command that started the drain.
     draining: Option<(NodeId, ChildProcess)>,
     gateways: Option<TlsGateways>,
     /// The command that rotates the CA, until it has succeeded.
@@ -52,7 +51,7 @@ pub struct FaultInjector {
 }
 
 impl FaultInjector {
-    /// Nodes without a fault.
+    /// Creates an injector with no active fault.
     #[must_use]
     pub fn new(
         members: NodeProcesses,
@@ -75,10 +74,10 @@ impl FaultInjector {
         }
     }
 
-    /// Starts the nodes that do not run.
+    /// Starts the nodes that are not running.
     ///
     /// # Errors
-    /// When a program cannot be run.
+    /// When a broker cannot be launched.
     pub fn start(&mut self) -> io::Result<()> {
         if let Some(network) = &self.network {
             self.members.nodes().iter().for_each(|node| network.up(node.id));
@@ -89,7 +88,7 @@ impl FaultInjector {
     /// Injects a fault into a node, and returns details for the log of the run.
     ///
     /// # Errors
-    /// When this machine cannot do it.
+    /// When the fault cannot be injected on this machine.
     pub fn inject(&mut self, planned: &PlannedFault, victim: NodeId) -> io::Result<String> {
         let mut random = SeededRng::of(planned.random_seed);
         let node = self.members.node(victim)?.clone();
@@ -151,7 +150,7 @@ impl FaultInjector {
         Ok(String::new())
     }
 
-    /// Stops a node. It starts next with the previous release, or with the current one.
+    /// Stops a node and selects the previous or the current release for its next start.
     ///
     /// # Errors
     /// When it cannot be killed.
@@ -160,7 +159,6 @@ impl FaultInjector {
         self.kill(node)
     }
 
-    /// The ids of the nodes.
     #[must_use]
     pub fn node_ids(&self) -> Vec<NodeId> {
         self.members.nodes().iter().map(|node| node.id).collect()
@@ -251,8 +249,8 @@ impl FaultInjector {
         std::fs::remove_dir_all(node.data())
     }
 
-    /// The part of a recovery that needs a running cluster: adds a removed voter again, finishes a
-    /// drain, and checks that damaged files are repaired.
+    /// Performs the part of recovery that needs a running cluster: adds a removed voter back,
+    /// finishes a drain, and checks that damaged files are repaired.
     ///
     /// # Errors
     /// While one of these is not done; the caller retries.
@@ -264,7 +262,8 @@ impl FaultInjector {
             self.removed_voter = None;
         }
         if let Some((node, command)) = &mut self.draining {
-            // The command may have failed under a second fault. It continues when it is run again.
+            // The command may have failed because of a second fault. Running it again resumes the
+            // drain.
             command.kill()?;
             self.members.administer(&["cluster", "drain", &node.0.to_string()])?;
             self.draining = None;

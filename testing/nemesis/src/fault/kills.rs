@@ -7,9 +7,9 @@ use super::kind::Kind;
 use super::schedule::{FaultTarget, PlannedFault};
 use crate::random::SeededRng;
 
-/// The shortest and the longest time that a node serves before it is killed, in milliseconds.
+/// The minimum and maximum time that a node serves before it is killed, in milliseconds.
 const SERVING_MS: (u64, u64) = (50, 600);
-/// One in so many kills hits a start.
+/// One in this many kills happens during startup.
 const STARTS_IN: u64 = 4;
 
 /// An endless sequence of kills; the same seed gives the same ones.
@@ -19,7 +19,6 @@ pub struct KillSchedule {
 }
 
 impl KillSchedule {
-    /// The kills of a seed.
     #[must_use]
     pub fn from_seed(seed: u64) -> Self {
         Self { random: SeededRng::of(seed) }
@@ -48,7 +47,7 @@ impl Iterator for KillSchedule {
 mod tests {
     use super::*;
 
-    /// A run that failed could not be repeated.
+    /// A failed run must be reproducible.
     #[test]
     fn a_seed_gives_the_same_kills_again() {
         let kills = |seed| KillSchedule::from_seed(seed).take(100).collect::<Vec<_>>();
@@ -56,7 +55,7 @@ mod tests {
         assert_ne!(kills(7), kills(8));
     }
 
-    /// Starts would never be hit, or a node would always be killed after the same time.
+    /// Kills must hit startup too, and come after varying uptimes.
     #[test]
     fn nodes_are_killed_while_they_serve_and_while_they_start() {
         let kills = KillSchedule::from_seed(7).take(100);

@@ -7,31 +7,31 @@ use serde::Serialize;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Kind {
-    /// kill -9, and a start afterwards.
+    /// kill -9, then a restart.
     Kill,
-    /// kill -9, another one within the first milliseconds of the start, and a start afterwards.
+    /// kill -9, a second kill within the first milliseconds of startup, then a restart.
     KillStart,
-    /// SIGSTOP, and SIGCONT afterwards.
+    /// SIGSTOP, then SIGCONT.
     Pause,
     /// A node and the other nodes cannot reach each other. Clients reach all of them.
     Partition,
     /// A node does not receive what the others send, or they do not receive what it sends.
     Oneway,
-    /// The cluster falls into two halves that one node still connects.
+    /// The cluster is split into two halves that one node still connects.
     Bridge,
-    /// A node loses a part of all packets, which TCP sends again.
+    /// A node loses a fraction of its packets, which TCP retransmits.
     Loss,
-    /// Packets from and to a node are late.
+    /// Packets to and from a node are delayed.
     Delay,
     /// The disk of a node is full.
     DiskFull,
-    /// Syncs of a node fail with an IO error.
+    /// A node's fsync calls fail with an I/O error.
     Fsync,
     /// kill -9 of all nodes.
     KillAll,
-    /// kill -9, damage to the files of one replica, and a start afterwards.
+    /// kill -9, damage to the files of one replica, then a restart.
     Damage,
-    /// kill -9, and a start on an empty disk.
+    /// kill -9, then a restart on an empty disk.
     Wipe,
     /// A node is rolled back to the previous release, and upgraded again afterwards.
     Rollback,
@@ -51,20 +51,20 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// Whether it disturbs the network.
+    /// Returns whether this is a network fault.
     #[must_use]
     pub fn is_of_network(self) -> bool {
         matches!(self, Self::Partition | Self::Oneway | Self::Bridge | Self::Loss | Self::Delay)
     }
 
-    /// Whether it needs proxies between the nodes: without them packets can be dropped, but not
-    /// delayed.
+    /// Returns whether the fault needs proxies between the nodes. Without them, packets can be
+    /// dropped but not delayed.
     #[must_use]
     pub fn needs_proxies(self) -> bool {
         self == Self::Delay
     }
 
-    /// Whether a node may end by itself under it, as it does when its disk fails.
+    /// Returns whether the fault may make a node exit on its own, as a disk failure does.
     #[must_use]
     pub fn may_end_nodes(self) -> bool {
         matches!(self, Self::DiskFull | Self::Fsync | Self::NodeRemove)
@@ -76,18 +76,19 @@ impl Kind {
         matches!(self, Self::CaRotate | Self::NodeRemove)
     }
 
-    /// Whether it needs a quorum whose voters and addresses can change.
+    /// Returns whether the fault needs a quorum whose voters and addresses can change.
     #[must_use]
     pub fn needs_dynamic_quorum(self) -> bool {
         matches!(self, Self::Wipe | Self::Address | Self::Voter)
     }
 
-    /// Whether a cluster of three must survive `second` while this fault is active on another node.
+    /// Returns whether a three-node cluster must survive `second` while this fault is active on
+    /// another node.
     #[must_use]
     pub fn can_overlap(self, second: Self) -> bool {
         let destroys = |kind| matches!(kind, Self::Damage | Self::Wipe | Self::Fsync);
         // The previous release does not repair damage, two voters have no replica to spare, and a
-        // replica that moves away cannot be checked.
+        // reassigned replica cannot be checked.
         let weakens = |kind| matches!(kind, Self::Rollback | Self::Voter | Self::Drain);
         let conflicts = |one, other| destroys(one) && (destroys(other) || weakens(other));
         // A removal is completed before other faults are healed.
@@ -102,7 +103,7 @@ impl Kind {
             && !conflicts(second, self)
     }
 
-    /// Its name on the command line.
+    /// Returns the name used on the command line.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::kind::Kind;
 use crate::random::SeededRng;
 
-/// The node that a fault hits. Leaders are looked up when the fault begins.
+/// The node that a fault hits. Leaders are looked up when the fault starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FaultTarget {
     /// The leader of a partition.
@@ -16,27 +16,25 @@ pub enum FaultTarget {
     Node(usize),
 }
 
-/// A fault that is due.
+/// A scheduled fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PlannedFault {
-    /// Its kind.
     pub kind: Kind,
-    /// The node that it hits.
     pub target: FaultTarget,
-    /// How long the cluster is left alone before it.
+    /// The fault-free interval before this fault.
     pub rest: Duration,
-    /// How long it lasts.
+    /// How long the fault lasts.
     pub duration: Duration,
-    /// The seed of all that is random within it.
+    /// The seed for the random choices within the fault.
     pub random_seed: u64,
 }
 
 /// A range from which a duration is drawn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DurationRange {
-    /// The shortest.
+    /// The minimum.
     pub least: Duration,
-    /// The longest.
+    /// The maximum.
     pub most: Duration,
 }
 
@@ -45,15 +43,14 @@ pub struct DurationRange {
 pub struct FaultSchedule {
     /// The kinds to choose from.
     pub kinds: Vec<Kind>,
-    /// How many nodes there are.
+    /// The number of nodes.
     pub nodes: usize,
-    /// How many partitions there are.
+    /// The number of partitions.
     pub partitions: u32,
     /// How long faults last.
     pub fault_duration: DurationRange,
-    /// How long the cluster is left alone before each.
+    /// The fault-free interval before each fault.
     pub rest: DurationRange,
-    /// The source of randomness.
     pub random: SeededRng,
 }
 
@@ -66,7 +63,8 @@ impl DurationRange {
 }
 
 impl FaultSchedule {
-    /// The faults of the next round: one, or in `overlap_percent` of the rounds two at once.
+    /// Returns the faults of the next round: one, or two at once in `overlap_percent` of the
+    /// rounds.
     pub fn next_round(&mut self, overlap_percent: u64) -> Option<Vec<PlannedFault>> {
         let first = self.next()?;
         let has_partner = self.kinds.iter().any(|kind| first.kind.can_overlap(*kind));
@@ -84,7 +82,7 @@ impl Iterator for FaultSchedule {
     fn next(&mut self) -> Option<PlannedFault> {
         let random = &mut self.random;
         let kind = *self.kinds.get(random.position(self.kinds.len()))?;
-        // Leaders are hit more often: there a fault can do more harm.
+        // Target leaders more often, because a fault can do more harm there.
         let target = match random.below(4) {
             0 | 1 => {
                 let partition = random.below(u64::from(self.partitions));
@@ -117,7 +115,7 @@ mod tests {
         }
     }
 
-    /// A run that failed could not be repeated.
+    /// A failed run must be reproducible.
     #[test]
     fn a_seed_gives_the_same_faults_again() {
         let faults =
@@ -136,7 +134,7 @@ mod tests {
         }
     }
 
-    /// A kind of fault or a node would never be chosen, or a fault would last too long.
+    /// Also checks that no fault lasts too long.
     #[test]
     fn every_kind_and_every_target_is_chosen() {
         let kinds = [Kind::Kill, Kind::Bridge, Kind::Loss];

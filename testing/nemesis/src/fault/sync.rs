@@ -1,7 +1,7 @@
-//! Failing syncs: `strace` makes these system calls return an error.
+//! Injects sync failures: `strace` makes the sync system calls return an error.
 //!
-//! The data stays in the page cache, so this loses nothing. It shows whether a broker goes on to
-//! acknowledge records that it could not sync.
+//! The data stays in the page cache, so nothing is lost. The fault shows whether a broker keeps
+//! acknowledging records that it could not sync.
 
 use std::io;
 use std::path::Path;
@@ -38,9 +38,9 @@ pub fn inject_sync_errors(id: u32) -> io::Result<ChildProcess> {
 /// Lets syncs succeed again.
 ///
 /// # Errors
-/// When the kernel refuses.
+/// When the tracer cannot be killed.
 pub fn stop_sync_errors(tracer: &mut ChildProcess) -> io::Result<()> {
-    // The kernel releases the process when its tracer ends.
+    // The kernel releases the process when its tracer exits.
     match tracer.ended()? {
         Some(_) => Ok(()),
         None => tracer.kill(),

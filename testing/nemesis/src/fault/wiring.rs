@@ -1,4 +1,4 @@
-//! What connects the nodes: it depends on the faults, and on what this machine allows.
+//! Selects the network between the nodes, based on the faults and on what this machine allows.
 
 use std::io;
 
@@ -6,10 +6,10 @@ use clap::ValueEnum;
 
 use super::kind::Kind;
 
-/// What the command line asks for.
+/// The network mode requested on the command line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Wish {
-    /// Namespaces if the faults and this machine allow them, or else as with `proxy`.
+    /// Network namespaces if the faults and this machine allow them, otherwise the same as `proxy`.
     Auto,
     /// A network namespace for each node.
     Namespaces,
@@ -17,22 +17,22 @@ pub enum Wish {
     Proxy,
 }
 
-/// What connects the nodes.
+/// How the nodes are connected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NetworkMode {
     /// Loopback without proxies.
     Loopback,
-    /// Loopback with a proxy before each listener.
+    /// Loopback with a proxy in front of each listener.
     Proxies,
     /// A network namespace for each node.
     Namespaces,
 }
 
 impl NetworkMode {
-    /// Decides what connects the nodes. `check` fails if this machine does not allow namespaces.
+    /// Selects the network mode. `check` fails if this machine does not allow namespaces.
     ///
     /// # Errors
-    /// When namespaces are asked for, but are not allowed or cannot make one of the faults.
+    /// When namespaces are requested, but are not allowed or do not support one of the faults.
     pub fn choose(
         wish: Wish,
         faults: &[Kind],
@@ -56,14 +56,14 @@ impl NetworkMode {
         }
     }
 
-    /// What connects nodes that have no networks of their own.
+    /// Selects the mode for nodes without their own network namespaces.
     #[must_use]
     pub fn on_loopback(faults: &[Kind]) -> Self {
         let is_disturbed = faults.iter().any(|kind| kind.is_of_network());
         if is_disturbed { Self::Proxies } else { Self::Loopback }
     }
 
-    /// Its name in reports.
+    /// Returns the name used in reports.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -83,7 +83,7 @@ mod tests {
         NetworkMode::choose(wish, faults, check).ok()
     }
 
-    /// Delay would have no effect, or a machine without namespaces could not run at all.
+    /// Delays need proxies, and so does a machine that does not allow namespaces.
     #[test]
     fn namespaces_are_used_if_they_suffice_and_are_allowed() {
         let (cut, late) = ([Kind::Kill, Kind::Partition], [Kind::Partition, Kind::Delay]);
@@ -93,7 +93,7 @@ mod tests {
         assert_eq!(choose(Wish::Auto, &[Kind::Kill], false), Some(NetworkMode::Loopback));
     }
 
-    /// A run would silently use another network than the one asked for.
+    /// A run must not silently fall back to a different network.
     #[test]
     fn the_network_asked_for_is_used_or_refused() {
         let (cut, late) = ([Kind::Partition], [Kind::Delay]);

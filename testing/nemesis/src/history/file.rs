@@ -1,4 +1,4 @@
-//! Histories as files, with one JSON operation in each line, so that a run can be checked again.
+//! Stores histories as files with one JSON operation per line, so that a run can be checked again.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, BufWriter, Write};
@@ -67,7 +67,6 @@ mod tests {
         (0..).zip(actions).map(operation).collect()
     }
 
-    /// A failed run could not be checked again.
     #[test]
     fn a_history_is_read_as_it_was_written() {
         let file = tempfile::NamedTempFile::new().unwrap();
@@ -75,7 +74,7 @@ mod tests {
         assert_eq!(read(file.path()).unwrap(), history());
     }
 
-    /// A damaged file would pass.
+    /// A damaged file must fail with the number of the bad line.
     #[test]
     fn a_line_that_is_not_an_operation_is_named() {
         let error = read_lines(&b"{\"process\":1}\n"[..]).unwrap_err();

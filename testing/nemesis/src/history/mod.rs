@@ -1,4 +1,4 @@
-//! The history of what clients did and saw, and the checker that judges it.
+//! The history of what clients did and saw, and its checker.
 
 pub mod check;
 pub mod file;

@@ -15,12 +15,12 @@ const READERS: u32 = 3;
 const TRANSACTIONS: ClientProcess = ClientProcess(WRITERS);
 /// The first consumer. Consumers that restart get later numbers.
 const FIRST_READER: u32 = WRITERS + 1;
-/// The most records of a key that one poll returns.
+/// The maximum number of records per key that one poll returns.
 const MAX_POLL: usize = 50;
 /// How many records before the end a consumer restarts.
 const BEHIND: usize = 500;
 
-/// A correct history of this many operations, followed by the final read.
+/// Generates a correct history of this many operations, followed by the final read.
 #[must_use]
 pub fn history(seed: u64, operations: usize) -> Vec<ClientOperation> {
     let mut world = HistoryGenerator {

@@ -21,12 +21,12 @@ pub struct RecordValue(pub u64);
 #[serde(transparent)]
 pub struct Offset(pub i64);
 
-/// One client from its start to its end.
+/// One client over its lifetime.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct ClientProcess(pub u32);
 
-/// Nanoseconds since the history began.
+/// Nanoseconds since the start of the history.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -39,7 +39,7 @@ pub struct HistoryInstant(pub u64);
 pub enum OperationOutcome {
     /// It took effect.
     Ok,
-    /// It had no effect: it was refused, or its transaction was aborted.
+    /// It had no effect: it was rejected, or its transaction was aborted.
     Fail,
     /// It may have taken effect, or may still do so after its completion.
     Info,
@@ -85,22 +85,21 @@ pub enum ClientAction {
     Assign(Vec<PartitionKey>),
     /// Read what the group assigns from now on, which may change at any time.
     Subscribe(Vec<PartitionKey>),
-    /// Go on at other offsets of these keys. Clients also record this when they go back after an
+    /// Continue at other offsets of these keys. Clients also record this when they rewind after an
     /// aborted transaction.
     Seek(Vec<PartitionKey>),
 }
 
-/// An operation with all that was known of it at the end of the run.
+/// An operation, with everything known about it at the end of the run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClientOperation {
     /// The client that did it.
     pub process: ClientProcess,
     /// When the client made the request.
     pub invoked: HistoryInstant,
-    /// When the answer came, if one did.
+    /// When the response arrived, if it did.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub completed: Option<HistoryInstant>,
-    /// The outcome.
     pub outcome: OperationOutcome,
     /// The request.
     pub action: ClientAction,

@@ -1,5 +1,4 @@
-//! What became of the records of a queue: each delivery to a member of a share group, and the dead
-//! letters.
+//! The history of a queue: each delivery to a share group member, and the dead letters.
 
 use std::sync::Arc;
 
@@ -10,47 +9,45 @@ use super::operation::{
 };
 use crate::history::operation::Offset;
 
-/// What a member said of a record.
+/// How a member acknowledged a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecordFate {
-    /// It is done.
+    /// The record was processed.
     Accept,
-    /// The broker shall deliver it again.
+    /// The broker should redeliver the record.
     Release,
-    /// It cannot be processed, so the broker shall not deliver it again.
+    /// The record cannot be processed, so the broker should not redeliver it.
     Reject,
-    /// Nothing: the member died with the record in hand.
+    /// No acknowledgement: the member died while holding the record.
     Silence,
 }
 
-/// A record that a member got.
+/// One delivery of a record to a member.
 #[derive(Clone, Copy, Debug)]
 pub struct RecordDelivery {
-    /// The member.
     pub member: ClientProcess,
-    /// The record.
     pub record: PolledRecord,
-    /// How often it had been delivered, as the broker said; this time included.
+    /// The delivery count reported by the broker, including this delivery.
     pub count: i16,
-    /// The broker gave it to the member after this instant.
+    /// The earliest time at which the broker can have delivered the record.
     pub asked: HistoryInstant,
-    /// The member had it at this instant.
+    /// When the member received the record.
     pub received: HistoryInstant,
-    /// What the member said of it.
+    /// How the member acknowledged the record.
     pub fate: RecordFate,
-    /// When the member said so.
+    /// When the member sent the acknowledgement.
     pub told: HistoryInstant,
-    /// When it had the broker's answer.
+    /// When the member received the broker's response.
     pub answered: HistoryInstant,
-    /// Whether the broker stored what the member said.
+    /// Whether the broker persisted the acknowledgement.
     pub outcome: OperationOutcome,
 }
 
-/// A dead letter: the place of the record that it stands for.
+/// A dead letter, identified by the partition and offset of the original record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct DeadLetter(pub PartitionKey, pub Offset);
 
-/// All that is known of a queue.
+/// Everything observed about a queue.
 #[derive(Clone, Debug, Default)]
 pub struct QueueHistory {
     /// The deliveries in any order.
@@ -69,7 +66,7 @@ impl QueueRecorder {
         self.0.lock().extend(deliveries);
     }
 
-    /// All deliveries so far, with these dead letters.
+    /// Returns all deliveries so far, combined with these dead letters.
     #[must_use]
     pub fn history(&self, letters: Vec<DeadLetter>) -> QueueHistory {
         QueueHistory { deliveries: self.0.lock().clone(), letters }

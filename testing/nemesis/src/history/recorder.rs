@@ -20,7 +20,8 @@ pub struct HistoryRecorder {
 #[derive(Debug)]
 struct SharedHistory {
     began: std::time::Instant,
-    /// The same in nanoseconds since 1970, to convert the times that other programs print.
+    /// The start time in nanoseconds since the Unix epoch, to convert the times that other programs
+    /// print.
     wall_clock_start: u64,
     processes: AtomicU32,
     operations: Mutex<Vec<ClientOperation>>,
@@ -49,32 +50,31 @@ impl Default for HistoryRecorder {
 }
 
 impl HistoryRecorder {
-    /// The time since the history began.
+    /// Returns the time since the start of the history.
     #[must_use]
     pub fn now(&self) -> HistoryInstant {
         let elapsed = self.shared.began.elapsed().as_nanos();
         HistoryInstant(u64::try_from(elapsed).unwrap_or(u64::MAX))
     }
 
-    /// Converts a time of the wall clock, in nanoseconds since 1970.
+    /// Converts a wall-clock time, in nanoseconds since the Unix epoch.
     #[must_use]
     pub fn instant_at(&self, wall: u64) -> HistoryInstant {
         HistoryInstant(wall.saturating_sub(self.shared.wall_clock_start))
     }
 
-    /// A recorder for a new client.
+    /// Creates a recorder for a new client.
     #[must_use]
     pub fn client_recorder(&self) -> ClientRecorder {
         let process = ClientProcess(self.shared.processes.fetch_add(1, Ordering::Relaxed));
         ClientRecorder { recorder: self.clone(), process, last: HistoryInstant::default() }
     }
 
-    /// Records an operation.
     pub fn record(&self, operation: ClientOperation) {
         self.shared.operations.lock().push(operation);
     }
 
-    /// The keys that have an acknowledged record.
+    /// Returns the keys that have an acknowledged record.
     #[must_use]
     pub fn acknowledged(&self) -> BTreeSet<PartitionKey> {
         let operations = self.shared.operations.lock();
@@ -90,13 +90,13 @@ impl HistoryRecorder {
 }
 
 impl ClientRecorder {
-    /// The client whose operations it records.
+    /// Returns the client whose operations are recorded.
     #[must_use]
     pub fn process(&self) -> ClientProcess {
         self.process
     }
 
-    /// The instant at which an operation starts now.
+    /// Returns a unique start instant for a new operation.
     pub fn invoke(&mut self) -> HistoryInstant {
         let now = self.recorder.now();
         self.last = if now > self.last { now } else { HistoryInstant(self.last.0 + 1) };

@@ -1,4 +1,5 @@
-//! Packet loss between network namespaces: a cable is pulled for moments, again and again.
+//! Simulates packet loss between network namespaces by repeatedly disconnecting a cable for short
+//! bursts.
 
 use std::io;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
@@ -7,7 +8,8 @@ use std::time::Duration;
 
 use crate::random::SeededRng;
 
-/// The shortest and the longest burst in milliseconds; Linux waits longer before it sends again.
+/// The minimum and maximum burst length in milliseconds. Both are below Linux's retransmission
+/// timeout.
 const SILENCE_MILLIS: (u64, u64) = (10, 100);
 
 /// A burst in which every packet is lost, and the time until the next one.
@@ -27,16 +29,16 @@ impl LossBurst {
     }
 }
 
-/// Makes bursts until it is ended.
+/// Generates loss bursts until it is stopped.
 #[derive(Debug)]
 pub struct LossInjector {
-    /// Nothing is sent over it. The thread ends when it is dropped.
+    /// Never used for sending. Dropping it stops the thread.
     over: Sender<()>,
     thread: JoinHandle<io::Result<()>>,
 }
 
 impl LossInjector {
-    /// Starts bursts that take up this percentage of the time. `open(false)` loses every packet,
+    /// Starts bursts that take up this percentage of the time. `open(false)` drops every packet,
     /// `open(true)` none.
     #[must_use]
     pub fn begin(
@@ -50,7 +52,7 @@ impl LossInjector {
         Self { over, thread }
     }
 
-    /// Ends the bursts; no packet is lost any more.
+    /// Stops the bursts, so that no more packets are lost.
     ///
     /// # Errors
     /// When `open` failed during a burst.
@@ -80,7 +82,7 @@ fn run_loss_bursts(
     }
 }
 
-/// Waits for this long, or until the bursts are ended; returns whether they were.
+/// Waits for the duration or until the bursts are stopped, and returns whether they were.
 fn is_over(listening: &Receiver<()>, span: Duration) -> bool {
     listening.recv_timeout(span) != Err(RecvTimeoutError::Timeout)
 }
@@ -93,7 +95,6 @@ mod tests {
 
     use super::*;
 
-    /// Hardly any packet would be lost, or all of them.
     #[test]
     fn bursts_take_their_share_of_the_time() {
         let mut random = SeededRng::of(1);
@@ -108,7 +109,7 @@ mod tests {
         }
     }
 
-    /// A short fault would lose no packet, or the node would stay cut off after it.
+    /// Even a short fault must lose packets, and must reconnect the node afterwards.
     #[test]
     fn there_is_a_burst_and_its_end() {
         let seen = Arc::new(Mutex::new(Vec::new()));

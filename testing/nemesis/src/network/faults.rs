@@ -1,4 +1,4 @@
-//! A network of either kind, with the disturbances that a fault makes.
+//! A common interface for injecting faults into either kind of network.
 
 use std::io;
 
@@ -11,7 +11,7 @@ use crate::random::SeededRng;
 /// A network that can be disturbed.
 #[derive(Debug)]
 pub enum FaultyNetwork {
-    /// Loopback with a proxy before each listener.
+    /// Loopback with a proxy in front of each listener.
     Proxies(ProxyNetwork),
     /// A network namespace for each node, and a bridge.
     Wires(VethNetwork),
@@ -35,7 +35,7 @@ impl FaultyNetwork {
     /// Disturbs the network.
     ///
     /// # Errors
-    /// When this kind of network cannot do it.
+    /// When this kind of network does not support the disturbance.
     pub fn disturb(
         &mut self,
         disturbance: &NetworkDisturbance,
@@ -53,7 +53,7 @@ impl FaultyNetwork {
     /// Ends all disturbances.
     ///
     /// # Errors
-    /// When the kernel refuses, or refused while the network was disturbed.
+    /// When a network change fails, or failed during the disturbance.
     pub fn heal(&mut self) -> io::Result<()> {
         match self {
             Self::Proxies(proxies) => {

@@ -1,6 +1,6 @@
-//! A link carries the data of one direction between two ends.
+//! A link carries data in one direction between two ends.
 //!
-//! As with TCP, all data arrives in the end, and in order: loss only makes it late. A cut holds
+//! As with TCP, all data eventually arrives in order, so loss only delays it. A cut holds
 //! everything back until it is healed.
 
 use std::collections::BTreeMap;
@@ -13,9 +13,9 @@ use tokio::sync::watch;
 use crate::cluster::plan::NodeId;
 use crate::random::SeededRng;
 
-/// The time until a lost packet is sent again: the minimum of Linux.
+/// The retransmission timeout: Linux's minimum.
 const RETRANSMISSION: Duration = Duration::from_millis(200);
-/// How often one packet may be lost.
+/// How many times one packet may be lost.
 const MAX_LOSSES: u32 = 4;
 
 /// An end of a link.
@@ -23,7 +23,6 @@ const MAX_LOSSES: u32 = 4;
 pub enum LinkEnd {
     /// Any client.
     Client,
-    /// A node.
     Node(NodeId),
 }
 
@@ -32,35 +31,34 @@ pub enum LinkEnd {
 pub struct LinkQuality {
     /// Nothing arrives.
     pub is_cut: bool,
-    /// The percentage of packets that are lost and sent again.
+    /// The percentage of packets that are lost and retransmitted.
     pub loss_percent: u64,
     /// The delay of every packet.
     pub delay: Duration,
-    /// The largest additional delay.
+    /// The maximum additional delay.
     pub jitter: Duration,
 }
 
 impl LinkQuality {
-    /// A link that is cut.
     #[must_use]
     pub fn cut() -> Self {
         Self { is_cut: true, ..Self::default() }
     }
 
-    /// A link that loses 5 to 30 percent.
+    /// Returns a link with 5 to 30 percent loss.
     #[must_use]
     pub fn lossy(random: &mut SeededRng) -> Self {
         Self { loss_percent: 5 + random.below(26), ..Self::default() }
     }
 
-    /// A link with a delay of 20 to 200 ms, and up to as much again.
+    /// Returns a link with a delay of 20 to 200 ms, and up to as much jitter.
     #[must_use]
     pub fn slow(random: &mut SeededRng) -> Self {
         let delay = Duration::from_millis(20 + random.below(181));
         Self { delay, jitter: delay, ..Self::default() }
     }
 
-    /// Draws the time that one packet takes.
+    /// Draws the latency of one packet.
     #[must_use]
     pub fn latency(&self, random: &mut SeededRng) -> Duration {
         let jitter = u64::try_from(self.jitter.as_micros()).unwrap_or(u64::MAX);
@@ -87,7 +85,7 @@ pub struct LinkTable {
 }
 
 impl LinkTable {
-    /// The current quality of the link from one end to another, with its later changes.
+    /// Subscribes to the quality of the link from one end to another.
     #[must_use]
     pub fn get(&self, from: LinkEnd, to: LinkEnd) -> watch::Receiver<LinkQuality> {
         self.links.lock().entry((from, to)).or_default().subscribe()
@@ -112,7 +110,7 @@ impl LinkTable {
 mod tests {
     use super::*;
 
-    /// Loss would have no effect, or a packet would never arrive.
+    /// Loss delays packets, but each one eventually arrives.
     #[test]
     fn loss_makes_packets_late() {
         let mut random = SeededRng::of(1);
@@ -131,7 +129,7 @@ mod tests {
         assert!(slow.iter().all(|latency| (delay..delay * 2).contains(latency)));
     }
 
-    /// A cut would also hit the other direction, or would not heal.
+    /// A cut affects only one direction, and heals.
     #[test]
     fn each_direction_is_its_own() {
         let links = LinkTable::default();

@@ -1,6 +1,6 @@
-//! The network between the nodes, and its faults. Either a proxy before every listener carries the
-//! data over links, one for each direction between two ends; or each node has a network namespace
-//! and a virtual cable.
+//! The network between the nodes, and its faults. Either a proxy in front of every listener
+//! forwards the data over links, one per direction between two ends, or each node has a network
+//! namespace and a virtual cable.
 
 pub mod bursts;
 pub mod disturbance;

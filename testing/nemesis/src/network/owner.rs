@@ -7,11 +7,11 @@ use std::fs;
 use super::link::LinkEnd;
 use crate::cluster::plan::NodeId;
 
-/// The end that connected from `port` to `listener`, both on this machine: one of the processes, or
-/// else a client.
+/// Identifies the end that connected from `port` to `listener`, both on this machine: one of
+/// `processes`, or else a client.
 #[must_use]
 pub fn connection_owner(port: u16, listener: u16, processes: &BTreeMap<NodeId, u32>) -> LinkEnd {
-    // Java uses IPv6 sockets also for IPv4.
+    // Java uses IPv6 sockets even for IPv4.
     let tables = ["/proc/net/tcp", "/proc/net/tcp6"];
     let inode = tables.iter().find_map(|table| {
         let table = fs::read_to_string(table).ok()?;
@@ -22,7 +22,7 @@ pub fn connection_owner(port: u16, listener: u16, processes: &BTreeMap<NodeId, u
     holder.map_or(LinkEnd::Client, |(node, _)| LinkEnd::Node(*node))
 }
 
-/// The inode in a line of the table, if the line has these ports.
+/// Returns the inode in a line of the table, if the line has these ports.
 fn inode(line: &str, port: u16, listener: u16) -> Option<String> {
     let mut words = line.split_whitespace().skip(1);
     let ends = [words.next()?, words.next()?];
@@ -50,7 +50,7 @@ mod tests {
 
     use super::*;
 
-    /// A node's connections would count as those of a client, and no partition would cut them.
+    /// A node's connection that is mistaken for a client's would escape network partitions.
     #[test]
     fn the_owner_of_a_connection_is_found() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -63,7 +63,6 @@ mod tests {
         assert_eq!(connection_owner(1, address.port(), &us), LinkEnd::Client);
     }
 
-    /// The inode of another connection would be used.
     #[test]
     fn the_inode_is_that_of_the_line_with_both_ports() {
         let line = "   7: 0100007F:A1B2 0100007F:2384 01 00000000:00000000 00:00000000 00000000  \

@@ -20,7 +20,7 @@ pub struct ProxyNetwork {
 }
 
 impl ProxyNetwork {
-    /// Starts a proxy before each listener, for as long as the runtime lives.
+    /// Starts a proxy in front of each listener, for as long as the runtime lives.
     #[must_use]
     pub fn begin(runtime: &Handle, members: &NodeProcesses, random: &mut SeededRng) -> Self {
         let links = LinkTable::default();

@@ -1,4 +1,4 @@
-//! A proxy before one listener of a node.
+//! A proxy in front of one listener of a node.
 //!
 //! It listens only while the node does, so that connections to a dead node are refused.
 
@@ -16,13 +16,12 @@ use crate::cluster::members::NodePids;
 use crate::cluster::plan::{NodeEndpoint, NodeId};
 use crate::random::SeededRng;
 
-/// How often the proxy checks whether a starting node listens.
+/// How often the proxy checks whether a starting node is listening.
 const PERIOD: Duration = Duration::from_millis(10);
 
-/// A proxy before one listener.
 #[derive(Clone, Debug)]
 pub struct ListenerProxy {
-    /// The node behind it.
+    /// The node behind the proxy.
     pub node: NodeId,
     /// The port of the node, and the advertised one, on which the proxy listens.
     pub endpoint: NodeEndpoint,
@@ -30,7 +29,6 @@ pub struct ListenerProxy {
     pub links: LinkTable,
     /// The process ids of the nodes.
     pub ids: NodePids,
-    /// The source of randomness.
     pub random: SeededRng,
 }
 
@@ -71,7 +69,7 @@ impl ListenerProxy {
     }
 }
 
-/// Waits until a node is up, or down; false if the network is gone.
+/// Waits until a node is up or down, as `wanted`. Returns false if the network was dropped.
 async fn wait_until_up(is_up: &mut watch::Receiver<bool>, wanted: bool) -> bool {
     is_up.wait_for(|is_up| *is_up == wanted).await.is_ok()
 }
@@ -84,7 +82,7 @@ async fn connect(
     mut random: SeededRng,
 ) {
     let Ok(behind) = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await else { return };
-    // Without this option small answers are delayed. It can only fail on a broken connection.
+    // Without this option, small responses are delayed. It can only fail on a broken connection.
     if stream.set_nodelay(true).and_then(|()| behind.set_nodelay(true)).is_err() {
         return;
     }
@@ -95,7 +93,7 @@ async fn connect(
     tokio::join!(there, back);
 }
 
-/// Whether a process listens on a port. It finds out without a connection.
+/// Returns whether a process is listening on a port, without connecting to it.
 fn is_listening(port: u16) -> bool {
     const LISTENING: &str = "0A";
     ["/proc/net/tcp", "/proc/net/tcp6"].iter().any(|table| {
@@ -113,7 +111,7 @@ fn is_listening(port: u16) -> bool {
 mod tests {
     use super::*;
 
-    /// A proxy would connect to a node that has not started, or would never listen.
+    /// A proxy relies on this to listen only once its node has started.
     #[test]
     fn a_listener_is_found() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();

@@ -1,4 +1,4 @@
-//! Carries data over a link.
+//! Forwards data over a link.
 
 use std::io;
 
@@ -10,19 +10,19 @@ use tokio::time::Instant;
 use super::link::LinkQuality;
 use crate::random::SeededRng;
 
-/// The most bytes in one piece.
+/// The maximum chunk size in bytes.
 const PIECE: usize = 64 << 10;
-/// The most pieces that are under way; then the sender waits, as for a full TCP window.
+/// The maximum number of chunks in flight. Beyond it the sender blocks, as on a full TCP window.
 const WINDOW: usize = 64;
 
-/// A piece of data with the time at which it arrives.
+/// A chunk of data and its arrival time.
 struct DelayedChunk {
     bytes: Bytes,
     arrives_at: Instant,
 }
 
-/// Carries all data from one side to the other, until either side closes. A cut also holds back the
-/// end of the data.
+/// Forwards all data from one side to the other until either side closes. A cut also holds back the
+/// end of the stream.
 pub async fn carry(
     from: impl AsyncRead + Unpin,
     to: impl AsyncWrite + Unpin,
@@ -87,7 +87,6 @@ mod tests {
 
     const ENDS: (LinkEnd, LinkEnd) = (LinkEnd::Client, LinkEnd::Node(NodeId(1)));
 
-    /// A cut would lose data, or let it through.
     #[tokio::test]
     async fn data_on_a_cut_link_arrives_once_it_is_healed() {
         let links = LinkTable::default();

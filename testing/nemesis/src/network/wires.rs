@@ -23,29 +23,30 @@ use crate::cluster::plan::{ClusterNode, NodeId};
 use crate::namespace;
 use crate::random::SeededRng;
 
-/// The device of the clients.
+/// The clients' network device.
 const BRIDGE: &str = "nemesis";
-/// The device of a node.
+/// A node's network device.
 const PORT: &str = "eth0";
 /// The last byte of the clients' addresses.
 const CLIENTS: u8 = 0xfe;
 /// The last byte of the hardware address that no end has.
 const UNUSED: u8 = 0xff;
 
-/// The networks of all nodes, and the bridge between them.
+/// The network namespaces of all nodes, and the bridge between them.
 #[derive(Debug)]
 pub struct VethNetwork {
-    /// The files to which the networks are bound.
+    /// The files to which the namespaces are bound.
     networks: BTreeMap<NodeId, PathBuf>,
     is_cut: bool,
     bursts: Option<LossInjector>,
 }
 
 impl VethNetwork {
-    /// Gives each node a network and an address. The parent of the nodes' directories must exist.
+    /// Gives each node a network namespace and an address. The parent of the nodes' directories
+    /// must exist.
     ///
     /// # Errors
-    /// When this process has no network of its own, or the kernel refuses.
+    /// When this process does not have its own network namespace, or a network change fails.
     pub fn create_networks(nodes: &mut [ClusterNode]) -> io::Result<Self> {
         if !namespace::has_network() {
             return Err(io::Error::other("this process shares its network with others"));
@@ -68,7 +69,7 @@ impl VethNetwork {
     /// Disturbs the network.
     ///
     /// # Errors
-    /// When the kernel refuses, or packets are to be delayed, which only proxies can do.
+    /// When a network change fails, or the disturbance delays packets, which only proxies can do.
     pub fn disturb(
         &mut self,
         disturbance: &NetworkDisturbance,
@@ -94,7 +95,7 @@ impl VethNetwork {
     /// Ends all disturbances.
     ///
     /// # Errors
-    /// When the kernel refuses, or refused while the network was disturbed.
+    /// When a network change fails, or failed during the disturbance.
     pub fn heal(&mut self) -> io::Result<()> {
         if let Some(bursts) = self.bursts.take() {
             bursts.end()?;
@@ -122,7 +123,7 @@ impl Drop for VethNetwork {
     fn drop(&mut self) {
         for file in self.networks.values() {
             namespace::unmount(file);
-            // A file that stays is empty and does no harm.
+            // A leftover file is empty and harmless.
             let _ = std::fs::remove_file(file);
         }
     }
@@ -134,7 +135,7 @@ fn set_cable_connected(node: NodeId, is_plugged: bool) -> io::Result<()> {
     namespace::change_network(None, &[format!("link set {} {place}", cable_name(node))])
 }
 
-/// The commands that set up the clients' end.
+/// Returns the commands that set up the clients' end.
 fn bridge() -> Vec<String> {
     vec![
         "link set lo up".to_owned(),
@@ -144,7 +145,8 @@ fn bridge() -> Vec<String> {
     ]
 }
 
-/// The commands that set up a node's end, with the other end in the network of a process.
+/// Returns the commands that set up a node's end, with the peer in the network namespace of
+/// `process`.
 fn cable(node: NodeId, process: u32) -> Vec<String> {
     let (end, name) = (LinkEnd::Node(node), cable_name(node));
     let hardware = hardware(last_byte(end));
@@ -158,7 +160,7 @@ fn cable(node: NodeId, process: u32) -> Vec<String> {
     ]
 }
 
-/// The commands that fill the neighbour table of one end.
+/// Returns the commands that fill the neighbour table of one end.
 fn neighbours(own: LinkEnd, ends: &[LinkEnd], cuts: &[(NodeId, NodeId)]) -> Vec<String> {
     let port = if own == LinkEnd::Client { BRIDGE } else { PORT };
     let is_cut = |other: LinkEnd| {
@@ -173,7 +175,7 @@ fn neighbours(own: LinkEnd, ends: &[LinkEnd], cuts: &[(NodeId, NodeId)]) -> Vec<
     others.map(line).collect()
 }
 
-/// The name of the other end of a node's cable.
+/// Returns the name of the peer end of a node's cable.
 fn cable_name(node: NodeId) -> String {
     format!("node-{}", node.0)
 }
@@ -205,7 +207,7 @@ mod tests {
         LinkEnd::Client,
     ];
 
-    /// A cut would have no effect, hit the other direction, or cut clients off as well.
+    /// A cut affects only one direction, and never the clients.
     #[test]
     fn a_cut_is_an_address_that_no_end_has() {
         let cuts = [(NodeId(1), NodeId(2)), (NodeId(10), NodeId(1))];
@@ -227,7 +229,6 @@ mod tests {
         );
     }
 
-    /// Nodes would have other addresses than their neighbours expect.
     #[test]
     fn a_node_has_the_addresses_that_its_neighbours_use() {
         let lines = cable(NodeId(10), 77);
@@ -237,7 +238,7 @@ mod tests {
         assert!(bridge().iter().any(|line| line.contains("nemesis address 02:00:00:00:00:fe ")));
     }
 
-    /// The bridge would be created in the network of the whole machine.
+    /// The bridge must not be created in the host's network namespace.
     #[test]
     fn a_shared_network_is_not_changed() {
         let refused = VethNetwork::create_networks(&mut []).unwrap_err();

@@ -14,22 +14,22 @@ use crate::history::operation::{
 /// The distribution of some durations, in milliseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct DurationSummary {
-    /// How many there are.
+    /// The number of samples.
     pub count: usize,
     /// The median.
     pub p50_ms: u64,
     /// The 99th percentile.
     pub p99_ms: u64,
-    /// The longest.
+    /// The maximum.
     pub max_ms: u64,
 }
 
 impl DurationSummary {
-    /// The distribution of these durations.
+    /// Summarises these durations.
     #[must_use]
     pub fn of(mut spans: Vec<Duration>) -> Self {
         spans.sort_unstable();
-        // The shortest duration that this many percent do not exceed.
+        // The nearest-rank percentile.
         let at = |percent: usize| {
             let index = (spans.len() * percent).div_ceil(100).saturating_sub(1);
             spans.get(index).map_or(0, millis)
@@ -42,7 +42,7 @@ fn millis(span: &Duration) -> u64 {
     u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// The figures of all faults of one kind.
+/// The recovery statistics for one kind of fault.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 pub struct RecoveryStats {
     /// The number of faults.
@@ -52,12 +52,14 @@ pub struct RecoveryStats {
     /// The same for each partition that the victim followed. Writes with acks=all wait for a
     /// follower until it is out of the ISR.
     pub follower_gap: DurationSummary,
-    /// From the restart of the victim, or the end of a fault of another kind, until the other nodes
-    /// say that its replicas are in sync.
+    /// The time from the victim's restart, or the end of any other fault, until the other nodes
+    /// report its replicas in sync.
     pub back_in_sync: DurationSummary,
-    /// From the same moment until all nodes answer, agree, and have every replica in sync.
+    /// The time from the same moment until all nodes respond, agree, and have every replica in
+    /// sync.
     pub whole: DurationSummary,
-    /// From a fault of the leader of the metadata quorum until the other nodes name a new one.
+    /// The time from a fault on the metadata quorum's leader until the other nodes report a new
+    /// one.
     pub elected: DurationSummary,
     /// The longest time without a metadata change when the leader of the quorum was hit.
     pub controller_gap: DurationSummary,
@@ -66,14 +68,14 @@ pub struct RecoveryStats {
 /// The times of all acknowledgements, in order.
 #[derive(Debug, Default)]
 pub struct AcknowledgementTimes {
-    /// Those of records, by partition.
+    /// Record acknowledgements, by partition.
     pub records: BTreeMap<PartitionKey, Vec<HistoryInstant>>,
-    /// Those of metadata changes.
+    /// Metadata change acknowledgements.
     pub changes: Vec<HistoryInstant>,
 }
 
 impl AcknowledgementTimes {
-    /// The times of the records in a history, and those of metadata changes.
+    /// Collects the acknowledgement times from a history, together with those of metadata changes.
     #[must_use]
     pub fn of(history: &[ClientOperation], changes: Vec<HistoryInstant>) -> Self {
         let mut records: BTreeMap<PartitionKey, Vec<HistoryInstant>> = BTreeMap::new();
@@ -86,7 +88,7 @@ impl AcknowledgementTimes {
         Self { records, changes }
     }
 
-    /// The figures of each kind of fault.
+    /// Computes the statistics for each kind of fault.
     #[must_use]
     pub fn figures(&self, rounds: &[FaultRound]) -> BTreeMap<Kind, RecoveryStats> {
         let mut by_kind: BTreeMap<Kind, Vec<&FaultRound>> = BTreeMap::new();
@@ -97,7 +99,7 @@ impl AcknowledgementTimes {
     }
 
     fn of_rounds(&self, all: &[&FaultRound]) -> RecoveryStats {
-        // The times of two faults at once belong to neither kind.
+        // Recovery times of overlapping faults cannot be attributed to either kind.
         let rounds: Vec<&FaultRound> = all.iter().copied().filter(|it| !it.overlaps).collect();
         let gaps = |of: fn(&FaultRound) -> &[PartitionKey]| {
             let gap = |round: &FaultRound, key| {
@@ -132,8 +134,8 @@ fn between(from: HistoryInstant, to: HistoryInstant) -> Duration {
     Duration::from_nanos(to.0.saturating_sub(from.0))
 }
 
-/// The longest gap between two events that overlaps a window. A gap that reaches beyond the window
-/// counts with its whole length; without an event before or after it, it ends at the window's edge.
+/// Returns the longest gap between two events that overlaps a window. A gap that extends beyond the
+/// window counts in full. If there is no event before or after it, it ends at the window's edge.
 fn longest_gap(events: &[HistoryInstant], from: HistoryInstant, to: HistoryInstant) -> Duration {
     let first = events.partition_point(|event| *event <= from);
     let last = events.partition_point(|event| *event < to);
@@ -164,7 +166,7 @@ mod tests {
         millis(&longest_gap(&events, at(from), at(to)))
     }
 
-    /// A gap would start at the kill instead of the last acknowledgement, or be cut short.
+    /// A gap starts at the last acknowledgement, not at the kill, and is not clipped to the window.
     #[test]
     fn a_gap_is_measured_from_event_to_event() {
         let events = [0, 10, 20, 500, 510, 2_000];
@@ -174,7 +176,7 @@ mod tests {
         assert_eq!(longest(&events, 1, 15), 10);
     }
 
-    /// A partition that never recovers would count as one without a gap.
+    /// A partition that never recovers must not count as having no gap.
     #[test]
     fn a_gap_without_end_lasts_as_long_as_the_window() {
         assert_eq!(longest(&[0, 10], 5, 900), 890);
@@ -182,7 +184,6 @@ mod tests {
         assert_eq!(longest(&[1_000], 100, 900), 900);
     }
 
-    /// Percentiles would be wrong.
     #[test]
     fn percentiles_are_those_of_the_durations() {
         let spread = DurationSummary::of((1..=200).map(Duration::from_millis).collect());
@@ -190,7 +191,7 @@ mod tests {
         assert_eq!(DurationSummary::of(Vec::new()), DurationSummary::default());
     }
 
-    /// Partitions that the victim did not lead would hide the gap of one that it led.
+    /// Other partitions must not hide the gap of one that the victim led.
     #[test]
     fn only_partitions_of_the_victim_count() {
         let send = |key: u32, millis: u64| ClientOperation {

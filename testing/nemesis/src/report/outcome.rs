@@ -19,15 +19,15 @@ pub struct RunParameters {
     pub broker: &'static str,
     /// The number of nodes.
     pub nodes: usize,
-    /// What connected them.
+    /// The network mode.
     pub network: &'static str,
     /// The number of partitions.
     pub partitions: u32,
-    /// Records that all producers together were to send in a second.
+    /// The total target produce rate, in records per second.
     pub rate: u64,
-    /// The seed of all that was random.
+    /// The random seed.
     pub seed: u64,
-    /// For how many seconds faults went on, if that was limited.
+    /// How long faults were injected, in seconds, if limited.
     pub seconds: Option<u64>,
 }
 
@@ -42,14 +42,14 @@ pub struct RunOutcome {
     pub queue: Option<QueueVerdict>,
     /// The verdict on the compacted topic, if there was one.
     pub table: Option<TableVerdict>,
-    /// Whether the last read came to the end of every partition.
+    /// Whether the final read reached the end of every partition.
     pub was_read_to_the_end: bool,
-    /// Records that a producer gave up, or that were acknowledged without an offset; not counted
-    /// where the run allows them.
+    /// Records that a producer gave up on, or that were acknowledged without an offset. `None` if
+    /// the run allows them.
     pub unconfirmed: Option<usize>,
     /// Faults from which the cluster did not recover in time.
     pub not_whole: usize,
-    /// How often a node ended by itself.
+    /// How many times a node exited on its own.
     pub ended_by_itself: usize,
     /// Recovery times, by kind of fault.
     pub figures: BTreeMap<Kind, RecoveryStats>,
@@ -58,7 +58,7 @@ pub struct RunOutcome {
 }
 
 impl RunOutcome {
-    /// Whether no acknowledged record is lost and the cluster recovered from every fault.
+    /// Returns whether no acknowledged record was lost and the cluster recovered from every fault.
     #[must_use]
     pub fn is_good(&self) -> bool {
         self.verdict.is_good()
@@ -71,7 +71,7 @@ impl RunOutcome {
             && self.verdict.acknowledged > 0
     }
 
-    /// How often a node ended by itself under a fault that gives it no reason to.
+    /// Counts the times that a node exited under a fault that does not justify it.
     #[must_use]
     pub fn crashes(&self) -> usize {
         let crashed = self.rounds.iter().filter(|round| !round.kind.may_end_nodes());
@@ -79,7 +79,7 @@ impl RunOutcome {
     }
 }
 
-/// Counts the records that producers gave up, or that were acknowledged without an offset.
+/// Counts the records that producers gave up on, or that were acknowledged without an offset.
 #[must_use]
 pub fn count_unconfirmed(history: &[ClientOperation]) -> usize {
     let is_unconfirmed = |operation: &&ClientOperation| match &operation.action {
@@ -98,7 +98,7 @@ mod tests {
         ClientProcess, HistoryInstant, Offset, PartitionKey, RecordValue, SentRecord,
     };
 
-    /// A client that gives up, or a retry that is answered without the record's offset, would pass.
+    /// Covers a client that gives up, and a retry that is acknowledged without the record's offset.
     #[test]
     fn records_without_a_full_acknowledgement_are_counted() {
         let send = |outcome, offset| ClientOperation {

@@ -9,9 +9,8 @@ use crate::history::operation::{HistoryInstant, PartitionKey};
 /// A fault and the recovery from it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct FaultRound {
-    /// Its kind.
     pub kind: Kind,
-    /// The node that it hit.
+    /// The node that the fault hit.
     pub node: NodeId,
     /// What exactly was done, such as the file that was damaged; may be empty.
     pub detail: String,
@@ -19,26 +18,26 @@ pub struct FaultRound {
     pub overlaps: bool,
     /// The partitions that the node led.
     pub led: Vec<PartitionKey>,
-    /// The partitions that it followed.
+    /// The partitions that the node followed.
     pub followed: Vec<PartitionKey>,
     /// Whether the node led the metadata quorum.
     pub was_controller: bool,
-    /// When the fault began.
+    /// When the fault started.
     pub began: HistoryInstant,
-    /// When the other nodes named a new leader of the quorum.
+    /// When the other nodes reported a new quorum leader.
     pub elected: Option<HistoryInstant>,
-    /// When the fault was healed, or the node started again.
+    /// When the fault was healed, or the node restarted.
     pub healed: HistoryInstant,
-    /// When the other nodes said that its replicas are in sync again.
+    /// When the other nodes reported the node's replicas back in sync.
     pub in_sync: Option<HistoryInstant>,
-    /// When all nodes answered, agreed, and had every replica in sync again.
+    /// When all nodes responded, agreed, and had every replica back in sync.
     pub whole: Option<HistoryInstant>,
-    /// Nodes that ended by themselves, with their exit status.
+    /// Nodes that exited on their own, with their exit status.
     pub ended: Vec<(NodeId, String)>,
 }
 
 impl FaultRound {
-    /// When the cluster had recovered, or else when the fault was healed.
+    /// Returns when the cluster recovered, or else when the fault was healed.
     #[must_use]
     pub fn end(&self) -> HistoryInstant {
         self.whole.unwrap_or(self.healed)

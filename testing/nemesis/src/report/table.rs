@@ -6,7 +6,7 @@ use super::figures::DurationSummary;
 use super::outcome::RunOutcome;
 use crate::history::check::anomaly::Anomaly;
 
-/// The heads of the table's columns.
+/// The column headers.
 const HEADS: [&str; 8] = [
     "Fault",
     "Rounds",

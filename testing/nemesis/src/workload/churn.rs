@@ -1,4 +1,4 @@
-//! Topics that are created and deleted all the time, so that some faults hit that.
+//! Creates and deletes topics continuously, so that some faults hit these operations.
 
 use std::time::Duration;
 
@@ -7,11 +7,11 @@ use milena_client::admin::{Admin, NewTopic};
 use milena_client::client::{Client, ClientOptions};
 use tokio::runtime::Handle;
 
-/// Between the deletion of a topic and the creation of the next.
+/// The pause between deleting a topic and creating the next.
 const PAUSE: Duration = Duration::from_millis(50);
-/// How long one topic may take.
+/// The timeout for creating and deleting one topic.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// Partitions of each topic.
+/// The number of partitions per topic.
 const PARTITIONS: i32 = 3;
 
 /// Creates and deletes topics, as long as the runtime lives.

@@ -1,4 +1,4 @@
-//! All clients of a run, each on a thread of its own.
+//! All clients of a run, each on its own thread.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ pub struct ClientCounts {
     pub share_members: u64,
     /// Transactional clients.
     pub transactional_clients: u64,
-    /// Programs with producers of other clients; one of each is started.
+    /// Producer programs that use other clients. One of each is started.
     pub foreign: Vec<ProducerCommand>,
 }
 
@@ -42,7 +42,7 @@ pub struct ClientThreads {
 }
 
 impl ClientThreads {
-    /// Starts them. `rate` is that of all producers together, in records per second.
+    /// Starts the clients. `rate` is the total produce rate, in records per second.
     #[must_use]
     pub fn start(
         settings: &ClientSettings,
@@ -121,7 +121,7 @@ impl ClientThreads {
         }));
     }
 
-    /// Tells all clients to finish, and waits for them.
+    /// Signals all clients to finish, and waits for them.
     ///
     /// # Errors
     /// When one of them failed.

@@ -1,8 +1,8 @@
 //! A table in a compacted topic. A transactional writer sets and deletes keys and aborts some of
-//! its transactions. An auditor reads the topic again and again, and compares it with what the
-//! writer knows.
+//! its transactions. An auditor reads the topic repeatedly and compares it with the writer's model.
 //!
-//! A key changes at most once after its first write, so no later write hides a value that returns.
+//! A key changes at most once after its first write, so no later write can hide a value that
+//! reappears.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use crate::random::SeededRng;
 
 /// The key that every transaction sets to its number in each partition.
 const PROGRESS_KEY: u64 = 0;
-/// New keys in a transaction.
+/// The number of new keys per transaction.
 const NEW_KEYS: u64 = 4;
 /// A key changes once this many newer keys exist, when its first value is in a sealed segment.
 const KEY_AGE: usize = 100;
@@ -32,12 +32,12 @@ const WRITE_PAUSE: Duration = Duration::from_millis(100);
 const AUDIT_PAUSE: Duration = Duration::from_secs(2);
 /// The timeout of one call of the producer, and of one read of the topic.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// How often the last audit is tried.
+/// The number of attempts for the final audit.
 const FINAL_ATTEMPTS: usize = 6;
 
 type TableProducer = ThreadedProducer<DefaultProducerContext>;
 
-/// What the writer and the auditor share.
+/// State shared by the writer and the auditor.
 #[derive(Clone, Debug, Default)]
 pub struct CompactedTable {
     model: Arc<Mutex<TableModel>>,
@@ -99,7 +99,7 @@ impl CompactedTable {
         Ok(())
     }
 
-    /// Audits the table a last time, and returns the verdict on all audits.
+    /// Runs a final audit, and returns the verdict on all audits.
     ///
     /// # Errors
     /// When a client cannot be created.

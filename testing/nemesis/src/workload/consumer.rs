@@ -1,5 +1,5 @@
-//! A consumer without a group. It reads all partitions from the beginning, and is replaced now and
-//! then by a new one that starts a little before the end.
+//! A consumer without a group. It reads all partitions from the beginning, and is periodically
+//! replaced by a new one that starts shortly before the end.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -22,7 +22,7 @@ const LIFE: Duration = Duration::from_secs(30);
 const BEHIND: i64 = 1_000;
 /// How long one poll collects records.
 const POLL: Duration = Duration::from_millis(100);
-/// The most records that one poll collects.
+/// The maximum number of records per poll.
 const MAX_RECORDS: usize = 1_000;
 
 /// How long a new consumer waits for the end offset of a partition.
@@ -63,9 +63,9 @@ pub fn run(
 /// How a poll ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PollStatus {
-    /// The consumer can go on, with or without new records.
+    /// The consumer can continue, with or without new records.
     Fine,
-    /// The offset at which it was to go on does not exist.
+    /// The consumer's next offset does not exist.
     Lost,
 }
 
@@ -103,7 +103,7 @@ impl AssignedReader {
     }
 }
 
-/// A consumer of all partitions that begins at `start`.
+/// Creates a consumer of all partitions that starts at `start`.
 ///
 /// # Errors
 /// When it cannot be created.
@@ -112,8 +112,8 @@ pub fn assigned(settings: &ClientSettings, group: &str, start: Start) -> KafkaRe
     let mut list = TopicPartitionList::new();
     for partition in 0..settings.partitions {
         let partition = i32::try_from(partition).unwrap_or(0);
-        // Not a logical offset: librdkafka may request it twice around a change of leader, and
-        // seeks again when the second response arrives, which looks like a log that went back.
+        // Avoid logical offsets: librdkafka may resolve one twice around a leader change and seek
+        // again when the second response arrives, which looks like a log that went backwards.
         let offset = match start {
             Start::Beginning => 0,
             Start::BeforeEnd(count) => consumer

@@ -14,7 +14,7 @@ use crate::history::recorder::HistoryRecorder;
 
 /// How long the client waits for the next record.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// The most records in one operation of the history.
+/// The maximum number of records per history operation.
 const MAX_RECORDS: usize = 10_000;
 
 /// Reads all partitions; returns whether it reached the end of each.

@@ -1,6 +1,6 @@
-//! Producers with clients in other languages. Each is a program that sends until its input ends,
-//! and prints one line for each record: `ok|info KEY VALUE OFFSET INVOKED COMPLETED`, with times in
-//! nanoseconds since 1970 and −1 for an unknown offset.
+//! Producers that use clients in other languages. Each is a program that sends until its stdin is
+//! closed, and prints one line per record: `ok|info KEY VALUE OFFSET INVOKED COMPLETED`, with times
+//! in nanoseconds since the Unix epoch and −1 for an unknown offset.
 
 use std::io::{self, BufRead, BufReader};
 use std::path::{Path, PathBuf};
@@ -19,12 +19,12 @@ use crate::history::operation::{
 use crate::history::recorder::HistoryRecorder;
 use crate::tool;
 
-/// The directory above the programs' sources.
+/// The parent directory of the programs' sources.
 const SOURCES: &str = env!("CARGO_MANIFEST_DIR");
 /// How often the end of the run is checked.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// The client of a producer.
+/// The client library that a producer uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Language {
     /// Apache Kafka's Java client.
@@ -51,7 +51,7 @@ pub fn fetch(language: Language) -> io::Result<()> {
 /// Builds a producer into a directory.
 ///
 /// # Errors
-/// When the compiler is missing or refuses it.
+/// When the compiler is missing or the build fails.
 pub fn build(
     language: Language,
     directory: &Path,
@@ -81,7 +81,7 @@ pub fn build(
     }
 }
 
-/// A `go` command in the directory of the Go program.
+/// Builds a `go` command that runs in the Go program's directory.
 fn go(verb: &str) -> Command {
     let mut go = Command::new("go");
     go.args([verb, "-mod=readonly"]).current_dir(Path::new(SOURCES).join("go"));
@@ -92,7 +92,7 @@ fn go(verb: &str) -> Command {
 /// second.
 ///
 /// # Errors
-/// When it cannot be run, fails, or prints a line that is not understood.
+/// When it cannot be run, fails, or prints a line that cannot be parsed.
 pub fn run(
     program: &ProducerCommand,
     settings: &ClientSettings,

@@ -1,4 +1,4 @@
-//! A member of a consumer group. Its partitions change; between two changes it must read in order.
+//! A consumer group member. It must read in order between two rebalances.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -11,7 +11,6 @@ use super::settings::{ClientSettings, TOPIC};
 use crate::history::operation::{ClientAction, OperationOutcome};
 use crate::history::recorder::HistoryRecorder;
 
-/// The group.
 const GROUP: &str = "nemesis-group";
 
 /// Reads as a member of the group until `is_over` is set.

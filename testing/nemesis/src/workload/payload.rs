@@ -2,7 +2,7 @@
 
 use crate::history::operation::RecordValue;
 
-/// The payload for a value, of at least eight bytes.
+/// Encodes a value as a payload of at least eight bytes.
 #[must_use]
 pub fn bytes(value: RecordValue, size: usize) -> Vec<u8> {
     let mut bytes = value.0.to_be_bytes().to_vec();
@@ -10,7 +10,7 @@ pub fn bytes(value: RecordValue, size: usize) -> Vec<u8> {
     bytes
 }
 
-/// The value in a payload. One that is too short gives the largest value, which is never sent.
+/// Decodes a payload. One that is too short yields the maximum value, which is never sent.
 #[must_use]
 pub fn value(payload: Option<&[u8]>) -> RecordValue {
     let named = payload.and_then(|payload| payload.first_chunk());
@@ -21,7 +21,6 @@ pub fn value(payload: Option<&[u8]>) -> RecordValue {
 mod tests {
     use super::*;
 
-    /// Records would be confused with each other.
     #[test]
     fn a_value_comes_back_from_its_bytes() {
         for size in [0, 8, 100] {

@@ -1,4 +1,4 @@
-//! Measures whether the controller works: it changes a setting of a topic again and again.
+//! Measures controller availability by repeatedly changing a topic config.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,9 +16,9 @@ use super::settings::PROBE_TOPIC;
 use crate::history::operation::HistoryInstant;
 use crate::history::recorder::HistoryRecorder;
 
-/// Between two changes.
+/// The interval between two changes.
 const PERIOD: Duration = Duration::from_millis(25);
-/// How long an answer may take before the next broker is asked.
+/// How long to wait for a response before trying the next broker.
 const PATIENCE: Duration = Duration::from_secs(1);
 /// The resource type of a topic in Kafka's protocol.
 const TOPIC_RESOURCE: i8 = 2;
@@ -30,8 +30,7 @@ pub struct ControllerProbe {
 }
 
 impl ControllerProbe {
-    /// Starts to change the setting, through any of the brokers and for as long as the runtime
-    /// lives.
+    /// Starts changing the config through any of the brokers, for as long as the runtime lives.
     #[must_use]
     pub fn begin(runtime: &Handle, bootstrap: &str, recorder: &HistoryRecorder) -> Self {
         let probe = Self::default();
@@ -40,7 +39,7 @@ impl ControllerProbe {
         probe
     }
 
-    /// The times at which changes were acknowledged, in order.
+    /// Returns the times at which changes were acknowledged, in order.
     #[must_use]
     pub fn acknowledged(&self) -> Vec<HistoryInstant> {
         self.acknowledged.lock().clone()

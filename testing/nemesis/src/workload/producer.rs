@@ -1,4 +1,4 @@
-//! An idempotent producer that sends at a steady rate, also during faults.
+//! An idempotent producer that sends at a steady rate, even during faults.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -40,7 +40,7 @@ pub fn run(
     while !is_over.load(Ordering::Relaxed) {
         let due = began.elapsed().as_micros() * u128::from(rate) / 1_000_000;
         while done < due {
-            // A record that the full queue refuses is not sent later, which would make a burst.
+            // A record that the full queue rejects is not sent later, which would cause a burst.
             sender.send();
             done += 1;
         }
@@ -54,7 +54,7 @@ pub fn run(
     Ok(())
 }
 
-/// A send that is under way.
+/// An in-flight send.
 struct PendingSend {
     key: PartitionKey,
     value: RecordValue,
@@ -82,12 +82,13 @@ impl ProducerContext<NoCustomPartitioner> for DeliveryRecorder {
     }
 }
 
-/// The offset, if the broker returned it. For the retry of a record that had arrived it may not.
+/// Returns the offset if the broker sent one. It may not for the retry of a record that was already
+/// appended.
 pub fn known_offset(offset: i64) -> Option<Offset> {
     (offset >= 0).then_some(Offset(offset))
 }
 
-/// A record that left the queue may have arrived.
+/// Maps a delivery error to an outcome. A record that left the queue may have been appended.
 fn outcome(error: &KafkaError) -> OperationOutcome {
     match error.rdkafka_error_code() {
         Some(RDKafkaErrorCode::PurgeQueue) => OperationOutcome::Fail,
@@ -121,7 +122,7 @@ impl RecordSender {
             Box::new(PendingSend { key, value, invoked }),
         );
         let partition = i32::try_from(key.0).unwrap_or(0);
-        // A record that is refused here was not sent.
+        // A record that is rejected here was not sent.
         if self.producer.send(record.partition(partition).payload(payload.as_slice())).is_ok() {
             self.next += 1;
         }
@@ -131,11 +132,11 @@ impl RecordSender {
         self.producer.client().fatal_error().is_some()
     }
 
-    /// Waits for the records under way, and gives up those that take too long.
+    /// Waits for in-flight records, and abandons those that take too long.
     fn finish(&self) {
         if self.producer.flush(LAST).is_err() {
             self.producer.purge(PurgeConfig::default().queue().inflight());
-            // Purged records are reported at once.
+            // Purged records are reported immediately.
             let _ = self.producer.flush(Duration::from_secs(1));
         }
     }

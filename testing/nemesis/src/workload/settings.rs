@@ -1,25 +1,24 @@
-//! The settings of the clients. They retry quickly, so that the figures are those of the cluster.
+//! The client settings. Clients retry quickly, so that the measurements reflect the cluster.
 
 use rdkafka::ClientConfig;
 
 /// The topic under test.
 pub const TOPIC: &str = "nemesis";
-/// The topic whose setting is changed to see whether the controller works.
+/// The topic whose config is changed to probe the controller.
 pub const PROBE_TOPIC: &str = "nemesis-probe";
 
 /// The compacted topic.
 pub const COMPACTED_TOPIC: &str = "nemesis-table";
-/// Partitions of the compacted topic.
+/// The number of partitions of the compacted topic.
 pub const COMPACTED_PARTITIONS: u32 = 3;
 
 /// The settings that all clients share.
 #[derive(Clone, Debug)]
 pub struct ClientSettings {
-    /// The bootstrap servers.
     pub bootstrap: String,
-    /// Partitions of the topic.
+    /// The number of partitions of the topic.
     pub partitions: u32,
-    /// Bytes of a record.
+    /// The record size in bytes.
     pub size: usize,
 }
 
@@ -39,7 +38,7 @@ impl ClientSettings {
         config
     }
 
-    /// An idempotent producer with acks=all.
+    /// Returns the config of an idempotent producer with acks=all.
     #[must_use]
     pub fn producer(&self) -> ClientConfig {
         let mut config = self.client();
@@ -47,14 +46,14 @@ impl ClientSettings {
             .set("enable.idempotence", "true")
             .set("acks", "all")
             .set("request.timeout.ms", "5000")
-            // Longer than any fault, so that no record is given up because of one.
+            // Longer than any fault, so that no record times out because of one.
             .set("message.timeout.ms", "120000")
             .set("queue.buffering.max.messages", "200000")
             .set("linger.ms", "5");
         config
     }
 
-    /// A consumer without a group, which must be given its start offsets.
+    /// Returns the config of a consumer without a group, which must be given its start offsets.
     #[must_use]
     pub fn consumer(&self, group: &str) -> ClientConfig {
         let mut config = self.client();
@@ -69,7 +68,7 @@ impl ClientSettings {
         config
     }
 
-    /// A member of a consumer group.
+    /// Returns the config of a consumer group member.
     #[must_use]
     pub fn member(&self, group: &str) -> ClientConfig {
         let mut config = self.consumer(group);

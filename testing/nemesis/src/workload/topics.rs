@@ -11,7 +11,7 @@ use super::settings::{COMPACTED_PARTITIONS, COMPACTED_TOPIC, ClientSettings, PRO
 
 /// How long the cluster may take to start.
 const PATIENCE: Duration = Duration::from_secs(120);
-/// Between two attempts.
+/// The pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Waits for this many brokers and creates the topics. With `is_durable`, brokers sync each record

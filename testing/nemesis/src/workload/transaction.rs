@@ -23,18 +23,18 @@ use crate::history::operation::{
 use crate::history::recorder::{ClientRecorder, HistoryRecorder};
 use crate::random::SeededRng;
 
-/// Between two transactions.
+/// The pause between two transactions.
 const PAUSE: Duration = Duration::from_millis(20);
 /// How long one call may take.
 const CALL: Duration = Duration::from_secs(10);
-/// How long the client retries to end a transaction.
+/// How long the client retries a commit or an abort.
 const PATIENCE: Duration = Duration::from_secs(90);
 /// One in this many transactions is aborted.
 const ABORTED_IN: u64 = 8;
-/// The most that one transaction reads.
+/// The maximum number of records that one transaction reads.
 const MAX_READ: usize = 20;
 
-/// Makes one transaction after the other until `is_over` is set.
+/// Runs transactions back to back until `is_over` is set.
 ///
 /// # Errors
 /// When a client cannot be created.
@@ -58,7 +58,7 @@ pub fn run(
     Ok(())
 }
 
-/// Whether the client can go on.
+/// Whether the client can continue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ClientHealth {
     Usable,
@@ -93,7 +93,7 @@ struct TransactionalClient {
 }
 
 impl TransactionalClient {
-    /// None if the coordinator did not answer in time.
+    /// Creates the client. Returns `None` if the coordinator did not respond in time.
     fn new(
         settings: &ClientSettings,
         history: &HistoryRecorder,
@@ -203,19 +203,19 @@ impl TransactionalClient {
     }
 }
 
-/// How the attempts to end a transaction ended.
+/// The result of trying to end a transaction.
 enum TransactionEnd {
     Done,
     MustAbort,
     Unknown,
 }
 
-/// Whether the call may be repeated. After a timeout, a repeated call continues the first one.
+/// Returns whether the call may be retried. After a timeout, a retry continues the first call.
 fn may_ask_again(error: &RDKafkaError) -> bool {
     error.is_retriable() || error.code() == RDKafkaErrorCode::OperationTimedOut
 }
 
-/// Repeats a call for as long as the client allows it.
+/// Retries a call for as long as the client allows it.
 fn retry_until_deadline(call: impl Fn() -> KafkaResult<()>) -> TransactionEnd {
     let deadline = Instant::now() + PATIENCE;
     loop {

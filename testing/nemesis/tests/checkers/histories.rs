@@ -71,33 +71,32 @@ fn shows(lines: &[&str], expected: &[(Anomaly, u64)]) {
     assert_eq!(verdict.is_good(), expected.iter().all(|(anomaly, _)| !anomaly.is_violation()));
 }
 
-/// Two leaders that accept records at the same time would pass.
+/// Models two leaders that accept records at the same time.
 #[test]
 fn two_values_at_one_offset_are_found() {
     let lines = ["0 ok send 0=1@0", "1 ok send 0=2@0", "2 ok poll 0=1@0", "3 ok poll 0=2@0"];
     shows(&lines, &[(Anomaly::InconsistentOffsets, 1)]);
 }
 
-/// Two consumers could see different values at an offset if neither was acknowledged.
+/// Two consumers see different values at an offset, although neither send was acknowledged.
 #[test]
 fn two_readings_of_one_offset_are_found() {
     let lines = ["0 info send 0=1", "0 info send 0=2", "2 ok poll 0=1@0", "3 ok poll 0=2@0"];
     shows(&lines, &[(Anomaly::InconsistentOffsets, 1)]);
 }
 
-/// A retry that is appended a second time would pass.
+/// Models a retry that is appended a second time.
 #[test]
 fn a_value_at_two_offsets_is_found() {
     shows(&["0 ok send 0=1@0", "2 ok poll 0=1@0 0=1@1"], &[(Anomaly::Duplicate, 1)]);
 }
 
-/// An acknowledgement with a wrong offset would pass.
+/// Models an acknowledgement with a wrong offset.
 #[test]
 fn a_value_elsewhere_than_acknowledged_is_found() {
     shows(&["0 ok send 0=1@0", "2 ok poll 0=1@1"], &[(Anomaly::Duplicate, 1)]);
 }
 
-/// Records that were never sent would pass.
 #[test]
 fn a_value_that_was_never_sent_is_found() {
     shows(&["2 ok poll 0=1@0"], &[(Anomaly::Phantom, 1)]);
@@ -107,14 +106,13 @@ fn a_value_that_was_never_sent_is_found() {
     );
 }
 
-/// The loss of an acknowledged record would pass.
 #[test]
 fn an_acknowledged_value_that_is_missing_is_lost() {
     let lines = ["0 ok send 0=1@0", "0 ok send 0=2@1", "2 ok poll 0=2@1"];
     shows(&lines, &[(Anomaly::LostWrite, 1)]);
 }
 
-/// The loss of the last records of a log would pass.
+/// Models the loss of a log's tail.
 #[test]
 fn an_acknowledged_value_after_all_reads_is_unseen() {
     let lines = ["0 ok send 0=1@0", "0 ok send 0=2@1", "2 ok poll 0=1@0"];
@@ -122,27 +120,25 @@ fn an_acknowledged_value_after_all_reads_is_unseen() {
     shows(&["0 ok send 0=1"], &[(Anomaly::Unseen, 1)]);
 }
 
-/// The loss of a part of a transaction would pass.
 #[test]
 fn a_transaction_that_was_read_in_part_must_be_complete() {
     let lines = ["0 info txn !0=1@0 !1=2@0", "0 ok send 1=3@2", "2 ok poll 0=1@0 1=3@2"];
     shows(&lines, &[(Anomaly::LostWrite, 1)]);
 }
 
-/// Consumers could read aborted or refused records.
+/// Covers both rejected and aborted records.
 #[test]
 fn a_read_of_a_failed_value_is_found() {
     shows(&["0 fail send 0=1", "2 ok poll 0=1@0"], &[(Anomaly::AbortedRead, 1)]);
     shows(&["0 fail txn !0=1@0", "2 ok poll 0=1@0"], &[(Anomaly::AbortedRead, 1)]);
 }
 
-/// A transaction could read its own records before it is committed.
 #[test]
 fn a_transaction_that_reads_its_own_records_is_found() {
     shows(&["0 ok txn !0=1@0 ?0=1@0"], &[(Anomaly::PrecommittedRead, 1)]);
 }
 
-/// A consumer that skips records would pass if another one reads them.
+/// A skip is an anomaly even if another consumer reads the records.
 #[test]
 fn a_skip_between_polls_is_found() {
     let lines = [
@@ -156,7 +152,6 @@ fn a_skip_between_polls_is_found() {
     shows(&lines, &[(Anomaly::PollSkip, 1)]);
 }
 
-/// A client that goes on after an aborted transaction would be reported for a skip.
 #[test]
 fn a_client_may_go_on_after_the_reads_of_an_aborted_transaction() {
     let lines = [
@@ -170,7 +165,6 @@ fn a_client_may_go_on_after_the_reads_of_an_aborted_transaction() {
     shows(&lines, &[]);
 }
 
-/// A consumer that skips records within one poll would pass.
 #[test]
 fn a_skip_within_a_poll_is_found() {
     let lines = [
@@ -183,21 +177,18 @@ fn a_skip_within_a_poll_is_found() {
     shows(&lines, &[(Anomaly::InternalPollSkip, 1)]);
 }
 
-/// A consumer that reads records again would pass.
 #[test]
 fn a_step_back_between_polls_is_found() {
     let lines = ["0 ok send 0=1@0", "0 ok send 0=2@1", "2 ok poll 0=1@0 0=2@1", "2 ok poll 0=1@0"];
     shows(&lines, &[(Anomaly::NonmonotonicPoll, 1)]);
 }
 
-/// One poll could return records in the wrong order.
 #[test]
 fn a_step_back_within_a_poll_is_found() {
     let lines = ["0 ok send 0=1@0", "0 ok send 0=2@1", "2 ok poll 0=2@1 0=1@0"];
     shows(&lines, &[(Anomaly::InternalNonmonotonicPoll, 1)]);
 }
 
-/// A seek would be reported as a fault.
 #[test]
 fn a_client_that_seeks_or_subscribes_again_may_read_from_anywhere() {
     let sent =
@@ -210,35 +201,33 @@ fn a_client_that_seeks_or_subscribes_again_may_read_from_anywhere() {
     shows(&kept, &[(Anomaly::NonmonotonicPoll, 1)]);
 }
 
-/// Records of one producer that changed their order would pass.
 #[test]
 fn a_later_send_before_an_earlier_one_is_found() {
     let lines = ["0 ok send 0=1@1", "0 ok send 0=2@0", "2 ok poll 0=2@0 0=1@1"];
     shows(&lines, &[(Anomaly::NonmonotonicSend, 1)]);
 }
 
-/// A late retry would pass if its outcome is unknown.
+/// Models a late retry.
 #[test]
 fn a_send_of_unknown_outcome_must_be_in_order_too() {
     let lines = ["0 info send 0=1", "0 ok send 0=2@0", "2 ok poll 0=2@0 0=1@1"];
     shows(&lines, &[(Anomaly::NonmonotonicSend, 1)]);
 }
 
-/// Records of one transaction that changed their order would pass.
 #[test]
 fn records_of_a_transaction_that_are_out_of_order_are_found() {
     let lines = ["0 ok txn !0=1@1 !0=2@0", "2 ok poll 0=2@0 0=1@1"];
     shows(&lines, &[(Anomaly::InternalNonmonotonicSend, 1)]);
 }
 
-/// Interleaved records, which Kafka allows, would count as a violation or not be reported.
+/// Kafka allows interleaved records, so they are reported but are not a violation.
 #[test]
 fn sends_of_others_between_those_of_a_transaction_are_allowed() {
     let lines = ["0 ok txn !0=1@0 !0=2@2", "1 ok send 0=3@1", "2 ok poll 0=1@0 0=3@1 0=2@2"];
     shows(&lines, &[(Anomaly::InternalSendSkip, 1), (Anomaly::WriteCycle, 1)]);
 }
 
-/// Two transactions that each write before the other would not be reported.
+/// Two transactions each write before the other.
 #[test]
 fn a_cycle_of_writes_is_reported() {
     let lines =
@@ -246,14 +235,14 @@ fn a_cycle_of_writes_is_reported() {
     shows(&lines, &[(Anomaly::WriteCycle, 1)]);
 }
 
-/// Two transactions that each read the other's records would pass.
+/// Two transactions each read the other's records.
 #[test]
 fn a_cycle_of_reads_is_found() {
     let lines = ["0 ok txn !0=1@0 ?1=2@0", "1 ok txn !1=2@0 ?0=1@0"];
     shows(&lines, &[(Anomaly::ReadCycle, 1)]);
 }
 
-/// A cycle of reads and writes would count as a violation or not be reported.
+/// Such a cycle is reported but is not a violation.
 #[test]
 fn a_cycle_of_reads_and_writes_is_reported() {
     let lines = [
@@ -267,7 +256,7 @@ fn a_cycle_of_reads_and_writes_is_reported() {
     shows(&lines, &[(Anomaly::MixedCycle, 1)]);
 }
 
-/// Correct histories with holes, unknown outcomes or failed sends would be reported.
+/// Holes, unknown outcomes and failed sends are not anomalies.
 #[test]
 fn a_correct_history_passes() {
     let lines = [
@@ -286,7 +275,6 @@ fn a_correct_history_passes() {
     shows(&[], &[]);
 }
 
-/// Long runs would give false alarms.
 #[test]
 fn long_correct_histories_pass() {
     for seed in 0..8 {
@@ -296,7 +284,6 @@ fn long_correct_histories_pass() {
     }
 }
 
-/// The loss of a single record in a long run would pass.
 #[test]
 fn one_lost_record_among_many_is_found() {
     let mut history = model::history(1, 25_000);

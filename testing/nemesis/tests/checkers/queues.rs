@@ -1,8 +1,9 @@
 //! The checker must find each anomaly of a queue in the smallest history that shows it.
 //!
 //! The topic has one record, value 7 at offset 3 of key 0. A delivery is written as the member, its
-//! times (asked, received, told, answered), the delivery count, and what the member said: `+` for
-//! accepted, `<` for released, `-` for rejected, `.` for nothing, with a `?` if it got no answer.
+//! times (`asked`, `received`, `told`, `answered`), the delivery count, and the acknowledgement:
+//! `+` for accepted, `<` for released, `-` for rejected, `.` for none, followed by `?` if it got no
+//! response.
 
 use milena_nemesis::history::check::anomaly::Anomaly;
 use milena_nemesis::history::check::facts::HistoryIndex;
@@ -51,7 +52,7 @@ fn sent() -> Vec<ClientOperation> {
     }]
 }
 
-/// Checks a queue with these deliveries and so many letters for the record.
+/// Checks a queue with these deliveries and `letters` dead letters for the record.
 #[track_caller]
 fn shows(deliveries: &[&str], letters: usize, expected: &[Anomaly]) {
     let queue = QueueHistory {
@@ -64,22 +65,20 @@ fn shows(deliveries: &[&str], letters: usize, expected: &[Anomaly]) {
     assert_eq!(verdict.is_good(), expected.is_empty());
 }
 
-/// Correct queues would be refused.
 #[test]
 fn what_a_queue_may_do_passes() {
     shows(&["1 10 11 12 13 1 +"], 0, &[]);
     shows(&["1 10 11 12 13 1 <", "2 12 14 15 16 2 +"], 0, &[]);
     shows(&["1 10 11 12 13 1 -"], 1, &[]);
-    // The answer to the first acceptance was lost, and perhaps the acceptance.
+    // The response to the first acceptance was lost, and perhaps the acceptance too.
     shows(&["1 10 11 12 13 1 +?"], 0, &[]);
     shows(&["1 10 11 12 13 1 +?", "2 14 15 16 17 2 +"], 0, &[]);
-    // After a failure a letter may be written again.
+    // After a failure, a dead letter may be written again.
     shows(&["1 10 11 12 13 1 -"], 2, &[]);
-    // The first member died with the record.
+    // The first member died while holding the record.
     shows(&["1 10 11 11 11 1 .?", "2 12 13 14 15 2 +"], 0, &[]);
 }
 
-/// A record that no member ever finished would pass.
 #[test]
 fn a_lost_record_is_found() {
     shows(&[], 0, &[Anomaly::UnfinishedRecord]);
@@ -87,7 +86,6 @@ fn a_lost_record_is_found() {
     shows(&["1 10 11 12 13 5 <"], 0, &[Anomaly::UnfinishedRecord]);
 }
 
-/// Work that is done twice would pass.
 #[test]
 fn a_record_that_is_done_twice_is_found() {
     let twice = ["1 10 11 12 13 1 +", "2 14 15 16 17 2 +"];
@@ -97,15 +95,14 @@ fn a_record_that_is_done_twice_is_found() {
     shows(&late, 1, &[Anomaly::DeliveredWhenDone]);
 }
 
-/// Two members that work on a record at the same time would pass.
 #[test]
 fn a_record_with_two_holders_is_found() {
     shows(&["1 10 11 15 16 1 +", "2 12 13 14 15 2 <?"], 0, &[Anomaly::HeldByTwo]);
-    // The lock of the first member had expired, and it was told so.
+    // The first member's lock had expired, and the broker reported that.
     shows(&["1 10 11 15 16 1 +?", "2 12 13 14 15 2 +"], 0, &[]);
 }
 
-/// A poison record would be delivered for ever.
+/// If the count fell, a poison record would be delivered for ever.
 #[test]
 fn a_delivery_count_that_falls_is_found() {
     let falls = ["1 10 11 12 13 3 <", "2 14 15 16 17 2 +"];

@@ -1,8 +1,8 @@
-//! The settings files in Apache Kafka's `config`, also the older ones in `config/kraft`.
+//! The configuration files in Apache Kafka's `config`, including the older ones in `config/kraft`.
 
 use super::{KafkaConfiguration, NONE, SettingsTemplate};
 
-/// The settings in all of its files.
+/// The settings common to all these files.
 const COMMON: SettingsTemplate = &[
     ("log.dirs", "{data}"),
     ("num.partitions", "1"),
@@ -58,7 +58,6 @@ const BROKER_ALONE: SettingsTemplate = &[
     ("advertised.listeners", "PLAINTEXT://localhost:{9092}"),
 ];
 
-/// The configurations.
 pub const CONFIGURATIONS: &[KafkaConfiguration] = &[
     KafkaConfiguration {
         name: "Apache Kafka 4, server.properties",

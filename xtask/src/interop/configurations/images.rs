@@ -56,7 +56,7 @@ const VOTERS: SettingsTemplate = &[(
     "1@localhost:{1:9093},2@localhost:{2:9093},3@localhost:{3:9093}",
 )];
 
-/// A quorum that can change, with the arguments for the tool that formats directories.
+/// A dynamic quorum, with the arguments for the tool that formats directories.
 const SERVERS: SettingsTemplate = &[
     (
         "KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS",
@@ -125,7 +125,6 @@ const KEYS: SettingsTemplate = &[
     ("KAFKA_SSL_ENDPOINT_IDENTIFICATION_ALGORITHM", ""),
 ];
 
-/// The configurations.
 pub const CONFIGURATIONS: &[KafkaConfiguration] = &[
     KafkaConfiguration {
         name: "apache/kafka, single-node/plaintext",

@@ -2,8 +2,8 @@
 //!
 //! They are Kafka's own files, the environments of its images, and those that Strimzi generates.
 //! Only ports, paths and host names differ. With each of them Milena must start, use the settings,
-//! and accept a record. Configurations whose key stores or users are missing here must be refused,
-//! and must work once their listeners are plain.
+//! and accept a record. Configurations whose keystores or users are missing here must be rejected,
+//! and must work once their listeners are plaintext.
 
 mod files;
 mod images;
@@ -21,7 +21,7 @@ type SettingsTemplate = &'static [(&'static str, &'static str)];
 /// them.
 #[derive(Clone, Copy)]
 struct KafkaConfiguration {
-    /// Where it comes from.
+    /// The source of the configuration.
     name: &'static str,
     /// The settings file of every node; if it is empty, there is none.
     file: &'static [SettingsTemplate],
@@ -29,7 +29,7 @@ struct KafkaConfiguration {
     environment: &'static [SettingsTemplate],
     /// Additional settings of each node, in its file if there is one, or else in its environment.
     nodes: &'static [&'static [SettingsTemplate]],
-    /// The key that the error names, if the configuration needs key stores or users.
+    /// The key that the startup error names, if the configuration needs keystores or users.
     refusal: Option<&'static str>,
 }
 

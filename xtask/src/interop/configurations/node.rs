@@ -10,7 +10,7 @@ use std::time::Duration;
 use crate::interop::check::{TaskError, TaskResult};
 use crate::interop::place::TestEnvironment;
 
-/// How long a node may take to start, or to refuse.
+/// How long a node may take to start or to reject its configuration.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Settings with the node's own ports and paths.
@@ -25,7 +25,6 @@ pub struct StartedNode {
 
 /// The start-up message of a node.
 pub struct ServingNode {
-    /// The cluster id.
     pub cluster: String,
     /// The address of its first listener for clients on this machine.
     pub address: String,
@@ -35,7 +34,7 @@ impl StartedNode {
     /// Starts a node in a directory with a settings file, if there is one, and an environment.
     ///
     /// # Errors
-    /// When the program cannot be run.
+    /// When the binary cannot be run.
     pub fn start(
         place: &TestEnvironment,
         directory: &Path,
@@ -76,10 +75,10 @@ impl StartedNode {
         Ok(Self { child, screen, log })
     }
 
-    /// Waits until it serves.
+    /// Waits until the node serves.
     ///
     /// # Errors
-    /// When it ends, or takes too long.
+    /// When it exits or takes too long.
     pub fn wait_until_serving(&self) -> TaskResult<ServingNode> {
         let mut serving = ServingNode { cluster: String::new(), address: String::new() };
         while let Ok(line) = self.screen.recv_timeout(PATIENCE) {
@@ -95,7 +94,7 @@ impl StartedNode {
         Err(TaskError::new(format!("the node did not start:\n{}", self.log_text())))
     }
 
-    /// Waits until it ends without having served; returns its error message.
+    /// Waits until the node exits without serving, and returns its error message.
     ///
     /// # Errors
     /// When it serves, or takes too long.
@@ -120,7 +119,7 @@ impl StartedNode {
 
 impl Drop for StartedNode {
     fn drop(&mut self) {
-        // It may have ended already.
+        // It may have exited already.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

@@ -35,7 +35,6 @@ const COMMON: SettingsTemplate = &[
     ("transaction.state.log.replication.factor", "3"),
 ];
 
-/// The configurations.
 pub const CONFIGURATIONS: &[KafkaConfiguration] = &[KafkaConfiguration {
     name: "Strimzi, three nodes",
     file: &[COMMON],

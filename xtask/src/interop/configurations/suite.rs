@@ -48,7 +48,7 @@ pub fn run(place: &TestEnvironment, _: TestedBroker, checks: &mut CheckReporter)
     Ok(())
 }
 
-/// A configuration with ports and paths of its own.
+/// A configuration with its own ports and paths.
 struct ConfigurationTrial<'t> {
     place: &'t TestEnvironment,
     name: String,
@@ -91,8 +91,8 @@ impl<'t> ConfigurationTrial<'t> {
         Ok(Self { place, name: configuration.name.to_owned(), nodes })
     }
 
-    /// Checks that nodes refuse to start without the key stores or users that the configuration
-    /// needs, and name the key.
+    /// Checks that nodes fail to start without the keystores or users that the configuration needs,
+    /// and that the error names the key.
     fn check_refused(&self, key: &str, checks: &mut CheckReporter) -> TaskResult {
         for node in self.nodes.iter().take(1) {
             let started =
@@ -104,7 +104,7 @@ impl<'t> ConfigurationTrial<'t> {
         Ok(())
     }
 
-    /// Makes all listeners plain and removes the settings for encryption and authentication.
+    /// Switches all listeners to plaintext and removes the encryption and authentication settings.
     fn use_plaintext(&mut self) {
         self.name.push_str(", with plain listeners");
         let nodes = self.nodes.iter_mut();
@@ -194,7 +194,7 @@ impl<'t> ConfigurationTrial<'t> {
 }
 
 impl ConfiguredNode {
-    /// The configured settings. Those of the environment replace those of the file.
+    /// Returns the configured settings. The environment overrides the file.
     fn keys(&self) -> BTreeMap<String, &str> {
         let of_file = self.file.iter().map(|(key, value)| (key.clone(), value.as_str()));
         let of_environment = self
@@ -204,7 +204,7 @@ impl ConfiguredNode {
         of_file.chain(of_environment).collect()
     }
 
-    /// The configured cluster id.
+    /// Returns the configured cluster id.
     fn cluster_id(&self) -> Option<&str> {
         let is_id = |name: &str| ["CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID"].contains(&name);
         let set = self.environment.iter().find(|(name, _)| is_id(name));
@@ -216,7 +216,7 @@ impl ConfiguredNode {
     }
 }
 
-/// The setting for which a variable stands in the images; none if it is not for the broker.
+/// Maps an image's environment variable to its setting. Returns `None` if it is not for the broker.
 fn key_of(variable: &str) -> Option<String> {
     let rest = variable.strip_prefix("KAFKA_CFG_").or(variable.strip_prefix("KAFKA_"))?;
     Some(rest.to_lowercase().replace('_', "."))
@@ -255,7 +255,7 @@ mod tests {
 
     #[test]
     fn a_port_is_the_same_wherever_it_is_named() {
-        // Nodes would look for each other at wrong ports.
+        // Nodes must agree on each other's ports.
         let mut ports = PortAssignments::default();
         let own = ports.fill("PLAINTEXT://:{9092}", 2).unwrap();
         let of_others = ports.fill("a:{1:9092},b:{2:9092}", 1).unwrap();

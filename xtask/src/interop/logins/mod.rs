@@ -1,10 +1,10 @@
-//! Suite `secure`: foreign clients log in, and learn why where they are refused.
+//! Suite `secure`: third-party clients authenticate, and report the reason when they are rejected.
 //!
-//! One node has listeners with TLS, with a login, and with both, and an authorizer. Every client
-//! has a program in `testing/interop` that takes the same logins, one JSON object a line; Java
-//! takes them as files of properties, as Kafka's tools do. The program writes and reads records
-//! with each login, and prints a line with the client, the login, and `ok` or the error that a user
-//! sees.
+//! One node has an authorizer and listeners with TLS, with SASL, and with both. Every client has a
+//! program in `testing/interop` that reads the same authentication cases, one JSON object per line;
+//! Java reads them as properties files, as Kafka's tools do. The program produces and consumes
+//! records in each case, and prints a line with the client, the case, and `ok` or the error that a
+//! user sees.
 
 mod server;
 mod suite;

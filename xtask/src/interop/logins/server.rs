@@ -40,7 +40,7 @@ impl<'s> SecureServer<'s> {
         Ok(Self { files, ports, _node: node })
     }
 
-    /// Makes the topics, and the user with its rights.
+    /// Creates the topics, the user and the user's ACLs.
     pub(super) fn prepare(&self, place: &TestEnvironment) -> TaskResult {
         let admin =
             Login { mechanism: "PLAIN", user: "admin", password: "admin-secret", ..BY_PASSWORD };
@@ -68,7 +68,8 @@ impl<'s> SecureServer<'s> {
         format!("127.0.0.1:{}", self.ports[login.listener.unwrap_or(login.protocol)])
     }
 
-    /// Writes the logins for all clients; returns the properties of those for Java.
+    /// Writes the authentication cases for all clients, and returns the properties of those for
+    /// Java.
     pub(super) fn write_logins(&self) -> TaskResult<String> {
         let (mut lines, mut all) = (String::new(), String::new());
         for login in &LOGINS {
@@ -118,7 +119,7 @@ impl<'s> SecureServer<'s> {
         serde_json::to_string(&line).map_err(TaskError::context("cannot write a login"))
     }
 
-    /// The login for the Java client and Kafka's tools.
+    /// Renders a case as properties for the Java client and Kafka's tools.
     fn properties(&self, login: &Login) -> String {
         let Login { protocol, mechanism, user, password, certificate, .. } = login;
         let mut text = format!(
@@ -155,13 +156,14 @@ impl<'s> SecureServer<'s> {
         format!("file://{}", self.files.join(file).display())
     }
 
-    /// Java reads tokens only from places that it is told of.
+    /// Returns the JVM option that allows the token URLs. Java reads tokens only from allowed URLs.
     pub(super) fn java_option(&self) -> String {
         let name = "org.apache.kafka.sasl.oauthbearer.allowed.urls";
         format!("-D{name}={},{}", self.url("token"), self.url("forged"))
     }
 
-    /// Has Kafka's tools write and read a record with each login, and refuses one.
+    /// Checks that Kafka's tools produce and consume a record in each valid case, and that an
+    /// invalid one is rejected.
     pub(super) fn check_tools(&self, tools: &KafkaTools, checks: &mut CheckReporter) -> TaskResult {
         for login in LOGINS.iter().filter(|login| login.refusal.is_none() && login.seconds == 0) {
             let topic = ["--topic", TOPIC];
@@ -179,7 +181,7 @@ impl<'s> SecureServer<'s> {
         Ok(())
     }
 
-    /// What a tool says that logs in.
+    /// Runs a tool with the given credentials and returns its output.
     fn tool(
         &self,
         tools: &KafkaTools,

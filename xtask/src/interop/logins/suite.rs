@@ -1,4 +1,4 @@
-//! Runs the clients and compares what they say.
+//! Runs the clients and compares their output with the expected results.
 
 use std::collections::HashMap;
 use std::fs;
@@ -14,13 +14,13 @@ use crate::interop::program::ExternalProgram;
 use crate::interop::server::TestedBroker;
 use crate::interop::{java, packages};
 
-/// How long all logins of a client may take.
+/// How long a client may take for all cases.
 const LIMIT: Duration = Duration::from_secs(120);
 
 /// Runs the suite.
 ///
 /// # Errors
-/// When a client cannot log in, is not refused, or does not say why.
+/// When a client cannot authenticate, is not rejected when it should be, or does not report why.
 pub fn run(place: &TestEnvironment, _: TestedBroker, checks: &mut CheckReporter) -> TaskResult {
     let programs = java::programs(place, "java")?;
     let python = packages::python(place)?;
@@ -84,8 +84,8 @@ fn check_outcomes(said: &str, checks: &mut CheckReporter) -> TaskResult {
     if failures.is_empty() { Ok(()) } else { Err(TaskError::new(failures.join("\n"))) }
 }
 
-/// Checks that the table of logins in `docs/clients.md` has only settings with which the clients
-/// have logged in here.
+/// Checks that the authentication table in `docs/clients.md` lists only settings that the clients
+/// have used successfully here.
 fn check_documentation(
     place: &TestEnvironment,
     properties: &str,

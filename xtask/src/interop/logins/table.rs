@@ -1,9 +1,9 @@
-//! The logins, and what each client says when it is refused.
+//! The authentication cases, and the error that each client reports when it is rejected.
 
 /// The clients, as their programs and `docs/clients.md` name them.
 pub(super) const CLIENTS: [&str; 6] =
     ["Java", "librdkafka", "kafka-python", "kafkajs", "franz-go", "Sarama"];
-/// The user that every accepted login stands for.
+/// The user that every successful case authenticates as.
 pub(super) const USER: &str = "alice";
 pub(super) const PASSWORD: &str = "alice-secret";
 /// The topic that the user may use.
@@ -11,24 +11,24 @@ pub(super) const TOPIC: &str = "events";
 /// The topic that the user may not use.
 pub(super) const FORBIDDEN: &str = "hidden";
 
-/// A login, or an attempt.
+/// An authentication attempt, valid or not.
 #[derive(Clone, Copy)]
 pub(super) struct Login {
     pub(super) name: &'static str,
     pub(super) protocol: &'static str,
-    /// The protocol of the listener, if it is not that of the client.
+    /// The listener's protocol, if it differs from the client's.
     pub(super) listener: Option<&'static str>,
     /// Empty without SASL.
     pub(super) mechanism: &'static str,
     pub(super) user: &'static str,
-    /// For OAUTHBEARER the file of the token.
+    /// For OAUTHBEARER, the token file.
     pub(super) password: &'static str,
     /// The file of the client's certificate and key.
     pub(super) certificate: &'static str,
     pub(super) topic: &'static str,
-    /// How long the client goes on, if that is longer than it takes for a few records.
+    /// How long the client keeps running, if longer than a few records take.
     pub(super) seconds: u32,
-    /// What each client says when it is refused.
+    /// The error that each client reports when it is rejected.
     pub(super) refusal: Option<[&'static str; CLIENTS.len()]>,
 }
 
@@ -51,7 +51,8 @@ pub(super) const LOGINS: [Login; 18] = [
     Login { name: "certificate", ..BY_CERTIFICATE },
     Login { name: "plain", mechanism: "PLAIN", ..BY_PASSWORD },
     Login { name: "scram-sha-256", ..BY_PASSWORD },
-    // The node ends these logins after three seconds, so they are renewed while records flow.
+    // The node expires these sessions after three seconds, so clients re-authenticate while records
+    // flow.
     Login { name: "renewed-scram-sha-512", mechanism: "SCRAM-SHA-512", seconds: 8, ..BY_PASSWORD },
     Login { name: "oauthbearer", mechanism: "OAUTHBEARER", password: "token", ..BY_PASSWORD },
     Login { name: "without-tls", protocol: "SASL_PLAINTEXT", ..BY_PASSWORD },
@@ -83,7 +84,7 @@ pub(super) const LOGINS: [Login; 18] = [
             "invalid_token",
             "invalid_token",
             "SaslAuthenticationFailed",
-            // It takes the refusal for an acceptance.
+            // This client mistakes the rejection for success.
             "Closed connection",
             "unexpected data in oauth response",
             "invalid_token",
@@ -100,7 +101,7 @@ pub(super) const LOGINS: [Login; 18] = [
             "UnsupportedSaslMechanism",
             "does not support the requested SASL mechanism",
             "UNSUPPORTED_SASL_MECHANISM",
-            // It names no cause.
+            // This client reports no cause.
             "run out of available brokers",
         ]),
         ..BY_PASSWORD
@@ -108,7 +109,7 @@ pub(super) const LOGINS: [Login; 18] = [
     Login {
         name: "foreign-certificate",
         certificate: "foreign.pem",
-        // Java, librdkafka and Go send no certificate that the node will not trust.
+        // Java, librdkafka and Go do not send a certificate that the node would not trust.
         refusal: Some([
             "certificate_required",
             "certificate required",
@@ -158,7 +159,8 @@ pub(super) const LOGINS: [Login; 18] = [
         ]),
         ..BY_PASSWORD
     },
-    // TLS and Kafka's protocol have no answer for each other. Some clients guess right.
+    // Neither TLS nor Kafka's protocol can report an error to the other. Some clients guess the
+    // cause.
     Login {
         name: "tls-to-plain-text",
         listener: Some("SASL_PLAINTEXT"),

@@ -12,8 +12,8 @@ use crate::interop::place::{ScratchDirectory, TestEnvironment};
 use crate::interop::ports::free_ports;
 use crate::interop::program::ExternalProgram;
 
-/// How long a change may take. It includes fetch timeouts, elections, starts of a JVM, and a session
-/// that begins anew because its coordinator has moved.
+/// How long a change may take. This covers fetch timeouts, elections, JVM startups, and a session
+/// that restarts because its coordinator has moved.
 pub const PATIENCE: Duration = Duration::from_secs(120);
 /// How long a command may take.
 const LIMIT: Duration = Duration::from_secs(60);
@@ -23,9 +23,7 @@ pub const IDS: [i32; 3] = [1, 2, 3];
 
 /// Three nodes; killed when it is dropped.
 pub struct MixedCluster<'c> {
-    /// Kafka's tools.
     pub tools: &'c KafkaTools,
-    /// The checks.
     pub checks: &'c mut CheckReporter,
     place: &'c TestEnvironment,
     nodes: Vec<MixedNode>,
@@ -59,7 +57,7 @@ impl<'c> MixedCluster<'c> {
         Ok(Self { tools, checks, place, nodes, voters, scratch })
     }
 
-    /// The node with this id.
+    /// Returns the node with this id.
     ///
     /// # Errors
     /// When there is none.
@@ -68,7 +66,7 @@ impl<'c> MixedCluster<'c> {
         found.ok_or_else(|| TaskError::new(format!("there is no node {id}")))
     }
 
-    /// The kind of a node.
+    /// Returns the kind of a node.
     ///
     /// # Errors
     /// When there is no node with this id.
@@ -76,7 +74,7 @@ impl<'c> MixedCluster<'c> {
         Ok(self.node(id)?.kind)
     }
 
-    /// Checks that a question to the cluster soon gets the expected answer.
+    /// Checks that a cluster query eventually returns the expected value.
     ///
     /// # Errors
     /// When it does not.
@@ -91,7 +89,7 @@ impl<'c> MixedCluster<'c> {
         self.checks.expect_equal(name, expected, actual)
     }
 
-    /// Checks that every running node soon gives the expected answer.
+    /// Checks that every running node eventually returns the expected value.
     ///
     /// # Errors
     /// When one does not.
@@ -136,26 +134,26 @@ impl<'c> MixedCluster<'c> {
         Ok(())
     }
 
-    /// kill -9.
+    /// Kills these nodes with SIGKILL.
     ///
     /// # Errors
-    /// When a node has ended by itself.
+    /// When a node has exited on its own.
     pub fn kill(&mut self, ids: &[i32]) -> TaskResult {
         self.nodes.iter_mut().filter(|node| ids.contains(&node.id)).try_for_each(MixedNode::kill)
     }
 
-    /// The running nodes.
+    /// Returns the ids of the running nodes.
     pub fn running(&self) -> Vec<i32> {
         self.nodes.iter().filter(|node| node.is_running()).map(|node| node.id).collect()
     }
 
-    /// The bootstrap servers of the running nodes.
+    /// Returns the bootstrap servers of the running nodes.
     pub fn addresses(&self) -> String {
         let running = self.nodes.iter().filter(|node| node.is_running());
         running.map(MixedNode::address).collect::<Vec<_>>().join(",")
     }
 
-    /// Runs one of Kafka's tools, which must succeed; returns both outputs.
+    /// Runs one of Kafka's tools, which must succeed, and returns its stdout and stderr.
     ///
     /// # Errors
     /// When it fails.
@@ -163,7 +161,7 @@ impl<'c> MixedCluster<'c> {
         self.run_kafka_tool_at(&["--bootstrap-server", &self.addresses()], class, arguments, "")
     }
 
-    /// The same, with an input.
+    /// Runs one of Kafka's tools with input on stdin.
     ///
     /// # Errors
     /// When it fails.
@@ -176,7 +174,7 @@ impl<'c> MixedCluster<'c> {
         self.run_kafka_tool_at(&["--bootstrap-server", &self.addresses()], class, arguments, input)
     }
 
-    /// The same, with the arguments that select the server.
+    /// Runs one of Kafka's tools with explicit arguments that select the server.
     ///
     /// # Errors
     /// When it fails.
@@ -194,7 +192,7 @@ impl<'c> MixedCluster<'c> {
         Err(TaskError::new(format!("{class} {arguments:?} failed:\n{}", words.summary())))
     }
 
-    /// Runs one of Kafka's tools, which must fail; returns both outputs.
+    /// Runs one of Kafka's tools, which must fail, and returns its stdout and stderr.
     ///
     /// # Errors
     /// When it succeeds.
@@ -211,7 +209,7 @@ impl<'c> MixedCluster<'c> {
         Err(TaskError::new(format!("{class} {arguments:?} did not fail:\n{}", words.summary())))
     }
 
-    /// Runs a command of Milena, which must succeed; returns its output.
+    /// Runs a `milena` command, which must succeed, and returns its output.
     ///
     /// # Errors
     /// When it fails.
@@ -219,7 +217,7 @@ impl<'c> MixedCluster<'c> {
         self.run_milena_at(&self.addresses(), line, "")
     }
 
-    /// The same, for the broker at this address and with an input.
+    /// Runs a `milena` command against the broker at this address, with input on stdin.
     ///
     /// # Errors
     /// When it fails.
@@ -234,7 +232,7 @@ impl<'c> MixedCluster<'c> {
         Err(TaskError::new(format!("milena {line} failed:\n{}", words.summary())))
     }
 
-    /// A field in the JSON output of a Milena command.
+    /// Returns a field from the JSON output of a `milena` command.
     ///
     /// # Errors
     /// When the command fails, or its output has no such field.
@@ -248,7 +246,7 @@ impl<'c> MixedCluster<'c> {
         })
     }
 
-    /// A field of a partition, as a node reports it.
+    /// Returns a field of a partition, as a node reports it.
     ///
     /// # Errors
     /// When the node does not know the partition.
@@ -258,7 +256,7 @@ impl<'c> MixedCluster<'c> {
         Ok(self.query_json(&self.node(id)?.address(), &line, &pointer)?.to_string())
     }
 
-    /// The leader of the quorum, as the running nodes report it.
+    /// Returns the quorum leader, as the running nodes report it.
     ///
     /// # Errors
     /// When there is none.
@@ -268,7 +266,7 @@ impl<'c> MixedCluster<'c> {
         id.filter(|id| IDS.contains(id)).ok_or_else(|| TaskError::new(format!("{told} leads")))
     }
 
-    /// How many records each running voter is behind the leader.
+    /// Returns each running voter's lag behind the leader, in records.
     ///
     /// # Errors
     /// When there is no leader.
@@ -284,10 +282,10 @@ impl<'c> MixedCluster<'c> {
         Ok(lags.join(", "))
     }
 
-    /// The topics that a node knows, without internal ones.
+    /// Returns the topics that a node knows, without internal ones.
     ///
     /// # Errors
-    /// When the node does not answer.
+    /// When the node does not respond.
     pub fn topics(&self, id: i32) -> TaskResult<String> {
         let told = self.query_json(&self.node(id)?.address(), "topic list", "")?;
         let names =

@@ -15,10 +15,10 @@ const ALONE: i32 = 1;
 /// The nodes of the other kind.
 const OTHERS: [i32; 2] = [2, 3];
 
-/// Runs the test. All nodes run afterwards.
+/// Runs the test and leaves all nodes running.
 ///
 /// # Errors
-/// When a check does not hold.
+/// When a check fails.
 pub fn run(cluster: &mut MixedCluster<'_>) -> TaskResult {
     start_majority(cluster)?;
     join_third_controller(cluster)?;
@@ -27,7 +27,8 @@ pub fn run(cluster: &mut MixedCluster<'_>) -> TaskResult {
     fail_back(cluster)
 }
 
-/// The two nodes of one kind start, and write a snapshot that replaces the beginning of their log.
+/// Starts the two nodes of the same kind and makes them write a snapshot that replaces the start of
+/// their log.
 fn start_majority(cluster: &mut MixedCluster<'_>) -> TaskResult {
     cluster.start(&OTHERS)?;
     let (leader, kind) = (cluster.quorum_leader()?, cluster.kind(OTHERS[0])?);
@@ -44,7 +45,7 @@ fn start_majority(cluster: &mut MixedCluster<'_>) -> TaskResult {
     cluster.expect_cluster_state(&format!("{kind} writes a snapshot"), true, found)
 }
 
-/// The node of the other kind joins with an empty log.
+/// Starts the node of the other kind, which joins with an empty log.
 fn join_third_controller(cluster: &mut MixedCluster<'_>) -> TaskResult {
     cluster.start(&[ALONE])?;
     let (alone, others) = (cluster.kind(ALONE)?, cluster.kind(OTHERS[0])?);
@@ -57,8 +58,7 @@ fn join_third_controller(cluster: &mut MixedCluster<'_>) -> TaskResult {
     check_quorum_description(cluster)
 }
 
-/// The leader is killed while only the node of the other kind has all records. Returns the old
-/// leader.
+/// Kills the leader while only the node of the other kind has all records. Returns the old leader.
 fn fail_over_to_other_kind(cluster: &mut MixedCluster<'_>) -> TaskResult<i32> {
     let (alone, others) = (cluster.kind(ALONE)?, cluster.kind(OTHERS[0])?);
     let leader = cluster.quorum_leader()?;
@@ -78,7 +78,7 @@ fn fail_over_to_other_kind(cluster: &mut MixedCluster<'_>) -> TaskResult<i32> {
     Ok(leader)
 }
 
-/// The old leader restarts and follows.
+/// Restarts the old leader and checks that it follows.
 fn restart_old_leader(cluster: &mut MixedCluster<'_>, leader: i32) -> TaskResult {
     cluster.start(&[leader])?;
     let kind = cluster.kind(leader)?;
@@ -88,7 +88,7 @@ fn restart_old_leader(cluster: &mut MixedCluster<'_>, leader: i32) -> TaskResult
     check_quorum_description(cluster)
 }
 
-/// The node of the other kind is killed while it leads.
+/// Kills the node of the other kind while it leads.
 fn fail_back(cluster: &mut MixedCluster<'_>) -> TaskResult {
     let (alone, others) = (cluster.kind(ALONE)?, cluster.kind(OTHERS[0])?);
     cluster.kill(&[ALONE])?;

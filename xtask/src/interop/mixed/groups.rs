@@ -1,4 +1,4 @@
-//! Tests groups whose coordinator moves between nodes of both kinds, also when one is killed.
+//! Tests groups whose coordinator moves between nodes of both kinds, including when one is killed.
 
 use std::process::{Child, Stdio};
 
@@ -16,10 +16,10 @@ const PROTOCOLS: [&str; 2] = ["classic", "consumer"];
 /// The number of records that are sent at once.
 const COUNT: usize = 50;
 
-/// Runs the test. All nodes run afterwards.
+/// Runs the test and leaves all nodes running.
 ///
 /// # Errors
-/// When a check does not hold.
+/// When a check fails.
 pub fn run(cluster: &mut MixedCluster<'_>) -> TaskResult {
     cluster
         .run_kafka_tool(TOPICS, &["--create", "--topic", TOPIC, "--replica-assignment", "3:1:2"])?;
@@ -34,7 +34,7 @@ pub fn run(cluster: &mut MixedCluster<'_>) -> TaskResult {
 
 struct GroupFailover<'g, 'c> {
     cluster: &'g mut MixedCluster<'c>,
-    /// The number of records so far.
+    /// The number of records sent so far.
     sent: usize,
 }
 
@@ -46,14 +46,15 @@ struct ConsoleGroupMember {
 
 impl Drop for ConsoleGroupMember {
     fn drop(&mut self) {
-        // It may have ended by itself, which the checks notice.
+        // It may have exited on its own, which the checks detect.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
 }
 
 impl GroupFailover<'_, '_> {
-    /// Moves the coordinator of active groups from one node to another, and then kills that.
+    /// Moves the coordinator of active groups from one node to another, and then kills the new
+    /// coordinator.
     fn move_coordinator(&mut self, from: i32, to: i32) -> TaskResult {
         let (old, new) = (self.cluster.kind(from)?, self.cluster.kind(to)?);
         move_leadership(self.cluster, OFFSETS, from)?;
@@ -122,7 +123,7 @@ impl GroupFailover<'_, '_> {
         Ok(())
     }
 
-    /// Milena's client continues at the offsets of a group whose member was killed.
+    /// Checks that Milena's client resumes from the offsets of a group whose member was killed.
     fn check_abandoned_group(&mut self, group: &str) -> TaskResult {
         let empty = |cluster: &MixedCluster<'_>| {
             let told =

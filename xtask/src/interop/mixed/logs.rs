@@ -15,7 +15,7 @@ const METADATA: &str = "__cluster_metadata-0";
 /// The name of the snapshot in a newly formatted directory.
 const BOOTSTRAP: &str = "00000000000000000000-0000000000.checkpoint";
 
-/// The metadata snapshots in a data directory, without the one from its formatting.
+/// Lists the metadata snapshots in a data directory, except the bootstrap snapshot.
 ///
 /// # Errors
 /// When the directory cannot be listed.
@@ -25,7 +25,7 @@ pub fn snapshots(data: &Path) -> TaskResult<Vec<PathBuf>> {
     Ok(found)
 }
 
-/// The first offset of the metadata log in a data directory.
+/// Returns the first offset of the metadata log in a data directory.
 ///
 /// # Errors
 /// When the directory cannot be listed.
@@ -73,7 +73,7 @@ pub fn kill_and_compare(cluster: &mut MixedCluster<'_>, topics: &[&str]) -> Task
     ends.iter().try_for_each(|(partition, end)| replicas(cluster, partition, *end))
 }
 
-/// The high watermarks of all partitions of these topics, by the names of their directories.
+/// Returns the high watermarks of all partitions of these topics, by directory name.
 fn high_watermarks(
     cluster: &MixedCluster<'_>,
     topics: &[&str],
@@ -119,7 +119,7 @@ fn metadata(cluster: &mut MixedCluster<'_>) -> TaskResult {
         let (kind, data) = (cluster.kind(id)?, cluster.node(id)?.data.clone());
         let segments = files_with_extension(&data.join(METADATA), "log")?;
         trim_preallocation(&segments)?;
-        // The log may begin at the end of any snapshot.
+        // The log may start at the end of any snapshot.
         let in_log: &[&str] = &["\"type\":\"PARTITION_CHANGE_RECORD\""];
         let in_snapshot: &[&str] = &["\"TOPIC_RECORD\"", "\"name\":\"first\""];
         for (what, files, expected) in
@@ -142,7 +142,7 @@ fn metadata(cluster: &mut MixedCluster<'_>) -> TaskResult {
     check_same_batches(cluster, "metadata", &logs)
 }
 
-/// The tool's line for each batch, by its first offset, without its position in the file.
+/// Returns the tool's line for each batch by base offset, without the file position.
 fn batches(said: &str) -> BTreeMap<u64, String> {
     let batch = |line: &str| {
         let (offset, rest) = line.strip_prefix("baseOffset: ")?.split_once(' ')?;

@@ -8,7 +8,7 @@ use crate::interop::kafka::{CLUSTER_ID, KafkaNode, KafkaTools};
 use crate::interop::milena::MilenaNode;
 use crate::interop::place::TestEnvironment;
 
-/// The level of a feature with which directories are formatted: static voters.
+/// The feature level with which directories are formatted, which selects static voters.
 const FEATURES: [&str; 1] = ["kraft.version=0"];
 /// The settings of both kinds. The topics of coordinators have one partition, so that one node
 /// coordinates everything, and metadata snapshots are frequent.
@@ -30,14 +30,11 @@ const SETTINGS: [&str; 12] = [
 /// The kind of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BrokerKind {
-    /// Apache Kafka.
     Kafka,
-    /// Milena.
     Milena,
 }
 
 impl BrokerKind {
-    /// The other kind.
     #[must_use]
     pub fn other(self) -> Self {
         match self {
@@ -68,11 +65,9 @@ pub struct NodePorts {
 /// A node, running or not; killed when it is dropped.
 #[derive(Debug)]
 pub struct MixedNode {
-    /// Its id.
     pub id: i32,
-    /// Its kind.
     pub kind: BrokerKind,
-    /// Its data directory.
+    /// The data directory.
     pub data: PathBuf,
     ports: NodePorts,
     process: Option<NodeProcess>,
@@ -91,34 +86,33 @@ impl MixedNode {
         Self { id, kind, data: directory.join(format!("node-{id}")), ports, process: None }
     }
 
-    /// The address for clients.
+    /// Returns the address for clients.
     #[must_use]
     pub fn address(&self) -> String {
         format!("127.0.0.1:{}", self.ports.client)
     }
 
-    /// The address for the quorum.
+    /// Returns the address for the quorum.
     #[must_use]
     pub fn controller_address(&self) -> String {
         format!("127.0.0.1:{}", self.ports.quorum)
     }
 
-    /// Its entry in `controller.quorum.voters`.
+    /// Returns the node's entry in `controller.quorum.voters`.
     #[must_use]
     pub fn voter(&self) -> String {
         format!("{}@{}", self.id, self.controller_address())
     }
 
-    /// Whether it is running.
     #[must_use]
     pub fn is_running(&self) -> bool {
         self.process.is_some()
     }
 
-    /// Starts it without waiting for it.
+    /// Starts the node without waiting for it.
     ///
     /// # Errors
-    /// When the program cannot be run.
+    /// When the binary cannot be run.
     pub fn spawn(
         &mut self,
         place: &TestEnvironment,
@@ -154,7 +148,7 @@ impl MixedNode {
         Ok(())
     }
 
-    /// Waits until it serves.
+    /// Waits until the node serves.
     ///
     /// # Errors
     /// When it does not start.
@@ -166,10 +160,10 @@ impl MixedNode {
         }
     }
 
-    /// kill -9, and waits for the end.
+    /// Kills the node with SIGKILL and waits for it to exit.
     ///
     /// # Errors
-    /// When it has already ended by itself.
+    /// When it has already exited on its own.
     pub fn kill(&mut self) -> TaskResult {
         match self.process.take() {
             Some(NodeProcess::Kafka(kafka)) => kafka.kill(),

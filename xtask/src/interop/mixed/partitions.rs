@@ -5,15 +5,14 @@ use crate::interop::check::{TaskResult, poll_until};
 use crate::interop::classes::{CONSUMER, ELECTION, PRODUCER, REASSIGNMENT, TOPICS};
 use crate::interop::records::{CODECS, digest};
 
-/// The topic.
 pub const TOPIC: &str = "shared";
 /// The number of records that one client sends at once.
 const COUNT: usize = 200;
 
-/// Runs the test. All nodes run afterwards.
+/// Runs the test and leaves all nodes running.
 ///
 /// # Errors
-/// When a check does not hold.
+/// When a check fails.
 pub fn run(cluster: &mut MixedCluster<'_>) -> TaskResult {
     let arguments = ["--create", "--topic", TOPIC, "--replica-assignment", "1:2:3"];
     let said = cluster.run_kafka_tool(TOPICS, &arguments)?;

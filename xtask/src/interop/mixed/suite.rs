@@ -12,7 +12,7 @@ use crate::interop::server::TestedBroker;
 /// each, and run once.
 ///
 /// # Errors
-/// When a check does not hold.
+/// When a check fails.
 pub fn run(place: &TestEnvironment, _: TestedBroker, checks: &mut CheckReporter) -> TaskResult {
     let tools = java::tools(place)?;
     with_two_of_kafka(MixedCluster::new(place, &tools, BrokerKind::Milena, checks)?)?;

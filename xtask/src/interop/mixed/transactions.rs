@@ -16,7 +16,7 @@ const LIMIT: Duration = Duration::from_secs(300);
 /// Runs the test.
 ///
 /// # Errors
-/// When a check does not hold.
+/// When a check fails.
 pub fn run(cluster: &mut MixedCluster<'_>, place: &TestEnvironment) -> TaskResult {
     let programs = java::programs(place, "java")?;
     programs

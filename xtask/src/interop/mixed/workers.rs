@@ -1,5 +1,5 @@
-//! Tests a share group and a streams group that work on while leaders and coordinators of both
-//! kinds take over from each other.
+//! Tests that a share group and a streams group keep working while leaders and coordinators fail
+//! over between nodes of both kinds.
 
 use std::io::{BufRead, BufReader, Lines, Write};
 use std::process::{Child, ChildStdin, ChildStdout, Stdio};
@@ -12,13 +12,13 @@ use crate::interop::place::TestEnvironment;
 
 /// The topic that both groups read.
 const TOPIC: &str = "work";
-/// The topics whose replicas a killed node must have again before another is killed.
+/// The topics that a killed node must catch up on before another node is killed.
 const REPLICATED: [&str; 4] = [TOPIC, "__consumer_offsets", "__share_group_state", "work-counts"];
 
-/// Runs the test. All nodes run afterwards.
+/// Runs the test and leaves all nodes running.
 ///
 /// # Errors
-/// When a check does not hold.
+/// When a check fails.
 pub fn run(cluster: &mut MixedCluster<'_>, place: &TestEnvironment) -> TaskResult {
     let stores = place.scratch("mixed-stores")?;
     let mut program = java::programs(place, "java")?.service("Workers");
@@ -65,7 +65,7 @@ struct Workers {
 
 impl Workers {
     /// Moves the partition to the first node and all coordinators to the second, and checks that
-    /// the groups work on everything that is written.
+    /// the groups process every record.
     fn check(
         &mut self,
         cluster: &mut MixedCluster<'_>,
@@ -87,7 +87,7 @@ impl Workers {
 
 impl Drop for Workers {
     fn drop(&mut self) {
-        // It may have ended by itself, which the checks notice.
+        // It may have exited on its own, which the checks detect.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }

@@ -24,13 +24,13 @@ use crate::replicas::partition::Partition;
 use crate::system::blocking;
 use crate::system::clock::WallClock;
 
-/// The size above which a batch takes no further record, so that no batch is much larger than
-/// those that the records came from.
+/// The size at which a batch is closed, so that no batch is much larger than those that the records
+/// came from.
 const BATCH_BYTES: usize = 16 << 10;
 /// How long the copies may take to be replicated and synced.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What the migration of one coordinator topic needs.
+/// The dependencies for migrating one coordinator topic.
 #[derive(Clone)]
 pub struct KeyMigration {
     kind: StateKind,
@@ -39,15 +39,15 @@ pub struct KeyMigration {
 }
 
 impl KeyMigration {
-    /// The migration of a topic with this kind of state.
+    /// Creates the migration for a topic with this kind of state.
     pub fn new(kind: StateKind, config: &Config, resources: &CoordinatorResources) -> Self {
         let metadata = Arc::clone(&resources.metadata);
         let connector = BrokerConnector::new(PeerPurpose::KeyMigration, config, metadata);
         Self { kind, replicas: Arc::clone(&resources.replicas), connector }
     }
 
-    /// The migration of a partition that this broker leads in `epoch`, in a topic of `count`
-    /// partitions. None if no key moves.
+    /// Returns the migration of a partition that this broker leads in `epoch`, in a topic of
+    /// `count` partitions, or `None` if no key moves.
     pub fn of_partition(
         &self,
         partition: &Arc<Partition>,
@@ -98,7 +98,7 @@ impl PartitionMigration {
         if self.incoming.is_copied() {
             return Ok(false);
         }
-        // A broker of 0.1.0 still writes to the source, so the next load has to look again.
+        // A 0.1.0 broker still writes to the source, so the next load must check again.
         let image = self.topic.replicas.image();
         let is_final = !image.brokers().any(|it| !it.fenced && is_legacy_release(it));
         let records = self.plan().await?;
@@ -109,7 +109,7 @@ impl PartitionMigration {
             tracing::info!(%partition, source, records, "migrated coordinator state of 0.1.0");
         }
         if is_final && let Err(reason) = self.append(&[completion_record(WallClock.now())]) {
-            // Without copies there is nothing that a second look could bring back.
+            // If nothing was copied, a second check cannot resurrect anything.
             if !records.is_empty() {
                 return Err(reason);
             }
@@ -144,7 +144,7 @@ impl PartitionMigration {
         }
     }
 
-    /// A reader of a partition of the same topic.
+    /// Creates a reader for a partition of the same topic.
     pub(super) fn reader(&self, index: PartitionIndex, from: Offset) -> PartitionReader {
         let KeyMigration { replicas, connector, .. } = self.topic.clone();
         PartitionReader::new(replicas, connector, &self.partition, index, from)

@@ -20,7 +20,7 @@ use crate::replicas::ReplicaManager;
 use crate::replicas::partition::Partition;
 use crate::system::blocking;
 
-/// Bytes that are read at a time.
+/// The number of bytes per read.
 const CHUNK_BYTES: i32 = 1 << 20;
 /// The last version of Fetch that names topics. Every release serves it.
 const FETCH_VERSION: i16 = 12;
@@ -49,7 +49,7 @@ struct Chunk {
 }
 
 impl PartitionReader {
-    /// A reader at offset `from` of partition `index` in the topic of `sibling`.
+    /// Creates a reader at offset `from` of partition `index` in the topic of `sibling`.
     pub(super) fn new(
         replicas: Arc<ReplicaManager>,
         connector: BrokerConnector,

@@ -18,10 +18,10 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 use super::*;
 
-/// How long a test waits for something that has to happen.
+/// The timeout for an expected event.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// Syncs wait until it is opened.
+/// Blocks syncs until it is opened.
 #[derive(Debug, Default)]
 struct SyncGate {
     is_open: Mutex<bool>,
@@ -83,7 +83,7 @@ impl Disk for GatedDisk {
     }
 }
 
-/// Appends a record for each request, answers it, and wants an effect once the record is committed.
+/// Appends a record for each request, responds, and emits an effect once the record is committed.
 pub struct EchoMachine;
 
 impl CoordinatorMachine for EchoMachine {
@@ -131,7 +131,8 @@ async fn next(effects: &mut UnboundedReceiver<u8>) -> Option<u8> {
     next.expect("neither an effect nor the end of the coordinator")
 }
 
-/// A coordinator of a topic that syncs every append. Its answers do not wait for the commit.
+/// Starts a coordinator of a topic that syncs every append. Its responses do not wait for the
+/// commit.
 fn begin() -> GatedShard {
     let root = tempfile::tempdir().unwrap();
     let gate = Arc::new(SyncGate::default());
@@ -156,8 +157,7 @@ fn begin() -> GatedShard {
     GatedShard { gate, shard, effects, _root: root }
 }
 
-/// The markers of a transaction would never be written if the disk took longer to commit the
-/// decision than the producer waits.
+/// Transaction markers must be written even if the commit takes longer than the producer waits.
 #[tokio::test]
 async fn an_effect_waits_for_the_commit_longer_than_the_caller() {
     let mut case = begin();
@@ -168,8 +168,8 @@ async fn an_effect_waits_for_the_commit_longer_than_the_caller() {
     assert_eq!(next(&mut case.effects).await, Some(7));
 }
 
-/// The effects of a stopped coordinator would be executed beside those of the next one, or stay in
-/// memory as long as the disk hangs.
+/// A stopped coordinator's effects must not run alongside the next one's, or stay in memory while
+/// the disk hangs.
 #[tokio::test]
 async fn a_stopped_coordinator_has_no_effects() {
     let mut case = begin();
@@ -181,8 +181,7 @@ async fn a_stopped_coordinator_has_no_effects() {
     case.gate.set(true);
 }
 
-/// A decided transaction would get no markers if a replica left the ISR right after the decision
-/// was committed.
+/// A decided transaction gets its markers even if a replica leaves the ISR right after the commit.
 #[test]
 fn committed_records_count_after_the_isr_has_shrunk() {
     let told = |code| tolerate_isr_shrink(NotAcknowledged::Refused(code));

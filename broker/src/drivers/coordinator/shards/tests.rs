@@ -78,8 +78,8 @@ fn append(resources: &CoordinatorResources, index: i32, key: &[u8]) {
     partition.append_as_coordinator(&batch, epoch, Timestamp(1)).unwrap();
 }
 
-/// One damaged partition would hide the groups of all others, keep offsets of deleted topics in all
-/// of them, and be read from its beginning for every request.
+/// A damaged partition must not hide other partitions' groups, block their offset cleanup, or be
+/// reread for every request.
 #[tokio::test(start_paused = true)]
 async fn a_damaged_partition_does_not_affect_the_others() {
     let root = tempfile::tempdir().unwrap();

@@ -22,7 +22,6 @@ fn of_role(tasks: &TargetTasks, role: TaskRole) -> BTreeSet<&TaskId> {
     tasks.iter().filter(|(of, _)| *of == role).map(|(_, task)| task).collect()
 }
 
-/// A thread would have all the work while another one has none, or state would move for nothing.
 #[test]
 fn tasks_are_even_and_stay_where_they_are() {
     let first = assigned(&["a1", "b1"], &BTreeMap::new(), 10, 0);
@@ -38,7 +37,7 @@ fn tasks_are_even_and_stay_where_they_are() {
     assert_eq!(assigned(&["a1", "b1", "c1"], &more, 10, 0), more);
 }
 
-/// Copies of a state would die together with it, or two threads would open one directory.
+/// Replicas in one process would fail together, and two threads would open the same directory.
 #[test]
 fn standby_copies_are_in_other_processes() {
     let found = assigned(&["a1", "a2", "b1", "b2", "c1"], &BTreeMap::new(), 12, 2);
@@ -48,12 +47,13 @@ fn standby_copies_are_in_other_processes() {
         let processes: BTreeSet<&str> = holders.map(|(id, _)| &id[..1]).collect();
         assert_eq!(processes.len(), 3, "{partition}");
     }
-    // Two processes have room for one copy only.
+    // Two processes can hold only one standby replica.
     let found = assigned(&["a1", "b1"], &BTreeMap::new(), 4, 2);
     assert!(found.values().all(|tasks| tasks.len() == 4));
 }
 
-/// A failed process would cost as much as without copies: its state would be read again elsewhere.
+/// A standby must take over from a failed process, so that the state need not be restored
+/// elsewhere.
 #[test]
 fn the_copy_takes_over() {
     let before = assigned(&["a1", "b1", "c1"], &BTreeMap::new(), 9, 1);

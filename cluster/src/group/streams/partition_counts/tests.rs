@@ -31,7 +31,7 @@ fn counting() -> StreamsGroupTopologyValue {
     ])
 }
 
-/// An application would get internal topics with other counts than those that it makes itself.
+/// Internal topics must get the partition counts that Kafka Streams would choose itself.
 #[test]
 fn internal_topics_follow_their_sources() {
     let resolved = resolve(&counting(), &topics(&[("in", 4)])).unwrap();
@@ -45,7 +45,6 @@ fn internal_topics_follow_their_sources() {
     assert!(tasks.iter().all(|(task, has_state)| *has_state == (*task.subtopology == *"1")));
 }
 
-/// Members would process a part of the records, or wait for ever without a word.
 #[test]
 fn what_is_missing_or_does_not_fit_is_said() {
     let problem = |existing: &[(&str, i32)]| {
@@ -60,7 +59,7 @@ fn what_is_missing_or_does_not_fit_is_said() {
     );
 }
 
-/// A join would miss records, because equal keys are in different tasks.
+/// Otherwise equal keys would land in different tasks, and a join would miss records.
 #[test]
 fn joined_topics_have_the_same_count() {
     let join = |external: &[&str], repartitioned: Vec<StreamsGroupTopologyTopicInfo>| {
@@ -93,7 +92,7 @@ fn joined_topics_have_the_same_count() {
     }
 }
 
-/// A coordinator would look for the counts for ever.
+/// Resolution must terminate for such topologies.
 #[test]
 fn loops_and_topics_without_a_writer_are_refused() {
     let part = |id: &str, reads: &str, writes: &str| StreamsGroupTopologySubtopology {

@@ -1,4 +1,5 @@
-//! What brokers do: they register, beat, read, lead, follow, and go.
+//! Broker actions: registering, sending heartbeats, reading metadata, leading, following and
+//! stopping.
 
 use milena_cluster::controller::brokers::{BrokerRegistration, UncheckedRegistration};
 use milena_cluster::controller::directories::DirectoryAssignment;
@@ -19,7 +20,7 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
         Ok(())
     }
 
-    /// A process registers, or beats where it is registered.
+    /// Sends a registration, or a heartbeat if the process is already registered.
     pub(super) fn greet(&mut self, id: NodeId) {
         if let Some(message) = self.greeting(id) {
             self.send(id, message);
@@ -57,14 +58,14 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
         }
     }
 
-    /// The leader of a partition, as a process believes it to be.
+    /// Picks a broker that believes it leads the partition.
     fn believed_leader(&mut self, key: PartitionKey) -> Option<NodeId> {
         let leaders: Vec<NodeId> =
             self.hosts.values().filter(|it| it.led(key).is_some()).map(|it| it.id).collect();
         self.rng.pick(&leaders).copied()
     }
 
-    /// Whether a replica follows that leader in its epoch.
+    /// Returns whether a replica follows that leader in the leader's epoch.
     pub(super) fn follows(&self, id: NodeId, leader: NodeId, key: PartitionKey) -> bool {
         let (Some(host), Some(led)) = (self.hosts.get(&id), self.hosts.get(&leader)) else {
             return false;
@@ -73,7 +74,7 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
         own.leader == leader && own.leader_epoch == of_leader.leader_epoch
     }
 
-    /// A replica copies all that its leader has.
+    /// Replicates the leader's whole log to a follower.
     pub(super) fn copy(&mut self, id: NodeId, leader: NodeId, key: PartitionKey) {
         let records = self.hosts.get(&leader).and_then(|host| host.logs.get(&key));
         let Some(records) = records.map(|log| log.records.clone()) else { return };
@@ -92,7 +93,8 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
         Ok(())
     }
 
-    /// A record is appended, and acknowledged once all have it that are, or may be, in sync.
+    /// Appends a record, and acknowledges it once every replica that is or may be in the ISR has
+    /// it.
     pub(super) fn write(&mut self) -> CheckResult {
         let Some((_, key)) = self.any_partition() else { return Ok(()) };
         let Some(leader) = self.believed_leader(key) else { return Ok(()) };
@@ -135,8 +137,7 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
         Ok(())
     }
 
-    /// A leader says who is in sync. What it has said before it says again, until it knows what
-    /// became of that.
+    /// Proposes an ISR. The leader repeats a pending proposal until it learns the outcome.
     pub(super) fn propose_at(&mut self, leader: NodeId, key: PartitionKey, may_shrink: bool) {
         let Some(host) = self.hosts.get(&leader) else { return };
         let (Some(partition), Some(process)) = (host.led(key), host.current()) else { return };
@@ -193,8 +194,8 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
         Ok(())
     }
 
-    /// A process tells where its replicas are, where the metadata says something else. Of one that
-    /// went with a disk before anybody knew where it was, it says that it was there.
+    /// Reports the directories of replicas for which the metadata differs. A replica that was lost
+    /// with a disk before its directory was known is reported as being on that disk.
     pub(super) fn place_at(&mut self, id: NodeId) {
         let Some(host) = self.hosts.get(&id) else { return };
         let Some(process) = host.current() else { return };
@@ -247,7 +248,7 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
         Ok(())
     }
 
-    /// Some machines are back before anything else happens.
+    /// Sometimes restarts a machine before anything else happens.
     fn return_at_once(&mut self, id: NodeId) -> CheckResult {
         if !self.rng.chance(300) {
             return Ok(());
@@ -260,7 +261,7 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
         self.arrive(id)
     }
 
-    /// A process registers, reads that it is, and is let in.
+    /// Makes a process register, read its registration and get unfenced.
     pub(super) fn arrive(&mut self, id: NodeId) -> CheckResult {
         for _ in 0..2 {
             if let Some(message) = self.greeting(id) {
@@ -271,7 +272,8 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
         Ok(())
     }
 
-    /// The connection of a process that is no more is reset, and its port refuses.
+    /// Sometimes lets the controller notice a dead process, whose connection is reset and whose
+    /// port refuses connections.
     fn notice(&mut self, id: NodeId) {
         if self.rng.chance(500) {
             self.sessions.expire(id);
@@ -280,7 +282,7 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
         }
     }
 
-    /// Who is said to be in sync by what is on its way.
+    /// Picks a follower that an in-flight proposal lists as in sync.
     fn anybody_joining(&mut self) -> Option<NodeId> {
         let joining = self.mail.iter().filter_map(|(.., from, message)| match message {
             ControllerMessage::Propose { change, .. } => {
@@ -293,7 +295,7 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
     }
 
     pub(super) fn cut_power(&mut self) -> CheckResult {
-        // It strikes most where it hurts most.
+        // Prefer the broker whose failure does the most harm.
         let joining = self.anybody_joining().filter(|_| self.rng.chance(700));
         let id = joining.unwrap_or_else(|| self.any_host());
         if let Some(host) = self.hosts.get_mut(&id) {
@@ -305,7 +307,7 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
                 self.notice(id);
                 return self.return_at_once(id);
             }
-            // It is back, and known to be another process, before it has joined.
+            // It restarts and registers as a new process before it has joined the ISR.
             self.sessions.expire(id);
             self.gone.insert(id);
             if let Some(host) = self.hosts.get_mut(&id) {
@@ -316,7 +318,7 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
         Ok(())
     }
 
-    /// What only one machine had is lost with that, as anybody expects.
+    /// Accepts the loss of partitions whose only replica was on this machine.
     pub(super) fn give_up_only_copies(&mut self, id: NodeId) {
         for topic in self.controller.image().topics() {
             for (index, partition) in topic.partitions() {
@@ -352,7 +354,7 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
         Ok(())
     }
 
-    /// A process on another machine was given an id that is taken.
+    /// Registers a process on another machine with an id that is taken.
     pub(super) fn apply_twice(&mut self) -> CheckResult {
         let id = self.any_host();
         let Some(host) = self.hosts.get(&id) else { return Ok(()) };

@@ -1,4 +1,4 @@
-//! When nothing goes wrong any more, everything has to be well within bounded time.
+//! Checks that the cluster recovers in bounded time once faults stop.
 
 use std::collections::BTreeSet;
 
@@ -9,12 +9,13 @@ use crate::controller_sim::bugs::{ControllerBugs, DecisionKind};
 use crate::controller_sim::checks::{CheckResult, ensure};
 use crate::controller_sim::host::PartitionKey;
 
-/// Seconds of calm. Whoever is taken for another process waits for its session, more than once.
+/// The fault-free period, in seconds. A broker that is taken for another process must wait for a
+/// session to expire, more than once.
 const SECONDS: u64 = 60;
 
 impl<B: ControllerBugs> ControllerSimulation<B> {
-    /// Everything heals, and then all brokers take part, every partition that is not lost has its
-    /// preferred leader and all its replicas in sync, and no move goes on.
+    /// Stops all faults, then checks that all brokers are active, that every partition that is not
+    /// lost has its preferred leader and a full ISR, and that no reassignment is in progress.
     pub(super) fn heal(&mut self) -> CheckResult {
         self.trace(|| "calm".into());
         self.mail.clear();

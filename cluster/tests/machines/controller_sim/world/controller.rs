@@ -1,4 +1,4 @@
-//! What reaches the controller, and what it decides.
+//! The controller's inputs and decisions.
 
 use milena_cluster::configs::StaticValues;
 use milena_cluster::controller::brokers::UncheckedRegistration;
@@ -22,7 +22,7 @@ use crate::controller_sim::checks::{CheckResult, MetadataTransition, ensure};
 use crate::controller_sim::host::PartitionKey;
 
 impl<B: ControllerBugs> ControllerSimulation<B> {
-    /// Appends and replays what was decided, and looks at what it did.
+    /// Appends and replays a decision's records, and checks their effect.
     pub(super) fn replay(
         &mut self,
         decided: DecisionKind,
@@ -68,7 +68,8 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
         Ok(())
     }
 
-    /// Since when nobody has had a reason to fence a broker: what sessions should know.
+    /// Updates the reference model of the sessions: when there was last no reason to fence each
+    /// broker.
     fn note_registered(&mut self) {
         let image = self.controller.image();
         for broker in image.brokers() {
@@ -93,7 +94,7 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
         self.controller.session_timeout().as_millis() as u64
     }
 
-    /// The controller looks for silent brokers when it has to.
+    /// Lets the controller check for expired sessions when they are due.
     pub(super) fn check_sessions(&mut self) -> CheckResult {
         while self.sessions.deadline().is_some_and(|deadline| deadline <= self.now) {
             let ControllerDecision { records, answer } =
@@ -105,7 +106,7 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
             self.met("fenced by silence");
             self.trace(|| format!("{id} is fenced"));
             self.replay(DecisionKind::Fence, records, &[], false)?;
-            // What a planted bug kept back must not be waited for.
+            // Do not loop for ever on a decision that a planted bug suppressed.
             if self.sessions.find_expired_broker(self.now) == Some(id) {
                 return Err(format!("{id} was fenced, and is not"));
             }
@@ -117,7 +118,7 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
         Ok(())
     }
 
-    /// What is due reaches the controller, in any order.
+    /// Delivers the due messages to the controller, in any order.
     pub(super) fn deliver(&mut self) -> CheckResult {
         let step = self.step;
         let (mut due, later): (Vec<_>, Vec<_>) =
@@ -278,7 +279,7 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
         Ok(())
     }
 
-    /// Sessions in which everybody has read everything.
+    /// Returns sessions in which every broker appears to have read all metadata.
     fn fooled(&self) -> BrokerSessions {
         let mut fooled = self.sessions.clone();
         for broker in self.image().brokers() {
@@ -287,7 +288,7 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
         fooled
     }
 
-    /// Nobody who takes part sends clients to a broker that was let go.
+    /// Checks that no active broker directs clients to a broker that was allowed to shut down.
     fn check_stopped(&self, gone: NodeId) -> CheckResult {
         let is_active = |id: NodeId| self.image().broker(id).is_some_and(|it| it.is_active());
         for host in self.hosts.values().filter(|host| is_active(host.id)) {
@@ -306,7 +307,7 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
         Ok(())
     }
 
-    /// Another controller takes over, with the same log.
+    /// Fails over to another controller with the same log.
     pub(super) fn fail_over(&mut self) -> CheckResult {
         let image = self.image().clone();
         self.controller_epoch.0 += 1;
@@ -375,7 +376,7 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
         self.replay(DecisionKind::Other, decision.records, &[], false)
     }
 
-    /// Begins, changes or gives up a move.
+    /// Starts, changes or cancels a reassignment.
     pub(super) fn reassign(&mut self) -> CheckResult {
         let gives_up = self.rng.chance(400);
         let moving: Vec<(Text, PartitionKey)> = self

@@ -100,12 +100,12 @@ pub struct ReleasedApplication {
 }
 
 impl ReleasedApplication {
-    /// One of the applications.
+    /// Selects one of the applications.
     pub fn new(epoch: i32, choice: u64) -> Self {
         Self { epoch, index: choice as usize % APPLICATIONS.len() }
     }
 
-    /// The application with this subtopology.
+    /// Returns the application with this subtopology.
     pub fn with(subtopology: &str) -> Option<Self> {
         let has_it = |parts: &&[Subtopology]| parts.iter().any(|it| it.id == subtopology);
         let index = APPLICATIONS.iter().position(has_it)?;
@@ -116,25 +116,25 @@ impl ReleasedApplication {
         APPLICATIONS[self.index]
     }
 
-    /// Whether the subtopology is a part of it.
+    /// Returns whether the application contains the subtopology.
     pub fn has(&self, subtopology: &str) -> bool {
         self.subtopologies().iter().any(|it| it.id == subtopology)
     }
 
-    /// Whether a subtopology reads a topic.
+    /// Returns whether a subtopology reads a topic.
     pub fn reads(subtopology: &str, topic: &str) -> bool {
         let mut all = APPLICATIONS.iter().copied().flatten();
         all.any(|it| it.id == subtopology && it.sources.contains(&topic))
     }
 
-    /// The number of tasks of each subtopology, and whether they have state; none if a topic that
-    /// it reads does not exist.
+    /// Returns each subtopology's task count and whether its tasks are stateful, or `None` if a
+    /// source topic does not exist.
     pub fn tasks(&self, topics: &MetadataImage) -> Option<BTreeMap<&'static str, (i32, bool)>> {
         let each = self.subtopologies().iter();
         each.map(|it| Some((it.id, (it.tasks.in_image(topics)?, it.changelog.is_some())))).collect()
     }
 
-    /// The partitions that each internal topic should have.
+    /// Returns the expected partition count of each internal topic.
     pub fn internal_topics(&self, topics: &MetadataImage) -> Option<BTreeMap<&'static str, i32>> {
         let mut found = BTreeMap::new();
         for it in self.subtopologies() {
@@ -145,7 +145,7 @@ impl ReleasedApplication {
         Some(found)
     }
 
-    /// The topology as members send it.
+    /// Builds the topology as members send it.
     pub fn topology(&self) -> StreamsGroupHeartbeatTopology {
         let topic = |name: &str, count: i32| StreamsGroupHeartbeatTopicInfo {
             name: name.into(),

@@ -47,7 +47,7 @@ impl StreamsGroupRules for FormerOwnersCommit {
     }
 }
 
-/// A member that missed an answer never hears of the tasks in it.
+/// A member that missed a response is never sent its tasks again.
 pub enum ForgetsToTell {}
 
 impl StreamsGroupRules for ForgetsToTell {

@@ -1,4 +1,4 @@
-//! What has to hold at each step, and at the end.
+//! The invariants at each step and at the end.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,8 +12,8 @@ use super::host::StreamsHost;
 use super::thread::StreamsThread;
 
 impl<H: StreamsHost> StreamsSimulation<H> {
-    /// No task is active in two members, and no process has one twice. Threads that the group has
-    /// removed do not count: they stop when they hear of it.
+    /// Checks that no task is active in two members, and that no process has one twice. Threads
+    /// that the group has removed do not count: they stop once they are notified.
     pub fn check_owners(&self) -> Result<(), String> {
         let (mut active, mut in_process) = (BTreeSet::new(), BTreeSet::new());
         let members = self.threads.iter().filter(|it| self.log.group.member(&it.id).is_some());
@@ -30,7 +30,8 @@ impl<H: StreamsHost> StreamsSimulation<H> {
         Ok(())
     }
 
-    /// The group asks only for topics that do not exist, with as many partitions as they need.
+    /// Checks that the group requests only topics that do not exist, with the right partition
+    /// counts.
     pub fn check_missing(&self, missing: &[InternalTopicSpec]) -> Result<(), String> {
         let described = self.log.group.describe(&self.image);
         let parts = described.topology.and_then(|topology| topology.subtopologies);
@@ -47,8 +48,8 @@ impl<H: StreamsHost> StreamsSimulation<H> {
         Ok(())
     }
 
-    /// Delayed messages of an earlier epoch are refused: heartbeats, and commits for tasks that
-    /// others have now.
+    /// Checks that delayed messages from an earlier epoch are rejected: heartbeats, and commits for
+    /// tasks that others now own.
     pub fn send_late(&mut self, at: usize) -> Result<(), String> {
         let thread = &self.threads[at];
         let Some(member) = self.log.group.member(&thread.id) else { return Ok(()) };
@@ -76,14 +77,15 @@ impl<H: StreamsHost> StreamsSimulation<H> {
         }
     }
 
-    /// Whether it seems that nothing has to move any more.
+    /// Returns whether the group appears to have converged.
     pub fn is_quiet(&self) -> bool {
         let group = &self.log.group;
         let is_quiet = |it: &StreamsThread| it.epoch == group.epoch() && it.statuses.is_empty();
         group.member_count() == self.threads.len() && self.threads.iter().all(is_quiet)
     }
 
-    /// Why the group has not recovered; none if every task has one owner and enough copies.
+    /// Describes why the group has not recovered. Returns `None` if every task has one owner and
+    /// enough standbys.
     pub fn ailment(&self) -> Option<String> {
         let group = &self.log.group;
         if self.threads.is_empty() && group.member_count() == 0 {
@@ -111,8 +113,8 @@ impl<H: StreamsHost> StreamsSimulation<H> {
         self.misdirected().or_else(|| self.unassigned())
     }
 
-    /// Which thread does not know where to ask for the records of a topic, if any. Each application
-    /// reads the topic in one subtopology.
+    /// Finds a thread that does not know which endpoints to query for a topic's records. Each
+    /// application reads the topic in one subtopology.
     fn misdirected(&self) -> Option<String> {
         let count = self.image.topic("in")?.partition_count() as usize;
         let known = |thread: &StreamsThread| -> usize {
@@ -123,7 +125,7 @@ impl<H: StreamsHost> StreamsSimulation<H> {
         Some(format!("{} knows {} of {count} partitions", lost.id, known(lost)))
     }
 
-    /// Which tasks are missing or have too few copies, if any.
+    /// Describes any tasks that are unassigned or have too few standbys.
     fn unassigned(&self) -> Option<String> {
         let Some(wanted) = self.application.tasks(&self.image) else {
             return Some("topics are missing".to_owned());

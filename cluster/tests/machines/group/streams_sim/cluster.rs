@@ -25,10 +25,10 @@ use crate::group::world::GROUP;
 use crate::simulation::Report;
 use crate::simulation::rng::Rng;
 
-/// The time at which a run begins.
+/// The start time of a run.
 const BEGIN_MS: u64 = 1_000;
 const BAD_STEPS: usize = 160;
-/// How many more steps messages are lost after everything else has ended.
+/// For how many more steps messages are lost after all other faults have stopped.
 const LOSSY_STEPS: usize = 40;
 const MAX_THREADS: usize = 7;
 const SESSION_MS: u64 = 10_000;
@@ -135,7 +135,6 @@ impl<H: StreamsHost> StreamsSimulation<H> {
         self.replace_coordinator()
     }
 
-    /// The report of the run.
     pub fn report(self) -> Report {
         Report { millis: self.now - BEGIN_MS, ..self.report }
     }
@@ -240,7 +239,7 @@ impl<H: StreamsHost> StreamsSimulation<H> {
         self.image = Arc::new(self.topics.image.clone());
     }
 
-    /// Ends what no coordinator can mend.
+    /// Removes the faults that no coordinator can fix.
     fn heal(&mut self) {
         let is_old = |it: &StreamsThread| it.application != self.application;
         while let Some(at) = self.threads.iter().position(is_old) {
@@ -250,7 +249,7 @@ impl<H: StreamsHost> StreamsSimulation<H> {
             self.begin_thread(0, None, 0);
         }
         SOURCES.iter().for_each(|name| self.topics.grow(name, 1));
-        // The application is reset: its internal topics are created anew.
+        // Reset the application, so that its internal topics are recreated.
         let wanted = self.application.internal_topics(&self.topics.image).unwrap_or_default();
         for (name, count) in wanted {
             let existing = self.topics.image.topic(name).map(|topic| topic.partition_count());
@@ -277,7 +276,7 @@ impl<H: StreamsHost> StreamsSimulation<H> {
         self.threads.push(thread);
     }
 
-    /// A thread ends, and says so; a static member may say that it will return.
+    /// Makes a thread leave the group. A static member may announce that it will return.
     fn leave(&mut self, at: usize) -> Result<(), String> {
         let thread = self.threads.remove(at);
         let returns = thread.instance_id.is_some() && self.rng.chance(700);
@@ -303,7 +302,7 @@ impl<H: StreamsHost> StreamsSimulation<H> {
         }
     }
 
-    /// A process ends, orderly or not, and starts again with the same threads.
+    /// Stops a process, gracefully or not, and restarts it with the same threads.
     fn restart(&mut self, process: usize) -> Result<(), String> {
         let id = self.processes[process].id.clone();
         let (is_orderly, pause) = (self.rng.chance(600), self.rng.below(5_000));
@@ -440,7 +439,8 @@ impl<H: StreamsHost> StreamsSimulation<H> {
         Ok(())
     }
 
-    /// Lets the coordinator decide; none if it cannot write, and so does not answer.
+    /// Passes a request to the coordinator. Returns `None` if it cannot write and thus does not
+    /// respond.
     pub fn decide(
         &mut self,
         request: &StreamsGroupHeartbeatRequest,
@@ -471,7 +471,7 @@ impl<H: StreamsHost> StreamsSimulation<H> {
         Ok(())
     }
 
-    /// The broker creates internal topics, if it can.
+    /// Creates the internal topics, unless a fault prevents it.
     fn create(&mut self, missing: &[InternalTopicSpec]) -> Result<(), String> {
         self.check_missing(missing)?;
         if !self.goes_wrong(300) {
@@ -482,7 +482,7 @@ impl<H: StreamsHost> StreamsSimulation<H> {
         Ok(())
     }
 
-    /// The log may lose records that later ones replace.
+    /// Sometimes compacts the log.
     fn compact(&mut self) -> Result<(), String> {
         if self.rng.chance(300) {
             return Ok(());
@@ -493,7 +493,7 @@ impl<H: StreamsHost> StreamsSimulation<H> {
         self.log.check(&self.image)
     }
 
-    /// Another coordinator replays the log.
+    /// Fails over to a coordinator that replays the log.
     fn replace_coordinator(&mut self) -> Result<(), String> {
         let mut next = H::new(&self.settings);
         self.log.records().iter().for_each(|record| next.replay(record));

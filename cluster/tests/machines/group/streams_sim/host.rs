@@ -1,4 +1,4 @@
-//! What decides about the simulated group, and the log from which it is replayed.
+//! The state machine that manages the simulated group, and the log from which it is replayed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,14 +30,14 @@ use crate::group::world::GROUP;
 /// The first version of OffsetCommit that members of streams groups may use.
 const COMMIT_VERSION: i16 = 9;
 
-/// Records to append, and the answer once they are.
+/// Records to append, and the response to send once they are appended.
 pub type Decided = (Vec<CoordinatorRecord>, StreamsHeartbeatAnswer);
 
 /// The group coordinator, or the group alone if a bug is planted in its rules.
 pub trait StreamsHost {
     fn new(settings: &Arc<GroupSettings>) -> Self;
     fn replay(&mut self, record: &CoordinatorRecord);
-    /// The log has been replayed.
+    /// Activates the host after the log has been replayed.
     fn take_over(&mut self, now: ClockReading, topics: &Arc<MetadataImage>);
     fn heartbeat(
         &mut self,
@@ -48,7 +48,7 @@ pub trait StreamsHost {
     fn tick(&mut self, now: ClockReading, topics: &Arc<MetadataImage>) -> Vec<CoordinatorRecord>;
     fn deadline(&self) -> Option<MonotonicTime>;
     fn describe(&mut self, topics: &Arc<MetadataImage>) -> StreamsGroupDescribeGroup;
-    /// Whether a member may commit in this epoch.
+    /// Returns whether a member may commit in this epoch.
     fn accepts(
         &mut self,
         member_id: &Text,
@@ -67,7 +67,7 @@ fn appended(outputs: &mut CoordinatorOutputs<GroupCoordinator>) -> Vec<Coordinat
     records.flatten().collect()
 }
 
-/// Sends a request that is answered at once.
+/// Sends a request that gets an immediate response.
 fn ask(coordinator: &mut GroupCoordinator, now: ClockReading, request: GroupRequest) -> Answered {
     let mut outputs = Vec::new();
     coordinator.handle(now, RequestTicket(0), request, &mut outputs);

@@ -1,4 +1,4 @@
-//! A thread of an application of Kafka Streams: a member of the group, with the tasks that it runs.
+//! A thread of a Kafka Streams application: a group member, with the tasks that it runs.
 
 use std::collections::BTreeMap;
 
@@ -16,18 +16,18 @@ use milena_protocol::ids::Offset;
 use super::application::ReleasedApplication;
 use crate::group::world::GROUP;
 
-/// How long a client waits for an answer.
+/// How long a client waits for a response.
 pub const PATIENCE_MS: u64 = 3_000;
 /// How long a member may take to give up tasks.
 pub const REBALANCE_MS: i32 = 6_000;
-/// The time after which a client that was refused tries again.
+/// The backoff after a rejected request.
 const BACKOFF_MS: u64 = 1_000;
 
-/// What a thread does after an answer.
+/// A thread's reaction to a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ThreadReaction {
     GoesOn,
-    /// It has lost its place, gives up everything, and joins again.
+    /// It has lost its membership, gives up all tasks, and rejoins.
     Rejoins,
     /// Another topology runs, so it waits.
     Waits,
@@ -44,22 +44,22 @@ pub struct StreamsThread {
     pub epoch: i32,
     /// The tasks that it runs.
     pub running: TargetTasks,
-    /// The tasks that it was told to run, and when it will have closed and opened tasks for that.
+    /// Its assigned tasks, and when it will have finished closing and opening tasks to match them.
     pub told: TargetTasks,
     pub moves_at: Option<u64>,
-    /// Whether it has missed the last answer, and the tasks that it has opened since. The group may
-    /// have given them to another member; the broker refuses the commits of this one then.
+    /// Whether it missed the last response, and the tasks that it has opened since. The group may
+    /// have given them to another member, in which case the broker rejects this thread's commits.
     has_missed: bool,
     pub doubtful: TargetTasks,
     /// Whether the next heartbeat reports its tasks.
     reports: bool,
-    /// What it last heard of the group's state. It keeps this until it hears of another.
+    /// The group statuses that it last received, kept until it receives new ones.
     pub statuses: Vec<i8>,
-    /// Where the group's members run which partitions, as far as it has heard.
+    /// Which endpoints run which partitions, as last received.
     pub endpoints: Vec<StreamsGroupHeartbeatEndpointToPartitions>,
     endpoint_epoch: i32,
     pub next_at: u64,
-    /// An answer that is on its way.
+    /// An in-flight response.
     pub incoming: Option<(u64, StreamsGroupHeartbeatResponse)>,
     /// Its last request, and the last one of an earlier epoch.
     pub sent: Option<StreamsGroupHeartbeatRequest>,
@@ -96,13 +96,13 @@ impl StreamsThread {
         }
     }
 
-    /// When it does something next.
+    /// Returns the time of the thread's next action.
     pub fn acts_at(&self) -> u64 {
         let beats_at = self.incoming.as_ref().map_or(self.next_at, |(at, _)| *at);
         self.moves_at.map_or(beats_at, |at| at.min(beats_at))
     }
 
-    /// Its next heartbeat. A thread that joins tells what its process has on disk.
+    /// Builds the next heartbeat. A joining thread reports the state that its process has on disk.
     pub fn request(&mut self, on_disk: &[TaskId]) -> StreamsGroupHeartbeatRequest {
         let joins = self.epoch == 0;
         let reports = std::mem::take(&mut self.reports) || joins;
@@ -134,7 +134,7 @@ impl StreamsThread {
         }
     }
 
-    /// There is no answer: the next request repeats everything.
+    /// Handles a lost response: the next request repeats everything.
     pub fn misses(&mut self, at: u64) {
         self.reports = true;
         self.has_missed = true;
@@ -142,7 +142,7 @@ impl StreamsThread {
         self.next_at = at;
     }
 
-    /// Reads an answer. Closing and opening tasks takes some time.
+    /// Handles a response. Closing and opening tasks takes some time.
     pub fn hear(
         &mut self,
         now: u64,
@@ -199,7 +199,7 @@ impl StreamsThread {
         Ok(ThreadReaction::GoesOn)
     }
 
-    /// It has closed what it had to give up, has opened the rest, and says so at once.
+    /// Finishes closing revoked tasks and opening new ones, and reports this immediately.
     pub fn finish_moving(&mut self, now: u64) {
         self.moves_at = None;
         self.doubtful.retain(|task| self.has_missed && self.told.contains(task));

@@ -26,13 +26,13 @@ impl<R: QuorumRules> World<R> {
         self.node(moved).me.endpoints = vec![QuorumEndpoint { name: "C".into(), host, port: 1 }];
     }
 
-    /// The node that a request for `to` reaches.
+    /// Returns the node that a request for `to` reaches.
     pub(super) fn route(&self, to: NodeId) -> NodeId {
         self.routes.get(&to).copied().filter(|_| !self.is_calm).unwrap_or(to)
     }
 
-    /// Makes the voters configured ones, known without their directories, on empty disks. Call it
-    /// before they start.
+    /// Switches to statically configured voters, which have no directory ids and empty disks. Call
+    /// this before they start.
     pub fn configure_voters(&mut self) {
         for node in self.nodes.values_mut() {
             let voters = node.base.voters.iter().cloned().map(|mut voter| {

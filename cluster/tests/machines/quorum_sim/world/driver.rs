@@ -217,7 +217,8 @@ impl<R: QuorumRules> World<R> {
         Ok(())
     }
 
-    /// After the faults there is one leader, and all members have its committed records.
+    /// Checks that after the faults there is one leader, and that all members have its committed
+    /// records.
     pub(super) fn check_healed(&self) -> Result<(), Violation> {
         let leaders = self.leaders();
         let [leader] = leaders[..] else {

@@ -109,7 +109,7 @@ impl<R: QuorumRules> World<R> {
         }
     }
 
-    /// Whether a running node knows that its log may lack records.
+    /// Returns whether a running node knows that its log may lack records.
     pub fn is_incomplete(&self, id: NodeId) -> bool {
         self.nodes[&id].machine.as_ref().is_some_and(QuorumParticipant::is_incomplete)
     }
@@ -172,7 +172,7 @@ impl<R: QuorumRules> World<R> {
         self.cut_off(ids, &side, is_one_way);
     }
 
-    /// Asks a node that believes to lead to add or remove a voter.
+    /// Sends a request to add or remove a voter to a node that believes it is the leader.
     pub(super) fn change_voters(&mut self, leader: NodeId) -> Result<(), Violation> {
         let ids: Vec<NodeId> = self.nodes.keys().copied().collect();
         let Some(subject) = self.rng.pick(&ids).and_then(|id| self.nodes.get(id)) else {
@@ -182,7 +182,7 @@ impl<R: QuorumRules> World<R> {
         self.change_voter(leader, subject)
     }
 
-    /// Asks a node to make another one a voter, or to remove it if it is one.
+    /// Sends a node a request to add another node as a voter, or to remove it if it is one.
     pub fn change_voter(&mut self, leader: NodeId, subject: NodeId) -> Result<(), Violation> {
         let me = self.nodes[&subject].me.clone();
         let is_voter = self.nodes[&leader]

@@ -39,8 +39,8 @@ impl<R: QuorumRules> World<R> {
         }
     }
 
-    /// A broken connection may report, rightly or wrongly, that no answer will come and that the
-    /// peer has stopped.
+    /// Sometimes reports a broken connection to the sender: that no response will come and, rightly
+    /// or wrongly, that the peer has stopped.
     fn break_connection(&mut self, node: NodeId, peer: NodeId, envelope: &QuorumEnvelope) {
         let is_told =
             matches!(envelope.message, QuorumMessage::Request(_)) && self.rng.chance(TOLD);

@@ -139,7 +139,7 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
         }
     }
 
-    /// A broker registers until it gets an answer, and then sends heartbeats.
+    /// Makes a broker register until it gets a response, and then send heartbeats.
     pub(super) fn beat(&mut self, id: NodeId) {
         let knows_better = self.bug == Bug::LossyEligible;
         let broker = &self.brokers[&id];

@@ -20,20 +20,21 @@ fn extent(log: &SimulatedLog) -> LogExtent {
 }
 
 impl<R: ReplicaRules> ReplicaSimulation<R> {
-    /// The simulation of a seed in which kills come with damage to the log, and power never fails.
+    /// Creates a simulation in which kills also damage the log, and power never fails.
     pub fn with_damage(seed: u64, bug: Bug, is_traced: bool) -> Self {
         let mut rng = Rng::new(seed);
         let plan = ReplicaFaultPlan::draw(&mut rng).with_damage();
         Self::of(rng, plan, bug, is_traced)
     }
 
-    /// Cuts the log of a broker that is down, unless that would leave no good copy to be found.
+    /// Truncates the log of a stopped broker, unless that would leave no intact replica to be
+    /// found.
     pub(super) fn damage(&mut self, id: NodeId) {
         let mut log = self.brokers[&id].disk.log.clone();
         let kept = if self.rng.chance(400) { 0 } else { self.rng.below(log.end().0 as u64 + 1) };
         log.truncate(kept as usize);
         let others = self.brokers.values().filter(|it| it.id != id).map(|it| &it.disk.log);
-        // Uncommitted records of a later epoch can outrank the only good copy: see
+        // Uncommitted records of a later epoch can outrank the only intact replica: see
         // docs/replication.md.
         let best = others.chain([&log]).max_by_key(|log| extent(log));
         if !best.is_some_and(|best| best.starts_with(&self.checks.shown)) {

@@ -64,8 +64,8 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
         self.rng.pick(&ids).copied().unwrap_or(NodeId(1))
     }
 
-    /// Whether this replica may lose power without breaking the durability guarantee, or there is
-    /// none.
+    /// Returns whether this replica may lose power without breaking the durability guarantee, if
+    /// there is one.
     pub(super) fn may_lose_power(&self, victim: NodeId) -> bool {
         if self.plan.damage > 0 {
             return false;

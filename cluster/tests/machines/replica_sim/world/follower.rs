@@ -18,9 +18,9 @@ use crate::replica_sim::checks::Violation;
 use crate::replica_sim::log::{SimulatedRecord, count};
 use crate::replica_sim::register::{INDEX, TOPIC};
 
-/// The most records in an answer.
+/// The maximum number of records in a fetch response.
 const MOST: usize = 3;
-/// The longest time between two fetches without news, in milliseconds.
+/// The longest time between two fetches without new records, in milliseconds.
 const IDLE: u64 = 40;
 
 impl<R: ReplicaRules> ReplicaSimulation<R> {

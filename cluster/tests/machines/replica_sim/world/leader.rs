@@ -16,10 +16,10 @@ use crate::replica_sim::bugs::Bug;
 use crate::replica_sim::checks::{Violation, ensure};
 use crate::replica_sim::log::{SimulatedRecord, count};
 
-/// The most records in an answer.
+/// The maximum number of records in a fetch response.
 const MOST: u64 = 3;
 
-/// The controller's answer in the leader's form.
+/// Converts the controller's response to the leader's type.
 pub(super) fn decided(altered: LeaderAndIsr) -> CommittedIsr {
     CommittedIsr {
         leader_epoch: altered.leader_epoch,
@@ -118,7 +118,7 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
         }
     }
 
-    /// Answers producers with acks=all, and checks that the answers are true.
+    /// Responds to producers with acks=all, and checks that the responses are correct.
     fn acknowledge(&mut self, id: NodeId) -> Result<(), Violation> {
         let broker = self.brokers.get_mut(&id).expect("the broker exists");
         let Some(process) = &mut broker.process else { return Ok(()) };
@@ -141,7 +141,7 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
         Ok(())
     }
 
-    /// Sends a record to every broker that believes to lead, usually with acks=all.
+    /// Sends a record to every broker that believes it is the leader, usually with acks=all.
     pub(super) fn produce(&mut self) -> Result<(), Violation> {
         for id in self.ids() {
             let acks = if self.rng.chance(800) { -1 } else { 1 };
@@ -190,7 +190,7 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
         if is_durable { self.lead(id, LeaderInput::Appended(end)) } else { Ok(()) }
     }
 
-    /// Answers a fetch. Followers in the leader's epoch with a matching log get records, and their
+    /// Handles a fetch. Followers in the leader's epoch with a matching log get records, and their
     /// progress counts.
     pub(super) fn serve(
         &mut self,

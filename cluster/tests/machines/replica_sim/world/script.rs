@@ -17,7 +17,7 @@ use crate::simulation::rng::Rng;
 const PATIENCE: u64 = 5_000;
 
 impl<R: ReplicaRules> ReplicaSimulation<R> {
-    /// A simulation in which only a script causes faults.
+    /// Creates a simulation in which only a script causes faults.
     pub fn scripted(seed: u64, has_eligible: bool, bug: Bug) -> Self {
         Self::of(Rng::new(seed), ReplicaFaultPlan::scripted(has_eligible), bug, false)
     }
@@ -69,17 +69,16 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
         self.register.image()
     }
 
-    /// The partition as the controller knows it.
+    /// Returns the partition as the controller knows it.
     pub fn partition(&self) -> &PartitionImage {
         self.register.partition()
     }
 
-    /// The acknowledged records.
     pub fn acknowledged(&self) -> &[SimulatedRecord] {
         &self.checks.shown
     }
 
-    /// The log of a broker.
+    /// Returns a broker's log.
     pub fn log(&self, id: NodeId) -> &SimulatedLog {
         &self.brokers[&id].disk.log
     }

@@ -1,4 +1,4 @@
-//! Actions of the producers, and their reaction to answers.
+//! Actions of the producers, and their reaction to responses.
 
 use std::time::Duration;
 
@@ -91,7 +91,7 @@ impl<R: TransactionRules> TransactionSimulation<R> {
         self.send(TransactionEvent::Ask { client, attempt, asked }, is_v2);
     }
 
-    /// The producer that an answer is for, if it still waits for it.
+    /// Returns the producer that a response is for, if it is still waiting for it.
     pub(super) fn waiting(
         &mut self,
         client: usize,
@@ -172,7 +172,8 @@ impl<R: TransactionRules> TransactionSimulation<R> {
         self.pause(client, after);
     }
 
-    /// The answer has arrived, so other copies for this attempt are ignored.
+    /// Schedules the producer's next action. The response has arrived, so duplicates for this
+    /// attempt are ignored.
     pub(super) fn pause(&mut self, client: usize, after: u64) {
         self.clients[client].attempt += 1;
         self.later(after, TransactionEvent::Go { client });

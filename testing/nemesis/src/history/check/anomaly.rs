@@ -41,28 +41,28 @@ pub enum Anomaly {
     ReadCycle,
     /// A cycle of both kinds. Kafka allows this for the same reason as a [`Anomaly::WriteCycle`].
     MixedCycle,
-    /// A record of a queue was neither accepted nor given up with a dead letter.
+    /// A queued record was neither accepted nor sent to the dead-letter queue.
     UnfinishedRecord,
-    /// A record of a queue was accepted twice.
+    /// A queued record was accepted twice.
     AcceptedTwice,
-    /// A record of a queue was accepted, and has a dead letter.
+    /// A queued record was both accepted and sent to the dead-letter queue.
     AcceptedWithLetter,
-    /// A record of a queue was delivered again after it was accepted or rejected.
+    /// A queued record was redelivered after it was accepted or rejected.
     DeliveredWhenDone,
-    /// Two members of a share group had a record at the same time.
+    /// Two members of a share group held a record at the same time.
     HeldByTwo,
-    /// A record that was released was delivered again with a delivery count that is not higher.
+    /// A released record was redelivered without a higher delivery count.
     FallingDeliveryCount,
 }
 
 impl Anomaly {
-    /// Whether it is a fault of the broker. The other anomalies are only reported.
+    /// Returns whether this is a bug in the broker. Other anomalies are only reported.
     #[must_use]
     pub fn is_violation(self) -> bool {
         !matches!(self, Self::InternalSendSkip | Self::WriteCycle | Self::MixedCycle)
     }
 
-    /// Its name in reports.
+    /// Returns the name used in reports.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {

@@ -10,7 +10,7 @@ use super::findings::AnomalyReport;
 use super::graph::OperationGraph;
 use crate::history::operation::ClientAction;
 
-/// The most operations of a cycle that a report names.
+/// The maximum number of operations that a report lists for a cycle.
 const MAX_SHOWN: usize = 8;
 
 type OperationEdges = Vec<(u32, u32)>;
@@ -51,8 +51,8 @@ fn read_edges(facts: &HistoryIndex) -> OperationEdges {
     (0..).zip(facts.history).flat_map(of_reader).collect()
 }
 
-/// Reports each set of operations that reach each other, unless one of them is in `known`. Returns
-/// all operations that are in such a set.
+/// Reports each strongly connected set of operations, unless one of them is in `known`. Returns all
+/// operations that are in such a set.
 fn note(
     facts: &HistoryIndex,
     edges: OperationEdges,

@@ -14,9 +14,7 @@ use crate::history::operation::{
 /// A record that was sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct WrittenRecord {
-    /// The value.
     pub value: RecordValue,
-    /// The key.
     pub key: PartitionKey,
     /// The offset, if the broker returned it.
     pub offset: Option<Offset>,
@@ -27,18 +25,15 @@ pub struct WrittenRecord {
 /// An entry of a key's version order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LogEntry {
-    /// Its offset in the log.
     pub offset: Offset,
-    /// The value there. If two were seen, the smaller one.
+    /// The value at the offset. If two were seen, the smaller one.
     pub value: RecordValue,
 }
 
 /// The position of a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ValuePosition {
-    /// The value.
     pub value: RecordValue,
-    /// The key.
     pub key: PartitionKey,
     /// The index in the key's version order.
     pub index: u32,
@@ -47,18 +42,14 @@ pub struct ValuePosition {
 /// Two values at one offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OffsetConflict {
-    /// The key.
     pub key: PartitionKey,
-    /// The offset.
     pub offset: Offset,
-    /// The values.
     pub values: (RecordValue, RecordValue),
 }
 
 /// A history with its version orders.
 #[derive(Debug)]
 pub struct HistoryIndex<'a> {
-    /// The history.
     pub history: &'a [ClientOperation],
     /// All records that were sent, sorted by value.
     pub writes: Vec<WrittenRecord>,
@@ -67,7 +58,7 @@ pub struct HistoryIndex<'a> {
     /// Offsets at which two values were seen.
     pub conflicts: Vec<OffsetConflict>,
     places: Vec<ValuePosition>,
-    /// The values that were read, sorted and each once.
+    /// The values that were read, sorted and deduplicated.
     read: Vec<RecordValue>,
     committed: Vec<bool>,
 }
@@ -134,32 +125,31 @@ impl<'a> HistoryIndex<'a> {
         self.places.sort_unstable();
     }
 
-    /// Whether an operation took effect.
+    /// Returns whether an operation took effect.
     #[must_use]
     pub fn is_committed(&self, operation: u32) -> bool {
         self.committed.get(operation as usize).copied().unwrap_or(false)
     }
 
-    /// An operation by its position.
+    /// Returns the operation at a position in the history.
     #[must_use]
     pub fn operation(&self, position: u32) -> Option<&'a ClientOperation> {
         self.history.get(position as usize)
     }
 
-    /// Whether the value was read.
     #[must_use]
     pub fn is_read(&self, value: RecordValue) -> bool {
         self.read.binary_search(&value).is_ok()
     }
 
-    /// The record by which the value was sent.
+    /// Returns the write that sent the value.
     #[must_use]
     pub fn writer(&self, value: RecordValue) -> Option<&WrittenRecord> {
         let at = self.writes.partition_point(|write| write.value < value);
         self.writes.get(at).filter(|write| write.value == value)
     }
 
-    /// All positions of the value, sorted by key and index.
+    /// Returns all positions of the value, sorted by key and index.
     #[must_use]
     pub fn positions_of(&self, value: RecordValue) -> &[ValuePosition] {
         let from = self.places.partition_point(|place| place.value < value);
@@ -168,13 +158,13 @@ impl<'a> HistoryIndex<'a> {
         rest.get(..count).unwrap_or_default()
     }
 
-    /// All positions, sorted by value.
+    /// Returns all positions, sorted by value.
     #[must_use]
     pub fn all_positions(&self) -> &[ValuePosition] {
         &self.places
     }
 
-    /// The index of an offset.
+    /// Returns the index of an offset in the key's version order.
     #[must_use]
     pub fn index(&self, key: PartitionKey, offset: Offset) -> Option<u32> {
         let log = self.logs.get(&key)?;
@@ -182,13 +172,13 @@ impl<'a> HistoryIndex<'a> {
         u32::try_from(index).ok()
     }
 
-    /// The entry at an index.
+    /// Returns the entry at an index of the key's version order.
     #[must_use]
     pub fn entry(&self, key: PartitionKey, index: u32) -> Option<&LogEntry> {
         self.logs.get(&key)?.get(index as usize)
     }
 
-    /// The positions of all operations, client by client, in the order of their invocations.
+    /// Returns the positions of all operations, sorted by client and then by invocation time.
     #[must_use]
     pub fn in_process_order(&self) -> Vec<u32> {
         let mut order: Vec<u32> = (0..).take(self.history.len()).collect();

@@ -7,15 +7,14 @@ use serde::Serialize;
 
 use super::anomaly::Anomaly;
 
-/// The most examples of each kind that are kept.
+/// The maximum number of examples kept per kind.
 const MAX_EXAMPLES: usize = 8;
 
 /// How often an anomaly was found, with the first examples.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct AnomalyOccurrences {
-    /// How often.
     pub count: u64,
-    /// Descriptions of the first ones.
+    /// Descriptions of the first occurrences.
     pub examples: Vec<String>,
 }
 
@@ -34,19 +33,19 @@ impl AnomalyReport {
         }
     }
 
-    /// How often it was found.
+    /// Returns how often the anomaly was found.
     #[must_use]
     pub fn count(&self, anomaly: Anomaly) -> u64 {
         self.0.get(&anomaly).map_or(0, |found| found.count)
     }
 
-    /// All anomalies that were found.
+    /// Iterates over the anomalies found.
     pub fn iter(&self) -> impl Iterator<Item = (Anomaly, &AnomalyOccurrences)> {
         self.0.iter().map(|(anomaly, found)| (*anomaly, found))
     }
 }
 
-/// A line for each kind of anomaly, after a line break, and one for each example.
+/// Writes one line per kind of anomaly, each after a line break, and one line per example.
 impl fmt::Display for AnomalyReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (anomaly, found) in self.iter() {

@@ -9,7 +9,7 @@ pub struct OperationGraph {
 }
 
 impl OperationGraph {
-    /// A graph of this many nodes. Edges from a node to itself are left out.
+    /// Creates a graph with this many nodes. Self-loops are dropped.
     #[must_use]
     pub fn new(nodes: usize, mut edges: Vec<(u32, u32)>) -> Self {
         edges.retain(|(from, to)| from != to);
@@ -34,7 +34,7 @@ impl OperationGraph {
         self.targets.get(start(node as usize)..start(node as usize + 1)).unwrap_or_default()
     }
 
-    /// The strongly connected components with more than one node (Tarjan 1972).
+    /// Returns the strongly connected components with more than one node (Tarjan 1972).
     #[must_use]
     pub fn components(&self) -> Vec<Vec<u32>> {
         let nodes = self.starts.len() - 1;
@@ -54,7 +54,7 @@ impl OperationGraph {
         search.found
     }
 
-    /// A shortest cycle through the first node of a component.
+    /// Returns a shortest cycle through the first node of a component.
     #[must_use]
     pub fn cycle(&self, component: &[u32]) -> Vec<u32> {
         let Some(&first) = component.first() else { return Vec::new() };
@@ -166,7 +166,6 @@ impl ComponentSearch<'_> {
 mod tests {
     use super::*;
 
-    /// A cycle would be missed, or a path would be reported as one.
     #[test]
     fn nodes_that_reach_each_other_are_found() {
         let graph =
@@ -176,7 +175,6 @@ mod tests {
         assert!(OperationGraph::new(3, vec![(0, 1), (1, 2), (0, 2)]).components().is_empty());
     }
 
-    /// A long history would overflow the checker's stack.
     #[test]
     fn a_long_path_does_not_overflow_the_stack() {
         let nodes = 300_000;

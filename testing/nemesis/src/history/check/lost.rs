@@ -29,7 +29,7 @@ pub fn check(facts: &HistoryIndex, findings: &mut AnomalyReport) {
     }
 }
 
-/// The last index of each key that was read. Of a value at two positions only the first counts.
+/// Returns the last index read for each key. For a value at two positions, only the first counts.
 fn bounds(facts: &HistoryIndex) -> BTreeMap<PartitionKey, u32> {
     let mut bounds = BTreeMap::new();
     let mut previous = None;

@@ -1,8 +1,8 @@
 //! The checker, which follows Jepsen's Kafka workload.
 //!
-//! It first puts the *version order* of each key together from all that was sent and read
+//! It first builds the *version order* of each key from everything that was sent and read
 //! ([`facts`]): which value is at which offset, without the holes. Every check compares the history
-//! with this order. The time for n records is O(n log n).
+//! with this order. Checking n records takes O(n log n).
 
 pub mod aborted;
 pub mod anomaly;

@@ -1,4 +1,4 @@
-//! Check: all clients see the same value at an offset, and at any time.
+//! Check: all clients always see the same value at an offset.
 
 use super::anomaly::Anomaly;
 use super::facts::HistoryIndex;

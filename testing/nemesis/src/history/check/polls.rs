@@ -7,10 +7,10 @@ use super::facts::HistoryIndex;
 use super::findings::AnomalyReport;
 use crate::history::operation::{ClientAction, ClientOperation, ClientProcess, PartitionKey};
 
-/// The last index that was read of each key.
+/// The last index read for each key.
 type ReadPositions = BTreeMap<PartitionKey, u32>;
 
-/// Finds skips and steps back, within a poll and between the polls of a client.
+/// Finds skips and rewinds, within a poll and between the polls of a client.
 pub fn check(facts: &HistoryIndex, findings: &mut AnomalyReport) {
     let mut reached = ReadPositions::new();
     let mut process = None;

@@ -1,5 +1,5 @@
-//! Check of a queue: each record of the topic is accepted exactly once or has a dead letter, and no
-//! two members have it at a time.
+//! Check: each record of a queue is accepted exactly once or dead-lettered, and no two members hold
+//! it at the same time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -12,20 +12,20 @@ use super::findings::AnomalyReport;
 use crate::history::operation::{Offset, OperationOutcome, PartitionKey, RecordValue};
 use crate::history::queue::{DeadLetter, QueueHistory, RecordDelivery, RecordFate};
 
-/// The verdict on a queue, with figures.
+/// The verdict on a queue, with counts.
 #[derive(Clone, Debug, Serialize)]
 pub struct QueueVerdict {
     /// The number of records in the topic.
     pub records: u64,
-    /// How often a record was delivered.
+    /// The total number of deliveries.
     pub deliveries: u64,
-    /// Records that a member accepted, and whose leader said that this is stored.
+    /// Records that a member accepted, with confirmation from the leader.
     pub accepted: u64,
-    /// Records of which only an acceptance without an answer is known.
+    /// Records whose only known acceptance got no response.
     pub perhaps_accepted: u64,
-    /// Records with a dead letter.
+    /// Records that were sent to the dead-letter queue.
     pub letters: u64,
-    /// Dead letters that a record got beyond its first one. Kafka allows them after a failure.
+    /// Duplicate dead letters, which Kafka allows after a failure.
     pub repeated_letters: u64,
     /// The anomalies that were found.
     pub findings: AnomalyReport,
@@ -70,13 +70,13 @@ impl QueueVerdict {
         verdict
     }
 
-    /// Whether no violation was found.
+    /// Returns whether no violation was found.
     #[must_use]
     pub fn is_good(&self) -> bool {
         self.findings.iter().all(|(anomaly, _)| !anomaly.is_violation())
     }
 
-    /// How many records are neither accepted nor in the dead letter queue.
+    /// Returns the number of records that are neither accepted nor in the dead-letter queue.
     #[must_use]
     pub fn unfinished(&self) -> u64 {
         self.findings.count(Anomaly::UnfinishedRecord)
@@ -105,18 +105,18 @@ impl QueueVerdict {
     }
 }
 
-/// A record of the topic with all that happened to it.
+/// A record of the topic with its delivery history.
 struct QueuedRecord<'a> {
     key: PartitionKey,
     offset: Offset,
     value: RecordValue,
-    /// In the order in which the members got it.
+    /// In the order in which the members received the record.
     deliveries: Vec<&'a RecordDelivery>,
     has_letter: bool,
 }
 
 impl QueuedRecord<'_> {
-    /// The deliveries of which a member said this, with this outcome.
+    /// Returns the deliveries that a member acknowledged with `fate`, with the given outcome.
     fn told(
         &self,
         fate: RecordFate,
@@ -133,7 +133,8 @@ impl QueuedRecord<'_> {
         self.deliveries.iter().any(|delivery| delivery.asked > done)
     }
 
-    /// Whether a member got the record while another one had it, and that one's word still counted.
+    /// Returns whether a member received the record while another member held it and could still
+    /// acknowledge it successfully.
     fn is_held_by_two(&self) -> bool {
         let counted = self.deliveries.iter().filter(|one| one.outcome == OperationOutcome::Ok);
         counted.into_iter().any(|holder| {
@@ -144,8 +145,8 @@ impl QueuedRecord<'_> {
         })
     }
 
-    /// Whether a delivery is not counted behind one whose release was stored. A delivery of which
-    /// the broker has stored nothing is forgotten when its leader fails.
+    /// Returns whether the delivery count failed to increase after a persisted release. A delivery
+    /// that the broker has not persisted is forgotten when the leader fails.
     fn has_falling_count(&self) -> bool {
         self.told(RecordFate::Release, OperationOutcome::Ok).any(|stored| {
             let later = |other: &&RecordDelivery| other.asked > stored.answered;

@@ -65,7 +65,7 @@ fn check_send(
     });
 }
 
-/// The index of a record: by its acknowledged offset, or else by where it was read.
+/// Returns the index of a record from its acknowledged offset, or else from where it was read.
 fn index(facts: &HistoryIndex, send: &SentRecord) -> Option<u32> {
     if let Some(offset) = send.offset {
         return facts.index(send.key, offset);

@@ -1,4 +1,5 @@
-//! Checks a compacted topic against a model: no value is lost, and no deleted or aborted one shows.
+//! Checks a compacted topic against a model: no value is lost, and no deleted or aborted value is
+//! visible.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,7 +9,7 @@ use serde::Serialize;
 /// The last value of each key that a consumer read.
 pub type TableContents = BTreeMap<u64, u64>;
 
-/// What the writer knows of the table.
+/// The expected contents of the table, as known to the writer.
 #[derive(Clone, Debug, Default)]
 pub struct TableModel {
     /// The value of each key whose last change has a known outcome; `None` if it has no value.
@@ -35,14 +36,14 @@ impl TableModel {
         self.values.extend(before.iter().copied());
     }
 
-    /// The number of keys with a known state.
+    /// Returns the number of keys with a known state.
     #[must_use]
     pub fn key_count(&self) -> usize {
         self.values.len()
     }
 
-    /// Describes the keys that were read wrongly. `self` is the model from before the read, `after`
-    /// that from after it; keys that changed in between are not judged.
+    /// Describes the keys that were read wrongly. `self` is the model before the read and `after`
+    /// the model after it. Keys that changed in between are not checked.
     #[must_use]
     pub fn differences(&self, after: &Self, read: &TableContents) -> BTreeMap<u64, String> {
         let stable = self.values.iter().filter(|(key, value)| after.values.get(key) == Some(value));
@@ -75,7 +76,7 @@ pub struct TableVerdict {
 }
 
 impl TableVerdict {
-    /// Whether the topic always matched the model.
+    /// Returns whether the topic always matched the model.
     #[must_use]
     pub fn is_good(&self) -> bool {
         self.was_read_to_the_end && self.differences.is_empty()

@@ -9,7 +9,7 @@ use super::findings::AnomalyReport;
 use super::{aborted, cycles, duplicates, lost, offsets, polls, sends};
 use crate::history::operation::{ClientAction, ClientOperation, OperationOutcome};
 
-/// The verdict on a history, with figures.
+/// The verdict on a history, with counts.
 #[derive(Clone, Debug, Serialize)]
 pub struct HistoryVerdict {
     /// The number of operations.
@@ -60,7 +60,7 @@ impl HistoryVerdict {
         }
     }
 
-    /// Whether no violation was found.
+    /// Returns whether no violation was found.
     #[must_use]
     pub fn is_good(&self) -> bool {
         self.findings.iter().all(|(anomaly, _)| !anomaly.is_violation())

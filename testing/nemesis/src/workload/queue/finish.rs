@@ -1,4 +1,4 @@
-//! The end of a queue: members go on without faults until every record is finished.
+//! Drains a queue: members continue without faults until every record is finished.
 
 use std::time::{Duration, Instant};
 
@@ -12,11 +12,12 @@ use crate::workload::settings::ClientSettings;
 
 /// How long members work between two checks.
 const SHIFT: Duration = Duration::from_secs(5);
-/// How long no record may be finished before the rest counts as lost. A lock lasts for 30 seconds.
+/// How long to wait without progress before the remaining records count as lost. A lock lasts 30
+/// seconds.
 const PATIENCE: Duration = Duration::from_secs(90);
 
-/// Works until all records are finished, or nothing happens any more, and judges the queue. Nothing
-/// may be written to the topic any more.
+/// Consumes until all records are finished or progress stops, then checks the queue. All producers
+/// must have stopped.
 ///
 /// # Errors
 /// When the dead letters cannot be read.

@@ -13,13 +13,13 @@ use crate::history::operation::{Offset, PartitionKey};
 use crate::history::queue::DeadLetter;
 use crate::workload::settings::{ClientSettings, TOPIC};
 
-/// How long the client waits for the next letter.
+/// How long the client waits for the next dead letter.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// All letters for records of the topic, from the first to the last.
+/// Reads all dead letters for the topic's records, in order.
 ///
 /// # Errors
-/// When the client cannot be created, or a letter does not say what it stands for.
+/// When the client cannot be created, or a dead letter does not identify its original record.
 pub fn read(settings: &ClientSettings) -> Result<Vec<DeadLetter>, String> {
     let consumer = consumer(settings).map_err(|error| error.to_string())?;
     let mut letters = Vec::new();
@@ -47,7 +47,7 @@ fn consumer(settings: &ClientSettings) -> KafkaResult<BaseConsumer> {
     Ok(consumer)
 }
 
-/// The place that a letter names in its headers.
+/// Parses the original partition and offset from a dead letter's headers.
 fn letter(message: &BorrowedMessage<'_>) -> Result<DeadLetter, String> {
     let texts: BTreeMap<&str, &str> = message
         .headers()

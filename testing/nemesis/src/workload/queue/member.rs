@@ -1,5 +1,5 @@
-//! A member of the share group. A new one replaces it after some seconds. Half of the members end
-//! without acknowledging the last records that they have taken.
+//! A share group member, which is replaced after some seconds. Half of the members exit without
+//! acknowledging the last records that they acquired.
 
 use std::time::Duration;
 
@@ -20,17 +20,17 @@ use crate::workload::settings::{ClientSettings, TOPIC};
 
 /// How long one poll waits.
 const POLL: Duration = Duration::from_millis(100);
-/// Before the next member starts after an error.
+/// The pause before the next member starts after an error.
 const PAUSE: Duration = Duration::from_millis(100);
-/// The longest life of a member, in seconds.
+/// The maximum lifetime of a member, in seconds.
 const MAX_LIFE: u64 = 30;
-/// The longest time that a member works on the records of a poll, in milliseconds.
+/// The maximum processing time for the records of one poll, in milliseconds.
 const MAX_WORK: u64 = 20;
-/// The most records of one poll.
+/// The maximum number of records per poll.
 const MAX_RECORDS: usize = 100;
 /// One in this many records is rejected by each member that gets it.
 const REJECTED_IN: u64 = 100;
-/// As many are always released, until the broker gives them up.
+/// One in this many records is always released, until the broker gives up on it.
 const POISONED_IN: u64 = 100;
 /// One in this many deliveries is released for another reason.
 const RELEASED_IN: u64 = 20;
@@ -71,7 +71,7 @@ pub async fn run(
         if outcome.is_err() {
             sleep(PAUSE).await;
         } else if random.one_in(2) {
-            // An error here means what an error of a flush does, and all was flushed.
+            // Closing can only fail as a flush does, and everything was flushed already.
             let _ = member.consumer.close().await;
         } else {
             member.die().await;
@@ -85,12 +85,12 @@ struct QueueMember<'a> {
     random: SeededRng,
     history: &'a HistoryRecorder,
     queue: &'a QueueRecorder,
-    /// When the last poll began. What the next one returns may have been fetched since then.
+    /// When the last poll started. The next poll may return records fetched at any time since then.
     asked: HistoryInstant,
 }
 
 impl QueueMember<'_> {
-    /// Takes records, and says what became of them.
+    /// Acquires records and acknowledges them.
     async fn work(&mut self) -> Result<(), ClientError> {
         let (records, asked, received) = self.take().await?;
         if records.is_empty() {
@@ -122,7 +122,7 @@ impl QueueMember<'_> {
         Ok(())
     }
 
-    /// Takes records and ends without a word.
+    /// Acquires records and exits without acknowledging them.
     async fn die(mut self) {
         let Ok((records, asked, received)) = self.take().await else { return };
         let member = self.recorder.process();
@@ -139,22 +139,23 @@ impl QueueMember<'_> {
         }));
     }
 
-    /// Polls; returns the records, when they may have been fetched at the earliest, and the time.
+    /// Polls once. Returns the records, the earliest time at which they can have been fetched, and
+    /// the current time.
     async fn take(
         &mut self,
     ) -> Result<(Vec<SharedRecord>, HistoryInstant, HistoryInstant), ClientError> {
         let asked = std::mem::replace(&mut self.asked, self.history.now());
         let records = match self.consumer.poll(POLL).await {
-            // The consumer goes on by itself.
+            // The consumer retries on its own.
             Err(error) if error.is_retriable() => Vec::new(),
             polled => polled?,
         };
         Ok((records, asked, self.history.now()))
     }
 
-    /// What the member does with a record. Some get the same from all members.
+    /// Decides how to acknowledge a record. All members treat some records alike.
     fn fate(&mut self, record: &SharedRecord) -> (RecordFate, Acknowledgement) {
-        // Values count up from a number that the producer has in the high bits.
+        // Values are sequential, with a per-producer number in the high bits.
         let value = SeededRng::of(payload::value(record.value.as_deref()).0).number();
         if value.checked_rem(REJECTED_IN) == Some(0) {
             (RecordFate::Reject, Acknowledgement::Reject)

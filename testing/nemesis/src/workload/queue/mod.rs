@@ -1,5 +1,5 @@
-//! A queue: members of a share group take the records of the topic, accept, release or reject them,
-//! and die now and then with records in hand.
+//! The queue workload: share group members acquire the topic's records, accept, release or reject
+//! them, and occasionally die while holding records.
 
 pub mod finish;
 pub mod letters;
@@ -8,5 +8,5 @@ pub mod setup;
 
 /// The share group.
 const GROUP: &str = "nemesis-queue";
-/// The topic of its dead letters.
+/// The group's dead-letter topic.
 const LETTERS: &str = "dlq.nemesis";

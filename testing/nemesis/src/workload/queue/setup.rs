@@ -1,4 +1,4 @@
-//! Prepares the cluster for a queue: the topic of the dead letters, and the settings of the group.
+//! Prepares the cluster for a queue: the dead-letter topic and the group's configs.
 
 use std::time::{Duration, Instant};
 
@@ -14,13 +14,13 @@ use milena_protocol::error_code::ErrorCode;
 use super::{GROUP, LETTERS};
 use crate::workload::settings::ClientSettings;
 
-/// How long this may take.
+/// The timeout for the setup.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Between two attempts.
+/// The pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(100);
 /// The resource type of a group in Kafka's protocol.
 const GROUP_RESOURCE: i8 = 32;
-/// The group reads all there is, and nothing of aborted transactions.
+/// The group reads from the earliest offset and skips aborted transactions.
 const SETTINGS: [(&str, &str); 4] = [
     ("share.auto.offset.reset", "earliest"),
     ("share.isolation.level", "read_committed"),
