@@ -25,7 +25,7 @@ const PRODUCE_VERSION: i16 = 9;
 const FETCH_VERSION: i16 = 12;
 /// The position of the error code in a version 9 response with one topic, not counting the topic
 /// name. It follows the header, two array lengths, the name's length and the partition index.
-const ERROR_BEHIND_NAME: usize = 4 + 1 + 1 + 1 + 1 + 4;
+const ERROR_POSITION_WITHOUT_NAME: usize = 4 + 1 + 1 + 1 + 1 + 4;
 
 /// Encodes a batch of records.
 pub fn batch(records: usize, size: usize) -> Bytes {
@@ -124,7 +124,7 @@ impl RawConnection {
     pub fn check_produced(&mut self) -> Result<(), BenchError> {
         self.receive()?;
         let name = self.answer.get(6).copied().unwrap_or(1) as usize - 1;
-        let at = ERROR_BEHIND_NAME + name;
+        let at = ERROR_POSITION_WITHOUT_NAME + name;
         match self.answer.get(at..at + 2) {
             Some([0, 0]) => Ok(()),
             Some(code) => Err(format!("produce failed with code {code:?}").into()),
@@ -147,7 +147,7 @@ impl RawConnection {
     }
 
     /// Sends a fetch for partition 0 from an offset, with a maximum wait of one minute.
-    pub fn ask_for_records(&mut self, topic: &str, offset: i64) -> Result<(), BenchError> {
+    pub fn send_fetch_request(&mut self, topic: &str, offset: i64) -> Result<(), BenchError> {
         let frame = frame(&fetch_request(topic, offset, 60_000), FETCH_VERSION)?;
         self.send(&frame)
     }

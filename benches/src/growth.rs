@@ -82,7 +82,7 @@ pub fn run(line: &Line, partitions: usize, groups: usize, idle: usize) -> Result
     let record = connection::produce_frame(TOPIC, 0, 1, 100, -1);
     step(line, "records read by 1,000 consumers", PARTS, |offset| {
         for consumer in &mut waiting {
-            consumer.ask_for_records(TOPIC, offset as i64)?;
+            consumer.send_fetch_request(TOPIC, offset as i64)?;
         }
         asking.send(&record)?;
         asking.check_produced()?;

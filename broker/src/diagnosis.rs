@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use milena_client::admin::QuorumStatus;
-use milena_cluster::configs::{self, SAFE_COPIES};
+use milena_cluster::configs::{self, SAFE_REPLICATION_FACTOR};
 use milena_cluster::metadata::image::PartitionImage;
 use milena_protocol::ids::{NodeId, PartitionIndex};
 use milena_storage::disk::DiskSpace;
@@ -24,7 +24,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::text::counts::counted;
-use crate::text::duration::shown_duration;
+use crate::text::duration::format_duration;
 use crate::text::names::{NameKind, rewrite_names};
 
 pub use damage::DamageReport;
@@ -214,7 +214,7 @@ impl ClusterHealthCheck {
         self.offline_storage.note(node, &noticed.offline_storage, may_describe);
         for (partition, seconds) in &noticed.held_readers {
             let topic = partition.rsplit_once('-').map_or(&**partition, |(topic, _)| topic);
-            let time = shown_duration(Duration::from_secs(*seconds));
+            let time = format_duration(Duration::from_secs(*seconds));
             let is_known = may_know(ObservedName::Topic(topic));
             self.held_readers.add(is_known.then(|| format!("{partition} for {time}")));
         }
@@ -289,7 +289,7 @@ impl ClusterHealthCheck {
         fewest: usize,
         active_brokers: usize,
     ) {
-        if fewest < active_brokers.min(SAFE_COPIES) {
+        if fewest < active_brokers.min(SAFE_REPLICATION_FACTOR) {
             self.few_copies.add(topic.map(str::to_owned));
         }
     }

@@ -18,7 +18,7 @@ use milena_protocol::message::Message;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use self::refused_batches::RefusedBatches;
+use self::refused_batches::RejectedBatches;
 use crate::security::{RequestOrigin, Requester, Session};
 use crate::telemetry::otlp::span::OpenSpan;
 
@@ -52,7 +52,7 @@ pub struct ConnectionPeer {
     /// The connection's throttling state.
     pub muted: Arc<Mute>,
     /// The batches that the client must retry.
-    pub refused_batches: RefusedBatches,
+    pub refused_batches: RejectedBatches,
 }
 
 /// The library of a client (KIP-511).
@@ -109,7 +109,7 @@ impl ConnectionPeer {
             share_sessions: OnceLock::new(),
             named_software: OnceLock::new(),
             muted: Arc::default(),
-            refused_batches: RefusedBatches::default(),
+            refused_batches: RejectedBatches::default(),
         }
     }
 

@@ -43,14 +43,14 @@ impl<T> BrokerResponses<T> {
 ///
 /// # Errors
 /// When a broker rejects the request, or no broker responds.
-pub async fn ask_all<T>(
+pub async fn query_all_brokers<T>(
     admin: &Admin,
     ask: impl AsyncFn(NodeId) -> Result<T, ClientError>,
 ) -> Result<BrokerResponses<T>, CliError> {
     let began_at = Instant::now();
     loop {
         let known = admin.client().refresh(Topics::None, false).await?;
-        let parts = ask_each(known.brokers.keys().copied(), &ask).await?;
+        let parts = query_each_broker(known.brokers.keys().copied(), &ask).await?;
         if parts.failures.is_empty() || began_at.elapsed() >= TAKEOVER_TIMEOUT {
             return Ok(parts);
         }
@@ -62,7 +62,7 @@ pub async fn ask_all<T>(
 ///
 /// # Errors
 /// When a broker rejects the request.
-pub async fn ask_each<T>(
+pub async fn query_each_broker<T>(
     nodes: impl Iterator<Item = NodeId>,
     ask: impl AsyncFn(NodeId) -> Result<T, ClientError>,
 ) -> Result<BrokerResponses<T>, CliError> {

@@ -15,7 +15,7 @@ use milena_client::settings::{
 use crate::address::bootstrap;
 use crate::local_node;
 use crate::output::CliError;
-use crate::wait_notice::await_first_answer;
+use crate::wait_notice::await_first_response;
 
 /// The timeout for a response. Requests to the controller fail earlier if no controller is active
 /// ([`super::outage`]).
@@ -116,7 +116,7 @@ impl Connect {
         options.connection.connect_timeout = CONNECT_TIMEOUT.min(self.answer_timeout());
         let diagnosis = Admin::new(Client::unconnected_over(options.clone(), transport.clone()));
         let connecting = Client::connect_over(options, transport);
-        let connected = await_first_answer(&diagnosis, &bootstrap, connecting).await?;
+        let connected = await_first_response(&diagnosis, &bootstrap, connecting).await?;
         connected.map_err(CliError::of_first_connection)
     }
 

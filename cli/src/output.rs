@@ -8,7 +8,7 @@ use milena_protocol::error_code::ErrorCode;
 use serde::Serialize;
 
 use milena_broker::migration::MigrationError;
-pub use milena_broker::text::counts::{counted, shown_count};
+pub use milena_broker::text::counts::{counted, format_count};
 
 /// Why a command failed.
 #[derive(Debug)]
@@ -210,7 +210,7 @@ pub fn write_json(value: &impl Serialize, out: &mut impl Write) -> io::Result<()
 }
 
 /// Formats a size in binary units.
-pub fn shown_bytes(bytes: i64) -> String {
+pub fn format_bytes(bytes: i64) -> String {
     const UNITS: [&str; 5] = ["B", "KiB", "MiB", "GiB", "TiB"];
     let Ok(bytes) = u64::try_from(bytes) else {
         return "–".to_owned();
@@ -250,10 +250,10 @@ mod tests {
 
     #[test]
     fn sizes_are_for_people() {
-        assert_eq!(shown_bytes(0), "0 B");
-        assert_eq!(shown_bytes(1023), "1023 B");
-        assert_eq!(shown_bytes(1536), "1.5 KiB");
-        assert_eq!(shown_bytes(3 << 30), "3.0 GiB");
-        assert_eq!(shown_bytes(-1), "–", "it is not known");
+        assert_eq!(format_bytes(0), "0 B");
+        assert_eq!(format_bytes(1023), "1023 B");
+        assert_eq!(format_bytes(1536), "1.5 KiB");
+        assert_eq!(format_bytes(3 << 30), "3.0 GiB");
+        assert_eq!(format_bytes(-1), "–", "it is not known");
     }
 }

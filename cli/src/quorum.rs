@@ -10,7 +10,7 @@ use milena_storage::{DirectoryOptions, LogDirectory, OpenDirectoryError, RealDis
 use serde_json::json;
 
 use crate::confirmation;
-use crate::output::{CliError, counted, shown_count, write_json};
+use crate::output::{CliError, counted, format_count, write_json};
 use milena_broker::drivers::controller::{FatalError, OfflineMetadata};
 use milena_broker::drivers::metadata_log::DIRECTORY;
 use milena_broker::membership::BootstrapRecord;
@@ -143,7 +143,7 @@ impl StoppedNode {
             out,
             "metadata    last record of epoch {}, up to offset {}",
             remains.last_epoch(),
-            shown_count(remains.end_offset().0)
+            format_count(remains.end_offset().0)
         )?;
         writeln!(
             out,

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::connect::{Connect, block_on};
 use crate::outage::await_controller;
-use crate::output::{CliError, counted, shown_bytes, write_json};
+use crate::output::{CliError, counted, format_bytes, write_json};
 use crate::setting::setting;
 use crate::table::Table;
 
@@ -185,7 +185,7 @@ async fn list(shared: &Shared, out: &mut impl Write) -> Result<(), CliError> {
     let mut table = Table::new(&["CLIENTS", "LIMIT", ">VALUE"]);
     for (entity, quotas) in &quotas {
         for (name, value) in quotas {
-            table.row([entity.to_string(), name.clone(), shown_limit(name, *value)]);
+            table.row([entity.to_string(), name.clone(), format_limit(name, *value)]);
         }
     }
     Ok(table.write("", out)?)
@@ -225,9 +225,9 @@ fn entity_json(entity: &QuotaEntity) -> Value {
 }
 
 /// Formats a limit with its unit.
-fn shown_limit(name: &str, value: f64) -> String {
+fn format_limit(name: &str, value: f64) -> String {
     match name {
-        "producer_byte_rate" | "consumer_byte_rate" => format!("{}/s", shown_bytes(value as i64)),
+        "producer_byte_rate" | "consumer_byte_rate" => format!("{}/s", format_bytes(value as i64)),
         "request_percentage" => format!("{value} %"),
         _ => format!("{value}/s"),
     }
@@ -244,9 +244,9 @@ mod tests {
         for bad in ["", "producer_byte_rate", "=1", "request_percentage=many"] {
             assert!(limit(bad).is_err(), "{bad}");
         }
-        assert_eq!(shown_limit("producer_byte_rate", 1536.0), "1.5 KiB/s");
-        assert_eq!(shown_limit("request_percentage", 12.5), "12.5 %");
-        assert_eq!(shown_limit("connection_creation_rate", 20.0), "20/s");
+        assert_eq!(format_limit("producer_byte_rate", 1536.0), "1.5 KiB/s");
+        assert_eq!(format_limit("request_percentage", 12.5), "12.5 %");
+        assert_eq!(format_limit("connection_creation_rate", 20.0), "20/s");
     }
 
     /// A quota would apply to other clients.

@@ -11,7 +11,7 @@ pub fn now() -> Timestamp {
 }
 
 /// Formats the time elapsed since `at`, or a dash if it is unknown.
-pub fn shown_age(at: Timestamp, now: Timestamp) -> String {
+pub fn format_age(at: Timestamp, now: Timestamp) -> String {
     if at.0 < 0 {
         return "–".to_owned();
     }
@@ -64,9 +64,9 @@ mod tests {
         assert_eq!(super::shown(Duration::from_millis(12)), "12 ms");
         assert_eq!([shown(59), shown(61), shown(3_720)], ["59 s", "1 min 1 s", "1 h 2 min"]);
         assert_eq!([shown(90_000), shown(3_600), shown(120)], ["1 d 1 h", "1 h", "2 min"]);
-        assert_eq!(shown_age(Timestamp(-1), Timestamp(5)), "–");
-        assert_eq!(shown_age(Timestamp(1000), Timestamp(3000)), "2 s");
-        assert_eq!(shown_age(Timestamp(3000), Timestamp(1000)), "0 ms", "clocks differ");
+        assert_eq!(format_age(Timestamp(-1), Timestamp(5)), "–");
+        assert_eq!(format_age(Timestamp(1000), Timestamp(3000)), "2 s");
+        assert_eq!(format_age(Timestamp(3000), Timestamp(1000)), "0 ms", "clocks differ");
     }
 
     #[test]

@@ -115,14 +115,14 @@ pub fn run(command: TokenCommand, out: &mut impl Write) -> Result<(), CliError> 
                 let secret = find(&admin, &token).await?.secret;
                 let renewed = admin.renew_token(&secret, period);
                 let expires_at = await_controller(&admin, renewed).await?;
-                shared.tell_expiry(&token, expires_at, out)
+                shared.print_expiry(&token, expires_at, out)
             }
             TokenCommand::Expire(Expire { token, period, shared }) => {
                 let admin = shared.admin().await?;
                 let secret = find(&admin, &token).await?.secret;
                 let expired = admin.expire_token(&secret, period);
                 let expires_at = await_controller(&admin, expired).await?;
-                shared.tell_expiry(&token, expires_at, out)
+                shared.print_expiry(&token, expires_at, out)
             }
         }
     })
@@ -187,7 +187,7 @@ impl Shared {
         Ok(Admin::new(self.connect.client().await?))
     }
 
-    fn tell_expiry(
+    fn print_expiry(
         &self,
         token: &str,
         expires_at: Timestamp,

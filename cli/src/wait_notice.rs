@@ -11,7 +11,7 @@ use crate::outage;
 use crate::output::{CliError, print_failure};
 
 /// How long to wait before printing a notice.
-const SILENT_WAIT: Duration = Duration::from_millis(1500);
+const NOTICE_DELAY: Duration = Duration::from_millis(1500);
 /// The timeout for checking whether a controller is active.
 const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(12);
 /// The interval between such checks.
@@ -36,7 +36,7 @@ pub async fn await_replicas<T>(
 ///
 /// # Errors
 /// If it takes long and no controller is active.
-pub async fn await_first_answer<T>(
+pub async fn await_first_response<T>(
     admin: &Admin,
     address: &str,
     awaited: impl Future<Output = T>,
@@ -56,7 +56,7 @@ async fn await_with_notice<T>(
     awaited: impl Future<Output = T>,
 ) -> Result<T, CliError> {
     let mut awaited = pin!(awaited);
-    if let Ok(outcome) = timeout(SILENT_WAIT, &mut awaited).await {
+    if let Ok(outcome) = timeout(NOTICE_DELAY, &mut awaited).await {
         return Ok(outcome);
     }
     print_failure(notice());

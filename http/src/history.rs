@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use milena_broker::background::certificates::ending_certificates;
+use milena_broker::background::certificates::expiring_certificates;
 use milena_broker::broker::Broker;
 use milena_broker::diagnosis::{NodeObservations, PartitionHealth};
 use milena_broker::telemetry::logging::problems_logged;
@@ -33,7 +33,7 @@ const MANY_REBALANCES: i32 = 6;
 
 /// A sampled metric of the node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum NodeFigure {
+pub enum NodeMetric {
     /// Records produced per second.
     RecordsWritten,
     /// Bytes produced per second.
@@ -52,7 +52,7 @@ pub enum NodeFigure {
     LoggedProblems,
 }
 
-impl NodeFigure {
+impl NodeMetric {
     pub const ALL: [Self; 8] = [
         Self::RecordsWritten,
         Self::BytesWritten,
@@ -153,7 +153,7 @@ impl GroupHistory {
 /// The history of a node.
 #[derive(Debug, Default)]
 pub struct History {
-    figures: Mutex<BTreeMap<NodeFigure, Trend>>,
+    figures: Mutex<BTreeMap<NodeMetric, Trend>>,
     groups: Mutex<BTreeMap<String, GroupHistory>>,
     /// The partitions whose consumers are blocked by a transaction.
     held_readers: HeldReaders,
@@ -165,7 +165,7 @@ pub struct History {
 
 impl History {
     /// Returns the samples of a metric, oldest first.
-    pub fn of(&self, figure: NodeFigure) -> Vec<f64> {
+    pub fn of(&self, figure: NodeMetric) -> Vec<f64> {
         self.figures.lock().get(&figure).map(Trend::samples).unwrap_or_default()
     }
 
@@ -175,7 +175,7 @@ impl History {
     }
 
     /// Returns the metrics that are far from their usual values.
-    pub fn unusual(&self) -> Vec<(NodeFigure, Unusual)> {
+    pub fn unusual(&self) -> Vec<(NodeMetric, Unusual)> {
         let figures = self.figures.lock();
         let unusual = figures
             .iter()
@@ -184,7 +184,7 @@ impl History {
     }
 
     /// Returns the groups whose lag is unusually high.
-    pub fn unusual_groups(&self) -> Vec<(String, Unusual)> {
+    pub fn anomalous_groups(&self) -> Vec<(String, Unusual)> {
         let groups = self.groups.lock();
         let unusual = groups.iter().filter_map(|(group, history)| {
             let found = history.behind.unusual(100.0).filter(|found| found.now > found.usual);
@@ -204,7 +204,7 @@ impl History {
             held_readers: held.map(|(partition, wait)| (partition, wait.as_secs())).collect(),
             held_letters: broker.share_partitions.held_letters(),
             slow_followers: broker.replicas.slow_followers(),
-            certificates: ending_certificates(&broker.config, SystemTime::now()),
+            certificates: expiring_certificates(&broker.config, SystemTime::now()),
             ..NodeObservations::default()
         }
     }
@@ -220,14 +220,14 @@ impl History {
         let write_ms = now.write_us.saturating_sub(before.write_us) as f64 / 1e3;
         let mut figures = self.figures.lock();
         for (figure, value) in [
-            (NodeFigure::RecordsWritten, Some(rate(now.records, before.records))),
-            (NodeFigure::BytesWritten, Some(rate(now.bytes_written, before.bytes_written))),
-            (NodeFigure::BytesRead, Some(rate(now.bytes_read, before.bytes_read))),
-            (NodeFigure::WriteTime, (writes > 0).then(|| write_ms / writes as f64)),
-            (NodeFigure::FailedRequests, Some(rate(now.failures, before.failures))),
-            (NodeFigure::Connections, Some(broker.metrics.connections() as f64)),
-            (NodeFigure::MissingReplicas, Some(missing as f64)),
-            (NodeFigure::LoggedProblems, Some(rate(now.problems, before.problems) * 60.0)),
+            (NodeMetric::RecordsWritten, Some(rate(now.records, before.records))),
+            (NodeMetric::BytesWritten, Some(rate(now.bytes_written, before.bytes_written))),
+            (NodeMetric::BytesRead, Some(rate(now.bytes_read, before.bytes_read))),
+            (NodeMetric::WriteTime, (writes > 0).then(|| write_ms / writes as f64)),
+            (NodeMetric::FailedRequests, Some(rate(now.failures, before.failures))),
+            (NodeMetric::Connections, Some(broker.metrics.connections() as f64)),
+            (NodeMetric::MissingReplicas, Some(missing as f64)),
+            (NodeMetric::LoggedProblems, Some(rate(now.problems, before.problems) * 60.0)),
         ] {
             if let Some(value) = value {
                 figures.entry(figure).or_default().push(value);

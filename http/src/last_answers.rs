@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, timeout};
 /// How long a page waits for a response.
 pub const PATIENCE: Duration = Duration::from_millis(80);
 /// How long a page waits for data that another node may have to read from disk.
-pub const RECORDS_PATIENCE: Duration = Duration::from_millis(500);
+pub const RECORDS_TIMEOUT: Duration = Duration::from_millis(500);
 /// The time after which a node counts as unresponsive rather than slow.
 const SLOW: Duration = Duration::from_millis(1500);
 /// The delay before a failed request is retried.
@@ -27,7 +27,7 @@ pub struct LastAnswers<K, T>(Arc<Mutex<BTreeMap<K, Question<T>>>>);
 
 /// A response, possibly stale.
 #[derive(Debug)]
-pub struct LastAnswer<T> {
+pub struct CachedResponse<T> {
     /// The latest response; `None` if there has never been one.
     pub answer: Option<Arc<T>>,
     /// How long requests have gone without a response; `None` if this one got a response or may
@@ -84,7 +84,7 @@ where
         key: K,
         patience: Duration,
         ask: impl Fn() -> F + Send + 'static,
-    ) -> LastAnswer<T>
+    ) -> CachedResponse<T>
     where
         F: Future<Output = Option<T>> + Send + 'static,
     {
@@ -114,7 +114,7 @@ where
         }
         let known = self.0.lock();
         let question = known.get(&key);
-        LastAnswer {
+        CachedResponse {
             answer: question.and_then(|one| one.last.clone()),
             silent_for: question.and_then(Question::silent_for),
         }

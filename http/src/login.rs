@@ -24,7 +24,7 @@ use crate::error::Failure;
 use crate::passwords::PasswordCheck;
 use crate::revocation;
 use milena_broker::broker::Broker;
-use milena_broker::network::refused_clients::RefusedClients;
+use milena_broker::network::refused_clients::RejectedClients;
 use milena_broker::security::authentication_guard::THROTTLED;
 use milena_broker::security::token_verifier::TokenVerifier;
 use milena_broker::security::{Credential, Principal, Sessions};
@@ -79,7 +79,7 @@ pub struct Logins {
     sessions: Arc<Sessions>,
     pause_after_failure: Duration,
     /// Clients that failed to authenticate, by address. Each is logged at most once a minute.
-    refused: RefusedClients,
+    refused: RejectedClients,
 }
 
 impl Logins {
@@ -93,7 +93,7 @@ impl Logins {
             tokens: broker.config.http_tokens(),
             sessions: broker.users.clone(),
             pause_after_failure: broker.config.get(pause),
-            refused: RefusedClients::default(),
+            refused: RejectedClients::default(),
         }
     }
 
@@ -128,7 +128,7 @@ impl Logins {
     }
 
     /// Builds the 401 response for a client that must authenticate or failed to.
-    fn ask_for_login(&self, message: String) -> Response {
+    fn authentication_challenge(&self, message: String) -> Response {
         let ways = if self.tokens.is_empty() { BY_PASSWORD } else { BY_PASSWORD_OR_TOKEN };
         let mut answer = Failure::plain(StatusCode::UNAUTHORIZED, message).into_response();
         answer.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static(ways));
@@ -188,7 +188,7 @@ pub async fn check(
             logins.refused.log(client.ends.remote, LISTENER, &refusal);
             // Measure the delay from the start, so that it does not reveal how long the check took.
             tokio::time::sleep_until(began_at + logins.pause_after_failure).await;
-            return logins.ask_for_login(format!("the log-in failed: {refusal}"));
+            return logins.authentication_challenge(format!("the log-in failed: {refusal}"));
         }
     };
     if let Some(permit) = permit {
@@ -197,11 +197,11 @@ pub async fn check(
     let is_admitted = user.is_some() || !client.requires_login;
     if !is_admitted && !READINESS.contains(&request.uri().path()) {
         let message = "log in with a user and a password, as curl does with -u USER";
-        return logins.ask_for_login(message.to_owned());
+        return logins.authentication_challenge(message.to_owned());
     }
     let RequestUser { principal, credential } =
         user.unwrap_or_else(|| Principal::anonymous().into());
     request.extensions_mut().insert(Caller { principal, is_admitted });
     let response = revocation::while_valid(logins.sessions.open(credential), next.run(request));
-    response.await.unwrap_or_else(|end| logins.ask_for_login(end.to_string()))
+    response.await.unwrap_or_else(|end| logins.authentication_challenge(end.to_string()))
 }

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use milena_broker::broker::Broker;
-use milena_broker::handlers::api_table::{self, AnsweringNode};
+use milena_broker::handlers::api_table::{self, RespondingNode};
 use milena_broker::handlers::dispatch;
 use milena_broker::inter_broker::BrokerConnectionPool;
 use milena_broker::peers::{BrokerConnector, PeerPurpose};
@@ -148,7 +148,7 @@ impl fmt::Debug for AsCaller {
 
 impl RequestInterceptor for AsCaller {
     fn intercepts(&self, api: ApiKey) -> bool {
-        api_table::find(api).is_some_and(|api| api.answered_by == AnsweringNode::ActiveController)
+        api_table::find(api).is_some_and(|api| api.answered_by == RespondingNode::ActiveController)
     }
 
     fn submit(&self, request: Bytes) -> oneshot::Receiver<Result<Bytes, ClientError>> {

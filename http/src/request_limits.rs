@@ -12,7 +12,7 @@ use bytes::Bytes;
 use futures_util::StreamExt as _;
 use milena_broker::broker::Broker;
 use milena_broker::handlers::throttle::HandlingTime;
-use milena_broker::limits::memory_budget::WAIT_FOR_ROOM;
+use milena_broker::limits::memory_budget::MEMORY_WAIT_TIMEOUT;
 use milena_broker::limits::response_budget::HeldResponse;
 use milena_cluster::quota::QuotaKind;
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -33,7 +33,7 @@ pub async fn acquire(
     permits: &'static Semaphore,
     what: &str,
 ) -> Result<SemaphorePermit<'static>, Failure> {
-    let permit = tokio::time::timeout(WAIT_FOR_ROOM, permits.acquire()).await;
+    let permit = tokio::time::timeout(MEMORY_WAIT_TIMEOUT, permits.acquire()).await;
     permit.ok().and_then(Result::ok).ok_or_else(|| {
         let message = format!("this node is busy with other {what}; retry later");
         Failure::plain(StatusCode::SERVICE_UNAVAILABLE, message)

@@ -44,7 +44,7 @@ impl HttpRequestContext {
         if self.broker.authorizer.allows(origin, operation, resource) {
             return Ok(());
         }
-        Err(self.missing_right((operation, resource)))
+        Err(self.missing_permission((operation, resource)))
     }
 
     /// Returns whether a list may show a resource to the caller.
@@ -87,12 +87,12 @@ impl HttpRequestContext {
             ErrorCode::TOPIC_AUTHORIZATION_FAILED
             | ErrorCode::GROUP_AUTHORIZATION_FAILED
             | ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED
-            | ErrorCode::CLUSTER_AUTHORIZATION_FAILED => self.missing_right(right),
+            | ErrorCode::CLUSTER_AUTHORIZATION_FAILED => self.missing_permission(right),
             code => Failure::from_error_code(code, message),
         }
     }
 
-    fn missing_right(&self, (operation, resource): Right<'_>) -> Failure {
+    fn missing_permission(&self, (operation, resource): Right<'_>) -> Failure {
         let user = &self.requester().principal;
         let (kind, name, resource) = (&user.kind, &user.name, InWords(resource));
         Failure::forbidden(format!("{kind}:{name} lacks the right {operation} on {resource}"))

@@ -44,7 +44,7 @@ macro_rules! routes {
                        API v3. All paths below /v3 stand below /kafka/v3 too.",
     ),
     components(schemas(ErrorBody)),
-    modifiers(&LoginSchemes),
+    modifiers(&SecuritySchemes),
     // The empty entry allows anonymous access, where `http.authentication` does not require
     // authentication.
     security(("password" = []), ("token" = []), ("certificate" = []), ())
@@ -52,9 +52,9 @@ macro_rules! routes {
 struct OpenApiDocument;
 
 /// The security schemes of the OpenAPI document.
-struct LoginSchemes;
+struct SecuritySchemes;
 
-impl Modify for LoginSchemes {
+impl Modify for SecuritySchemes {
     fn modify(&self, document: &mut utoipa::openapi::OpenApi) {
         let description = "A user of Kafka's protocol, by PLAIN or SCRAM.".to_owned();
         let password =

@@ -35,7 +35,7 @@ use milena_broker::limits::connection_quotas::{
 use milena_broker::limits::log_suppressor::LogSuppressor;
 use milena_broker::limits::response_budget::EVICTED;
 use milena_broker::network::admission::is_disconnect;
-use milena_broker::network::refused_clients::RefusedClients;
+use milena_broker::network::refused_clients::RejectedClients;
 use milena_broker::node::Node;
 use milena_broker::security::Sessions;
 use milena_broker::system::descriptors::{self, DescriptorAllocation};
@@ -58,7 +58,7 @@ struct ListenerContext {
     sessions: Arc<Sessions>,
     broker: Arc<Broker>,
     /// Rejected clients, by address. Each is logged at most once a minute.
-    refused: RefusedClients,
+    refused: RejectedClients,
 }
 
 /// Serves HTTP on the node's `http.listeners`, until the current runtime shuts down.
@@ -77,7 +77,7 @@ pub fn serve(node: &mut Node) {
             security: broker.config.http_security.clone(),
             sessions: broker.users.clone(),
             broker: broker.clone(),
-            refused: RefusedClients::default(),
+            refused: RejectedClients::default(),
         };
         tokio::spawn(async move {
             if let Err(error) = accept(broker, (logins, history), context, bound.socket).await {

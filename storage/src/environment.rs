@@ -249,7 +249,7 @@ impl MaintenanceQueue {
         }
     }
 
-    pub(crate) fn ask_for_pages(&self, request: PageRequest) {
+    pub(crate) fn request_pages(&self, request: PageRequest) {
         self.pages.lock().push_back(request);
         self.pages_changed.notify_one();
     }

@@ -217,9 +217,7 @@ impl From<ReadError> for CompactError {
 pub enum OpenDirectoryError {
     /// Another process holds its lock.
     #[error("{path} is in use by another process: stop it first")]
-    InUse {
-        path: PathBuf,
-    },
+    InUse { path: PathBuf },
     /// It belongs to another cluster or node.
     #[error("{path} belongs to {key} {found}, not to {expected}")]
     Foreign {

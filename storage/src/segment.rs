@@ -469,7 +469,7 @@ impl Segment {
         let size = usize::try_from(self.size()).unwrap_or(usize::MAX);
         let index = self.offset_index.load();
         let relative = self.relative(offset);
-        if self.map.load().is_none() || !index.is_at_hand(relative) {
+        if self.map.load().is_none() || !index.is_lookup_in_memory(relative) {
             return size > 0;
         }
         let path = self.path(SegmentFileKind::OffsetIndex);

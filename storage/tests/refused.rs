@@ -78,7 +78,7 @@ fn use_everything(root: &Path) {
 /// On an old kernel, a network file system or in a sandbox, fetches must not report corruption and
 /// appends must not take the directory offline.
 #[test]
-fn a_refused_call_is_no_damage() {
+fn an_unsupported_syscall_is_not_damage() {
     for (name, refusals) in optional_calls() {
         println!("without {name}");
         let root = tempfile::tempdir().unwrap();

@@ -39,7 +39,7 @@ pub async fn write_events(broker: Arc<Broker>) {
     let mut waiting = Vec::with_capacity(MAX_BATCH);
     while events.recv_many(&mut waiting, MAX_BATCH).await > 0 {
         writer.write_all(&mut waiting).await;
-        writer.tell_losses();
+        writer.log_lost_events();
     }
 }
 
@@ -117,7 +117,7 @@ impl AuditTopicWriter {
         outcome
     }
 
-    fn tell_losses(&mut self) {
+    fn log_lost_events(&mut self) {
         let lost = self.broker.metrics.lost_audit_events();
         if lost > self.told_losses {
             let events = lost - self.told_losses;

@@ -10,7 +10,7 @@ use std::time::Duration;
 use milena_client::admin::Admin;
 use milena_client::error::ClientError;
 use milena_cluster::metadata::image::{ConfigResource, MetadataImage};
-use milena_cluster::share::letter_route::letter_topic;
+use milena_cluster::share::letter_route::dead_letter_topic;
 use milena_cluster::share::state::SharePartitionKey;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::LeaderEpoch;
@@ -30,7 +30,7 @@ type ReadPartitions = BTreeMap<SharePartitionKey, LeaderEpoch>;
 
 /// Loads the share partitions of groups with dead letters when this broker becomes their leader,
 /// which writes the pending records. Runs until the runtime shuts down.
-pub async fn write_left_letters(broker: Arc<Broker>) {
+pub async fn write_pending_dead_letters(broker: Arc<Broker>) {
     let metadata = broker.metadata.clone();
     let network = BrokerConnector::new(PeerPurpose::DeadLetters, &broker.config, metadata);
     let mut leadership = broker.replicas.shared().leadership();
@@ -57,7 +57,7 @@ fn groups_with_letters(broker: &Broker, image: &MetadataImage) -> Vec<Text> {
     let resolver = broker.resolver(image);
     let groups = image.config_resources().filter(|resource| resource.kind == ConfigResource::GROUP);
     let names = groups.map(|group| group.name.clone());
-    names.filter(|group| letter_topic(&resolver, group).is_some()).collect()
+    names.filter(|group| dead_letter_topic(&resolver, group).is_some()).collect()
 }
 
 /// Loads the partitions of these groups that this broker leads, unless they were already loaded in

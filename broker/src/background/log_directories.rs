@@ -17,7 +17,7 @@ const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
 /// How often to retry logs that could not be opened for lack of space.
 const REOPEN_INTERVAL: Duration = Duration::from_secs(1);
 /// Opening fewer logs than this is not logged.
-const WORTH_TELLING: usize = 1_000;
+const MIN_LOGS_TO_REPORT: usize = 1_000;
 /// The pause before a report is repeated.
 const REPORT_RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// The bounds of the pause between two reviews of incomplete replicas.
@@ -52,7 +52,7 @@ pub async fn open_remaining_logs(broker: Arc<Broker>) {
                 return;
             }
         }
-        if count >= WORTH_TELLING {
+        if count >= MIN_LOGS_TO_REPORT {
             let took_ms = began.elapsed().as_millis() as u64;
             tracing::info!(count, took_ms, "the remaining logs are open");
         }

@@ -15,7 +15,7 @@ use crate::telemetry::names::TruncatedList;
 /// How often retention is applied to logs on a full disk.
 const FULL_DISK_INTERVAL: Duration = Duration::from_secs(1);
 /// How often disks with free space are checked. It is long so that an idle node can sleep.
-const ROOM_INTERVAL: Duration = Duration::from_secs(5);
+const FREE_DISK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Applies retention to all logs every `log.retention.check.interval.ms`, until the runtime shuts
 /// down. Logs on a full disk are checked every second, so that deleted records and changed settings
@@ -25,7 +25,7 @@ pub async fn enforce_retention(broker: Arc<Broker>) {
     let mut due_at = Instant::now() + interval;
     let mut is_full = false;
     loop {
-        let pause = if is_full { FULL_DISK_INTERVAL } else { ROOM_INTERVAL };
+        let pause = if is_full { FULL_DISK_INTERVAL } else { FREE_DISK_INTERVAL };
         tokio::time::sleep_until(due_at.min(Instant::now() + pause)).await;
         let is_due = Instant::now() >= due_at;
         if is_due {

@@ -30,7 +30,7 @@ const INTERVAL: Duration = Duration::from_secs(2);
 const STALLED_AFTER: Duration = Duration::from_secs(7);
 /// The number of intervals between thread scans, since reading thread states from the kernel is
 /// slow.
-const INTERVALS_PER_LOOK: u32 = 3;
+const INTERVALS_PER_THREAD_SCAN: u32 = 3;
 
 /// Heartbeat counters that tasks increment for the watcher thread.
 #[derive(Debug, Default)]
@@ -133,8 +133,8 @@ impl StallWatch {
             let (Some(beats), Some(broker)) = (self.beats.upgrade(), self.broker.upgrade()) else {
                 return;
             };
-            if turn.is_multiple_of(INTERVALS_PER_LOOK) {
-                self.look_at_devices();
+            if turn.is_multiple_of(INTERVALS_PER_THREAD_SCAN) {
+                self.scan_blocked_threads();
             }
             let stalls = self.look(&beats, &broker);
             let changes = broker.metrics.observed.stalls.observe(stalls);
@@ -181,7 +181,7 @@ impl StallWatch {
     }
 
     /// Finds threads that are blocked in the kernel.
-    fn look_at_devices(&mut self) {
+    fn scan_blocked_threads(&mut self) {
         let now = Instant::now();
         let before = std::mem::take(&mut self.devices);
         self.on_devices.clear();

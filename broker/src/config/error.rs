@@ -210,18 +210,14 @@ pub enum ConfigWarning {
         source: SettingSource,
     },
     /// A properties file without settings, for example after a failed copy.
-    NothingSet {
-        path: PathBuf,
-    },
+    NothingSet { path: PathBuf },
     /// An `OTEL_*` variable that is ignored.
     Variable {
         /// Which one, and why.
         message: String,
     },
     /// Kafka keys that were set but have no effect in Milena.
-    WithoutEffect {
-        keys: Vec<String>,
-    },
+    WithoutEffect { keys: Vec<String> },
 }
 
 impl ConfigWarning {

@@ -12,12 +12,12 @@ use crate::background::stall_watch::threads::{locked, on_disk, thread_name};
 use crate::broker::Broker;
 use crate::system::named_task::TaskState;
 use crate::system::thread_work::{self, ThreadWork, WorkKind};
-use crate::text::duration::shown_duration;
+use crate::text::duration::format_duration;
 use crate::text::names::{Name, NameKind};
 use crate::traffic::recorder::{RecordedRequest, Stage};
 
 /// The time between the two samples. Work that is unchanged in both has stalled, at least briefly.
-const BETWEEN_LOOKS: Duration = Duration::from_millis(250);
+const DEBUG_SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
 /// The maximum number of rows per table.
 const MAX_ROWS: usize = 200;
 
@@ -60,7 +60,7 @@ impl NodeReport {
     #[must_use]
     pub fn of(broker: &Broker) -> Self {
         let (works, tasks) = (thread_work::now(), broker.tasks.states());
-        std::thread::sleep(BETWEEN_LOOKS);
+        std::thread::sleep(DEBUG_SAMPLE_INTERVAL);
         let mut sections = vec![
             stalls(broker),
             node(broker),
@@ -84,7 +84,7 @@ fn stalls(broker: &Broker) -> Section {
     let stalls = &broker.metrics.observed.stalls;
     let now = stalls.now().into_iter().map(|what| ["now".to_owned(), what]);
     let past = stalls.past().into_iter();
-    let past = past.map(|(what, ended)| [format!("until {} ago", shown_duration(ended)), what]);
+    let past = past.map(|(what, ended)| [format!("until {} ago", format_duration(ended)), what]);
     Section::new("What stands still, or did", ["WHEN", "WHAT"], now.chain(past))
 }
 

@@ -24,7 +24,7 @@ const NAME: &str = "debug.sock";
 /// The listen backlog.
 const MAX_WAITING: i32 = 8;
 /// The timeout for writing part of the report to a client.
-const READER_PATIENCE: Duration = Duration::from_secs(5);
+const REPORT_WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum size of a report.
 const MAX_REPORT_BYTES: u64 = 64 << 20;
 /// The timeout for the node's response, which includes taking two samples a moment apart.
@@ -85,7 +85,7 @@ fn serve(listener: &UnixListener, broker: &Weak<Broker>) {
 }
 
 fn answer(mut stream: UnixStream, report: &NodeReport) -> io::Result<()> {
-    stream.set_write_timeout(Some(READER_PATIENCE))?;
+    stream.set_write_timeout(Some(REPORT_WRITE_TIMEOUT))?;
     stream.write_all(&serde_json::to_vec(report)?)
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use milena_protocol::ids::NodeId;
 
-use crate::text::duration::shown_duration;
+use crate::text::duration::format_duration;
 
 /// The tolerated skew, which includes the time that a response is in transit.
 const TOLERANCE_MS: u64 = 10_000;
@@ -20,7 +20,7 @@ pub fn apart(clocks: Vec<(NodeId, i64)>) -> Vec<String> {
     let far = clocks.into_iter().filter(|(_, at)| at.abs_diff(median) > TOLERANCE_MS);
     far.map(|(node, at)| {
         let by =
-            shown_duration(Duration::from_secs(at.abs_diff(median).saturating_add(500) / 1000));
+            format_duration(Duration::from_secs(at.abs_diff(median).saturating_add(500) / 1000));
         let word = if at > median { "ahead" } else { "behind" };
         format!("that of node {node} is {by} {word}")
     })

@@ -11,7 +11,7 @@ use super::offline_storage::OfflineStorage;
 use super::replica_losses::ReplicaLosses;
 use crate::system::clock::WallClock;
 use crate::text::counts::counted;
-use crate::text::duration::shown_duration;
+use crate::text::duration::format_duration;
 
 /// Problems that only a node itself can detect.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -81,7 +81,7 @@ impl SlowFollower {
     pub fn told(&self, follower: NodeId, leader: NodeId) -> String {
         let records = counted(usize::try_from(self.records).unwrap_or(0), "record");
         let partitions = counted(self.partitions, "partition");
-        let time = shown_duration(Duration::from_secs(self.seconds));
+        let time = format_duration(Duration::from_secs(self.seconds));
         format!(
             "node {follower} lacks up to {records} of {partitions} that node {leader} leads, for \
              {time}"

@@ -1,7 +1,7 @@
 //! Human-readable titles of findings.
 
 use super::Finding;
-use crate::text::counts::shown_count;
+use crate::text::counts::format_count;
 
 impl Finding {
     /// Formats the count and the kind: `1 fenced broker`, `2 fenced brokers`.
@@ -13,7 +13,7 @@ impl Finding {
                 let words: Vec<&str> = self.kind.split(' ').map(singular).collect();
                 format!("1 {}", words.join(" "))
             }
-            (count, _) => format!("{} {}", shown_count(count as i64), self.kind),
+            (count, _) => format!("{} {}", format_count(count as i64), self.kind),
         }
     }
 }

@@ -7,7 +7,7 @@ use milena_client::admin::QuorumStatus;
 use milena_protocol::ids::NodeId;
 
 use super::finding::Finding;
-use crate::text::duration::shown_duration;
+use crate::text::duration::format_duration;
 
 /// A broker that is down or hung.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,7 +25,7 @@ impl fmt::Display for UnavailableBroker {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} at {}", self.node_id, self.address)?;
         if let Some(time) = self.silent_for {
-            write!(f, " for {}", shown_duration(time))?;
+            write!(f, " for {}", format_duration(time))?;
         }
         if self.takes_connections { write!(f, ", whose process runs") } else { Ok(()) }
     }

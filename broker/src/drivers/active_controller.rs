@@ -125,7 +125,7 @@ impl ActiveController {
 
     /// Logs, once per episode, that the active controller does not recognise this node as a cluster
     /// member and rejects its forwarded requests.
-    pub fn log_refusal(&self) {
+    pub fn log_forwarding_rejection(&self) {
         if self.refusals.lock().is_news() {
             tracing::error!(
                 "the active controller refuses the requests of clients that this node forwards: \

@@ -54,7 +54,7 @@ pub async fn handle(
     }
     // Run them concurrently, so that the response takes only as long as the slowest transaction.
     let ask = |transaction| {
-        transactions::ask_partitions_for_broker(&broker, context.version, transaction)
+        transactions::request_txn_partitions_for_broker(&broker, context.version, transaction)
     };
     let results = join_all(request.transactions.into_iter().map(ask)).await;
     AddPartitionsToTxnResponse { results_by_transaction: results, ..Default::default() }
@@ -94,7 +94,7 @@ async fn add(
         topic.partitions.iter().any(|partition| !check(&topic.name, *partition).is_none())
     });
     if !is_bad {
-        return transactions::ask_partitions(broker, context.version, transaction).await;
+        return transactions::request_txn_partitions(broker, context.version, transaction).await;
     }
     let code = |topic: &str, partition| match check(topic, partition) {
         ErrorCode::NONE => ErrorCode::OPERATION_NOT_ATTEMPTED,

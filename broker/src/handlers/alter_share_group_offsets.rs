@@ -91,15 +91,15 @@ async fn alter(
     let (topics, denied): (Vec<_>, Vec<_>) = request.topics.into_iter().partition(may_read);
     let request =
         GroupRequest::AlterShareOffsets(AlterShareGroupOffsetsRequest { topics, ..request });
-    let asked = groups::ask_coordinator(broker, &group, request).await;
+    let asked = groups::call_group_coordinator(broker, &group, request).await;
     let mut response: AlterShareGroupOffsetsResponse = asked.unwrap_or_else(refused);
     if response.error_code.is_none() {
-        response.responses.extend(denied.into_iter().map(without_right));
+        response.responses.extend(denied.into_iter().map(denied_topic));
     }
     response
 }
 
-fn without_right(topic: AlterShareGroupOffsetsRequestTopic) -> AlterShareGroupOffsetsResponseTopic {
+fn denied_topic(topic: AlterShareGroupOffsetsRequestTopic) -> AlterShareGroupOffsetsResponseTopic {
     let code = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
     let partitions = topic.partitions.iter().map(|asked| AlterShareGroupOffsetsResponsePartition {
         partition_index: asked.partition_index,

@@ -12,11 +12,11 @@ use crate::security::{AclOperation, AclResourceType};
 /// Passes the rows to a macro that generates code from them: `find` here, `start_handler` in
 /// `dispatch`.
 ///
-/// A row names the request, its versions, the node that responds ([`AnsweringNode`]), the
+/// A row names the request, its versions, the node that responds ([`RespondingNode`]), the
 /// permissions ([`ServedApi::rights`]), and the handler:
 ///
-/// - `answer_later(module::function)`: an async function in a module of `handlers`.
-/// - `answer_now(module::function)`: a function that never waits.
+/// - `respond_later(module::function)`: an async function in a module of `handlers`.
+/// - `respond_now(module::function)`: a function that never waits.
 /// - `start_…`: a function of `dispatch`, for a request that needs more than that.
 ///
 /// An API without a row does not compile: "pattern `ApiKey::…` not covered".
@@ -29,223 +29,223 @@ macro_rules! with_api_rows {
         fetch::FetchRequest 4..=18, BrokerOrController, [Read Topic, ClusterAction Cluster]
             => start_fetch;
         list_offsets::ListOffsetsRequest 1..=11, Broker, [Describe Topic]
-            => answer_later(list_offsets::handle);
+            => respond_later(list_offsets::handle);
         metadata::MetadataRequest 0..=13, Broker, [Describe Topic, Create Topic, Create Cluster]
-            => answer_later(metadata::handle);
+            => respond_later(metadata::handle);
         offset_commit::OffsetCommitRequest 2..=10, Broker, [Read Group, Read Topic]
-            => answer_later(offset_commit::handle);
+            => respond_later(offset_commit::handle);
         offset_fetch::OffsetFetchRequest 1..=10, Broker, [Describe Group, Describe Topic]
-            => answer_later(offset_fetch::handle);
+            => respond_later(offset_fetch::handle);
         find_coordinator::FindCoordinatorRequest 0..=6, Broker,
             [Describe Group, Describe TransactionalId]
-            => answer_later(find_coordinator::handle);
+            => respond_later(find_coordinator::handle);
         join_group::JoinGroupRequest 0..=9, Broker, [Read Group]
-            => answer_later(join_group::handle);
+            => respond_later(join_group::handle);
         heartbeat::HeartbeatRequest 0..=4, Broker, [Read Group]
-            => answer_later(heartbeat::handle);
+            => respond_later(heartbeat::handle);
         leave_group::LeaveGroupRequest 0..=5, Broker, [Read Group]
-            => answer_later(leave_group::handle);
+            => respond_later(leave_group::handle);
         sync_group::SyncGroupRequest 0..=5, Broker, [Read Group]
-            => answer_later(sync_group::handle);
+            => respond_later(sync_group::handle);
         describe_groups::DescribeGroupsRequest 0..=6, Broker, [Describe Group]
-            => answer_later(describe_groups::handle);
+            => respond_later(describe_groups::handle);
         list_groups::ListGroupsRequest 0..=5, Broker, [Describe Cluster, Describe Group]
-            => answer_later(list_groups::handle);
+            => respond_later(list_groups::handle);
         sasl_handshake::SaslHandshakeRequest 0..=1, BrokerOrController, []
-            => answer_now(sasl::refuse_handshake);
+            => respond_now(sasl::reject_handshake);
         api_versions::ApiVersionsRequest 0..=5, BrokerOrController, []
             => start_api_versions;
         create_topics::CreateTopicsRequest 2..=7, ActiveController,
             [Create Cluster, Create Topic, DescribeConfigs Topic]
-            => answer_later(create_topics::handle);
+            => respond_later(create_topics::handle);
         delete_topics::DeleteTopicsRequest 1..=6, ActiveController,
             [Delete Cluster, Delete Topic, Describe Topic]
-            => answer_later(delete_topics::handle);
+            => respond_later(delete_topics::handle);
         delete_records::DeleteRecordsRequest 0..=2, Broker, [Delete Topic]
-            => answer_later(delete_records::handle);
+            => respond_later(delete_records::handle);
         // Version 6 is not stable yet (KIP-939).
         init_producer_id::InitProducerIdRequest 0..=5, Broker,
             [Write TransactionalId, IdempotentWrite Cluster, Write Topic]
-            => answer_later(init_producer_id::handle);
+            => respond_later(init_producer_id::handle);
         offset_for_leader_epoch::OffsetForLeaderEpochRequest 2..=4, Broker,
             [Describe Topic, ClusterAction Cluster]
-            => answer_now(offset_for_leader_epoch::handle);
+            => respond_now(offset_for_leader_epoch::handle);
         add_partitions_to_txn::AddPartitionsToTxnRequest 0..=5, Broker,
             [Write TransactionalId, Write Topic, ClusterAction Cluster]
-            => answer_later(add_partitions_to_txn::handle);
+            => respond_later(add_partitions_to_txn::handle);
         add_offsets_to_txn::AddOffsetsToTxnRequest 0..=4, Broker,
             [Write TransactionalId, Read Group]
-            => answer_later(add_offsets_to_txn::handle);
+            => respond_later(add_offsets_to_txn::handle);
         end_txn::EndTxnRequest 0..=5, Broker, [Write TransactionalId]
-            => answer_later(end_txn::handle);
+            => respond_later(end_txn::handle);
         write_txn_markers::WriteTxnMarkersRequest 1..=2, Broker,
             [ClusterAction Cluster, Alter Cluster]
-            => answer_later(write_txn_markers::handle);
+            => respond_later(write_txn_markers::handle);
         txn_offset_commit::TxnOffsetCommitRequest 0..=6, Broker,
             [Write TransactionalId, Read Group, Read Topic]
-            => answer_later(txn_offset_commit::handle);
+            => respond_later(txn_offset_commit::handle);
         describe_acls::DescribeAclsRequest 1..=3, BrokerOrController, [Describe Cluster]
-            => answer_now(describe_acls::handle);
+            => respond_now(describe_acls::handle);
         create_acls::CreateAclsRequest 1..=3, ActiveController, [Alter Cluster]
-            => answer_later(create_acls::handle);
+            => respond_later(create_acls::handle);
         delete_acls::DeleteAclsRequest 1..=3, ActiveController, [Alter Cluster]
-            => answer_later(delete_acls::handle);
+            => respond_later(delete_acls::handle);
         describe_configs::DescribeConfigsRequest 1..=4, BrokerOrController,
             [DescribeConfigs Topic, DescribeConfigs Group, DescribeConfigs Cluster]
-            => answer_later(describe_configs::handle);
+            => respond_later(describe_configs::handle);
         alter_configs::AlterConfigsRequest 0..=2, ActiveController,
             [AlterConfigs Topic, AlterConfigs Group, AlterConfigs Cluster]
-            => answer_later(alter_configs::handle);
+            => respond_later(alter_configs::handle);
         alter_replica_log_dirs::AlterReplicaLogDirsRequest 1..=2, Broker, [Alter Cluster]
-            => answer_later(alter_replica_log_dirs::handle);
+            => respond_later(alter_replica_log_dirs::handle);
         describe_log_dirs::DescribeLogDirsRequest 1..=5, Broker, [Describe Cluster]
-            => answer_later(describe_log_dirs::handle);
+            => respond_later(describe_log_dirs::handle);
         sasl_authenticate::SaslAuthenticateRequest 0..=2, BrokerOrController, []
-            => answer_now(sasl::refuse_authenticate);
+            => respond_now(sasl::reject_authenticate);
         create_partitions::CreatePartitionsRequest 0..=3, ActiveController, [Alter Topic]
-            => answer_later(create_partitions::handle);
+            => respond_later(create_partitions::handle);
         create_delegation_token::CreateDelegationTokenRequest 1..=3, ActiveController,
             [CreateTokens User]
-            => answer_later(create_delegation_token::handle);
+            => respond_later(create_delegation_token::handle);
         renew_delegation_token::RenewDelegationTokenRequest 1..=2, ActiveController, []
-            => answer_later(change_delegation_token::renew);
+            => respond_later(change_delegation_token::renew);
         expire_delegation_token::ExpireDelegationTokenRequest 1..=2, ActiveController, []
-            => answer_later(change_delegation_token::expire);
+            => respond_later(change_delegation_token::expire);
         describe_delegation_token::DescribeDelegationTokenRequest 1..=3, Broker,
             [Describe DelegationToken, DescribeTokens User]
-            => answer_later(describe_delegation_token::handle);
+            => respond_later(describe_delegation_token::handle);
         delete_groups::DeleteGroupsRequest 0..=3, Broker, [Delete Group]
-            => answer_later(delete_groups::handle);
+            => respond_later(delete_groups::handle);
         elect_leaders::ElectLeadersRequest 0..=2, ActiveController, [Alter Cluster]
-            => answer_later(controller_decision::handle_client_request);
+            => respond_later(controller_decision::handle_client_request);
         incremental_alter_configs::IncrementalAlterConfigsRequest 0..=1, ActiveController,
             [AlterConfigs Topic, AlterConfigs Group, AlterConfigs Cluster]
-            => answer_later(incremental_alter_configs::handle);
+            => respond_later(incremental_alter_configs::handle);
         alter_partition_reassignments::AlterPartitionReassignmentsRequest 0..=1, ActiveController,
             [Alter Cluster]
-            => answer_later(controller_decision::handle_client_request);
+            => respond_later(controller_decision::handle_client_request);
         list_partition_reassignments::ListPartitionReassignmentsRequest 0..=0, ActiveController,
             [Describe Cluster]
-            => answer_later(list_partition_reassignments::handle);
+            => respond_later(list_partition_reassignments::handle);
         offset_delete::OffsetDeleteRequest 0..=0, Broker, [Delete Group, Read Topic]
-            => answer_later(offset_delete::handle);
+            => respond_later(offset_delete::handle);
         describe_client_quotas::DescribeClientQuotasRequest 0..=1, Broker,
             [DescribeConfigs Cluster]
-            => answer_later(describe_client_quotas::handle);
+            => respond_later(describe_client_quotas::handle);
         alter_client_quotas::AlterClientQuotasRequest 0..=1, ActiveController,
             [AlterConfigs Cluster]
-            => answer_later(alter_client_quotas::handle);
+            => respond_later(alter_client_quotas::handle);
         describe_user_scram_credentials::DescribeUserScramCredentialsRequest 0..=0, Broker,
             [Describe Cluster]
-            => answer_later(describe_user_scram_credentials::handle);
+            => respond_later(describe_user_scram_credentials::handle);
         alter_user_scram_credentials::AlterUserScramCredentialsRequest 0..=0, ActiveController,
             [Alter Cluster]
-            => answer_later(alter_user_scram_credentials::handle);
+            => respond_later(alter_user_scram_credentials::handle);
         vote::VoteRequest 0..=2, Controller, [ClusterAction Cluster]
-            => answer_later(quorum::vote);
+            => respond_later(quorum::vote);
         begin_quorum_epoch::BeginQuorumEpochRequest 0..=1, Controller, [ClusterAction Cluster]
-            => answer_later(quorum::begin_epoch);
+            => respond_later(quorum::begin_epoch);
         end_quorum_epoch::EndQuorumEpochRequest 0..=1, Controller, [ClusterAction Cluster]
-            => answer_later(quorum::end_epoch);
+            => respond_later(quorum::end_epoch);
         describe_quorum::DescribeQuorumRequest 0..=2, ActiveController, [Describe Cluster]
-            => answer_later(describe_quorum::handle);
+            => respond_later(describe_quorum::handle);
         alter_partition::AlterPartitionRequest 2..=3, Controller, [ClusterAction Cluster]
-            => answer_later(controller_decision::handle_node_request);
+            => respond_later(controller_decision::handle_node_request);
         update_features::UpdateFeaturesRequest 0..=2, ActiveController, [Alter Cluster]
-            => answer_later(update_features::handle);
+            => respond_later(update_features::handle);
         envelope::EnvelopeRequest 0..=0, Controller, [ClusterAction Cluster]
             => start_envelope;
         fetch_snapshot::FetchSnapshotRequest 0..=1, Controller, [ClusterAction Cluster]
-            => answer_later(quorum::fetch_snapshot);
+            => respond_later(quorum::fetch_snapshot);
         describe_cluster::DescribeClusterRequest 0..=2, BrokerOrController,
             // Only a controller requires this permission.
             [Alter Cluster]
-            => answer_later(describe_cluster::handle);
+            => respond_later(describe_cluster::handle);
         describe_producers::DescribeProducersRequest 0..=0, Broker, [Read Topic]
-            => answer_later(describe_producers::handle);
+            => respond_later(describe_producers::handle);
         broker_registration::BrokerRegistrationRequest 0..=4, Controller, [ClusterAction Cluster]
-            => answer_later(controller_decision::registration);
+            => respond_later(controller_decision::registration);
         broker_heartbeat::BrokerHeartbeatRequest 0..=2, Controller, [ClusterAction Cluster]
-            => answer_later(controller_decision::heartbeat);
+            => respond_later(controller_decision::heartbeat);
         unregister_broker::UnregisterBrokerRequest 0..=0, ActiveController, [Alter Cluster]
-            => answer_later(controller_decision::handle_client_request);
+            => respond_later(controller_decision::handle_client_request);
         describe_transactions::DescribeTransactionsRequest 0..=0, Broker,
             [Describe TransactionalId, Describe Topic]
-            => answer_later(describe_transactions::handle);
+            => respond_later(describe_transactions::handle);
         list_transactions::ListTransactionsRequest 0..=2, Broker, [Describe TransactionalId]
-            => answer_later(list_transactions::handle);
+            => respond_later(list_transactions::handle);
         allocate_producer_ids::AllocateProducerIdsRequest 0..=0, Controller,
             [ClusterAction Cluster]
-            => answer_later(controller_decision::handle_node_request);
+            => respond_later(controller_decision::handle_node_request);
         consumer_group_heartbeat::ConsumerGroupHeartbeatRequest 0..=1, Broker,
             [Read Group, Describe Topic]
-            => answer_later(consumer_group_heartbeat::handle);
+            => respond_later(consumer_group_heartbeat::handle);
         consumer_group_describe::ConsumerGroupDescribeRequest 0..=1, Broker,
             [Describe Group, Describe Topic]
-            => answer_later(consumer_group_describe::handle);
+            => respond_later(consumer_group_describe::handle);
         controller_registration::ControllerRegistrationRequest 0..=0, Controller,
             [ClusterAction Cluster]
-            => answer_later(controller_decision::handle_node_request);
+            => respond_later(controller_decision::handle_node_request);
         assign_replicas_to_dirs::AssignReplicasToDirsRequest 0..=0, Controller,
             [ClusterAction Cluster]
-            => answer_later(controller_decision::handle_node_request);
+            => respond_later(controller_decision::handle_node_request);
         get_telemetry_subscriptions::GetTelemetrySubscriptionsRequest 0..=0, Broker, []
-            => answer_now(get_telemetry_subscriptions::handle);
+            => respond_now(get_telemetry_subscriptions::handle);
         push_telemetry::PushTelemetryRequest 0..=0, Broker, []
-            => answer_now(push_telemetry::handle);
+            => respond_now(push_telemetry::handle);
         list_config_resources::ListConfigResourcesRequest 0..=1, Broker, [DescribeConfigs Cluster]
-            => answer_later(list_config_resources::handle);
+            => respond_later(list_config_resources::handle);
         describe_topic_partitions::DescribeTopicPartitionsRequest 0..=0, Broker, [Describe Topic]
-            => answer_later(describe_topic_partitions::handle);
+            => respond_later(describe_topic_partitions::handle);
         add_raft_voter::AddRaftVoterRequest 0..=1, ActiveController, [Alter Cluster]
-            => answer_later(voters::add);
+            => respond_later(voters::add);
         remove_raft_voter::RemoveRaftVoterRequest 0..=0, ActiveController, [Alter Cluster]
-            => answer_later(voters::remove);
+            => respond_later(voters::remove);
         update_raft_voter::UpdateRaftVoterRequest 0..=0, Controller, [ClusterAction Cluster]
-            => answer_later(quorum::update_voter);
+            => respond_later(quorum::update_voter);
         share_group_heartbeat::ShareGroupHeartbeatRequest 1..=1, Broker,
             [Read Group, Describe Topic]
-            => answer_later(share_group_heartbeat::handle);
+            => respond_later(share_group_heartbeat::handle);
         share_group_describe::ShareGroupDescribeRequest 1..=1, Broker,
             [Describe Group, Describe Topic]
-            => answer_later(share_group_describe::handle);
+            => respond_later(share_group_describe::handle);
         share_fetch::ShareFetchRequest 1..=2, Broker, [Read Group, Read Topic]
             => start_share_fetch;
         share_acknowledge::ShareAcknowledgeRequest 1..=2, Broker, [Read Group, Read Topic]
-            => answer_later(share_acknowledge::handle);
+            => respond_later(share_acknowledge::handle);
         initialize_share_group_state::InitializeShareGroupStateRequest 0..=0, Broker,
             [ClusterAction Cluster]
-            => answer_later(share_state::handle);
+            => respond_later(share_state::handle);
         read_share_group_state::ReadShareGroupStateRequest 0..=0, Broker, [ClusterAction Cluster]
-            => answer_later(share_state::handle);
+            => respond_later(share_state::handle);
         write_share_group_state::WriteShareGroupStateRequest 0..=1, Broker, [ClusterAction Cluster]
             => start_share_write;
         delete_share_group_state::DeleteShareGroupStateRequest 0..=0, Broker,
             [ClusterAction Cluster]
-            => answer_later(share_state::handle);
+            => respond_later(share_state::handle);
         read_share_group_state_summary::ReadShareGroupStateSummaryRequest 0..=1, Broker,
             [ClusterAction Cluster]
-            => answer_later(share_state::handle);
+            => respond_later(share_state::handle);
         streams_group_heartbeat::StreamsGroupHeartbeatRequest 0..=1, Broker,
             [Read Group, Describe Topic, Create Cluster, Create Topic]
-            => answer_later(streams_group_heartbeat::handle);
+            => respond_later(streams_group_heartbeat::handle);
         streams_group_describe::StreamsGroupDescribeRequest 0..=1, Broker,
             [Describe Group, Describe Topic]
-            => answer_later(streams_group_describe::handle);
+            => respond_later(streams_group_describe::handle);
         describe_share_group_offsets::DescribeShareGroupOffsetsRequest 0..=1, Broker,
             [Describe Group, Describe Topic]
-            => answer_later(describe_share_group_offsets::handle);
+            => respond_later(describe_share_group_offsets::handle);
         alter_share_group_offsets::AlterShareGroupOffsetsRequest 0..=0, Broker,
             [Read Group, Read Topic]
-            => answer_later(alter_share_group_offsets::handle);
+            => respond_later(alter_share_group_offsets::handle);
         delete_share_group_offsets::DeleteShareGroupOffsetsRequest 0..=0, Broker,
             [Delete Group, Read Topic]
-            => answer_later(delete_share_group_offsets::handle);
+            => respond_later(delete_share_group_offsets::handle);
         streams_group_topology_description_update::StreamsGroupTopologyDescriptionUpdateRequest
             0..=0, Broker, [Read Group]
-            => answer_later(streams_group_topology_description_update::handle);
+            => respond_later(streams_group_topology_description_update::handle);
         unregister_controller::UnregisterControllerRequest 0..=0, ActiveController, [Alter Cluster]
-            => answer_later(unregister_controller::handle);
+            => respond_later(unregister_controller::handle);
     } not_served {
         // Apache Kafka 4 does not have them either.
         LeaderAndIsr, StopReplica, UpdateMetadata, ControlledShutdown,
@@ -262,7 +262,7 @@ pub struct ServedApi {
     /// The versions advertised in ApiVersions.
     pub advertised: Versions,
     /// The node that responds.
-    pub answered_by: AnsweringNode,
+    pub answered_by: RespondingNode,
     /// The permissions that the API requires, as in Apache Kafka; which of them apply depends on
     /// the request. The handler checks them, because it knows the resource names and how to report
     /// a denial. The `rights` test verifies this and generates `docs/rights.md`.
@@ -271,7 +271,7 @@ pub struct ServedApi {
 
 /// The node that responds to an API's requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum AnsweringNode {
+pub enum RespondingNode {
     /// The broker that receives the request.
     Broker,
     /// The controller that receives the request from a broker or another controller.
@@ -288,8 +288,8 @@ impl ServedApi {
     pub fn is_served_on(&self, scope: ListenerScope) -> bool {
         match scope {
             ListenerScope::All => true,
-            ListenerScope::Brokers => self.answered_by != AnsweringNode::Controller,
-            ListenerScope::Controllers => self.answered_by != AnsweringNode::Broker,
+            ListenerScope::Brokers => self.answered_by != RespondingNode::Controller,
+            ListenerScope::Controllers => self.answered_by != RespondingNode::Broker,
         }
     }
 }
@@ -314,7 +314,7 @@ macro_rules! find {
                         key: <api::$module::$request as Request>::KEY,
                         versions: Versions { min: $min, max: $max },
                         advertised: Versions { min: [$($advertised_min,)? $min][0], max: $max },
-                        answered_by: AnsweringNode::$node,
+                        answered_by: RespondingNode::$node,
                         rights: &[$((AclOperation::$operation, AclResourceType::$resource)),*],
                     }
                 }),)*
@@ -348,10 +348,10 @@ mod tests {
     fn row(api: &ServedApi) -> String {
         let shown = |versions: Versions| format!("{}–{}", versions.min, versions.max);
         let answered_by = match api.answered_by {
-            AnsweringNode::Broker => "broker",
-            AnsweringNode::Controller => "controller",
-            AnsweringNode::BrokerOrController => "broker or controller",
-            AnsweringNode::ActiveController => "active controller",
+            RespondingNode::Broker => "broker",
+            RespondingNode::Controller => "controller",
+            RespondingNode::BrokerOrController => "broker or controller",
+            RespondingNode::ActiveController => "active controller",
         };
         let rights = api.rights.iter().map(|right| format!("{:?} {:?}", right.0, right.1));
         let rights = rights.collect::<Vec<_>>().join(", ");

@@ -75,15 +75,15 @@ async fn delete(
     let (topics, denied): (Vec<_>, Vec<_>) = request.topics.into_iter().partition(may_read);
     let request =
         GroupRequest::DeleteShareOffsets(DeleteShareGroupOffsetsRequest { topics, ..request });
-    let asked = groups::ask_coordinator(broker, &group, request).await;
+    let asked = groups::call_group_coordinator(broker, &group, request).await;
     let mut response: DeleteShareGroupOffsetsResponse = asked.unwrap_or_else(refused);
     if response.error_code.is_none() {
-        response.responses.extend(denied.into_iter().map(without_right));
+        response.responses.extend(denied.into_iter().map(denied_topic));
     }
     response
 }
 
-fn without_right(
+fn denied_topic(
     topic: DeleteShareGroupOffsetsRequestTopic,
 ) -> DeleteShareGroupOffsetsResponseTopic {
     let error_code = ErrorCode::TOPIC_AUTHORIZATION_FAILED;

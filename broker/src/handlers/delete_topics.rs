@@ -60,7 +60,7 @@ async fn decide(
             None => TopicRef::Id(result.topic_id),
         })
         .collect();
-    let rights = DeletionRights::new(broker.clone(), &context);
+    let rights = DeletionPermissions::new(broker.clone(), &context);
     let mutations = broker.limits.quotas().mutations(&context, context.version >= 5);
     let decided = client_change::decide(&broker, &context, move |controller, _| {
         let (ControllerDecision { records, answer }, wait) =
@@ -116,17 +116,17 @@ fn refusal(
 }
 
 /// Why a topic is not deleted, and its name if the client gave an id and may know the name.
-type DeletionRefusal = (Option<Text>, ControllerError);
+type DeletionRejection = (Option<Text>, ControllerError);
 
 /// Deletes the topics that the client may delete. Ids are resolved in the controller's image,
 /// because the broker's may be older.
 fn delete(
     controller: &Controller,
-    rights: &DeletionRights,
+    rights: &DeletionPermissions,
     wanted: &[TopicRef],
     quota: &mut MutationQuota,
-) -> ControllerDecision<Vec<Result<(Text, Uuid), DeletionRefusal>>> {
-    let refusals: Vec<Option<DeletionRefusal>> =
+) -> ControllerDecision<Vec<Result<(Text, Uuid), DeletionRejection>>> {
+    let refusals: Vec<Option<DeletionRejection>> =
         wanted.iter().map(|topic| rights.refusal(controller.image(), topic)).collect();
     let allowed = wanted.iter().zip(&refusals).filter(|(_, refused)| refused.is_none());
     let allowed: Vec<TopicRef> = allowed.map(|(topic, _)| topic.clone()).collect();
@@ -140,13 +140,13 @@ fn delete(
 }
 
 /// A client's permissions on the topics that it wants to delete.
-struct DeletionRights {
+struct DeletionPermissions {
     broker: Arc<Broker>,
     context: RequestContext,
     may_delete_all: bool,
 }
 
-impl DeletionRights {
+impl DeletionPermissions {
     fn new(broker: Arc<Broker>, context: &RequestContext) -> Self {
         let requester = &context.peer.requester;
         let may_delete_all =
@@ -162,7 +162,7 @@ impl DeletionRights {
 
     /// Why the client may not delete a topic. Missing topics are left to the controller, except
     /// those whose absence the client may not learn of.
-    fn refusal(&self, image: &MetadataImage, topic: &TopicRef) -> Option<DeletionRefusal> {
+    fn refusal(&self, image: &MetadataImage, topic: &TopicRef) -> Option<DeletionRejection> {
         let (name, exists) = match topic {
             TopicRef::Name(name) => (name, image.topic(name).is_some()),
             TopicRef::Id(id) => (image.topic_by_id(*id)?.name(), true),

@@ -29,7 +29,7 @@ pub async fn handle(
     context: RequestContext,
     request: DescribeClusterRequest,
 ) -> DescribeClusterResponse {
-    let checked = check_rights(&broker, &context, request.endpoint_type)
+    let checked = check_controller_access(&broker, &context, request.endpoint_type)
         .and_then(|()| check(request.endpoint_type, context.peer.scope));
     if let Err((error_code, message)) = checked {
         return DescribeClusterResponse {
@@ -58,7 +58,7 @@ pub async fn handle(
 }
 
 /// Authorizes access to the information that only a controller provides.
-fn check_rights(
+fn check_controller_access(
     broker: &Broker,
     context: &RequestContext,
     endpoint_type: i8,

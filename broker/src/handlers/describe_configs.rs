@@ -18,7 +18,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 
 use super::broker_loggers::{self, BROKER_LOGGER};
-use super::incremental_alter_configs::check_config_right;
+use super::incremental_alter_configs::check_config_permission;
 use super::visible_observations;
 use crate::broker::Broker;
 use crate::ca::{CA_STATUS_KEY, CaStatus};
@@ -110,7 +110,7 @@ fn describe(
     if let Some(observed) = observed(broker, context, asked) {
         return observed;
     }
-    check_config_right(broker, context, AclOperation::DescribeConfigs, resource)
+    check_config_permission(broker, context, AclOperation::DescribeConfigs, resource)
         .map_err(|denied| (denied, denied.text().unwrap_or_default().into()))?;
     let invalid = |message: String| Err((ErrorCode::INVALID_REQUEST, message));
     let described = match asked.resource_type {

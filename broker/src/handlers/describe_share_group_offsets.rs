@@ -88,7 +88,7 @@ async fn known_topics(
     group: &Text,
 ) -> Result<Vec<DescribeShareGroupOffsetsRequestTopic>, ErrorCode> {
     let asked = GroupRequest::SharePartitions(group.clone());
-    let known: SharePartitions = groups::ask_coordinator(broker, group, asked).await?;
+    let known: SharePartitions = groups::call_group_coordinator(broker, group, asked).await?;
     let image = broker.metadata.image_owned();
     let named = |(id, partitions)| {
         let topic_name = image.topic_by_id(id)?.name().clone();

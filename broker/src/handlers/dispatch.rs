@@ -19,7 +19,7 @@ use milena_protocol::codec::Reader;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::message::Message;
 
-use super::api_table::{self, AnsweringNode};
+use super::api_table::{self, RespondingNode};
 use super::produce::{self, ProduceOutcome};
 use super::throttle::{self, HandlingTime};
 use super::{api_versions, envelope, fetch, share_state};
@@ -144,7 +144,7 @@ macro_rules! call {
 api_table::with_api_rows!(start_handler);
 
 /// Runs a handler that never waits.
-fn answer_now<R, H>(
+fn respond_now<R, H>(
     broker: &Arc<Broker>,
     request: IncomingRequest,
     handle: H,
@@ -161,7 +161,7 @@ where
 }
 
 /// Creates the future of a handler that may wait.
-fn answer_later<R, F>(
+fn respond_later<R, F>(
     broker: &Arc<Broker>,
     request: IncomingRequest,
     handle: impl FnOnce(Arc<Broker>, RequestContext, R) -> F + Send + 'static,
@@ -174,10 +174,10 @@ where
     let IncomingRequest { context, body, .. } = request;
     let mut time = HandlingTime::of_request(broker, &context);
     let request = time.run(|| context.decode::<R>(body))?;
-    Ok(answer_decoded::<R, F>(broker, context, request, time, handle))
+    Ok(respond_decoded::<R, F>(broker, context, request, time, handle))
 }
 
-fn answer_decoded<R, F>(
+fn respond_decoded<R, F>(
     broker: &Arc<Broker>,
     context: RequestContext,
     request: R,
@@ -252,7 +252,7 @@ fn start_api_versions(
 ) -> Result<StartedRequest, RequestRejection> {
     let api = api_table::find(ApiKey::ApiVersions);
     if api.is_some_and(|api| api.versions.contains(request.context.version)) {
-        return answer_now(broker, request, api_versions::handle);
+        return respond_now(broker, request, api_versions::handle);
     }
     let response = api_versions::unsupported_version();
     let answer = request.context.frame(ApiKey::ApiVersions, &response, 0, 0);
@@ -266,7 +266,7 @@ fn start_envelope(
     broker: &Arc<Broker>,
     request: IncomingRequest,
 ) -> Result<StartedRequest, RequestRejection> {
-    answer_later(broker, request, |broker, context, request| {
+    respond_later(broker, request, |broker, context, request| {
         envelope::handle(broker, context, request, start_forwarded)
     })
 }
@@ -278,7 +278,7 @@ fn start_share_write(
     request: IncomingRequest,
 ) -> Result<StartedRequest, RequestRejection> {
     let handle = share_state::handle::<WriteShareGroupStateRequest>;
-    Ok(match answer_later(broker, request, handle)? {
+    Ok(match respond_later(broker, request, handle)? {
         StartedRequest::Other(later) => {
             let begun = tokio::spawn(later);
             // The task is lost only when the broker stops.
@@ -302,7 +302,7 @@ fn start_forwarded(
 ) -> Result<StartedRequest, ErrorCode> {
     let request = read_header(client, frame).map_err(|_| ErrorCode::UNSUPPORTED_VERSION)?;
     let is_forwarded = api_table::find(request.key)
-        .is_some_and(|api| api.answered_by == AnsweringNode::ActiveController);
+        .is_some_and(|api| api.answered_by == RespondingNode::ActiveController);
     if !is_forwarded {
         return Err(ErrorCode::INVALID_REQUEST);
     }

@@ -59,7 +59,7 @@ async fn find(
     key_type: i8,
     key: Text,
 ) -> FindCoordinatorCoordinator {
-    let found = match may_ask(broker, context, key_type, &key) {
+    let found = match may_find_coordinator(broker, context, key_type, &key) {
         Ok(()) if key_type == GROUP => locate(broker, context, &broker.groups, &key).await,
         Ok(()) if key_type == SHARE => {
             locate(broker, context, &broker.share_coordinators, &key).await
@@ -79,7 +79,7 @@ async fn find(
 
 /// Checks the key type and the client's permission to describe the group or transactional id. Only
 /// brokers look up share partitions.
-fn may_ask(
+fn may_find_coordinator(
     broker: &Broker,
     context: &RequestContext,
     key_type: i8,

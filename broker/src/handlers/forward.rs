@@ -58,7 +58,7 @@ where
         };
         tracing::debug!(api = ?R::KEY, %error, "cannot forward to the active controller");
         if error == ErrorCode::CLUSTER_AUTHORIZATION_FAILED {
-            broker.active_controller.log_refusal();
+            broker.active_controller.log_forwarding_rejection();
         }
         let gives_up = is_final(error) || !broker.active_controller.rest(deadline).await;
         if gives_up || context.peer.session.as_ref().is_some_and(|it| it.end().is_some()) {

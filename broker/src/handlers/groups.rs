@@ -100,7 +100,7 @@ pub async fn ask<T: TryFrom<Answer, Error = Answer>>(
     request: GroupRequest,
 ) -> Result<T, ErrorCode> {
     check(broker, context, operation, group)?;
-    ask_coordinator(broker, group, request).await
+    call_group_coordinator(broker, group, request).await
 }
 
 /// As [`ask`] with the operation Read, for a request that waits for other members. It fails as
@@ -122,7 +122,7 @@ pub async fn ask_while_allowed<T: TryFrom<Answer, Error = Answer>>(
         () = broker.authorizer.until_denied(requester, operation, resource) => {
             Err(ErrorCode::GROUP_AUTHORIZATION_FAILED)
         }
-        response = ask_coordinator(broker, group, request) => response,
+        response = call_group_coordinator(broker, group, request) => response,
     }
 }
 
@@ -130,7 +130,7 @@ pub async fn ask_while_allowed<T: TryFrom<Answer, Error = Answer>>(
 ///
 /// # Errors
 /// Why the coordinator is unavailable.
-pub async fn ask_coordinator<T: TryFrom<Answer, Error = Answer>>(
+pub async fn call_group_coordinator<T: TryFrom<Answer, Error = Answer>>(
     broker: &Broker,
     group: &str,
     request: GroupRequest,

@@ -218,14 +218,14 @@ pub(super) fn may_alter(
     kind: i8,
     name: &str,
 ) -> Result<(), ErrorCode> {
-    check_config_right(broker, context, AclOperation::AlterConfigs, (kind, name))
+    check_config_permission(broker, context, AclOperation::AlterConfigs, (kind, name))
 }
 
 /// Authorizes an operation on the configuration of a topic, a group, or else the cluster.
 ///
 /// # Errors
 /// As [`may_alter`].
-pub(super) fn check_config_right(
+pub(super) fn check_config_permission(
     broker: &Broker,
     context: &RequestContext,
     operation: AclOperation,

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use milena_cluster::group::{CommitAnswer, GroupRequest};
+use milena_cluster::group::{GroupRequest, OffsetCommitResults};
 use milena_cluster::request_limits::check_partitions;
 use milena_protocol::api::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestTopic, OffsetCommitResponse,
@@ -48,8 +48,8 @@ pub async fn handle(
         let sent = known.iter().map(|(_, topic)| topic.clone()).collect();
         let request = OffsetCommitRequest { topics: sent, ..request };
         let request = GroupRequest::Commit(groups::caller(&context), request);
-        let asked: Result<CommitAnswer, _> =
-            groups::ask_coordinator(&broker, &group, request).await;
+        let asked: Result<OffsetCommitResults, _> =
+            groups::call_group_coordinator(&broker, &group, request).await;
         for (index, (topic_at, sent)) in known.iter().enumerate() {
             let Some(answer) = topics.get_mut(*topic_at) else { continue };
             let codes = asked.as_ref().map(|topics| topics.get(index));

@@ -78,7 +78,7 @@ async fn delete(
     let topics = topics.into_iter().filter(|topic| !topic.partitions.is_empty()).collect();
     let request = GroupRequest::DeleteOffsets(OffsetDeleteRequest { topics, ..request });
     // Even if no partition is left: the group may not exist.
-    let asked = groups::ask_coordinator(broker, &group, request);
+    let asked = groups::call_group_coordinator(broker, &group, request);
     let answer: Result<OffsetDeleteResponse, _> = asked.await;
     let mut answer = answer
         .unwrap_or_else(|error_code| OffsetDeleteResponse { error_code, ..Default::default() });

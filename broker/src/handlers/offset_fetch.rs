@@ -108,7 +108,7 @@ async fn fetch(
     }
     let request = GroupRequest::Fetch(asked, is_stable);
     let answer: Result<OffsetFetchResponseGroup, ErrorCode> =
-        groups::ask_coordinator(broker, &group_id, request).await;
+        groups::call_group_coordinator(broker, &group_id, request).await;
     match answer {
         Ok(mut group) => {
             if asks_for_all {

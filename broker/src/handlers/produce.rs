@@ -275,7 +275,7 @@ impl ProduceAppender<'_> {
         let records = produced.batch.map_err(|fault| *fault);
         let records = records.and_then(|records| charge_expansion(&mut self.expansion, records));
         let stored = records.and_then(|records| match batch.error_before {
-            Some(code) => self.store_after_refusal(&partition, &records, batch.at, code),
+            Some(code) => self.store_after_rejection(&partition, &records, batch.at, code),
             None => self.store(&partition, &records, batch.at),
         });
         match stored {
@@ -286,14 +286,14 @@ impl ProduceAppender<'_> {
 
     /// Stores a batch if its rejected predecessor has since reached the log. Otherwise it gets the
     /// same error.
-    fn store_after_refusal(
+    fn store_after_rejection(
         &self,
         partition: &Partition,
         batch: &SharedBatch,
         at: PartitionSlot,
         error_before: ErrorCode,
     ) -> Result<AppendReceipt, AppendFault> {
-        let wait = || AppendFault::explained(error_before, FOLLOWS_REFUSED);
+        let wait = || AppendFault::explained(error_before, FOLLOWS_REJECTED);
         // The log would accept it as the producer's first batch, and permanently reject its
         // predecessor.
         if !partition.knows_producer(batch.view().producer_id()) {
@@ -434,7 +434,7 @@ fn charge_expansion(
 const EXPANDS_TOO_FAR: &str = "the batches of a request may decompress to 1100 times their size \
                                plus 256 MiB: send smaller requests";
 const NO_TRANSACTION: &str = "the coordinator of its transaction does not let the batch in";
-const FOLLOWS_REFUSED: &str = "the batch before this one was refused: send both again";
+const FOLLOWS_REJECTED: &str = "the batch before this one was refused: send both again";
 
 fn failed(
     index: PartitionIndex,

@@ -10,7 +10,7 @@ use crate::request::RequestContext;
 
 /// Rejects SaslHandshake.
 #[must_use]
-pub fn refuse_handshake(
+pub fn reject_handshake(
     _: &Broker,
     _: &RequestContext,
     _: SaslHandshakeRequest,
@@ -20,7 +20,7 @@ pub fn refuse_handshake(
 
 /// Rejects SaslAuthenticate.
 #[must_use]
-pub fn refuse_authenticate(
+pub fn reject_authenticate(
     _: &Broker,
     _: &RequestContext,
     _: SaslAuthenticateRequest,

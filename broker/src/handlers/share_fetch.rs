@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use milena_cluster::quota::QuotaKind;
 use milena_cluster::share::partition::{
-    Acknowledgement, AcquireMode, AcquiredRange, ShareWish, acknowledgements,
+    Acknowledgement, AcquireMode, AcquireRequest, AcquiredRange, acknowledgements,
 };
 use milena_protocol::api::share_fetch::{
     ShareFetchAcquiredRecords, ShareFetchCurrentLeader, ShareFetchNodeEndpoint,
@@ -264,7 +264,7 @@ impl ShareFetchOperation<'_> {
     /// Acquires what is available, within the limits of the whole request.
     async fn acquire(&self, live: &[Arc<LiveSharePartition>], found: &mut FoundRecords) {
         let (mut bytes, mut records) = (self.max_bytes, self.max_records);
-        let mut wish = ShareWish {
+        let mut wish = AcquireRequest {
             member: self.member.id.clone(),
             has_others: self.broker.share_sessions.has_others(self.member),
             max_records: records,

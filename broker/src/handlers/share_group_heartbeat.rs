@@ -34,7 +34,7 @@ pub async fn handle(
             resolve::check(&broker, &context, AclOperation::Describe, topic)?;
         }
         let request = GroupRequest::ShareHeartbeat(groups::caller(&context), request);
-        groups::ask_coordinator(&broker, &group, request).await
+        groups::call_group_coordinator(&broker, &group, request).await
     };
     asked.await.unwrap_or_else(|error_code| ShareGroupHeartbeatResponse {
         error_code,

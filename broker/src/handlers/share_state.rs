@@ -24,7 +24,7 @@ pub async fn handle<A: ShareStateApi>(
 ) -> A::Response {
     let (operation, resource) = (AclOperation::ClusterAction, AclResource::Cluster);
     let is_broker = broker.authorizer.allows(context.origin(), operation, resource);
-    let asks = if request.group().is_empty() { Vec::new() } else { request.into_asks() };
+    let asks = if request.group().is_empty() { Vec::new() } else { request.into_operations() };
     let mut asks = asks.into_iter();
     let mut results = Vec::with_capacity(asks.len());
     while asks.len() > 0 {

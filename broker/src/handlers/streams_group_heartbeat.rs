@@ -10,7 +10,7 @@
 use std::sync::Arc;
 
 use milena_cluster::group::GroupRequest;
-use milena_cluster::group::streams::{InternalTopicSpec, StatusCode, StreamsHeartbeatAnswer};
+use milena_cluster::group::streams::{InternalTopicSpec, StatusCode, StreamsHeartbeatResult};
 use milena_protocol::api::ApiKey;
 use milena_protocol::api::create_topics::{
     CreateTopicsConfig, CreateTopicsRequest, CreateTopicsTopic, CreateTopicsTopicResult,
@@ -47,13 +47,13 @@ pub async fn handle(
         }
         let caller = groups::caller(&context);
         let request = GroupRequest::StreamsHeartbeat(caller, Box::new(request));
-        groups::ask_coordinator(&broker, &group, request).await
+        groups::call_group_coordinator(&broker, &group, request).await
     };
     match asked.await {
-        Ok(StreamsHeartbeatAnswer { response, missing_topics }) if missing_topics.is_empty() => {
+        Ok(StreamsHeartbeatResult { response, missing_topics }) if missing_topics.is_empty() => {
             response
         }
-        Ok(StreamsHeartbeatAnswer { mut response, missing_topics }) => {
+        Ok(StreamsHeartbeatResult { mut response, missing_topics }) => {
             if let Some(failures) = create(&broker, &context, missing_topics).await {
                 let missing = StatusCode::MissingInternalTopics as i8;
                 let statuses = response.status.iter_mut().flatten();

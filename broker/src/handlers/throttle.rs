@@ -11,7 +11,7 @@ use milena_protocol::api::{ApiKey, Request};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::message::Message;
 
-use super::api_table::{self, AnsweringNode};
+use super::api_table::{self, RespondingNode};
 use crate::broker::Broker;
 use crate::request::RequestContext;
 use crate::system::blocking::run_in_place_if;
@@ -123,5 +123,5 @@ pub fn millis(wait: Duration) -> i32 {
 /// Whether only nodes of the cluster may send such requests. They have no quota for handling time.
 fn is_between_nodes(api: ApiKey) -> bool {
     api == ApiKey::WriteTxnMarkers
-        || api_table::find(api).is_some_and(|api| api.answered_by == AnsweringNode::Controller)
+        || api_table::find(api).is_some_and(|api| api.answered_by == RespondingNode::Controller)
 }

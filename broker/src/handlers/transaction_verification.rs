@@ -49,7 +49,7 @@ pub enum VerificationStatus {
 }
 
 /// The maximum number of coordinator calls if a marker overtakes every response.
-const MAX_ASKED: usize = 3;
+const MAX_VERIFY_ATTEMPTS: usize = 3;
 
 /// The request to the coordinator.
 pub struct VerificationRequest {
@@ -180,7 +180,7 @@ impl VerificationRequest {
     pub async fn ask(self, broker: &Broker, context: &RequestContext) -> VerificationResults {
         let Self { transaction, producer, mut places } = self;
         let _stage = stages::begin("verify the transaction");
-        for _ in 1..MAX_ASKED {
+        for _ in 1..MAX_VERIFY_ATTEMPTS {
             let verified = ask_once(broker, context, &transaction, &places).await;
             let is_overtaken = |place: &UnverifiedPartition| {
                 let is_confirmed = verified.get(&place.at).is_some_and(Result::is_ok);

@@ -65,25 +65,25 @@ async fn ask_for(
 }
 
 /// Sends a client's request about one transaction's partitions to the local coordinator.
-pub async fn ask_partitions(
+pub async fn request_txn_partitions(
     broker: &Broker,
     version: i16,
     transaction: AddPartitionsToTxnTransaction,
 ) -> AddPartitionsToTxnResult {
-    ask_partitions_for(broker, version, transaction, MARKERS_TIMEOUT).await
+    request_txn_partitions_within(broker, version, transaction, MARKERS_TIMEOUT).await
 }
 
 /// Sends another broker's request about one transaction's partitions to the local coordinator.
-pub async fn ask_partitions_for_broker(
+pub async fn request_txn_partitions_for_broker(
     broker: &Broker,
     version: i16,
     transaction: AddPartitionsToTxnTransaction,
 ) -> AddPartitionsToTxnResult {
-    ask_partitions_for(broker, version, transaction, MARKERS_TIMEOUT_FOR_BROKERS).await
+    request_txn_partitions_within(broker, version, transaction, MARKERS_TIMEOUT_FOR_BROKERS).await
 }
 
 /// Calls the local coordinator. If it is unavailable, every partition gets its error.
-async fn ask_partitions_for(
+async fn request_txn_partitions_within(
     broker: &Broker,
     version: i16,
     transaction: AddPartitionsToTxnTransaction,
@@ -113,9 +113,9 @@ pub async fn verify_partitions(
         let id = &transaction.transactional_id;
         let Some(leader) = broker.transactions.leader_of(id).filter(|it| *it != broker.node_id)
         else {
-            return ask_partitions(broker, BROKERS_VERSION, transaction).await;
+            return request_txn_partitions(broker, BROKERS_VERSION, transaction).await;
         };
-        let result = match ask_remote_coordinator(broker, leader, &transaction).await {
+        let result = match call_remote_coordinator(broker, leader, &transaction).await {
             Ok(result) => result,
             Err(code) => AddPartitionsToTxnResult {
                 transactional_id: id.clone(),
@@ -130,7 +130,7 @@ pub async fn verify_partitions(
 }
 
 /// Calls the coordinator on another broker, for as long as that broker remains the coordinator.
-async fn ask_remote_coordinator(
+async fn call_remote_coordinator(
     broker: &Broker,
     leader: NodeId,
     transaction: &AddPartitionsToTxnTransaction,

@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use milena_cluster::group::{CommitAnswer, GroupRequest};
+use milena_cluster::group::{GroupRequest, OffsetCommitResults};
 use milena_cluster::request_limits::check_partitions;
 use milena_protocol::api::add_partitions_to_txn::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
@@ -160,7 +160,7 @@ async fn store(
         return Err(ErrorCode::NOT_COORDINATOR);
     }
     let asked = GroupRequest::CommitInTransaction(groups::caller(context), request);
-    let topics = CommitAnswer::try_from(coordinator.ask(asked).await?)
+    let topics = OffsetCommitResults::try_from(coordinator.ask(asked).await?)
         .expect("a coordinator responds to the request that it got");
     let codes = topics.into_iter().map(|(_, codes)| codes.into_iter().map(|(_, code)| code));
     Ok(codes.map(Iterator::collect).collect())

@@ -136,7 +136,7 @@ async fn change<M: WireMessage>(
     };
     let answering = broker.clone();
     let changed = client_change::to_its_end(async move {
-        let response = ask_quorum(&broker, request).await?;
+        let response = call_quorum(&broker, request).await?;
         if response.error.is_none() {
             broker.audit.changed(context.origin(), AuditedChange::of_cluster(what));
             if let Some(node) = removed {
@@ -152,7 +152,7 @@ async fn change<M: WireMessage>(
 }
 
 /// Retries the request until the quorum has finished the previous change.
-async fn ask_quorum(
+async fn call_quorum(
     broker: &Broker,
     request: quorum::QuorumRequest,
 ) -> Result<quorum::QuorumResponse, ErrorCode> {

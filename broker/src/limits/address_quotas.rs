@@ -33,7 +33,7 @@ struct AddressMeters {
 
 /// A connection beyond the quota of its address.
 #[derive(Debug)]
-pub struct RefusedConnection {
+pub struct RejectedConnection {
     wait: Duration,
     place: Option<OwnedSemaphorePermit>,
 }
@@ -54,10 +54,10 @@ impl AddressQuotas {
         address: IpAddr,
         now: MonotonicTime,
         rule: &QuotaRule,
-    ) -> Result<(), RefusedConnection> {
+    ) -> Result<(), RejectedConnection> {
         let admitted = self.meters.lock().connect(address, now, rule);
         let place = || self.held.clone().try_acquire_owned().ok();
-        admitted.map_err(|wait| RefusedConnection { wait, place: place() })
+        admitted.map_err(|wait| RejectedConnection { wait, place: place() })
     }
 }
 
@@ -88,7 +88,7 @@ impl AddressMeters {
     }
 }
 
-impl RefusedConnection {
+impl RejectedConnection {
     /// Holds the connection open until the address may connect again, for at most one window, so
     /// that the client does not retry immediately.
     pub async fn hold<T>(self, connection: T) {

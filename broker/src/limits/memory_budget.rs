@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 /// How long a connection waits for memory before it is closed.
-pub const WAIT_FOR_ROOM: Duration = Duration::from_secs(10);
+pub const MEMORY_WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The bytes that all buffers may hold together.
 #[derive(Debug)]
@@ -66,7 +66,7 @@ impl<'a> MemoryReservation<'a> {
 
     /// Resizes the reservation to `bytes`, waiting for memory if it grows.
     ///
-    /// Returns false if the memory is not available within [`WAIT_FOR_ROOM`].
+    /// Returns false if the memory is not available within [`MEMORY_WAIT_TIMEOUT`].
     pub async fn resize(&mut self, bytes: usize) -> bool {
         if bytes <= self.bytes {
             self.budget.give_back(self.bytes - bytes);
@@ -75,7 +75,7 @@ impl<'a> MemoryReservation<'a> {
         }
         let more = bytes - self.bytes;
         let taken = self.budget.try_take(more)
-            || tokio::time::timeout(WAIT_FOR_ROOM, async {
+            || tokio::time::timeout(MEMORY_WAIT_TIMEOUT, async {
                 loop {
                     let freed = self.budget.freed.notified();
                     if self.budget.try_take(more) {

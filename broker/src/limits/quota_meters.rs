@@ -20,7 +20,7 @@ use milena_cluster::replica::quota::QuotaWindows;
 use milena_cluster::time::MonotonicTime;
 use parking_lot::RwLock;
 
-use super::address_quotas::{AddressQuotas, RefusedConnection};
+use super::address_quotas::{AddressQuotas, RejectedConnection};
 use crate::request::RequestContext;
 use crate::system::clock::SteadyClock;
 use crate::telemetry::state::{ThrottleTotals, ThrottledClient};
@@ -174,7 +174,7 @@ impl QuotaMeters {
     ///
     /// # Errors
     /// If the address has exceeded its quota.
-    pub fn connect(&self, address: IpAddr) -> Result<(), RefusedConnection> {
+    pub fn connect(&self, address: IpAddr) -> Result<(), RejectedConnection> {
         let Some(per_second) = self.quotas.load().connections(address) else { return Ok(()) };
         let rule = QuotaRule::averaged(per_second, self.client_windows);
         let rule = rule.with_short_waits(self.client_windows);

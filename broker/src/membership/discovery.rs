@@ -79,9 +79,7 @@ pub enum JoinError {
         "cannot join: another node with node.id={id} votes in the metadata quorum and is alive; \
          give this one a node.id that no other node has, and empty log.dirs"
     )]
-    NodeIdTaken {
-        id: NodeId,
-    },
+    NodeIdTaken { id: NodeId },
     /// Another new node of the same cluster has the same id.
     #[error(
         "cannot form a cluster: the node at {server} has node.id={id} too; give each node a \

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use milena_cluster::formation::{
-    BootstrapAnswer, ClusterFormation, FormationOutput, FormationVote,
+    BootstrapResponse, ClusterFormation, FormationOutput, FormationVote,
 };
 use milena_protocol::ids::NodeId;
 use tokio::sync::watch;
@@ -25,9 +25,9 @@ use crate::peers::NodeDialer;
 use crate::system::entropy::new_uuid;
 
 /// The polling interval while responses keep changing.
-const SHORT_REST: Duration = Duration::from_millis(10);
+const SHORT_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The polling interval when no response has changed for a while.
-const LONG_REST: Duration = Duration::from_millis(200);
+const LONG_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How often the node logs what it waits for.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -72,7 +72,7 @@ impl NewNode<'_> {
     ) -> Result<FormationDecision, JoinError> {
         let vote = match FormationBallot::read(self.directory).map_err(JoinError::Io)? {
             Some(ballot) => ballot.vote,
-            None => self.vote_anew()?,
+            None => self.cast_new_vote()?,
         };
         let mut formation = ClusterFormation::new(vote, self.servers.len());
         let (say, said) = watch::channel(AnnouncedVote { node_id: self.node_id, vote });
@@ -94,7 +94,8 @@ impl NewNode<'_> {
                 let vote = match output {
                     FormationOutput::PersistVote(vote) => self.keep(vote, false)?,
                     FormationOutput::StartOver => {
-                        formation = ClusterFormation::new(self.vote_anew()?, self.servers.len());
+                        formation =
+                            ClusterFormation::new(self.cast_new_vote()?, self.servers.len());
                         formation.vote()
                     }
                     FormationOutput::FormCluster => {
@@ -118,7 +119,7 @@ impl NewNode<'_> {
     }
 
     /// Votes for itself, under an id that no other node has.
-    fn vote_anew(&self) -> Result<FormationVote, JoinError> {
+    fn cast_new_vote(&self) -> Result<FormationVote, JoinError> {
         self.keep(FormationVote::for_itself(new_uuid()), false)
     }
 
@@ -134,11 +135,11 @@ impl NewNode<'_> {
         server: &HostPort,
         heard: &ServerReply,
         formation: &ClusterFormation,
-    ) -> Result<BootstrapAnswer, JoinError> {
+    ) -> Result<BootstrapResponse, JoinError> {
         let (id, answer) = match heard {
-            Ok(Some((id, vote))) => (*id, BootstrapAnswer::New(*vote)),
-            Ok(None) => return Ok(BootstrapAnswer::Member),
-            Err(_) => return Ok(BootstrapAnswer::Silence),
+            Ok(Some((id, vote))) => (*id, BootstrapResponse::New(*vote)),
+            Ok(None) => return Ok(BootstrapResponse::Member),
+            Err(_) => return Ok(BootstrapResponse::Silence),
         };
         if id == self.node_id && id != NodeId::NONE && !formation.is_own(&answer) {
             return Err(JoinError::NodeIdShared { id, server: server.to_string() });
@@ -159,7 +160,7 @@ impl NewNode<'_> {
         }
         while let Some(asked) = questions.join_next().await {
             if let Ok((place, _, Ok(Some((_, vote))))) = asked
-                && formation.is_own(&BootstrapAnswer::New(vote))
+                && formation.is_own(&BootstrapResponse::New(vote))
             {
                 return Some(place);
             }
@@ -200,12 +201,13 @@ impl FormationWait {
     fn new(patience: Duration) -> Self {
         let now = Instant::now();
         // Nodes that start together find each other before the first log line.
-        Self { deadline: now + patience, log_at: now + LOG_INTERVAL / 5, rest: SHORT_REST }
+        Self { deadline: now + patience, log_at: now + LOG_INTERVAL / 5, rest: SHORT_POLL_INTERVAL }
     }
 
     /// Returns the delay before a server is queried again.
     fn rest(&mut self, has_changed: bool) -> Duration {
-        self.rest = if has_changed { SHORT_REST } else { LONG_REST.min(self.rest * 2) };
+        self.rest =
+            if has_changed { SHORT_POLL_INTERVAL } else { LONG_POLL_INTERVAL.min(self.rest * 2) };
         self.rest
     }
 
@@ -225,7 +227,7 @@ impl FormationWait {
         }
         if now >= self.log_at {
             let silent = node.servers.iter().zip(answers);
-            let silent = silent.filter(|(_, answer)| **answer == BootstrapAnswer::Silence);
+            let silent = silent.filter(|(_, answer)| **answer == BootstrapResponse::Silence);
             let silent: Vec<String> = silent.map(|(server, _)| server.to_string()).collect();
             tracing::warn!(
                 no_answer = silent.join(", "),

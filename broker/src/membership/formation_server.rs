@@ -29,7 +29,7 @@ use crate::limits::log_suppressor::LogSuppressor;
 use crate::limits::memory_budget::MemoryBudget;
 use crate::metadata::MetadataCache;
 use crate::network::admission::{
-    self, AdmissionError, LOGIN_BUDGET_BYTES, LoginHost, StrangerConnection,
+    self, AdmissionError, LOGIN_BUDGET_BYTES, LoginHost, UnauthenticatedConnection,
 };
 use crate::network::listener::BoundListener;
 use crate::peers::PeerPurpose;
@@ -119,7 +119,7 @@ impl LoginHost for Arc<FormationDesk> {
         AuthenticationGuard { audit: &self.audit, throttle: &self.throttle, listener, address }
     }
 
-    async fn answer_versions(
+    async fn respond_to_api_versions(
         &self,
         request: IncomingRequest,
     ) -> Result<ResponseAction, AdmissionError> {
@@ -178,7 +178,7 @@ async fn converse(
     let budget = &desk.login_budget;
     let admitted = admission::admit_to_new_node(desk, &security, budget, stream, peer).await?;
     let peer = Arc::new(admitted.peer);
-    let mut client = StrangerConnection::new(admitted.stream, admitted.buffer, budget);
+    let mut client = UnauthenticatedConnection::new(admitted.stream, admitted.buffer, budget);
     loop {
         let frame = client.read_frame(MAX_REQUEST_BYTES).await?;
         let Some(answer) = answer(&peer, frame, desk) else { return Ok(()) };
@@ -201,7 +201,7 @@ fn answer(
         ApiKey::ApiVersions => Some(versions(&context)),
         ApiKey::DescribeQuorum if desk.admits(peer) => {
             let said = *desk.said.borrow();
-            let response = wire::vote_answer(said.node_id, said.vote);
+            let response = wire::formation_vote_response(said.node_id, said.vote);
             Some(context.answer::<DescribeQuorumRequest>(&response))
         }
         _ => None,

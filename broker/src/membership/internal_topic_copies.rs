@@ -8,7 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_cluster::configs::{SAFE_COPIES, broker_keys};
+use milena_cluster::configs::{SAFE_REPLICATION_FACTOR, broker_keys};
 use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
 use milena_protocol::api::alter_partition_reassignments::{
     AlterPartitionReassignmentsPartition, AlterPartitionReassignmentsRequest,
@@ -40,7 +40,7 @@ type ReplicationTarget<'a> = (&'a str, i16);
 ///
 /// If several nodes are new at the same time, the last request for a partition wins. So each node
 /// checks again after its request.
-pub async fn copy_internal_topics(broker: Arc<Broker>) {
+pub async fn replicate_internal_topics(broker: Arc<Broker>) {
     let config = &broker.config;
     let mut wanted: Vec<ReplicationTarget<'_>> = vec![
         (broker.groups.topic(), config.get(broker_keys::OFFSETS_TOPIC_REPLICATION_FACTOR)),
@@ -56,7 +56,8 @@ pub async fn copy_internal_topics(broker: Arc<Broker>) {
     let named = [broker_keys::MILENA_AUDIT_TOPIC, broker_keys::MILENA_CLIENT_METRICS_TOPIC];
     let named = named.map(|key| config.get(key));
     let copies = config.explicit(broker_keys::DEFAULT_REPLICATION_FACTOR);
-    let copies = copies.map_or(SAFE_COPIES as i16, |it| i16::try_from(it).unwrap_or(i16::MAX));
+    let copies =
+        copies.map_or(SAFE_REPLICATION_FACTOR as i16, |it| i16::try_from(it).unwrap_or(i16::MAX));
     wanted.extend(named.iter().flatten().map(|topic| (topic.as_str(), copies)));
     let deadline = Instant::now() + PATIENCE;
     let mut refused = ErrorCode::NONE;

@@ -20,7 +20,7 @@ mod voter_search;
 pub use bootstrap_record::BootstrapRecord;
 pub use controller_registration::keep_registered;
 pub use discovery::JoinError;
-pub use internal_topic_copies::copy_internal_topics;
+pub use internal_topic_copies::replicate_internal_topics;
 pub use resolve_cluster::{JoinContext, listen_towards, resolve_cluster};
 pub use voter_candidacy::{VoterCandidacy, run_candidacy};
 pub use voter_search::VoterLocator;

@@ -154,7 +154,7 @@ pub trait LoginHost: Sync {
     ///
     /// # Errors
     /// [`AdmissionError::BadRequest`].
-    fn answer_versions(
+    fn respond_to_api_versions(
         &self,
         request: IncomingRequest,
     ) -> impl Future<Output = Result<ResponseAction, AdmissionError>> + Send;
@@ -173,7 +173,7 @@ impl LoginHost for Arc<Broker> {
         self.guard(&peer.listener, peer.remote.ip())
     }
 
-    async fn answer_versions(
+    async fn respond_to_api_versions(
         &self,
         request: IncomingRequest,
     ) -> Result<ResponseAction, AdmissionError> {
@@ -274,7 +274,8 @@ impl<H: LoginHost> Admission<'_, H> {
             });
         };
         let peer = Arc::new(peer);
-        let mut client = StrangerConnection::new(stream, FrameBuffer::default(), self.budget);
+        let mut client =
+            UnauthenticatedConnection::new(stream, FrameBuffer::default(), self.budget);
         let user = self.log_in(&mut client, &peer, SaslLogin::new(sasl.clone())).await?;
         let mut peer = Arc::unwrap_or_clone(peer);
         peer.requester.principal = user.principal.clone();
@@ -301,7 +302,7 @@ impl<H: LoginHost> Admission<'_, H> {
         let (subject, protocol) = (stream.client_subject(), stream.protocol().map(<[u8]>::to_vec));
         let (stream, buffer) = (ClientStream::Tls(Box::new(stream)), FrameBuffer::default());
         if let Some(protocol) = protocol {
-            let mut client = StrangerConnection::new(stream, buffer, self.budget);
+            let mut client = UnauthenticatedConnection::new(stream, buffer, self.budget);
             let request = client.read_frame(MAX_MESSAGE_BYTES).await?;
             let response = gate.respond(&protocol, (peer.remote.ip(), certificate), &request).await;
             client.write(bare_frame(&response)).await?;
@@ -317,7 +318,7 @@ impl<H: LoginHost> Admission<'_, H> {
 
     async fn log_in(
         &self,
-        client: &mut StrangerConnection<'_>,
+        client: &mut UnauthenticatedConnection<'_>,
         peer: &Arc<ConnectionPeer>,
         mut login: SaslLogin,
     ) -> Result<AuthenticatedUser, AdmissionError> {
@@ -336,7 +337,7 @@ impl<H: LoginHost> Admission<'_, H> {
                     dispatch::read_header(peer, frame).map_err(AdmissionError::BadRequest)?;
                 if request.key == ApiKey::ApiVersions && !has_asked_versions {
                     has_asked_versions = dispatch::is_served(&request);
-                    client.write(self.host.answer_versions(request).await?).await?;
+                    client.write(self.host.respond_to_api_versions(request).await?).await?;
                     continue;
                 }
                 login.take(guard, &image, request).await.map_err(AdmissionError::BadRequest)?
@@ -367,13 +368,13 @@ pub fn pause_after_failure(config: &Config) -> Duration {
 }
 
 /// The connection of an unauthenticated client or a new node.
-pub struct StrangerConnection<'a> {
+pub struct UnauthenticatedConnection<'a> {
     stream: ClientStream,
     buffer: FrameBuffer,
     memory: MemoryReservation<'a>,
 }
 
-impl<'a> StrangerConnection<'a> {
+impl<'a> UnauthenticatedConnection<'a> {
     /// Continues with an admitted connection.
     #[must_use]
     pub fn new(stream: ClientStream, buffer: FrameBuffer, budget: &'a MemoryBudget) -> Self {

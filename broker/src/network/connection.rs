@@ -22,7 +22,7 @@ use super::admission::{self, AdmittedConnection};
 use super::client_stream::{ClientStream, is_temporary};
 use super::frame::{BadFrame, FrameBuffer, IDLE_BYTES};
 use super::login::{LoginError, LoginStep, SaslSession};
-use super::refused_clients::RefusedClients;
+use super::refused_clients::RejectedClients;
 use crate::background::broker_liveness;
 use crate::broker::Broker;
 use crate::handlers::dispatch;
@@ -92,7 +92,7 @@ pub async fn serve(
     broker: Arc<Broker>,
     admitted: AdmittedConnection,
     permit: ConnectionPermit,
-    refused: &RefusedClients,
+    refused: &RejectedClients,
 ) {
     let AdmittedConnection { stream, mut peer, buffer, session, credentials } = admitted;
     peer.session = broker.users.open(credentials);
@@ -123,7 +123,7 @@ fn log_closed(
     closed: &DisconnectReason,
     address: SocketAddr,
     listener: &str,
-    refused: &RefusedClients,
+    refused: &RejectedClients,
 ) {
     match closed {
         DisconnectReason::ByPeer => {

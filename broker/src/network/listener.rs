@@ -14,7 +14,7 @@ use super::client_stream::ClientStream;
 use super::connection;
 use super::frame::FrameBuffer;
 use super::node_gate::NodeGate;
-use super::refused_clients::RefusedClients;
+use super::refused_clients::RejectedClients;
 use crate::broker::Broker;
 use crate::config::{Config, ListenerSecurity, NODE_LISTENER};
 use crate::limits::log_suppressor::LogSuppressor;
@@ -84,7 +84,7 @@ struct ListenerContext {
     /// Only on the listener for nodes of a secure cluster.
     gate: Option<NodeGate>,
     /// Clients that were not admitted, by address: one line a minute for each.
-    refused: RefusedClients,
+    refused: RejectedClients,
 }
 
 /// Binds a listener.
@@ -133,7 +133,7 @@ pub async fn accept(broker: Arc<Broker>, mut bound: BoundListener) -> io::Result
         send_buffer_bytes: broker.config.socket_buffer_bytes(broker_keys::SOCKET_SEND_BUFFER_BYTES),
         security,
         login_budget: MemoryBudget::new(LOGIN_BUDGET_BYTES),
-        refused: RefusedClients::default(),
+        refused: RejectedClients::default(),
         name: bound.name,
         scope: bound.scope,
     };

@@ -20,7 +20,7 @@ const INTERVAL: Duration = Duration::from_secs(60);
 /// Logs one line a minute for each cause for which an address keeps failing, because a client may
 /// try for ever. Many clients can share an address.
 #[derive(Debug, Default)]
-pub struct RefusedClients(Mutex<HashMap<IpAddr, HashMap<u64, LoggedCause>>>);
+pub struct RejectedClients(Mutex<HashMap<IpAddr, HashMap<u64, LoggedCause>>>);
 
 /// A cause that was logged.
 #[derive(Debug)]
@@ -36,7 +36,7 @@ impl LoggedCause {
     }
 }
 
-impl RefusedClients {
+impl RejectedClients {
     /// Logs why a client was not admitted, unless that was logged recently.
     pub fn log(&self, client: SocketAddr, listener: &str, error: &dyn Display) {
         if let Some(repeated) = self.news(client.ip(), &error.to_string()) {
@@ -86,7 +86,7 @@ mod tests {
     /// A client that guesses passwords for hours must keep appearing in the log.
     #[tokio::test(start_paused = true)]
     async fn a_cause_that_goes_on_is_told_again_with_its_count() {
-        let refused = RefusedClients::default();
+        let refused = RejectedClients::default();
         let mut told = Vec::new();
         for _ in 0..13 {
             told.extend(refused.news(Ipv4Addr::LOCALHOST.into(), "wrong password"));
@@ -98,7 +98,7 @@ mod tests {
     /// One failing client neither hides another at the same address nor floods the log.
     #[tokio::test]
     async fn each_cause_is_told_once() {
-        let refused = RefusedClients::default();
+        let refused = RejectedClients::default();
         let is_news = |error: &str| refused.news(Ipv4Addr::LOCALHOST.into(), error).is_some();
         assert!(is_news("expired at 1700000000"));
         assert!(!is_news("expired at 99"));

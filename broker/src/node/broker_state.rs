@@ -30,7 +30,7 @@ use crate::replicas::ReplicaManager;
 use crate::security::tokens::token_key;
 use crate::security::{AuditLog, Authorizer};
 use crate::share::context::ShareContext;
-use crate::share::letter_writer::LetterWriter;
+use crate::share::letter_writer::DeadLetterWriter;
 use crate::share::partitions::SharePartitions;
 use crate::share::persister::SharePersister;
 use crate::share::sessions::ShareSessions;
@@ -104,7 +104,7 @@ pub(super) fn new_broker(
         static_values: config.static_values().clone(),
         metadata: metadata.clone(),
         states: Arc::clone(&share_states),
-        letters: LetterWriter::new(
+        letters: DeadLetterWriter::new(
             Arc::clone(&coordinators.controller),
             BrokerConnector::new(PeerPurpose::DeadLetters, config, metadata.clone()),
         ),

@@ -92,7 +92,7 @@ impl Node {
             if self.is_new {
                 broker.tasks.spawn(
                     "copies of internal topics",
-                    membership::copy_internal_topics(broker.clone()),
+                    membership::replicate_internal_topics(broker.clone()),
                 );
             }
         }
@@ -263,7 +263,9 @@ fn start_background_tasks(broker: &Arc<Broker>, deleted_topics: UnboundedReceive
     broker
         .tasks
         .spawn("leadership of coordinators", coordinators::follow_leadership(broker.clone()));
-    broker.tasks.spawn("left dead letters", left_letters::write_left_letters(broker.clone()));
+    broker
+        .tasks
+        .spawn("left dead letters", left_letters::write_pending_dead_letters(broker.clone()));
     broker.tasks.spawn("groups", coordinators::maintain_groups(broker.clone(), deleted_topics));
 }
 

@@ -12,7 +12,7 @@ use milena_protocol::ids::NodeId;
 use crate::config::Config;
 
 /// A quorum fetch returns a chunk of the log or of a snapshot, plus at most one batch.
-const MAX_QUORUM_ANSWER_BYTES: usize = 64 << 20;
+const MAX_QUORUM_RESPONSE_BYTES: usize = 64 << 20;
 
 /// The purpose of a connection to another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -98,7 +98,7 @@ impl PeerPurpose {
             ..ConnectionOptions::default()
         };
         if self == Self::Quorum {
-            options.max_answer_bytes = MAX_QUORUM_ANSWER_BYTES;
+            options.max_answer_bytes = MAX_QUORUM_RESPONSE_BYTES;
         }
         options
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use milena_client::connection::Connection;
 use milena_client::error::ClientError;
 use milena_cluster::quorum::{QuorumEnvelope, QuorumMessage, QuorumRequest, QuorumResponse};
-use milena_cluster::wire::{BadAnswer, WireMessage};
+use milena_cluster::wire::{BadQuorumResponse, WireMessage};
 use milena_protocol::ids::NodeId;
 use tokio::sync::mpsc::Receiver;
 use tokio::time::{Instant, timeout};
@@ -29,7 +29,7 @@ enum PeerRequestError {
     Client(#[from] ClientError),
     /// The response cannot be decoded.
     #[error(transparent)]
-    Answer(BadAnswer),
+    Answer(BadQuorumResponse),
     /// The request has no wire format between members.
     #[error("members of the quorum do not send this request")]
     NotCarried,

@@ -92,7 +92,7 @@ fn fetch_result(answered: &FetchPartitionResponse, asked: &ReplicaFetch) -> Repl
 
 /// The timing parameters for applying a response.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct AnswerTime {
+pub(super) struct FetchResponseTiming {
     /// The time of the append.
     pub(super) appended_at: Timestamp,
     /// The monotonic time, for the follower's backoff.
@@ -115,7 +115,7 @@ pub(super) struct FollowerStep<'a> {
     log: &'a mut Log,
     following: &'a mut FollowerState,
     records: &'a [u8],
-    time: AnswerTime,
+    time: FetchResponseTiming,
     follow_up: FetchFollowUp,
     event: Option<PartitionEvent>,
 }
@@ -128,7 +128,7 @@ impl<'a> FollowerStep<'a> {
         log: &'a mut Log,
         following: &'a mut FollowerState,
         (fetch, answered): (&ReplicaFetch, &'a FetchPartitionResponse),
-        time: AnswerTime,
+        time: FetchResponseTiming,
     ) -> Option<(FetchFollowUp, Option<PartitionEvent>)> {
         let asked = following.ask.filter(|_| following.machine.is_some())?;
         let question = |ask: &ReplicaFetch| (ask.leadership, ask.fetch_offset);
@@ -186,7 +186,7 @@ impl<'a> FollowerStep<'a> {
             FollowerOutput::StartAt(start) => {
                 self.event = Some(PartitionEvent::BegunAnew);
                 self.quarantine_from(*start)?;
-                self.start_anew(*start)?;
+                self.restart_log_at(*start)?;
                 return Ok(Some(FollowerInput::Truncated(position(self.log))));
             }
             FollowerOutput::AdvanceHighWatermark(offset) => {
@@ -198,7 +198,7 @@ impl<'a> FollowerStep<'a> {
                 self.log_failure(code);
                 return Err(StepEnd::Failed(*code));
             }
-            FollowerOutput::Fetch { .. } => self.following.note_ask(output, self.log),
+            FollowerOutput::Fetch { .. } => self.following.record_next_fetch(output, self.log),
         }
         Ok(None)
     }
@@ -231,8 +231,8 @@ impl<'a> FollowerStep<'a> {
             "the leader may have removed tombstones that this replica lacks; copying the log again"
         );
         let start = self.log.log_start_offset();
-        run_blocking_in_place(|| self.start_anew(start))?;
-        self.ask_again();
+        run_blocking_in_place(|| self.restart_log_at(start))?;
+        self.schedule_refetch();
         Err(StepEnd::Retry)
     }
 
@@ -242,7 +242,7 @@ impl<'a> FollowerStep<'a> {
         let first = Batch::parse(self.records).map_or(end, |(batch, _)| batch.base_offset());
         if start == end && first < end {
             // The leader's log starts within this batch.
-            self.start_anew(first)?;
+            self.restart_log_at(first)?;
         }
         match self.log.append_as_follower(self.records, self.time.appended_at) {
             Ok(_) => Ok(()),
@@ -250,7 +250,7 @@ impl<'a> FollowerStep<'a> {
             Err(AppendError::Corrupt { reason }) => {
                 let partition = self.partition();
                 tracing::warn!(%partition, reason, "a leader's answer is damaged; asking again");
-                self.ask_again();
+                self.schedule_refetch();
                 Err(StepEnd::Retry)
             }
             Err(AppendError::Storage(error)) => Err(self.storage_failed(&error)),
@@ -285,13 +285,13 @@ impl<'a> FollowerStep<'a> {
         Ok(())
     }
 
-    fn start_anew(&mut self, start: Offset) -> Result<(), StepEnd> {
+    fn restart_log_at(&mut self, start: Offset) -> Result<(), StepEnd> {
         let begun = self.log.truncate_fully_and_start_at(start, self.time.appended_at);
         begun.map_err(|error| self.storage_failed(&error))
     }
 
     /// Fetches again from the log end offset, after a backoff.
-    fn ask_again(&mut self) {
+    fn schedule_refetch(&mut self) {
         if let Some(machine) = &self.following.machine {
             let troubles = self.following.troubles;
             *self.following = FollowerState::begin(self.log, machine.leadership());
@@ -315,7 +315,7 @@ impl<'a> FollowerStep<'a> {
         }
         let partition = self.partition();
         tracing::warn!(%partition, %error, "a follower waits until there is room");
-        self.ask_again();
+        self.schedule_refetch();
         StepEnd::Retry
     }
 

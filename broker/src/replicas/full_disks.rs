@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 
 /// How often a full disk is checked again.
-const LOOK_AGAIN: Duration = Duration::from_secs(5);
+const FULL_DISK_RECHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The directories whose disks are full, and whether each has rejected a batch since the last
 /// check.
@@ -28,12 +28,12 @@ impl FullDisks {
         let path = directory.path().display();
         tracing::warn!(%path, "a disk is full: clients' records that do not fit are refused");
         let (full_disks, directory) = (Arc::clone(self), Arc::clone(directory));
-        Some(tokio::spawn(async move { full_disks.until_there_is_room(&directory).await }))
+        Some(tokio::spawn(async move { full_disks.wait_for_free_space(&directory).await }))
     }
 
-    async fn until_there_is_room(&self, directory: &LogDirectory) {
+    async fn wait_for_free_space(&self, directory: &LogDirectory) {
         loop {
-            tokio::time::sleep(LOOK_AGAIN).await;
+            tokio::time::sleep(FULL_DISK_RECHECK_INTERVAL).await;
             let has_refused = self.0.lock().insert(directory.id(), false).unwrap_or(false);
             // A batch rejected since the last check may be larger than the free space, or a disk
             // quota may be exhausted.
@@ -76,7 +76,10 @@ mod tests {
         let looks = full_disks.note(&directory).expect("it was not known to be full");
         assert!(full_disks.note(&directory).is_none());
         disk.limit_space(None);
-        tokio::time::timeout(3 * LOOK_AGAIN, looks).await.expect("there is room").unwrap();
+        tokio::time::timeout(3 * FULL_DISK_RECHECK_INTERVAL, looks)
+            .await
+            .expect("there is room")
+            .unwrap();
         let told = fs::read_to_string(&lines).unwrap();
         let told: Vec<&str> = told.lines().collect();
         assert!(told.len() == 2 && told[0].contains("is full"), "{told:?}");

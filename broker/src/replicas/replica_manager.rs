@@ -18,7 +18,7 @@ use parking_lot::RwLock;
 
 use super::context::ReplicaContext;
 use super::data_directories::DataDirectories;
-use super::directory_moves::{ActiveMoves, DirectoryWishes};
+use super::directory_moves::{ActiveMoves, RequestedDirectories};
 use super::fetcher::FetcherManager;
 use super::incomplete_replicas::IncompleteReplicas;
 use super::log_config::TopicConfigs;
@@ -48,9 +48,9 @@ pub struct ReplicaManager {
     configs: TopicConfigs,
     directories: DataDirectories,
     moves: ActiveMoves,
-    wishes: DirectoryWishes,
+    wishes: RequestedDirectories,
     /// The targets of the moves, persisted for the next start.
-    move_targets: DirectoryWishes,
+    move_targets: RequestedDirectories,
     registry: PartitionRegistry,
     shared: Arc<ReplicaContext>,
     lanes: Arc<FetcherManager>,
@@ -99,8 +99,8 @@ impl ReplicaManager {
         Self {
             node,
             moves: ActiveMoves::default(),
-            wishes: DirectoryWishes::of_new_replicas(&directories),
-            move_targets: DirectoryWishes::of_moves(&directories),
+            wishes: RequestedDirectories::of_new_replicas(&directories),
+            move_targets: RequestedDirectories::of_moves(&directories),
             directories: DataDirectories::new(directories),
             registry: PartitionRegistry::default(),
             shared: Arc::new(shared),
@@ -338,7 +338,7 @@ impl ReplicaManager {
             for partition in self.registry.of_topic(topic.id()) {
                 partition.configure(config.log.clone(), config.leader);
                 // Partitions whose records are all synced have lanes of their own.
-                self.lanes.assign_anew(&partition);
+                self.lanes.reassign_lane(&partition);
                 self.throttle(&partition, &config);
             }
         }

@@ -88,10 +88,10 @@ pub enum NextFetch {
 
 /// The initial backoff after an error; it doubles with each further one. A leader often learns of
 /// its election a moment after its followers.
-const FIRST_REST: Duration = Duration::from_millis(10);
+const FIRST_FETCH_BACKOFF: Duration = Duration::from_millis(10);
 
 /// The number of short backoffs, for errors that are likely to clear soon.
-const URGENT_RESTS: u32 = 6;
+const URGENT_RETRIES: u32 = 6;
 
 impl FollowerState {
     /// Starts following with the current log, or waits if there is no leader.
@@ -103,13 +103,13 @@ impl FollowerState {
         let mut outputs = Vec::new();
         following.machine = Some(PartitionFollower::begin(leadership, position(log), &mut outputs));
         for output in outputs {
-            following.note_ask(&output, log);
+            following.record_next_fetch(&output, log);
         }
         following
     }
 
     /// Records the next fetch, if the state machine's output is one.
-    pub(super) fn note_ask(&mut self, output: &follower::FollowerOutput, log: &Log) {
+    pub(super) fn record_next_fetch(&mut self, output: &follower::FollowerOutput, log: &Log) {
         if let follower::FollowerOutput::Fetch { from, fetch_offset, last_epoch } = output {
             self.resume();
             self.ask = Some(ReplicaFetch {
@@ -124,7 +124,7 @@ impl FollowerState {
 
     /// Backs off for at most `longest`.
     pub(super) fn rest(&mut self, now: MonotonicTime, longest: Duration) {
-        let rest = FIRST_REST.saturating_mul(2_u32.saturating_pow(self.troubles));
+        let rest = FIRST_FETCH_BACKOFF.saturating_mul(2_u32.saturating_pow(self.troubles));
         self.troubles += 1;
         self.paused_until = Some(now.plus(rest.min(longest)));
     }
@@ -146,7 +146,7 @@ impl FollowerState {
         match (self.failed, self.ask, self.paused_until) {
             (Some(_), ..) | (_, None, _) => NextFetch::Never,
             (_, _, Some(at)) if now < at => {
-                NextFetch::Later { at, is_urgent: self.troubles <= URGENT_RESTS }
+                NextFetch::Later { at, is_urgent: self.troubles <= URGENT_RETRIES }
             }
             (_, Some(ask), _) => NextFetch::Now(ask),
         }

@@ -23,7 +23,7 @@ const MIN_TWO: (&str, &str) = ("min.insync.replicas", "2");
 async fn is_copied(cluster: &ReplicationCluster, nodes: &[i32]) {
     let ends = || nodes.iter().map(|node| cluster.ends(*node)).collect::<Vec<_>>();
     let what = || format!("all logs end and are acknowledged at the same offset: {:?}", ends());
-    eventually_told(what, || {
+    eventually_with_status(what, || {
         let ends = ends();
         ends.iter().all(|(end, high_watermark)| (end, high_watermark) == (&ends[0].0, end))
     })

@@ -21,11 +21,11 @@ use parking_lot::Mutex;
 
 /// The maximum number of rejections that a connection remembers. Beyond that, a gap is reported as
 /// a gap.
-const MAX_REFUSALS: usize = 4096;
+const MAX_REJECTIONS: usize = 4096;
 
 /// The rejections of one connection. Allocates nothing until the first one.
 #[derive(Clone, Debug, Default)]
-pub struct RefusedBatches {
+pub struct RejectedBatches {
     /// The errors, by a hash of the partition and sequence at which the following batch starts.
     /// Clients choose the names, so they are not stored; a collision costs a producer one more
     /// attempt.
@@ -67,7 +67,7 @@ impl BatchSequences {
     }
 }
 
-impl RefusedBatches {
+impl RejectedBatches {
     /// Records a batch's error, if it makes the producer retry the batch.
     pub fn note(&self, partition: NamedPartition<'_>, batch: BatchSequences, code: ErrorCode) {
         // The protocol counts a bad checksum as retriable, but librdkafka abandons such a batch.
@@ -75,7 +75,7 @@ impl RefusedBatches {
             return;
         }
         let mut errors = self.errors.get_or_init(Arc::default).lock();
-        if errors.len() >= MAX_REFUSALS {
+        if errors.len() >= MAX_REJECTIONS {
             errors.pop_first();
         }
         errors.insert(batch.place(partition, batch.end), code);
@@ -108,7 +108,7 @@ mod tests {
     /// of a real gap.
     #[test]
     fn a_refusal_covers_the_following_batch_once() {
-        let (refused, code) = (RefusedBatches::default(), ErrorCode::NOT_ENOUGH_REPLICAS);
+        let (refused, code) = (RejectedBatches::default(), ErrorCode::NOT_ENOUGH_REPLICAS);
         refused.note(PARTITION, batch(0, 0), code);
         let other = NamedPartition { index: PartitionIndex(1), ..PARTITION };
         assert_eq!(refused.take_error_before(other, batch(0, 10)), None);
@@ -121,7 +121,7 @@ mod tests {
     /// A valid batch must not be abandoned for the fault of its predecessor.
     #[test]
     fn final_errors_are_not_passed_on() {
-        let refused = RefusedBatches::default();
+        let refused = RejectedBatches::default();
         for code in [ErrorCode::MESSAGE_TOO_LARGE, ErrorCode::CORRUPT_MESSAGE, ErrorCode::NONE] {
             refused.note(PARTITION, batch(0, 0), code);
             assert_eq!(refused.take_error_before(PARTITION, batch(0, 10)), None, "{code}");
@@ -131,10 +131,10 @@ mod tests {
     /// A client must not be able to exhaust memory with batches for nonexistent topics.
     #[test]
     fn refusals_are_bounded() {
-        let refused = RefusedBatches::default();
+        let refused = RejectedBatches::default();
         for first in 0..10_000 {
             refused.note(PARTITION, batch(0, first), ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
         }
-        assert_eq!(refused.errors.get().unwrap().lock().len(), MAX_REFUSALS);
+        assert_eq!(refused.errors.get().unwrap().lock().len(), MAX_REJECTIONS);
     }
 }

@@ -7,7 +7,7 @@ use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::share::partition::ShareSettings;
 use milena_protocol::ids::NodeId;
 
-use super::letter_writer::LetterWriter;
+use super::letter_writer::DeadLetterWriter;
 use super::persister::SharePersister;
 use crate::metadata::MetadataCache;
 use crate::system::clock::{SteadyClock, WallClock};
@@ -22,7 +22,7 @@ pub struct ShareContext {
     /// Reads and writes the states.
     pub states: Arc<SharePersister>,
     /// Writes dead letters.
-    pub letters: LetterWriter,
+    pub letters: DeadLetterWriter,
     /// The clock of the state machines.
     pub clock: SteadyClock,
     /// The clock of the log's timestamps.

@@ -8,7 +8,7 @@ use milena_client::error::ClientError;
 use milena_client::producer::{NewRecord, Producer, ProducerOptions};
 use milena_cluster::configs::topic_keys;
 use milena_cluster::controller::topics::NewTopic;
-use milena_cluster::share::letter_route::LetterRoute;
+use milena_cluster::share::letter_route::DeadLetterRoute;
 use milena_cluster::share::partition::DeadLetters;
 use milena_cluster::share::state::SharePartitionKey;
 use milena_protocol::codec::Text;
@@ -20,7 +20,7 @@ use super::letter_records::GivenUpRecord;
 use crate::drivers::active_controller::ActiveController;
 use crate::peers::BrokerConnector;
 use crate::system::entropy::new_uuid;
-use crate::telemetry::state::LetterCounts;
+use crate::telemetry::state::DeadLetterCounts;
 
 /// How long delivery of a dead-letter record is retried before the share partition starts over.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(15);
@@ -29,25 +29,25 @@ const DELIVERY_TIMEOUT: Duration = Duration::from_secs(15);
 const MAX_COUNTED_GROUPS: usize = 1_000;
 
 /// Writes dead letters.
-pub struct LetterWriter {
+pub struct DeadLetterWriter {
     controller: Arc<ActiveController>,
     network: BrokerConnector,
     /// `None` until the first write, and after an error.
     producer: Mutex<Option<Arc<Producer>>>,
-    counts: parking_lot::Mutex<BTreeMap<Text, LetterCounts>>,
+    counts: parking_lot::Mutex<BTreeMap<Text, DeadLetterCounts>>,
 }
 
 /// The source and destination of dead-letter records.
-pub(super) struct LetterAddress<'a> {
+pub(super) struct DeadLetterAddress<'a> {
     /// The share partition.
     pub(super) from: &'a SharePartitionKey,
     /// The name of its topic.
     pub(super) topic: &'a str,
     /// The dead-letter topic.
-    pub(super) route: &'a LetterRoute,
+    pub(super) route: &'a DeadLetterRoute,
 }
 
-impl LetterWriter {
+impl DeadLetterWriter {
     /// Creates a writer that connects on first use.
     #[must_use]
     pub fn new(controller: Arc<ActiveController>, network: BrokerConnector) -> Self {
@@ -56,7 +56,7 @@ impl LetterWriter {
 
     /// The counts of each group since the start.
     #[must_use]
-    pub fn counts(&self) -> Vec<(String, LetterCounts)> {
+    pub fn counts(&self) -> Vec<(String, DeadLetterCounts)> {
         let counts = self.counts.lock();
         counts.iter().map(|(group, counts)| (group.to_string(), *counts)).collect()
     }
@@ -76,7 +76,7 @@ impl LetterWriter {
     ///
     /// # Errors
     /// Why the controller rejected it.
-    pub(super) async fn create_topic(&self, route: &LetterRoute) -> Result<(), String> {
+    pub(super) async fn create_topic(&self, route: &DeadLetterRoute) -> Result<(), String> {
         let key = topic_keys::ERRORS_DEADLETTERQUEUE_GROUP_ENABLE.name();
         let kind = topic_keys::MESSAGE_TIMESTAMP_TYPE.name();
         let topic = NewTopic {
@@ -102,7 +102,7 @@ impl LetterWriter {
     /// written, and the error that stopped it.
     pub(super) async fn write(
         &self,
-        address: &LetterAddress<'_>,
+        address: &DeadLetterAddress<'_>,
         letters: &DeadLetters,
         records: &[GivenUpRecord],
     ) -> (usize, Result<(), ClientError>) {
@@ -113,7 +113,7 @@ impl LetterWriter {
 
     async fn try_write(
         &self,
-        address: &LetterAddress<'_>,
+        address: &DeadLetterAddress<'_>,
         letters: &DeadLetters,
         records: &[GivenUpRecord],
     ) -> (usize, Result<(), ClientError>) {
@@ -176,7 +176,7 @@ impl LetterWriter {
 }
 
 fn letter(
-    LetterAddress { from, topic, route }: &LetterAddress<'_>,
+    DeadLetterAddress { from, topic, route }: &DeadLetterAddress<'_>,
     letters: &DeadLetters,
     record: &GivenUpRecord,
     has_copy: bool,

@@ -7,14 +7,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_cluster::metadata::image::MetadataImage;
-use milena_cluster::share::letter_route::{LetterFault, LetterRoute, letter_route};
+use milena_cluster::share::letter_route::{DeadLetterRoute, DeadLetterRouteError, letter_route};
 use milena_cluster::share::partition::{DeadLetters, ShareInput};
 use milena_protocol::ids::Offset;
 use milena_storage::{ReadError, ReadLimit};
 use tokio::time::{Instant, timeout_at};
 
 use super::letter_records::given_up_records;
-use super::letter_writer::LetterAddress;
+use super::letter_writer::DeadLetterAddress;
 use super::partition::LiveSharePartition;
 use crate::diagnosis::HeldLetters;
 
@@ -56,13 +56,16 @@ impl LiveSharePartition {
         *held_by = why;
     }
 
-    fn route(&self, image: &MetadataImage) -> Result<Option<LetterRoute>, LetterFault> {
+    fn route(
+        &self,
+        image: &MetadataImage,
+    ) -> Result<Option<DeadLetterRoute>, DeadLetterRouteError> {
         letter_route(&self.context().resolver(image), &self.key().group)
     }
 
     /// Returns the dead-letter route, or `None` if the group no longer uses dead letters. Waits for
     /// a while if the topic is unusable, and creates it if allowed.
-    async fn usable_route(&self) -> Result<Option<LetterRoute>, String> {
+    async fn usable_route(&self) -> Result<Option<DeadLetterRoute>, String> {
         let deadline = Instant::now() + PATIENCE;
         let metadata = &self.context().metadata;
         loop {
@@ -86,7 +89,7 @@ impl LiveSharePartition {
     /// Writes the dead-letter records in order. `end` is the offset below which all are written.
     async fn write_all(
         &self,
-        route: &LetterRoute,
+        route: &DeadLetterRoute,
         letters: &[DeadLetters],
         end: &mut Offset,
     ) -> Result<(), String> {
@@ -94,7 +97,7 @@ impl LiveSharePartition {
         let image = self.context().metadata.image_owned();
         let topic = image.topic_by_id(from.topic_id).map(|topic| topic.name().to_string());
         let topic = topic.unwrap_or_else(|| from.topic_id.to_string());
-        let address = LetterAddress { from, topic: &topic, route };
+        let address = DeadLetterAddress { from, topic: &topic, route };
         for letters in letters {
             let mut at = letters.span.start;
             while at < letters.span.end {

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use milena_cluster::share::partition::{
-    AcknowledgeId, Acknowledgement, AcquireMode, AcquiredRange, Acquisition, ShareInput,
-    ShareOutput, SharePartition, ShareSettings, ShareWish,
+    AcknowledgeId, Acknowledgement, AcquireMode, AcquireRequest, AcquiredRange, Acquisition,
+    ShareInput, ShareOutput, SharePartition, ShareSettings,
 };
 use milena_cluster::share::state::{SharePartitionKey, ShareStateChange};
 use milena_protocol::codec::Text;
@@ -147,7 +147,7 @@ impl LiveSharePartition {
     /// NOT_LEADER_OR_FOLLOWER, or why the log cannot be read.
     pub async fn acquire(
         self: &Arc<Self>,
-        wish: &ShareWish,
+        wish: &AcquireRequest,
         limits: ShareFetchLimits,
     ) -> Result<AcquiredRecords, ErrorCode> {
         loop {

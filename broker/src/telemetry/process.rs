@@ -9,7 +9,7 @@ use rustix::time::{ClockId, clock_gettime};
 
 /// The metrics that Prometheus calls `process_…`.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct ProcessFigures {
+pub struct ProcessMetrics {
     /// Processor time of all threads.
     pub cpu: Duration,
     /// Resident memory.
@@ -36,7 +36,7 @@ pub struct ProcessFigures {
     pub free_bytes: Option<u64>,
 }
 
-impl ProcessFigures {
+impl ProcessMetrics {
     /// Reads the current values.
     #[must_use]
     pub fn read() -> Self {
@@ -89,7 +89,7 @@ mod tests {
     #[test]
     #[cfg(target_os = "linux")]
     fn linux_has_all_figures() {
-        let figures = ProcessFigures::read();
+        let figures = ProcessMetrics::read();
         assert!(figures.resident_bytes.unwrap() > 100_000);
         assert!(figures.virtual_bytes >= figures.resident_bytes);
         assert!(figures.open_descriptors.unwrap() >= 3);

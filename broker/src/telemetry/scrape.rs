@@ -25,7 +25,7 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
 
 use super::metrics::{ApiCounts, DURATION_BOUNDS_US, Metrics, MonotonicCounter, TopicCounts};
-use super::process::ProcessFigures;
+use super::process::ProcessMetrics;
 use super::state::NodeState;
 
 pub use format::ExpositionFormat;
@@ -38,7 +38,7 @@ impl Metrics {
     }
 
     fn collector(&self, state: NodeState) -> MetricsCollector {
-        let process = ProcessFigures::read();
+        let process = ProcessMetrics::read();
         MetricsCollector { metrics: self.clone(), state, process, idle: self.idle_ratio() }
     }
 }
@@ -56,7 +56,7 @@ fn text_of(collector: impl Collector, format: ExpositionFormat) -> String {
 struct MetricsCollector {
     metrics: Metrics,
     state: NodeState,
-    process: ProcessFigures,
+    process: ProcessMetrics,
     idle: f64,
 }
 

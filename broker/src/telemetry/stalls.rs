@@ -4,12 +4,12 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-use crate::text::duration::shown_duration;
+use crate::text::duration::format_duration;
 
 /// Past stalls that are remembered.
 const MAX_PAST: usize = 30;
 /// The maximum number of current stalls to report.
-const MAX_TOLD: usize = 20;
+const MAX_REPORTED_STALLS: usize = 20;
 /// The timeout for acquiring the list's lock.
 const PATIENCE: Duration = Duration::from_millis(200);
 
@@ -32,7 +32,7 @@ impl Stall {
     #[must_use]
     pub fn told(&self, lasted: Duration) -> String {
         if self.lasts {
-            format!("{}, for {}", self.what, shown_duration(lasted))
+            format!("{}, for {}", self.what, format_duration(lasted))
         } else {
             self.what.clone()
         }
@@ -79,7 +79,7 @@ impl StallBoard {
     #[must_use]
     pub fn now(&self) -> Vec<String> {
         let Some(stalls) = self.0.try_lock_for(PATIENCE) else { return Vec::new() };
-        let now = stalls.now.iter().take(MAX_TOLD);
+        let now = stalls.now.iter().take(MAX_REPORTED_STALLS);
         now.map(|stall| stall.told(stall.since.elapsed())).collect()
     }
 

@@ -11,7 +11,7 @@ use crate::diagnosis::{PartitionHealth, ReplicaLosses};
 
 /// How many dead letters of a group this broker has written.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct LetterCounts {
+pub struct DeadLetterCounts {
     /// The number of dead-letter records written.
     pub records: u64,
     /// The number of write attempts.
@@ -67,7 +67,7 @@ pub struct NodeState {
     /// The groups that this node coordinates.
     pub groups: GroupsState,
     /// The dead letters of share groups that this node has written.
-    pub dead_letters: Vec<(String, LetterCounts)>,
+    pub dead_letters: Vec<(String, DeadLetterCounts)>,
     /// How often and for how long clients were throttled.
     pub throttle_totals: Vec<ThrottleTotals>,
     /// The clients that were throttled in the last minute.

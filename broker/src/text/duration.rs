@@ -4,7 +4,7 @@ use std::time::Duration;
 
 /// Formats a duration in its largest unit, rounded down: `45 s`, `3 min`, `5 h` or `2 days`.
 #[must_use]
-pub fn shown_duration(span: Duration) -> String {
+pub fn format_duration(span: Duration) -> String {
     match span.as_secs() {
         seconds @ ..60 => format!("{seconds} s"),
         seconds @ ..3_600 => format!("{} min", seconds / 60),
@@ -21,7 +21,7 @@ mod tests {
     fn spans_have_one_unit() {
         let cases = [(0, "0 s"), (59, "59 s"), (60, "1 min"), (7_199, "1 h"), (172_800, "2 days")];
         for (seconds, expected) in cases {
-            assert_eq!(shown_duration(Duration::from_secs(seconds)), expected);
+            assert_eq!(format_duration(Duration::from_secs(seconds)), expected);
         }
     }
 }

@@ -70,7 +70,7 @@ const RIGHTS: [(AclResourceType, &[AclOperation]); 6] = {
     ]
 };
 
-fn all_rights() -> impl Iterator<Item = Right> {
+fn all_permissions() -> impl Iterator<Item = Right> {
     RIGHTS.into_iter().flat_map(|(resource, operations)| {
         operations.iter().map(move |operation| (*operation, resource))
     })
@@ -314,7 +314,7 @@ fn faults(
 #[test]
 fn each_api_needs_the_documented_rights_and_no_others() {
     let node = RunningNode::start();
-    for right in all_rights() {
+    for right in all_permissions() {
         node.allow(&user_with(right), &[right]);
     }
     let mut fixture = Fixture { existing: prepare(&node), unused: 0 };
@@ -341,7 +341,7 @@ fn each_api_needs_the_documented_rights_and_no_others() {
             if before != after {
                 found.push(format!("changes something without a right: {before} {after}"));
             }
-            for right in all_rights() {
+            for right in all_permissions() {
                 let user = user_with(right);
                 found.extend(faults(&node, case, &mut fixture, (&user, &[right])));
             }

@@ -114,7 +114,11 @@ pub fn run(arguments: &Check, out: &mut impl Write) -> Result<(), CliError> {
             rights.extend(arguments.rights(&rules, &index, principal, *resource));
         }
     }
-    if arguments.json { write_rights_json(&rights, out) } else { write_rights(&rights, out) }
+    if arguments.json {
+        write_permissions_json(&rights, out)
+    } else {
+        write_permissions(&rights, out)
+    }
 }
 
 impl Check {
@@ -168,7 +172,7 @@ fn index(entries: &[Acl]) -> AclIndex {
     index
 }
 
-fn write_rights(rights: &[CheckedRight<'_>], out: &mut impl Write) -> Result<(), CliError> {
+fn write_permissions(rights: &[CheckedRight<'_>], out: &mut impl Write) -> Result<(), CliError> {
     if rights.is_empty() {
         writeln!(out, "no user may do anything there; `milena acl add` allows it")?;
         return Ok(());
@@ -190,7 +194,10 @@ fn write_rights(rights: &[CheckedRight<'_>], out: &mut impl Write) -> Result<(),
     Ok(table.write("", out)?)
 }
 
-fn write_rights_json(rights: &[CheckedRight<'_>], out: &mut impl Write) -> Result<(), CliError> {
+fn write_permissions_json(
+    rights: &[CheckedRight<'_>],
+    out: &mut impl Write,
+) -> Result<(), CliError> {
     let rights = rights.iter().map(|right| {
         json!({
             "principal": right.principal,

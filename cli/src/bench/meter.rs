@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use hdrhistogram::Histogram;
 use tokio::task::AbortHandle;
 
-use crate::output::{shown_bytes, shown_count};
+use crate::output::{format_bytes, format_count};
 
 /// The highest recorded latency, in microseconds. Higher values are clamped to it.
 const MAX_LATENCY_US: u64 = 120_000_000;
@@ -153,8 +153,8 @@ fn line(began: Instant, count: u64, bytes: u64, meter: &BenchMeter) -> String {
     let mut line = format!(
         "{:>4} s  {:>11}/s  {:>10}/s",
         began.elapsed().as_secs(),
-        shown_count(count as i64),
-        shown_bytes(bytes as i64)
+        format_count(count as i64),
+        format_bytes(bytes as i64)
     );
     if !recent.is_empty() {
         let ms = |quantile| recent.value_at_quantile(quantile) as f64 / 1e3;

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::meter::BenchMeter;
 use super::usage::ProcessUsage;
-use crate::output::{CliError, shown_bytes, shown_count, write_json};
+use crate::output::{CliError, format_bytes, format_count, write_json};
 use crate::table::Table;
 
 /// The reported percentiles.
@@ -75,17 +75,17 @@ impl BenchReport {
 
     /// Prints the report as text.
     pub fn write(&self, out: &mut impl Write) -> Result<(), CliError> {
-        let rate = shown_count(self.per_second(self.count) as i64);
-        let bytes = shown_bytes(self.per_second(self.bytes) as i64);
+        let rate = format_count(self.per_second(self.count) as i64);
+        let bytes = format_bytes(self.per_second(self.bytes) as i64);
         writeln!(
             out,
             "{} {} in {:.2} s: {rate}/s, {bytes}/s",
-            shown_count(self.count as i64),
+            format_count(self.count as i64),
             self.what,
             self.elapsed.as_secs_f64()
         )?;
         if self.failed > 0 {
-            writeln!(out, "{} failed", shown_count(self.failed as i64))?;
+            writeln!(out, "{} failed", format_count(self.failed as i64))?;
         }
         if !self.waits.is_empty() {
             let mut table = Table::new(&[self.wait, ">ms"]);
@@ -106,7 +106,7 @@ impl BenchReport {
                 self.cpu_us_each(broker),
                 self.what,
                 self.cpu_seconds_per_gib(broker),
-                shown_bytes(broker.rss_bytes as i64)
+                format_bytes(broker.rss_bytes as i64)
             )?;
         }
         Ok(())

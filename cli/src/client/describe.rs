@@ -7,7 +7,7 @@ use milena_broker::telemetry::client_metrics::{ClientDetails, ReportedValue, mer
 use milena_broker::telemetry::observations::CLIENT_KEY;
 use milena_client::admin::Admin;
 
-use super::known::{ask, shown_age};
+use super::known::{ask, format_age};
 use crate::connect::{Connect, block_on};
 use crate::output::{CliError, write_json};
 use crate::table::{Table, printable};
@@ -60,7 +60,7 @@ fn write(client: &ClientDetails, out: &mut impl Write) -> Result<(), CliError> {
         ("library", format!("{} {}", summary.software_name, summary.software_version)),
     ];
     rows.extend(attributes.iter().map(|(name, value)| (name.as_str(), value.clone())));
-    rows.push(("reported", shown_age(summary.age_ms.unwrap_or(0))));
+    rows.push(("reported", format_age(summary.age_ms.unwrap_or(0))));
     let width = rows.iter().map(|(name, _)| name.chars().count()).max().unwrap_or(0);
     for (name, value) in rows {
         writeln!(out, "{:<width$}  {}", printable(name.to_owned()), printable(value))?;

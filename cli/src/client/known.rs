@@ -6,7 +6,7 @@ use milena_client::ClientError;
 use milena_client::admin::Admin;
 use serde::de::DeserializeOwned;
 
-use crate::all_brokers::{BrokerResponses, ask_all};
+use crate::all_brokers::{BrokerResponses, query_all_brokers};
 use crate::output::CliError;
 use crate::time::shown;
 
@@ -16,7 +16,7 @@ pub async fn ask<T: DeserializeOwned + Default>(
     admin: &Admin,
     key: &str,
 ) -> Result<BrokerResponses<T>, CliError> {
-    ask_all(admin, async |node_id| {
+    query_all_brokers(admin, async |node_id| {
         let known = admin.broker_setting(node_id, key).await?;
         Ok::<T, ClientError>(
             known.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default(),
@@ -26,7 +26,7 @@ pub async fn ask<T: DeserializeOwned + Default>(
 }
 
 /// Formats the age of metrics.
-pub fn shown_age(age_ms: u64) -> String {
+pub fn format_age(age_ms: u64) -> String {
     match age_ms / 1000 {
         0 => "now".to_owned(),
         seconds => format!("{} ago", shown(Duration::from_secs(seconds))),

@@ -7,7 +7,7 @@ use milena_broker::telemetry::client_metrics::{ClientSummary, connected_clients}
 use milena_broker::telemetry::observations::CLIENTS_KEY;
 use milena_client::admin::Admin;
 
-use super::known::{ask, shown_age};
+use super::known::{ask, format_age};
 use crate::connect::{Connect, block_on};
 use crate::output::{CliError, write_json};
 use crate::table::Table;
@@ -52,18 +52,18 @@ pub fn run(arguments: &List, out: &mut impl Write) -> Result<(), CliError> {
             client.group_id.clone().unwrap_or_default(),
             client.address.clone(),
             format!("{} {}", client.software_name, client.software_version),
-            client.age_ms.map_or("–".to_owned(), |_| shown_ms(figures.wait_ms())),
-            figures.throttle_time_ms.map_or("–".to_owned(), shown_ms),
+            client.age_ms.map_or("–".to_owned(), |_| format_ms(figures.wait_ms())),
+            figures.throttle_time_ms.map_or("–".to_owned(), format_ms),
             slowest.map_or("–".to_owned(), |broker| {
-                format!("{}: {}", broker.broker_id, shown_ms(broker.latency_ms))
+                format!("{}: {}", broker.broker_id, format_ms(broker.latency_ms))
             }),
-            client.age_ms.map_or("no metrics".to_owned(), shown_age),
+            client.age_ms.map_or("no metrics".to_owned(), format_age),
         ]);
     }
     table.write("", out)?;
     whole
 }
 
-fn shown_ms(millis: f64) -> String {
+fn format_ms(millis: f64) -> String {
     format!("{millis:.1} ms")
 }

@@ -5,7 +5,7 @@ use milena_client::ClientError;
 use milena_client::admin::Admin;
 use milena_protocol::ids::NodeId;
 
-use crate::all_brokers::{BrokerResponses, ask_all, ask_each};
+use crate::all_brokers::{BrokerResponses, query_all_brokers, query_each_broker};
 use crate::connect::Connect;
 use crate::output::CliError;
 use milena_broker::text::node_ids::join_ids;
@@ -53,9 +53,9 @@ impl SelectedBrokers {
         match self.one() {
             Some(node_id) => {
                 check_known(admin, node_id).await?;
-                ask_each(std::iter::once(node_id), ask).await
+                query_each_broker(std::iter::once(node_id), ask).await
             }
-            None => ask_all(admin, ask).await,
+            None => query_all_brokers(admin, ask).await,
         }
     }
 }

@@ -10,7 +10,7 @@ use milena_protocol::ids::NodeId;
 use serde_json::json;
 
 use crate::connect::{Connect, block_on};
-use crate::output::{CliError, counted, print_failure, shown_bytes, write_json};
+use crate::output::{CliError, counted, format_bytes, print_failure, write_json};
 use milena_broker::migration::{
     MigrationObserver, PlacementGoal, ReplicaMigration, ReplicationThrottle,
 };
@@ -113,7 +113,7 @@ impl MigrationObserver for ProgressReporter<'_> {
     /// Reports the bytes left to copy.
     async fn report(&mut self, admin: &Admin, line: &str, under_way: &[Reassignment]) {
         if self.out.is_some() && self.told_at.elapsed() >= REPORT_INTERVAL {
-            let bytes = shown_bytes(admin.bytes_to_copy(under_way).await);
+            let bytes = format_bytes(admin.bytes_to_copy(under_way).await);
             self.tell(&format!("{line}, {bytes} to copy"));
             self.told_at = Instant::now();
         }

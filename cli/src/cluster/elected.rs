@@ -25,7 +25,7 @@ pub fn summarize_partitions(places: &[TopicPartition]) -> Option<String> {
 }
 
 /// Converts a partition to JSON.
-pub fn place_json((topic, partition): &TopicPartition) -> Value {
+pub fn topic_partition_json((topic, partition): &TopicPartition) -> Value {
     json!({ "topic": topic, "partition": partition.0 })
 }
 
@@ -50,7 +50,7 @@ pub fn report_elections(
                 "message": refused.message })
         };
         let told = json!({
-            "elected": changed.iter().map(place_json).collect::<Vec<_>>(),
+            "elected": changed.iter().map(topic_partition_json).collect::<Vec<_>>(),
             "failed": failed.iter().map(failure).collect::<Vec<_>>(),
         });
         write_json(&told, &mut &mut *out)?;

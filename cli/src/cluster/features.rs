@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::arguments::ClusterArguments;
 use super::voters::KRAFT_VERSION;
-use crate::all_brokers::ask_all;
+use crate::all_brokers::query_all_brokers;
 use crate::connect::block_on;
 use crate::outage::await_controller;
 use crate::output::{CliError, write_json};
@@ -114,7 +114,7 @@ async fn supported_features(
         let connection = admin.client().broker(node_id).await?;
         Ok::<_, ClientError>(connection.features().to_vec())
     };
-    let parts = ask_all(admin, features).await?;
+    let parts = query_all_brokers(admin, features).await?;
     let mut common: BTreeMap<String, (Feature, usize)> = BTreeMap::new();
     for feature in parts.responses.iter().flat_map(|(_, features)| features) {
         let known = common.entry(feature.name.clone()).or_insert_with(|| (feature.clone(), 0));

@@ -32,7 +32,7 @@ use milena_cluster::transaction::TransactionState;
 /// The maximum number of topics in one request for settings.
 const TOPICS_AT_ONCE: usize = 500;
 /// The maximum number of affected items listed for a finding.
-const MAX_NAMED_PLACES: usize = 5;
+const MAX_LISTED_ITEMS: usize = 5;
 /// The setting for how many in-sync replicas a write needs.
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 /// The timeout for a response from a broker or from the leader of the metadata quorum.
@@ -376,7 +376,7 @@ fn few_voters(count: usize) -> &'static str {
 /// Formats the first few items affected by a finding, to print after its kind.
 fn shown(finding: &Finding) -> String {
     let mut shown: Vec<&str> =
-        finding.which.iter().take(MAX_NAMED_PLACES).map(String::as_str).collect();
+        finding.which.iter().take(MAX_LISTED_ITEMS).map(String::as_str).collect();
     if shown.is_empty() {
         return String::new();
     }

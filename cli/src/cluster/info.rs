@@ -10,10 +10,10 @@ use milena_protocol::ids::NodeId;
 use serde_json::{Value, json};
 
 use super::{features, quorum};
-use crate::all_brokers::ask_each;
+use crate::all_brokers::query_each_broker;
 use crate::connect::{Connect, block_on};
 use crate::outage::{self, ControllerOutage, await_controller};
-use crate::output::{CliError, counted, shown_bytes, shown_count, write_json};
+use crate::output::{CliError, counted, format_bytes, format_count, write_json};
 use crate::table::Table;
 
 /// The arguments of `milena cluster info`.
@@ -112,7 +112,7 @@ impl ClusterReport {
         writeln!(
             out,
             "topics      {} with {}, {} without a leader, {} under-replicated",
-            shown_count(self.topics as i64),
+            format_count(self.topics as i64),
             counted(self.partitions, "partition"),
             self.leaderless,
             self.under_replicated
@@ -131,7 +131,7 @@ impl ClusterReport {
                 self.state(broker).to_owned(),
                 load.map_or(0, |load| load.leaders).to_string(),
                 load.map_or(0, |load| load.replicas).to_string(),
-                shown_bytes(load.and_then(|load| load.bytes).unwrap_or(-1)),
+                format_bytes(load.and_then(|load| load.bytes).unwrap_or(-1)),
             ]);
         }
         writeln!(out)?;
@@ -200,7 +200,7 @@ async fn sizes(
         Err(ClientError::Refused { .. }) => Ok(None),
         Err(error) => Err(error),
     };
-    let parts = ask_each(active.map(|broker| broker.node_id), size).await?;
+    let parts = query_each_broker(active.map(|broker| broker.node_id), size).await?;
     let told = parts.responses.into_iter().filter_map(|(node_id, bytes)| Some((node_id, bytes?)));
     Ok((told.collect(), parts.failures.into_iter().map(|(node_id, _)| node_id).collect()))
 }

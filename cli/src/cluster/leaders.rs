@@ -13,7 +13,7 @@ use milena_protocol::ids::{NodeId, PartitionIndex};
 use serde_json::json;
 
 use super::arguments::ClusterArguments;
-use super::elected::{SelectedTopic, place_json, report_elections, summarize_partitions};
+use super::elected::{SelectedTopic, report_elections, summarize_partitions, topic_partition_json};
 use super::unclean::{self, Unclean};
 use crate::connect::block_on;
 use crate::outage::await_controller;
@@ -178,8 +178,8 @@ async fn show(admin: &Admin, json: bool, out: &mut impl Write) -> Result<(), Cli
         };
         let told = json!({
             "brokers": shares.iter().map(broker).collect::<Vec<_>>(),
-            "led_by_others": elsewhere.iter().map(place_json).collect::<Vec<_>>(),
-            "without_leader": leaderless.iter().map(place_json).collect::<Vec<_>>(),
+            "led_by_others": elsewhere.iter().map(topic_partition_json).collect::<Vec<_>>(),
+            "without_leader": leaderless.iter().map(topic_partition_json).collect::<Vec<_>>(),
         });
         return Ok(write_json(&told, out)?);
     }

@@ -5,7 +5,7 @@ use std::io::Write;
 use milena_client::admin::{QuorumReplica, QuorumStatus};
 use serde_json::{Value, json};
 
-use crate::output::{CliError, shown_count};
+use crate::output::{CliError, format_count};
 use crate::table::Table;
 
 /// Prints the voters and observers as a table.
@@ -15,7 +15,7 @@ pub fn write(quorum: &QuorumStatus, out: &mut impl Write) -> Result<(), CliError
         "quorum      leader {} in epoch {}, committed up to {}",
         quorum.leader_id,
         quorum.leader_epoch,
-        shown_count(quorum.high_watermark.0)
+        format_count(quorum.high_watermark.0)
     )?;
     let titles = [">NODE", "ROLE", "ADDRESS", "DIRECTORY", ">END OFFSET", ">LAG"];
     let mut table = Table::new(&titles);
@@ -31,8 +31,8 @@ pub fn write(quorum: &QuorumStatus, out: &mut impl Write) -> Result<(), CliError
             role.to_owned(),
             address.unwrap_or_else(|| "–".to_owned()),
             replica.directory_id.to_string(),
-            shown_count(replica.log_end_offset.0),
-            shown_count(quorum.lag(replica)),
+            format_count(replica.log_end_offset.0),
+            format_count(quorum.lag(replica)),
         ]);
     }
     Ok(table.write("", out)?)

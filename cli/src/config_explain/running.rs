@@ -7,7 +7,7 @@ use milena_client::admin::{Admin, ConfigSource, Resource};
 use milena_protocol::ids::NodeId;
 use serde::Serialize;
 
-use crate::all_brokers::ask_all;
+use crate::all_brokers::query_all_brokers;
 use crate::connect::{Connect, block_on};
 use crate::output::CliError;
 use crate::setting::{set_where, shown_value};
@@ -38,7 +38,7 @@ impl ClusterValues {
             let of_broker = async |node_id: NodeId| {
                 admin.describe_configs(&Resource::Broker(node_id), false).await
             };
-            let parts = ask_all(&admin, of_broker).await?;
+            let parts = query_all_brokers(&admin, of_broker).await?;
             parts.ensure_complete("its value is missing")?;
             let mut values: BTreeMap<(String, &'static str), Vec<i32>> = BTreeMap::new();
             for (node_id, entries) in &parts.responses {

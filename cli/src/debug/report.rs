@@ -12,7 +12,7 @@ use super::findings::findings;
 use super::names::NameStyle;
 use super::process::ProcessReport;
 use super::stacks::CommonStack;
-use crate::output::shown_bytes;
+use crate::output::format_bytes;
 use crate::table::Table;
 
 /// The maximum number of connections with unsent or unread bytes to list.
@@ -76,14 +76,14 @@ impl ReportStyle {
             "\nProcess {pid}\n  command      {command}\n  this program {version}, {kernel}"
         )?;
         for (name, value) in &process.memory {
-            writeln!(out, "  {name:<12} {}", shown_bytes(*value))?;
+            writeln!(out, "  {name:<12} {}", format_bytes(*value))?;
         }
         let (open, limit) = process.files;
         writeln!(out, "  open files   {open} of {limit}")?;
         writeln!(out, "\nData directories")?;
         for directory in &process.directories {
             let (free, total) = directory.space;
-            let space = format!("{} free of {}", shown_bytes(free), shown_bytes(total));
+            let space = format!("{} free of {}", format_bytes(free), format_bytes(total));
             let path = directory.path.to_string_lossy();
             let path = self.names.write(&Name(NameKind::Path, &path).to_string());
             let requests = match directory.under_way {

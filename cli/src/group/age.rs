@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// Formats an age in its two largest units: `3 h 12 min`.
-pub fn shown_age(age: Duration) -> String {
+pub fn format_age(age: Duration) -> String {
     let seconds = age.as_secs();
     let (minutes, hours, days) = (seconds / 60, seconds / 3600, seconds / 86_400);
     match (days, hours, minutes) {
@@ -29,7 +29,7 @@ mod tests {
             (11_520_000, "3 h 12 min"),
             (442_800_000, "5 d 3 h"),
         ] {
-            assert_eq!(shown_age(Duration::from_millis(milliseconds)), shown);
+            assert_eq!(format_age(Duration::from_millis(milliseconds)), shown);
         }
     }
 }

@@ -11,12 +11,12 @@ use milena_client::admin::{Admin, DescribedGroup, StreamsGroup, TopicPartition};
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp};
 use serde_json::json;
 
-use super::age::shown_age;
+use super::age::format_age;
 use super::tasks;
 use crate::connect::{Connect, block_on};
 use crate::observations::observations;
 use crate::offsets::{OffsetRange, partition_ends};
-use crate::output::{CliError, counted, shown_count, write_json};
+use crate::output::{CliError, counted, format_count, write_json};
 use crate::table::Table;
 use milena_broker::diagnosis::HeldLetters;
 use milena_broker::system::clock::WallClock;
@@ -124,7 +124,7 @@ pub fn run(arguments: &Describe, out: &mut impl Write) -> Result<(), CliError> {
         counted(group.members.len(), "member"),
         group.coordinator,
         counted(usize::try_from(lag).unwrap_or(0), "record"),
-        behind.map(|age| format!(", the oldest {} old", shown_age(age))).unwrap_or_default()
+        behind.map(|age| format!(", the oldest {} old", format_age(age))).unwrap_or_default()
     )?;
     for HeldLetters { records, why } in &held {
         let records = counted(usize::try_from(*records).unwrap_or(0), "record");
@@ -146,7 +146,7 @@ pub fn run(arguments: &Describe, out: &mut impl Write) -> Result<(), CliError> {
         writeln!(out)?;
         let mut table =
             Table::new(&["TOPIC", ">PARTITION", ">NEXT", ">END", ">LAG", ">BEHIND", "READ BY"]);
-        let shown = |count: Option<i64>| count.map_or("–".to_owned(), shown_count);
+        let shown = |count: Option<i64>| count.map_or("–".to_owned(), format_count);
         for one in &progress {
             table.row([
                 one.place.0.clone(),
@@ -154,7 +154,7 @@ pub fn run(arguments: &Describe, out: &mut impl Write) -> Result<(), CliError> {
                 shown(one.committed.map(|offset| offset.0)),
                 shown(one.end()),
                 shown(one.lag()),
-                one.behind.map_or("–".to_owned(), shown_age),
+                one.behind.map_or("–".to_owned(), format_age),
                 one.member.clone().unwrap_or_default(),
             ]);
         }

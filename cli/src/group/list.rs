@@ -7,7 +7,7 @@ use clap::Args;
 use milena_client::admin::{Admin, ListedGroup};
 use serde_json::json;
 
-use crate::all_brokers::ask_all;
+use crate::all_brokers::query_all_brokers;
 use crate::connect::{Connect, block_on};
 use crate::output::{CliError, write_json};
 use crate::table::Table;
@@ -25,7 +25,7 @@ pub struct List {
 pub fn run(arguments: &List, out: &mut impl Write) -> Result<(), CliError> {
     let parts = block_on(async {
         let admin = Admin::new(arguments.connect.client().await?);
-        ask_all(&admin, async |node_id| admin.groups_of(node_id).await).await
+        query_all_brokers(&admin, async |node_id| admin.groups_of(node_id).await).await
     })?;
     let groups: BTreeSet<&ListedGroup> =
         parts.responses.iter().flat_map(|(_, groups)| groups).collect();

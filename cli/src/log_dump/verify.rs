@@ -10,7 +10,7 @@ use milena_protocol::ids::PartitionIndex;
 use milena_storage::{DamagedRange, LogVerifier, VerifiedLog, verify_snapshot};
 use serde_json::{Value, json};
 
-use crate::output::{CliError, counted, shown_bytes, write_json};
+use crate::output::{CliError, counted, format_bytes, write_json};
 use crate::table::Table;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
@@ -148,7 +148,7 @@ fn show(verified: &[(VerifiedLog, LogPath)], out: &mut impl Write) -> io::Result
     }
     let segments = counted(verified.iter().map(|(result, _)| result.segments).sum(), "segment");
     let bytes: u64 = verified.iter().map(|(result, _)| result.bytes).sum();
-    let (logs, bytes) = (counted(verified.len(), "log"), shown_bytes(bytes.cast_signed()));
+    let (logs, bytes) = (counted(verified.len(), "log"), format_bytes(bytes.cast_signed()));
     if damaged == 0 {
         return writeln!(out, "{logs}, {segments}, {bytes}: no damage");
     }
@@ -172,7 +172,7 @@ impl Progress {
         self.bytes += bytes;
         if self.shown_at.is_some_and(|at| at.elapsed() >= PROGRESS_INTERVAL) {
             self.shown_at = Some(Instant::now());
-            let bytes = shown_bytes(self.bytes.cast_signed());
+            let bytes = format_bytes(self.bytes.cast_signed());
             let _ = write!(io::stderr(), "\r\x1b[K{done} of {count} logs, {bytes}");
         }
     }

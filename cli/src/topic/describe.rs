@@ -10,10 +10,10 @@ use milena_client::metadata::{Partition, Topic};
 use milena_protocol::ids::{NodeId, Offset, PartitionIndex};
 use serde_json::{Value, json};
 
-use crate::all_brokers::ask_each;
+use crate::all_brokers::query_each_broker;
 use crate::connect::{Connect, block_on};
 use crate::offsets::{OffsetRange, PartitionEnds, partition_ends};
-use crate::output::{CliError, of_one_broker, shown_bytes, shown_count, write_json};
+use crate::output::{CliError, format_bytes, format_count, of_one_broker, write_json};
 use crate::setting::shown_value;
 use crate::table::Table;
 
@@ -84,8 +84,8 @@ impl TopicDescription {
         let total = known.map(|ends| ends.end.0 - ends.first.0).sum();
         writeln!(out, "topic     {}", self.topic.name)?;
         writeln!(out, "id        {}", self.topic.id)?;
-        writeln!(out, "offsets   {} between first and end", shown_count(total))?;
-        writeln!(out, "size      {}", shown_bytes(self.sizes.values().sum()))?;
+        writeln!(out, "offsets   {} between first and end", format_count(total))?;
+        writeln!(out, "size      {}", format_bytes(self.sizes.values().sum()))?;
         for (index, entry) in self.configs.iter().enumerate() {
             let title = if index == 0 { "settings" } else { "" };
             let value = shown_value(entry);
@@ -101,7 +101,7 @@ impl TopicDescription {
         let mut table = Table::new(&titles);
         for partition in &self.topic.partitions {
             let offset = |pick: fn(OffsetRange) -> Offset| {
-                self.ends(partition).map_or("–".to_owned(), |ends| shown_count(pick(ends).0))
+                self.ends(partition).map_or("–".to_owned(), |ends| format_count(pick(ends).0))
             };
             table.row([
                 partition.index.to_string(),
@@ -111,7 +111,7 @@ impl TopicDescription {
                 nodes(&partition.isr),
                 offset(|ends| ends.first),
                 offset(|ends| ends.end),
-                shown_bytes(self.sizes.get(&partition.index).copied().unwrap_or(-1)),
+                format_bytes(self.sizes.get(&partition.index).copied().unwrap_or(-1)),
             ]);
         }
         table.write("", out)?;
@@ -195,7 +195,7 @@ async fn sizes(admin: &Admin, topic: &Topic) -> Result<BTreeMap<PartitionIndex, 
     let leaders: BTreeSet<NodeId> =
         topic.partitions.iter().filter_map(|partition| partition.leader).collect();
     let directories = async |leader| Ok(admin.describe_log_dirs(leader).await.unwrap_or_default());
-    let parts = ask_each(leaders.into_iter(), directories).await?;
+    let parts = query_each_broker(leaders.into_iter(), directories).await?;
     let mut sizes = BTreeMap::new();
     for (leader, directories) in parts.responses {
         let replicas = directories.iter().flat_map(|directory| &directory.replicas);

@@ -11,7 +11,7 @@ use serde_json::json;
 
 use crate::connect::{Connect, block_on};
 use crate::offsets::{find_offsets, take_offset};
-use crate::output::{CliError, print_failure, shown_count, write_json};
+use crate::output::{CliError, format_count, print_failure, write_json};
 use crate::table::Table;
 use crate::wait_notice::await_replicas;
 
@@ -60,7 +60,7 @@ pub fn run(arguments: &Trim, out: &mut impl Write) -> Result<(), CliError> {
     if !trimmed.is_empty() {
         let mut table = Table::new(&[">PARTITION", ">FIRST OFFSET NOW"]);
         for (partition, offset) in trimmed {
-            table.row([partition.to_string(), shown_count(offset.0)]);
+            table.row([partition.to_string(), format_count(offset.0)]);
         }
         table.write("", out)?;
     }
@@ -140,7 +140,7 @@ impl Trim {
             // trimmed up to its own end at most.
             (Some(before), _) if self.partition.is_some() => Ok(Some(Offset(before))),
             (Some(before), _) => Ok(Some(end.min(Offset(before)))),
-            (None, Some(_)) => Ok(Some(offset_behind_older(take_offset(found, partition)?, end))),
+            (None, Some(_)) => Ok(Some(offset_after_older(take_offset(found, partition)?, end))),
             (None, None) => Ok(None),
         }
     }
@@ -148,7 +148,7 @@ impl Trim {
 
 /// Returns the offset that follows all records older than a time: that of the first newer record,
 /// or else the end offset looked up earlier.
-fn offset_behind_older(found: Offset, end: Offset) -> Offset {
+fn offset_after_older(found: Offset, end: Offset) -> Offset {
     if found == Offset::NONE { end } else { found }
 }
 
@@ -159,7 +159,7 @@ mod tests {
     /// Even if all records are old, one that is written during the command must survive.
     #[test]
     fn nothing_is_removed_that_was_not_looked_at() {
-        assert_eq!(offset_behind_older(Offset(3), Offset(9)), Offset(3));
-        assert_eq!(offset_behind_older(Offset::NONE, Offset(7)), Offset(7));
+        assert_eq!(offset_after_older(Offset(3), Offset(9)), Offset(3));
+        assert_eq!(offset_after_older(Offset::NONE, Offset(7)), Offset(7));
     }
 }

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use crate::connect::{Connect, block_on};
 use crate::output::{CliError, write_json};
-use crate::time::{now, shown, shown_age};
+use crate::time::{format_age, now, shown};
 
 /// The arguments of `milena txn describe`.
 #[derive(Args, Clone, Debug)]
@@ -52,7 +52,7 @@ fn write(one: &DescribedTransaction, out: &mut impl Write) -> Result<(), CliErro
     writeln!(out, "coordinator  node {}", one.coordinator)?;
     writeln!(out, "timeout      {}", shown(one.timeout))?;
     if one.began_at.0 >= 0 {
-        writeln!(out, "began        {} ago", shown_age(one.began_at, now()))?;
+        writeln!(out, "began        {} ago", format_age(one.began_at, now()))?;
     }
     let mut topics: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for (topic, partition) in &one.partitions {

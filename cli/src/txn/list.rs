@@ -12,11 +12,11 @@ use milena_client::admin::{
 use milena_client::metadata::Topic;
 use serde_json::json;
 
-use crate::all_brokers::ask_all;
+use crate::all_brokers::query_all_brokers;
 use crate::connect::{Connect, block_on};
 use crate::output::{CliError, counted, print_failure, write_json};
 use crate::table::Table;
-use crate::time::{now, shown_age};
+use crate::time::{format_age, now};
 
 /// The arguments of `milena txn list`.
 #[derive(Args, Clone, Debug)]
@@ -58,7 +58,8 @@ fn list_ids(arguments: &List, out: &mut impl Write) -> Result<(), CliError> {
     };
     let parts = block_on(async {
         let admin = Admin::new(arguments.connect.client().await?);
-        ask_all(&admin, async |node_id| admin.transactions_of(node_id, &filter).await).await
+        query_all_brokers(&admin, async |node_id| admin.transactions_of(node_id, &filter).await)
+            .await
     })?;
     let listed: BTreeSet<&ListedTransaction> =
         parts.responses.iter().flat_map(|(_, listed)| listed).collect();
@@ -130,7 +131,7 @@ fn list_hanging(arguments: &List, out: &mut impl Write) -> Result<(), CliError> 
             one.producer.open_from.map_or("–".to_owned(), |offset| offset.to_string()),
             one.producer.producer_id.to_string(),
             one.producer.producer_epoch.to_string(),
-            format!("{} ago", shown_age(one.producer.last_timestamp, now)),
+            format!("{} ago", format_age(one.producer.last_timestamp, now)),
         ]);
     }
     table.write("", out)?;

@@ -21,7 +21,7 @@ use crate::output::{CliError, print_stderr};
 /// The interval between probes.
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// A startup that takes longer than this suggests a wrong address.
-const UNUSUAL_START: Duration = Duration::from_secs(30);
+const SLOW_STARTUP: Duration = Duration::from_secs(30);
 /// How long a process may take to stop before it is killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -148,7 +148,7 @@ impl Watch {
                     child.kill().await?;
                     break RunEnd::Silent;
                 }
-                Err(why) if !is_warned && began.elapsed() >= patience.max(UNUSUAL_START) => {
+                Err(why) if !is_warned && began.elapsed() >= patience.max(SLOW_STARTUP) => {
                     is_warned = true;
                     tell(format_args!(
                         "no answer yet: {why}. The broker is guarded from its first answer on. \

@@ -47,7 +47,7 @@ impl Watched {
     }
 
     /// Waits for a line with these words.
-    fn until_said(&mut self, words: &str) {
+    fn wait_for_output_line(&mut self, words: &str) {
         let mut all = String::new();
         while !all.lines().any(|line| line.contains(words)) {
             assert!(self.said.read_line(&mut all).unwrap() > 0, "{words:?} is missing: {all}");
@@ -74,11 +74,11 @@ fn a_broker_that_ends_or_hangs_is_started_again() {
     let serves = || std::net::TcpStream::connect(("127.0.0.1", port)).is_ok();
     until("the broker serves", serves);
     watched.signal("-KILL", &watched.broker().unwrap());
-    watched.until_said("starting it again in 1 s");
-    watched.until_said("it answers again");
+    watched.wait_for_output_line("starting it again in 1 s");
+    watched.wait_for_output_line("it answers again");
     watched.signal("-STOP", &watched.broker().unwrap());
-    watched.until_said("did not answer for 2 s: killed");
-    watched.until_said("it answers again");
+    watched.wait_for_output_line("did not answer for 2 s: killed");
+    watched.wait_for_output_line("it answers again");
     watched.signal("-TERM", &watched.watchdog.id().to_string());
     assert!(watched.watchdog.wait().unwrap().success());
     assert!(!serves(), "the broker has stopped with its watchdog");

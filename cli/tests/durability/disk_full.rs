@@ -49,7 +49,7 @@ fn fill(connection: &mut Connection, topic: &str) -> i64 {
 
 /// Returns whether `milena cluster health` and the node itself report the full disk. They must
 /// agree.
-fn is_told_full(process: &Process) -> bool {
+fn is_reported_full(process: &Process) -> bool {
     let command = ["cluster", "health", "--json", "-b", &process.address];
     let output = std::process::Command::new(milena()).args(command).output().unwrap();
     let is_full = |told: &Value| {
@@ -105,7 +105,7 @@ fn a_broker_that_filled_its_disk_goes_on_by_itself() {
         // Acknowledged records are there and can be read.
         assert_eq!(read(&mut broker.connection, "kept"), kept);
         assert_eq!(read(&mut broker.connection, "trimmed"), 50);
-        assert!(is_told_full(&broker.process));
+        assert!(is_reported_full(&broker.process));
         // Also after a kill and a start with the full disk.
         broker.process.kill();
         (broker.process, broker.connection) = start(&disk);
@@ -151,7 +151,7 @@ fn every_remedy_makes_room_within_seconds() {
     ];
     for (number, remedy) in remedies.into_iter().enumerate() {
         fill(&mut broker.connection, "kept");
-        assert!(is_told_full(&broker.process));
+        assert!(is_reported_full(&broker.process));
         assert_eq!(remedy(&mut broker), ErrorCode::NONE, "remedy {number}");
         let began = Instant::now();
         until("room for thirty batches", || {
@@ -192,7 +192,7 @@ fn a_broker_survives_a_disk_filled_by_another_process() {
         code.is_none() || code == ErrorCode::TOPIC_ALREADY_EXISTS
     });
     assert!(broker.produce("late", batch(&[1])).error_code.is_none());
-    assert!(!is_told_full(&broker.process));
+    assert!(!is_reported_full(&broker.process));
     assert_eq!(read(&mut broker.connection, "t"), taken + 1);
 }
 
@@ -214,7 +214,7 @@ fn a_system_that_tells_little_is_served_all_the_same() {
                 assert!(answer.error_code.is_none(), "{mount}: {}", answer.error_code);
             }
             assert_eq!(read(&mut broker.connection, "t"), round * 20, "{mount}");
-            assert!(!is_told_full(&broker.process), "{mount}");
+            assert!(!is_reported_full(&broker.process), "{mount}");
             broker.process.kill();
             (broker.process, broker.connection) = start(&disk);
             assert_eq!(read(&mut broker.connection, "t"), round * 20, "{mount}, after a kill");

@@ -29,7 +29,7 @@ const TOPIC_RESOURCE: i8 = 2;
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Starts a cluster in which both topics have two replicas, one of them on a broker that is down.
-fn cluster_with_one_copy() -> (Cluster, Connection) {
+fn cluster_with_one_live_replica() -> (Cluster, Connection) {
     let mut cluster = Cluster::split(1, 2, FindBy::Voters, &[]);
     cluster.until_live(&[2, 3]);
     let mut connection = cluster.node(LEADER).connect();
@@ -48,7 +48,7 @@ fn cluster_with_one_copy() -> (Cluster, Connection) {
 }
 
 /// Sets `min.insync.replicas` of the strict topic, and waits until its batches get this error code.
-fn require_copies(connection: &mut Connection, copies: &str, answer: ErrorCode) {
+fn require_min_insync(connection: &mut Connection, copies: &str, answer: ErrorCode) {
     let settings = [("min.insync.replicas", copies)];
     assert!(alter(connection, TOPIC_RESOURCE, STRICT, &settings).is_none());
     until("the setting holds", || {
@@ -60,14 +60,14 @@ fn require_copies(connection: &mut Connection, copies: &str, answer: ErrorCode) 
 /// on the rejected batch must learn of the gap.
 #[test]
 fn batches_behind_a_refused_one_get_its_error_once() {
-    let (_cluster, mut connection) = cluster_with_one_copy();
+    let (_cluster, mut connection) = cluster_with_one_live_replica();
     let send = |connection: &mut Connection, sequence| {
         produce(connection, STRICT, idempotent(7, 0, sequence), -1).error_code
     };
     assert_eq!(send(&mut connection, 0), ErrorCode::NONE);
-    require_copies(&mut connection, "2", ErrorCode::NOT_ENOUGH_REPLICAS);
+    require_min_insync(&mut connection, "2", ErrorCode::NOT_ENOUGH_REPLICAS);
     assert_eq!(send(&mut connection, 1), ErrorCode::NOT_ENOUGH_REPLICAS);
-    require_copies(&mut connection, "1", ErrorCode::NONE);
+    require_min_insync(&mut connection, "1", ErrorCode::NONE);
     for sequence in [2, 3] {
         assert_eq!(send(&mut connection, sequence), ErrorCode::NOT_ENOUGH_REPLICAS);
     }
@@ -96,7 +96,7 @@ fn a_second_batch_does_not_pass_a_refused_first_one() {
 /// it has not received.
 #[test]
 fn librdkafka_writes_no_record_twice_after_a_refusal() {
-    let (mut cluster, mut admin) = cluster_with_one_copy();
+    let (mut cluster, mut admin) = cluster_with_one_live_replica();
     let relay = Relay::to(&cluster.node(LEADER).address());
     let producer: BaseProducer = ClientConfig::new()
         .set("bootstrap.servers", &relay.address)
@@ -120,9 +120,9 @@ fn librdkafka_writes_no_record_twice_after_a_refusal() {
     send(OTHER);
     let unanswered = link.requests_until_produce();
 
-    require_copies(&mut admin, "2", ErrorCode::NOT_ENOUGH_REPLICAS);
+    require_min_insync(&mut admin, "2", ErrorCode::NOT_ENOUGH_REPLICAS);
     link.pass_on(&refused).unwrap();
-    require_copies(&mut admin, "1", ErrorCode::NONE);
+    require_min_insync(&mut admin, "1", ErrorCode::NONE);
     following.iter().for_each(|request| link.pass_on(request).unwrap());
     unanswered.iter().for_each(|request| drop(link.ask_broker(request).unwrap()));
     link.client.shutdown(Shutdown::Write).unwrap();

@@ -121,7 +121,7 @@ impl Acl {
 
     /// Returns whether both ACLs are equal, ignoring their ids.
     #[must_use]
-    pub fn says_the_same(&self, other: &Self) -> bool {
+    pub fn equals_ignoring_id(&self, other: &Self) -> bool {
         self.0.get(ID_BYTES..) == other.0.get(ID_BYTES..)
     }
 

@@ -80,7 +80,7 @@ impl AclIndex {
     pub fn find_same(&self, acl: &Acl) -> Option<&Acl> {
         let patterns = self.by_resource.get(&acl.resource_type())?;
         let rules = patterns.pattern(acl.resource_name(), acl.is_prefixed())?;
-        rules.of_principal(acl.principal_bytes()).find(|other| other.says_the_same(acl))
+        rules.of_principal(acl.principal_bytes()).find(|other| other.equals_ignoring_id(acl))
     }
 
     /// The entries that a filter selects, in no particular order.

@@ -230,7 +230,7 @@ fn change_and_compare(mut random: Random, rounds: usize) {
             let acl = random.acl();
             model.retain(|other| other.id() != acl.id());
             model.push(acl.clone());
-            let known = model.iter().rev().skip(1).any(|other| other.says_the_same(&acl));
+            let known = model.iter().rev().skip(1).any(|other| other.equals_ignoring_id(&acl));
             assert_eq!(acls.find_same(&acl).is_some(), known, "{acl:?} in {model:?}");
             acls.insert(acl);
         } else {

@@ -9,6 +9,6 @@ mod table;
 
 pub use pace::{AnnouncedPush, ClientPace};
 pub use pattern::{ClientAttributes, ClientPatterns};
-pub use report::{ClientFigure, ClientIdentity, ClientReport};
+pub use report::{ClientDataPoint, ClientIdentity, ClientReport};
 pub use subscription::{RequestedMetrics, Subscriptions};
 pub use table::{ClientTable, MAX_CLIENTS};

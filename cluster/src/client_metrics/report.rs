@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use milena_protocol::otlp::{Attributes, MetricPoint, OtlpError, PointKind, read_points};
 
 /// The maximum number of data points kept per client.
-const MAX_FIGURES: usize = 500;
+const MAX_DATA_POINTS: usize = 500;
 /// The maximum total size of a client's strings.
 const MAX_TEXT_BYTES: usize = 64 << 10;
 /// Strings from a client are truncated to this many characters.
@@ -29,7 +29,7 @@ pub struct ClientIdentity {
 
 /// One data point of a client metric.
 #[derive(Clone, Debug, PartialEq)]
-pub struct ClientFigure {
+pub struct ClientDataPoint {
     /// The metric's name.
     pub name: String,
     /// The labels of the data point, such as `node_id`.
@@ -48,11 +48,11 @@ pub struct ClientReport {
     /// and `client_rack`.
     pub about: BTreeMap<String, String>,
     /// The data points, sorted by name and attributes.
-    pub figures: Vec<ClientFigure>,
+    pub figures: Vec<ClientDataPoint>,
     pub(super) text_bytes: usize,
 }
 
-impl ClientFigure {
+impl ClientDataPoint {
     fn key(&self) -> (&str, &[(String, String)]) {
         (&self.name, &self.attributes)
     }
@@ -86,13 +86,13 @@ impl ClientReport {
     }
 
     fn add(&mut self, point: &MetricPoint<'_>) {
-        if self.figures.len() == MAX_FIGURES || !point.value.is_finite() {
+        if self.figures.len() == MAX_DATA_POINTS || !point.value.is_finite() {
             return;
         }
         if self.about.is_empty() {
             self.about = texts(point.resource).collect();
         }
-        let figure = ClientFigure {
+        let figure = ClientDataPoint {
             name: cut(point.name),
             attributes: texts(point.attributes).collect(),
             kind: point.kind,
@@ -114,7 +114,7 @@ impl ClientReport {
                         figure.value += sum.value;
                     }
                 }
-                Err(at) if self.figures.len() < MAX_FIGURES => {
+                Err(at) if self.figures.len() < MAX_DATA_POINTS => {
                     self.text_bytes += sum.text_bytes();
                     self.figures.insert(at, sum.clone());
                 }
@@ -127,7 +127,7 @@ impl ClientReport {
     pub(super) fn size_bytes(&self) -> usize {
         let attributes = self.figures.iter().map(|figure| figure.attributes.len());
         self.text_bytes
-            + (self.figures.len() * size_of::<ClientFigure>())
+            + (self.figures.len() * size_of::<ClientDataPoint>())
             + attributes.sum::<usize>() * size_of::<(String, String)>()
             + MAX_TEXT_CHARS * (self.about.len() + 1)
     }

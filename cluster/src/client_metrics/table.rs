@@ -175,7 +175,7 @@ mod tests {
     use milena_protocol::otlp::PointKind;
 
     use super::*;
-    use crate::client_metrics::{ClientFigure, Subscriptions};
+    use crate::client_metrics::{ClientDataPoint, Subscriptions};
 
     fn wanted() -> RequestedMetrics {
         let nobody = crate::client_metrics::ClientAttributes {
@@ -191,7 +191,7 @@ mod tests {
 
     fn report(name: &str, kind: PointKind, value: f64) -> ClientReport {
         let name = name.to_owned();
-        let figures = vec![ClientFigure { name, attributes: Vec::new(), kind, value }];
+        let figures = vec![ClientDataPoint { name, attributes: Vec::new(), kind, value }];
         ClientReport { figures, ..ClientReport::default() }
     }
 

@@ -46,7 +46,7 @@ pub use key::ConfigKey;
 pub use kind::ConfigType;
 pub use legal::ValueConstraint;
 pub use offset_reset::ShareOffsetReset;
-pub use resolve::{ConfigResolver, SAFE_COPIES, min_in_sync};
+pub use resolve::{ConfigResolver, SAFE_REPLICATION_FACTOR, min_in_sync};
 pub use rules::{BrokenRule, broken_group_rules, broken_rules};
 pub use secret::{HIDDEN, Secret};
 pub use source::ConfigValueSource;

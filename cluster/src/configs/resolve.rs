@@ -13,9 +13,9 @@ use super::values::ConfigValue;
 use crate::metadata::image::{BrokerImage, ConfigResource, MetadataImage};
 
 /// With this many replicas a topic survives the loss of one broker while another restarts.
-pub const SAFE_COPIES: usize = 3;
-/// [`SAFE_COPIES`] as text.
-const SAFE_COPIES_TEXT: &str = "3";
+pub const SAFE_REPLICATION_FACTOR: usize = 3;
+/// [`SAFE_REPLICATION_FACTOR`] as text.
+const SAFE_REPLICATION_FACTOR_TEXT: &str = "3";
 
 /// The sources of broker keys, in order of precedence.
 pub(super) const PLACES: [ConfigValueSource; 3] = [
@@ -54,7 +54,7 @@ impl<'a> ConfigResolver<'a> {
             broker.log_dirs.is_empty() || broker.open_directories().next().is_some()
         };
         let brokers = self.image.brokers().filter(takes_replicas).count();
-        (brokers >= SAFE_COPIES).then_some(SAFE_COPIES_TEXT)
+        (brokers >= SAFE_REPLICATION_FACTOR).then_some(SAFE_REPLICATION_FACTOR_TEXT)
     }
 
     /// The effective value for one listener: what is set with the prefix

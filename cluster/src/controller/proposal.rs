@@ -52,7 +52,7 @@ impl MetadataProposal {
     /// `None` if it only deletes topics or changes settings, which can free space on a full disk,
     /// or revokes permissions, which must remain possible to stop a user who fills the disk.
     #[must_use]
-    pub fn needs_room(&self) -> Option<usize> {
+    pub fn required_free_space(&self) -> Option<usize> {
         let makes_room = |record: &MetadataRecord| match record {
             MetadataRecord::RemoveTopic(_)
             | MetadataRecord::Config(_)
@@ -97,9 +97,13 @@ mod tests {
             name: "retention.ms".into(),
             value: Some("1000".into()),
         });
-        assert_eq!(proposal(vec![removal.clone(), config.clone()]).needs_room(), None);
-        assert!(proposal(vec![config, topic()]).needs_room().is_some());
-        assert!(proposal(vec![removal, topic()]).needs_room().is_some_and(|bytes| bytes > 4096));
+        assert_eq!(proposal(vec![removal.clone(), config.clone()]).required_free_space(), None);
+        assert!(proposal(vec![config, topic()]).required_free_space().is_some());
+        assert!(
+            proposal(vec![removal, topic()])
+                .required_free_space()
+                .is_some_and(|bytes| bytes > 4096)
+        );
     }
 
     /// A failed append would terminate the process.

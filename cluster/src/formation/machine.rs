@@ -4,7 +4,7 @@ use milena_protocol::ids::Uuid;
 
 /// The number of responses from each server that proves a missing node is gone: the second request
 /// was sent after the first response arrived.
-const ANSWERS_WITHOUT: u8 = 2;
+const RESPONSES_WITHOUT_CANDIDATE: u8 = 2;
 
 /// A node's vote for the node that forms the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -25,7 +25,7 @@ impl FormationVote {
 
 /// The response of a server in the bootstrap list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum BootstrapAnswer {
+pub enum BootstrapResponse {
     /// No response.
     Silence,
     /// The server is a new node, possibly the requester itself.
@@ -56,7 +56,7 @@ pub enum FormationOutput {
 pub struct ClusterFormation {
     vote: FormationVote,
     /// The last response of each server in the list.
-    answers: Vec<BootstrapAnswer>,
+    answers: Vec<BootstrapResponse>,
     /// The number of responses from each server since all servers became new nodes and none is the
     /// candidate.
     without_candidate: Vec<u8>,
@@ -66,7 +66,7 @@ impl ClusterFormation {
     /// A node with its persisted vote and the length of its bootstrap list.
     #[must_use]
     pub fn new(vote: FormationVote, server_count: usize) -> Self {
-        let answers = vec![BootstrapAnswer::Silence; server_count];
+        let answers = vec![BootstrapResponse::Silence; server_count];
         Self { vote, answers, without_candidate: vec![0; server_count] }
     }
 
@@ -77,26 +77,26 @@ impl ClusterFormation {
 
     /// Returns the last response of each server in the list.
     #[must_use]
-    pub fn answers(&self) -> &[BootstrapAnswer] {
+    pub fn answers(&self) -> &[BootstrapResponse] {
         &self.answers
     }
 
     /// Returns whether a response came from this node itself, which may be in its own list.
     #[must_use]
-    pub fn is_own(&self, answer: &BootstrapAnswer) -> bool {
-        matches!(answer, BootstrapAnswer::New(vote) if vote.voter == self.vote.voter)
+    pub fn is_own(&self, answer: &BootstrapResponse) -> bool {
+        matches!(answer, BootstrapResponse::New(vote) if vote.voter == self.vote.voter)
     }
 
     /// Handles a server's response.
     pub fn step(
         &mut self,
         server: usize,
-        answer: BootstrapAnswer,
+        answer: BootstrapResponse,
         outputs: &mut Vec<FormationOutput>,
     ) {
         let Some(last) = self.answers.get_mut(server) else { return };
         *last = answer;
-        if answer == BootstrapAnswer::Member {
+        if answer == BootstrapResponse::Member {
             return outputs.push(FormationOutput::Join { server });
         }
         // Without a majority of new nodes the vote could move to a node that never returns.
@@ -141,14 +141,14 @@ impl ClusterFormation {
     /// lost before other nodes joined it, else those would belong to its cluster.
     fn miss_candidate(&mut self, server: usize, outputs: &mut Vec<FormationOutput>) {
         let is_there = self.votes().any(|vote| vote.voter == self.vote.candidate);
-        let are_new = self.answers.iter().all(|answer| matches!(answer, BootstrapAnswer::New(_)));
+        let are_new = self.answers.iter().all(|answer| matches!(answer, BootstrapResponse::New(_)));
         if is_there || !are_new {
             return self.without_candidate.fill(0);
         }
         if let Some(count) = self.without_candidate.get_mut(server) {
-            *count = ANSWERS_WITHOUT.min(*count + 1);
+            *count = RESPONSES_WITHOUT_CANDIDATE.min(*count + 1);
         }
-        if self.without_candidate.iter().all(|count| *count == ANSWERS_WITHOUT) {
+        if self.without_candidate.iter().all(|count| *count == RESPONSES_WITHOUT_CANDIDATE) {
             outputs.push(FormationOutput::StartOver);
         }
     }
@@ -164,8 +164,8 @@ impl ClusterFormation {
         let heard = self.answers.iter().filter_map(|answer| match answer {
             // Its own response may be outdated.
             answer if self.is_own(answer) => Some(self.vote),
-            BootstrapAnswer::New(vote) => Some(*vote),
-            BootstrapAnswer::Silence | BootstrapAnswer::Member => None,
+            BootstrapResponse::New(vote) => Some(*vote),
+            BootstrapResponse::Silence | BootstrapResponse::Member => None,
         });
         heard.chain(own)
     }

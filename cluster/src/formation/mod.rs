@@ -20,4 +20,4 @@ mod machine;
 #[cfg(test)]
 mod tests;
 
-pub use machine::{BootstrapAnswer, ClusterFormation, FormationOutput, FormationVote};
+pub use machine::{BootstrapResponse, ClusterFormation, FormationOutput, FormationVote};

@@ -8,7 +8,7 @@ use std::collections::HashSet;
 
 use milena_protocol::ids::Uuid;
 
-use super::machine::{BootstrapAnswer, ClusterFormation, FormationOutput, FormationVote};
+use super::machine::{BootstrapResponse, ClusterFormation, FormationOutput, FormationVote};
 
 /// More states than any of these models has; a mistake in a model would otherwise run for ever.
 const MAX_STATES: usize = 3_000_000;
@@ -30,11 +30,11 @@ impl FormingNode {
         Self { vote, cluster: None, is_up: false, machine: None }
     }
 
-    fn answer(&self) -> BootstrapAnswer {
+    fn answer(&self) -> BootstrapResponse {
         match (&self.cluster, self.is_up) {
-            (_, false) => BootstrapAnswer::Silence,
-            (Some(_), true) => BootstrapAnswer::Member,
-            (None, true) => BootstrapAnswer::New(self.vote),
+            (_, false) => BootstrapResponse::Silence,
+            (Some(_), true) => BootstrapResponse::Member,
+            (None, true) => BootstrapResponse::New(self.vote),
         }
     }
 }
@@ -54,7 +54,7 @@ struct FormationModel {
     /// The bootstrap list of each node, as node indexes.
     lists: Vec<Vec<usize>>,
     /// Responses in flight, by requesting node and by the server's index in its list.
-    on_their_way: Vec<Vec<Option<BootstrapAnswer>>>,
+    on_their_way: Vec<Vec<Option<BootstrapResponse>>>,
     wipes: u8,
 }
 
@@ -87,11 +87,11 @@ impl FormationModel {
         self.wipes += 1;
     }
 
-    fn answer_of(&self, node: usize, place: usize) -> BootstrapAnswer {
+    fn answer_of(&self, node: usize, place: usize) -> BootstrapResponse {
         self.nodes[self.lists[node][place]].answer()
     }
 
-    fn hear(&mut self, node: usize, place: usize, answer: BootstrapAnswer) {
+    fn hear(&mut self, node: usize, place: usize, answer: BootstrapResponse) {
         let Some(machine) = &mut self.nodes[node].machine else { return };
         let mut outputs = Vec::new();
         machine.step(place, answer, &mut outputs);
@@ -144,7 +144,7 @@ impl FormationModel {
                 continue;
             }
             for place in 0..self.lists[node].len() {
-                after(&|world| world.hear(node, place, BootstrapAnswer::Silence));
+                after(&|world| world.hear(node, place, BootstrapResponse::Silence));
                 match self.on_their_way[node][place] {
                     None if rules.has_delays => after(&|world| {
                         world.on_their_way[node][place] = Some(world.answer_of(node, place));
@@ -259,7 +259,7 @@ fn five_nodes_form_one_cluster_in_random_orders() {
             } else if chance(50) == 0 {
                 world.kill(node);
             } else if let Some(answer) = world.on_their_way[node][place].take() {
-                let answer = if chance(20) == 0 { BootstrapAnswer::Silence } else { answer };
+                let answer = if chance(20) == 0 { BootstrapResponse::Silence } else { answer };
                 world.hear(node, place, answer);
             } else {
                 world.on_their_way[node][place] = Some(world.answer_of(node, place));

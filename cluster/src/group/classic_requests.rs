@@ -36,7 +36,7 @@ impl GroupCoordinator {
         self.conclude(now, id, decision.records, OnFailure::Refuse, outputs);
         let answer = match decision.answer {
             Ok(answer) => Answer::Join(answer),
-            Err(refused) => classic::refused_join(refused.code, request.member_id.clone()),
+            Err(refused) => classic::join_error_response(refused.code, request.member_id.clone()),
         };
         outputs.push(CoordinatorOutput::Answer(ticket, answer));
     }

@@ -96,7 +96,7 @@ impl GroupCoordinator {
         let settings = Arc::clone(&self.settings);
         let group_id = request.group_id.clone();
         if let Err(why) = self.check_join(&request) {
-            let refused = classic::refused_join(why, request.member_id);
+            let refused = classic::join_error_response(why, request.member_id);
             outputs.push(CoordinatorOutput::Answer(ticket, refused));
             return;
         }

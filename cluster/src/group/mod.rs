@@ -30,8 +30,8 @@ mod topic_hash;
 pub use coordinator::GroupCoordinator;
 pub use decision::{GroupDecision, GroupError};
 pub use request::{
-    Answer, CommitAnswer, CommittedPosition, GroupProgress, GroupProgressPage, GroupRequest,
-    GroupRequestContext, SharePartitions,
+    Answer, CommittedPosition, GroupProgress, GroupProgressPage, GroupRequest, GroupRequestContext,
+    OffsetCommitResults, SharePartitions,
 };
 pub use settings::GroupSettings;
 pub use states_change::{

@@ -21,7 +21,7 @@ use super::coordinator::{GroupCoordinator, GroupOutputs};
 use super::offsets::{NamedPartition, StoredOffset};
 use super::record;
 use super::registry::HostedGroup;
-use super::request::{Answer, CommitAnswer, GroupRequestContext};
+use super::request::{Answer, GroupRequestContext, OffsetCommitResults};
 use crate::coordinator::{
     AtomicAppend, CoordinatorOutput, CoordinatorRecord, OnFailure, ProducerIdentity, RequestTicket,
 };
@@ -218,7 +218,7 @@ impl GroupCoordinator {
         outputs: &mut GroupOutputs,
     ) {
         let mut records = Vec::new();
-        let mut answers: CommitAnswer = Vec::new();
+        let mut answers: OffsetCommitResults = Vec::new();
         for (topic, topic_id, partitions) in &commits.topics {
             let decide = |commit: &PartitionCommit| {
                 let record =

@@ -76,7 +76,7 @@ impl GroupOffsets {
     }
 
     /// The committed offsets of a group after this partition, or all.
-    pub fn of_group_behind<'a>(
+    pub fn of_group_after<'a>(
         &'a self,
         group: &str,
         place: Option<&'a NamedPartition>,

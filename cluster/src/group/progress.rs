@@ -37,7 +37,7 @@ impl GroupCoordinator {
                 page.left += self.offsets.count(id);
                 continue;
             }
-            let mut offsets = self.offsets.of_group_behind(id, place.as_ref());
+            let mut offsets = self.offsets.of_group_after(id, place.as_ref());
             page.rows.extend(offsets.by_ref().take(room).map(|found| self.row(id, Some(found))));
             page.left += offsets.count();
         }

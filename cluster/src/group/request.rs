@@ -35,7 +35,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
 
 use super::states_change::ShareStatesReport;
-use super::streams::StreamsHeartbeatAnswer;
+use super::streams::StreamsHeartbeatResult;
 use super::topic_filter::TopicFilter;
 
 /// The client that sent a request.
@@ -152,7 +152,7 @@ pub struct GroupProgressPage {
 }
 
 /// The results of a commit for each partition, in the order of the request.
-pub type CommitAnswer = Vec<(Text, Vec<(PartitionIndex, ErrorCode)>)>;
+pub type OffsetCommitResults = Vec<(Text, Vec<(PartitionIndex, ErrorCode)>)>;
 
 /// Declares the response enum, with a conversion for each response type.
 macro_rules! answers {
@@ -185,7 +185,7 @@ answers! {
     Leave(LeaveGroupResponse),
     ConsumerHeartbeat(ConsumerGroupHeartbeatResponse),
     ConsumerDescribe(ConsumerGroupDescribeGroup),
-    Commit(CommitAnswer),
+    Commit(OffsetCommitResults),
     Fetch(OffsetFetchResponseGroup),
     DeleteOffsets(OffsetDeleteResponse),
     Describe(DescribeGroupsGroup),
@@ -194,7 +194,7 @@ answers! {
     Delete(DeleteGroupsResult),
     ShareHeartbeat(ShareGroupHeartbeatResponse),
     ShareDescribe(ShareGroupDescribeGroup),
-    StreamsHeartbeat(StreamsHeartbeatAnswer),
+    StreamsHeartbeat(StreamsHeartbeatResult),
     StreamsDescribe(StreamsGroupDescribeGroup),
     StreamsTopology(StreamsGroupTopologyDescriptionUpdateResponse),
     SharePartitions(SharePartitions),

@@ -15,7 +15,7 @@ use super::decision::GroupError;
 use super::record;
 use super::registry::HostedGroup;
 use super::request::GroupRequestContext;
-use super::streams::{self, StreamsGroup, StreamsHeartbeatAnswer};
+use super::streams::{self, StreamsGroup, StreamsHeartbeatResult};
 use crate::coordinator::{AtomicAppend, CoordinatorOutput, CoordinatorRecord, OnFailure};
 use crate::time::ClockReading;
 
@@ -26,10 +26,10 @@ impl GroupCoordinator {
         caller: &GroupRequestContext,
         request: &StreamsGroupHeartbeatRequest,
         outputs: &mut GroupOutputs,
-    ) -> StreamsHeartbeatAnswer {
+    ) -> StreamsHeartbeatResult {
         let answer = streams::check_form(request)
             .and_then(|()| self.try_streams_heartbeat(now, caller, request, outputs));
-        answer.unwrap_or_else(|refused| StreamsHeartbeatAnswer {
+        answer.unwrap_or_else(|refused| StreamsHeartbeatResult {
             response: refused.to_streams_response(),
             missing_topics: Vec::new(),
         })
@@ -41,15 +41,15 @@ impl GroupCoordinator {
         caller: &GroupRequestContext,
         request: &StreamsGroupHeartbeatRequest,
         outputs: &mut GroupOutputs,
-    ) -> Result<StreamsHeartbeatAnswer, GroupError> {
+    ) -> Result<StreamsHeartbeatResult, GroupError> {
         let id = &request.group_id;
         let settings = self.settings.of_streams_group(id, &self.topics);
         let topics = Arc::clone(&self.topics);
         let decide = |group: &mut StreamsGroup| {
             let mut decision = group.heartbeat(now, caller, request, &topics, &settings);
-            if let Ok(StreamsHeartbeatAnswer { response, .. }) = &mut decision.answer {
+            if let Ok(StreamsHeartbeatResult { response, .. }) = &mut decision.answer {
                 response.topology_description_required =
-                    group.asks_for_description(now.instant, caller.version, request.member_epoch);
+                    group.requests_description(now.instant, caller.version, request.member_epoch);
             }
             decision
         };

@@ -94,7 +94,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         // the third is down, neither can win, so the election ends before its timeout. A pre-vote
         // continues, because a voter that rejects it may grant a later request.
         let is_split = !is_pre_vote && tally.attainable_count() < R::majority(voters);
-        let is_lost = tally.refused_count() > voters.saturating_sub(R::majority(voters))
+        let is_lost = tally.rejected_count() > voters.saturating_sub(R::majority(voters))
             || is_split
             || tally.deadline <= now.instant;
         if !is_won && !is_lost {

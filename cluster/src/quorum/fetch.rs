@@ -336,10 +336,10 @@ impl<R: QuorumRules> QuorumParticipant<R> {
             return;
         }
         if response.error != ErrorCode::NONE || response.epoch != self.epoch() {
-            self.on_fetch_refused(now, &response);
+            self.on_fetch_rejected(now, &response);
             return;
         }
-        self.heard_of_leader(now);
+        self.record_leader_contact(now);
         if let Some(following) = self.following_mut() {
             following.back_off(now.instant);
         }
@@ -382,7 +382,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         }
     }
 
-    fn on_fetch_refused(&mut self, now: ClockReading, response: &QuorumResponse) {
+    fn on_fetch_rejected(&mut self, now: ClockReading, response: &QuorumResponse) {
         let is_gone =
             response.error == ErrorCode::NOT_LEADER_OR_FOLLOWER && response.epoch == self.epoch();
         if is_gone {
@@ -400,7 +400,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         }
     }
 
-    fn heard_of_leader(&mut self, now: ClockReading) {
+    fn record_leader_contact(&mut self, now: ClockReading) {
         let fetch_deadline = self.fetch_deadline(now);
         match &mut self.role {
             QuorumRole::Follower(follower) => {

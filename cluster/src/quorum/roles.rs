@@ -207,7 +207,7 @@ impl VoteTally {
 
     /// Returns the number of rejections.
     #[must_use]
-    pub fn refused_count(&self) -> usize {
+    pub fn rejected_count(&self) -> usize {
         self.refused.len()
     }
 

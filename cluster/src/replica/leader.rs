@@ -17,7 +17,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset};
 
 use super::partition_state::{PartitionEpochState, ReplicaBroker};
-use super::progress::{FetchRefused, FollowerFetch, FollowerProgress};
+use super::progress::{FetchRejection, FollowerFetch, FollowerProgress};
 use super::proposal::{CommittedIsr, IsrProposal, ProposalId, ProposalTracker};
 use super::read_replica::ReadReplica;
 use super::rules::{KafkaReplicaRules, ReplicaRules};
@@ -209,7 +209,7 @@ impl<R: ReplicaRules> PartitionLeader<R> {
     /// FENCED_LEADER_EPOCH or UNKNOWN_LEADER_EPOCH if it names another leader epoch (KIP-320);
     /// UNKNOWN_LEADER_EPOCH if this leader does not know the follower as a replica yet, so that it
     /// retries; NOT_LEADER_OR_FOLLOWER if the broker has registered again since (KIP-903).
-    pub fn check_fetch(&self, fetch: &FollowerFetch) -> Result<(), FetchRefused> {
+    pub fn check_fetch(&self, fetch: &FollowerFetch) -> Result<(), FetchRejection> {
         let own = self.standing.leader_epoch;
         if !R::is_of_epoch(fetch.leader_epoch, own) {
             return Err(match fetch.leader_epoch < own {
@@ -312,7 +312,7 @@ impl<R: ReplicaRules> PartitionLeader<R> {
             return;
         }
         self.proposals.fail(code, now);
-        if !R::keeps_refused() {
+        if !R::keeps_rejected() {
             self.proposals.end();
         }
     }

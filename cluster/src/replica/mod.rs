@@ -15,7 +15,7 @@ pub mod tombstones;
 pub use follower::PartitionFollower;
 pub use leader::{LeaderInput, LeaderOutput, LeaderSettings, LeadershipStart, PartitionLeader};
 pub use partition_state::{PartitionEpochState, ReplicaBroker};
-pub use progress::{FetchRefused, FollowerFetch, FollowerProgress};
+pub use progress::{FetchRejection, FollowerFetch, FollowerProgress};
 pub use proposal::{CommittedIsr, IsrProposal, ProposalId};
 pub use rules::{KafkaReplicaRules, ReplicaRules};
 pub use throttled::ThrottledPartitions;

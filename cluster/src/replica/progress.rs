@@ -25,7 +25,7 @@ pub struct FollowerFetch {
 }
 
 /// The error that rejects a fetch, which is then not counted.
-pub type FetchRefused = ErrorCode;
+pub type FetchRejection = ErrorCode;
 
 /// A follower's progress in one leader epoch and one broker epoch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -16,7 +16,7 @@ use crate::time::MonotonicTime;
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 /// After a rejection, no replica joins for this long unless the metadata changes, because the
 /// leader's metadata is probably older than the controller's.
-const REFUSED_PAUSE: Duration = Duration::from_millis(500);
+const REJECTION_BACKOFF: Duration = Duration::from_millis(500);
 
 /// Identifies a proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -139,7 +139,7 @@ impl ProposalTracker {
 
     /// Records that the controller rejected the proposal, or that its response was lost.
     pub(super) fn fail(&mut self, code: ErrorCode, now: MonotonicTime) {
-        let is_refused = is_refusal(code);
+        let is_refused = is_rejection(code);
         // After the first rejection, the leader immediately sends a proposal without the rejected
         // replicas.
         let is_first = is_refused && self.may_join(now);
@@ -149,7 +149,7 @@ impl ProposalTracker {
             ProposalStatus::WaitingToRetry(now.plus(RETRY_BACKOFF))
         };
         if is_refused {
-            self.no_joins_before = Some(now.plus(REFUSED_PAUSE));
+            self.no_joins_before = Some(now.plus(REJECTION_BACKOFF));
         }
     }
 
@@ -161,6 +161,6 @@ impl ProposalTracker {
 
 /// Returns whether the controller rejected the proposed replicas, rather than a stale partition
 /// epoch.
-pub(super) fn is_refusal(code: ErrorCode) -> bool {
+pub(super) fn is_rejection(code: ErrorCode) -> bool {
     matches!(code, ErrorCode::INELIGIBLE_REPLICA | ErrorCode::OPERATION_NOT_ATTEMPTED)
 }

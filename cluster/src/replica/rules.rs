@@ -51,7 +51,7 @@ pub trait ReplicaRules {
     /// Returns whether a replica in a rejected proposal keeps counting until the partition epoch
     /// increases, because a duplicate of the proposal may still be accepted.
     #[must_use]
-    fn keeps_refused() -> bool {
+    fn keeps_rejected() -> bool {
         true
     }
 

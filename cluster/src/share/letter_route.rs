@@ -13,7 +13,7 @@ const MIN_SHARE_VERSION: i16 = 2;
 
 /// The destination of a group's dead letters.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LetterRoute {
+pub struct DeadLetterRoute {
     pub topic: Text,
     /// The number of its partitions; none if it has yet to be created.
     pub partitions: Option<usize>,
@@ -23,7 +23,7 @@ pub struct LetterRoute {
 
 /// Why the dead letters of a group cannot be written.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum LetterFault {
+pub enum DeadLetterRouteError {
     /// The topic does not exist, and may not be created.
     Missing(Text),
     /// The topic name is invalid.
@@ -38,7 +38,7 @@ pub enum LetterFault {
     },
 }
 
-impl fmt::Display for LetterFault {
+impl fmt::Display for DeadLetterRouteError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Missing(topic) => write!(f, "topic {topic} does not exist"),
@@ -57,7 +57,7 @@ impl fmt::Display for LetterFault {
 
 /// Returns a group's dead-letter topic, or `None` if dead letters are disabled.
 #[must_use]
-pub fn letter_topic(resolver: &ConfigResolver<'_>, group: &str) -> Option<Text> {
+pub fn dead_letter_topic(resolver: &ConfigResolver<'_>, group: &str) -> Option<Text> {
     if resolver.image.feature(SHARE_VERSION) < MIN_SHARE_VERSION {
         return None;
     }
@@ -73,25 +73,25 @@ pub fn letter_topic(resolver: &ConfigResolver<'_>, group: &str) -> Option<Text> 
 pub fn letter_route(
     resolver: &ConfigResolver<'_>,
     group: &str,
-) -> Result<Option<LetterRoute>, LetterFault> {
-    let Some(topic) = letter_topic(resolver, group) else { return Ok(None) };
+) -> Result<Option<DeadLetterRoute>, DeadLetterRouteError> {
+    let Some(topic) = dead_letter_topic(resolver, group) else { return Ok(None) };
     if !is_valid_name(&topic) {
-        return Err(LetterFault::BadName(topic));
+        return Err(DeadLetterRouteError::BadName(topic));
     }
     let prefix = resolver.broker(broker_keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME_PREFIX);
     if !topic.starts_with(&*prefix) {
-        return Err(LetterFault::WrongPrefix { topic, prefix });
+        return Err(DeadLetterRouteError::WrongPrefix { topic, prefix });
     }
     let partitions = resolver.image.topic(&topic).map(|topic| topic.partitions().count());
     let key = topic_keys::ERRORS_DEADLETTERQUEUE_GROUP_ENABLE;
     if partitions.is_some() && !resolver.topic(&topic, key) {
-        return Err(LetterFault::NotEnabled(topic));
+        return Err(DeadLetterRouteError::NotEnabled(topic));
     }
     let may_create = broker_keys::ERRORS_DEADLETTERQUEUE_AUTO_CREATE_TOPICS_ENABLE;
     if partitions.is_none() && !resolver.broker(may_create) {
-        return Err(LetterFault::Missing(topic));
+        return Err(DeadLetterRouteError::Missing(topic));
     }
     let copies = group_keys::ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE;
     let has_copies = resolver.group_override(group, copies).unwrap_or_default();
-    Ok(Some(LetterRoute { topic, partitions, has_copies }))
+    Ok(Some(DeadLetterRoute { topic, partitions, has_copies }))
 }

@@ -158,7 +158,7 @@ pub(super) fn decide_offsets(
 ) -> TransactionDecision {
     let producer = ProducerIdentity { id: request.producer_id, epoch: request.producer_epoch };
     let partition = TopicPartition { topic: OFFSETS_TOPIC, partition: offsets_partition };
-    let answer = |code| answer_offsets(case.version, code);
+    let answer = |code| add_offsets_response(case.version, code);
     match add(case, &request.transactional_id, producer, BTreeSet::from([partition]), 0) {
         PartitionAddition::There => TransactionDecision::Answer(answer(ErrorCode::NONE)),
         PartitionAddition::Added(next) => {
@@ -177,7 +177,7 @@ pub(super) fn refused(
     result(version, request, |_| code)
 }
 
-pub(super) fn answer_offsets(version: i16, code: ErrorCode) -> TransactionResponse {
+pub(super) fn add_offsets_response(version: i16, code: ErrorCode) -> TransactionResponse {
     let error_code = for_version(code, version, 2);
     TransactionResponse::AddOffsets(AddOffsetsToTxnResponse { error_code, ..Default::default() })
 }

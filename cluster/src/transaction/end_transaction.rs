@@ -41,14 +41,16 @@ pub(super) fn decide<R: TransactionRules>(
     let producer = ProducerIdentity { id: request.producer_id, epoch: request.producer_epoch };
     let raises = case.version >= FIRST_TO_RAISE;
     if raises && is_retry(known, producer) {
-        return TransactionDecision::Answer(repeat_answer(case, known, request.committed));
+        return TransactionDecision::Answer(repeat_response(case, known, request.committed));
     }
     if let Err(code) = check_holder(known, producer) {
         return refuse(code);
     }
     match known.state {
         TransactionState::Ongoing => end::<R>(case, known, request.committed),
-        _ if !raises => TransactionDecision::Answer(repeat_answer(case, known, request.committed)),
+        _ if !raises => {
+            TransactionDecision::Answer(repeat_response(case, known, request.committed))
+        }
         TransactionState::PrepareCommit | TransactionState::PrepareAbort => {
             TransactionDecision::Wait
         }
@@ -74,7 +76,7 @@ fn is_retry(known: &TransactionMetadata, producer: ProducerIdentity) -> bool {
 }
 
 /// Repeats the response to the previous decision, which a retry cannot change.
-fn repeat_answer(
+fn repeat_response(
     case: &TransactionContext<'_>,
     known: &TransactionMetadata,
     is_commit: bool,

@@ -45,7 +45,7 @@ const MAX_WAITING: usize = 100;
 /// Upper bound on the transactional ids that one tick handles; the next tick follows at once.
 const MAX_DUE_PER_TICK: usize = 500;
 /// The backoff before retrying a due task whose record could not be appended.
-const REFUSED_RETRY: Duration = Duration::from_secs(1);
+const FAILED_APPEND_BACKOFF: Duration = Duration::from_secs(1);
 
 /// A coordinator with Kafka's rules.
 pub type TransactionCoordinator = TransactionMachine<KafkaTransactionRules>;
@@ -140,7 +140,7 @@ impl ProducerRequest {
         match self {
             Self::InitProducerId(_) => init_producer_id::refused(version, code),
             Self::AddPartitions(request) => add_partitions::refused(version, request, code),
-            Self::AddOffsets { .. } => add_partitions::answer_offsets(version, code),
+            Self::AddOffsets { .. } => add_partitions::add_offsets_response(version, code),
             Self::EndTransaction(_) => end_transaction::refused(version, code),
         }
     }
@@ -311,7 +311,7 @@ impl<R: TransactionRules> TransactionMachine<R> {
     /// Completes a transaction whose markers are all written, and continues the requests that
     /// waited for it.
     fn complete(&mut self, id: &Text, step: &mut StepOutputs) {
-        self.set_timer(id, self.now.instant.plus(REFUSED_RETRY));
+        self.set_timer(id, self.now.instant.plus(FAILED_APPEND_BACKOFF));
         let Some(entry) = self.entries.get_mut(id) else { return };
         let Some(completed) = entry.transaction.completed(self.now.wall) else { return };
         let waiting = VecDeque::from(std::mem::take(&mut entry.waiting));
@@ -325,7 +325,7 @@ impl<R: TransactionRules> TransactionMachine<R> {
     /// Handles an entry whose timer has expired.
     fn process_due_entry(&mut self, id: &Text, step: &mut StepOutputs) {
         // The task is repeated unless its record takes effect.
-        self.set_timer(id, self.now.instant.plus(REFUSED_RETRY));
+        self.set_timer(id, self.now.instant.plus(FAILED_APPEND_BACKOFF));
         let Some(entry) = self.entries.get_mut(id) else { return };
         let Some(marking) = &mut entry.marking else {
             if entry.transaction.state == TransactionState::Ongoing {
@@ -372,7 +372,7 @@ impl<R: TransactionRules> TransactionMachine<R> {
     }
 
     /// Fails requests that have waited too long.
-    fn refuse_late(&mut self, step: &mut StepOutputs) {
+    fn fail_timed_out(&mut self, step: &mut StepOutputs) {
         while let Some((deadline, id, ticket)) = self.waits.first().cloned()
             && deadline <= self.now.instant
         {
@@ -484,7 +484,7 @@ impl<R: TransactionRules> CoordinatorMachine for TransactionMachine<R> {
     ) {
         self.begin(now);
         let mut step = StepOutputs::default();
-        self.refuse_late(&mut step);
+        self.fail_timed_out(&mut step);
         let due = self.timers.iter().take_while(|(at, _)| *at <= now.instant);
         let due: Vec<Text> = due.take(MAX_DUE_PER_TICK).map(|(_, id)| id.clone()).collect();
         for id in due {

@@ -16,7 +16,7 @@ use super::request::MarkerOutcome;
 use super::rules::TransactionRules;
 
 /// How long to wait for a report before the markers are written again, where that is safe.
-pub(super) const REPORT_PATIENCE: Duration = Duration::from_secs(30);
+pub(super) const MARKER_REPORT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Delay before the first failed marker is written again; it doubles each time.
 const FIRST_RETRY: Duration = Duration::from_millis(20);
 /// Upper bound on that delay.
@@ -78,7 +78,7 @@ impl PendingMarkers {
     /// The delay before the next attempt.
     pub(super) fn wait(&self) -> Duration {
         if self.failed.is_empty() {
-            return REPORT_PATIENCE;
+            return MARKER_REPORT_TIMEOUT;
         }
         let doublings = (self.attempts - FIRST_ATTEMPT).min(RETRIES_UNTIL_LAST);
         FIRST_RETRY.saturating_mul(1 << doublings).min(LAST_RETRY)

@@ -92,7 +92,7 @@ impl UncheckedRegistration {
 impl ControllerApi for BrokerRegistrationRequest {
     type Answer = BrokerEpoch;
 
-    fn decide_answer(
+    fn decide_result(
         &self,
         now: ClockReading,
         controller: &Controller,
@@ -167,7 +167,7 @@ impl ControllerApi for BrokerHeartbeatRequest {
     type Answer = HeartbeatAnswer;
 
     /// Records the heartbeat first, because even a rejected request shows that the broker is alive.
-    fn decide_answer(
+    fn decide_result(
         &self,
         now: ClockReading,
         controller: &Controller,
@@ -195,7 +195,7 @@ impl ControllerApi for BrokerHeartbeatRequest {
 impl ControllerApi for UnregisterBrokerRequest {
     type Answer = ();
 
-    fn decide_answer(
+    fn decide_result(
         &self,
         _: ClockReading,
         controller: &Controller,
@@ -217,7 +217,7 @@ impl ControllerApi for UnregisterBrokerRequest {
 impl ControllerApi for UnregisterControllerRequest {
     type Answer = ();
 
-    fn decide_answer(
+    fn decide_result(
         &self,
         _: ClockReading,
         controller: &Controller,
@@ -260,7 +260,7 @@ pub fn producer_ids(response: &AllocateProducerIdsResponse) -> Result<(i64, i64)
 impl ControllerApi for AllocateProducerIdsRequest {
     type Answer = (i64, i64);
 
-    fn decide_answer(
+    fn decide_result(
         &self,
         _: ClockReading,
         controller: &Controller,
@@ -330,7 +330,7 @@ impl ControllerRegistration {
 impl ControllerApi for ControllerRegistrationRequest {
     type Answer = ();
 
-    fn decide_answer(
+    fn decide_result(
         &self,
         _: ClockReading,
         controller: &Controller,

@@ -8,7 +8,7 @@ use milena_protocol::api::remove_raft_voter::{RemoveRaftVoterRequest, RemoveRaft
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 
-use super::{BadAnswer, WireContext, WireMessage, check_cluster, refused};
+use super::{BadQuorumResponse, WireContext, WireMessage, check_cluster, refused};
 use crate::quorum::{
     AddVoterRequest, KRAFT_VERSIONS, QuorumEndpoint, QuorumResponse, RemoveVoterRequest,
     ReplicaKey, ResponseBody, Voter,
@@ -78,7 +78,7 @@ impl WireMessage for AddVoterRequest {
     fn from_api_response(
         answer: AddRaftVoterResponse,
         _: &WireContext,
-    ) -> Result<QuorumResponse, BadAnswer> {
+    ) -> Result<QuorumResponse, BadQuorumResponse> {
         Ok(refused(answer.error_code, ResponseBody::AddVoter))
     }
 }
@@ -121,7 +121,7 @@ impl WireMessage for RemoveVoterRequest {
     fn from_api_response(
         answer: RemoveRaftVoterResponse,
         _: &WireContext,
-    ) -> Result<QuorumResponse, BadAnswer> {
+    ) -> Result<QuorumResponse, BadQuorumResponse> {
         Ok(refused(answer.error_code, ResponseBody::RemoveVoter))
     }
 }

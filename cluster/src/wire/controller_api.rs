@@ -17,7 +17,7 @@ pub trait ControllerApi: Request {
     type Answer;
 
     /// Decides a request.
-    fn decide_answer(
+    fn decide_result(
         &self,
         now: ClockReading,
         controller: &Controller,
@@ -37,7 +37,7 @@ pub trait ControllerApi: Request {
         controller: &Controller,
         sessions: &mut BrokerSessions,
     ) -> ControllerDecision<Self::Response> {
-        let ControllerDecision { records, answer } = self.decide_answer(now, controller, sessions);
+        let ControllerDecision { records, answer } = self.decide_result(now, controller, sessions);
         let answer = match answer {
             Ok(answer) => self.to_response(answer),
             Err(refused) => Self::error_response(refused),

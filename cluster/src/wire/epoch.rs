@@ -13,7 +13,7 @@ use milena_protocol::api::end_quorum_epoch::{
 use milena_protocol::error_code::ErrorCode;
 
 use super::{
-    BadAnswer, PARTITION, TOPIC, WireContext, WireMessage, check_cluster, endpoint,
+    BadQuorumResponse, PARTITION, TOPIC, WireContext, WireMessage, check_cluster, endpoint,
     is_metadata_log, leader_endpoint, only, other_topic, refused,
 };
 use crate::quorum::{
@@ -93,7 +93,7 @@ impl WireMessage for BeginQuorumEpochRequest {
     fn from_api_response(
         answer: BeginQuorumEpochResponse,
         link: &WireContext,
-    ) -> Result<QuorumResponse, BadAnswer> {
+    ) -> Result<QuorumResponse, BadQuorumResponse> {
         if !answer.error_code.is_none() {
             return Ok(refused(answer.error_code, ResponseBody::BeginQuorumEpoch));
         }
@@ -184,7 +184,7 @@ impl WireMessage for EndQuorumEpochRequest {
     fn from_api_response(
         answer: EndQuorumEpochResponse,
         link: &WireContext,
-    ) -> Result<QuorumResponse, BadAnswer> {
+    ) -> Result<QuorumResponse, BadQuorumResponse> {
         if !answer.error_code.is_none() {
             return Ok(refused(answer.error_code, ResponseBody::EndQuorumEpoch));
         }

@@ -14,7 +14,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, Offset};
 
 use super::{
-    BadAnswer, PARTITION, TOPIC_ID, WireContext, WireMessage, check_cluster, endpoint,
+    BadQuorumResponse, PARTITION, TOPIC_ID, WireContext, WireMessage, check_cluster, endpoint,
     leader_endpoint, only, other_topic, received_epoch, refused, sent_epoch,
 };
 use crate::metadata::batch;
@@ -135,7 +135,7 @@ impl WireMessage for FetchRequest {
     fn from_api_response(
         answer: FetchResponse,
         link: &WireContext,
-    ) -> Result<QuorumResponse, BadAnswer> {
+    ) -> Result<QuorumResponse, BadQuorumResponse> {
         if !answer.error_code.is_none() {
             return Ok(refused(answer.error_code, ResponseBody::Fetch(QuorumFetchResult::Nothing)));
         }
@@ -172,7 +172,7 @@ fn joined(batches: &[ReplicatedBatch]) -> Bytes {
     bytes.freeze()
 }
 
-fn fetched(partition: &FetchPartitionResponse) -> Result<QuorumFetchResult, BadAnswer> {
+fn fetched(partition: &FetchPartitionResponse) -> Result<QuorumFetchResult, BadQuorumResponse> {
     if !partition.error_code.is_none() {
         return Ok(QuorumFetchResult::Nothing);
     }
@@ -187,6 +187,6 @@ fn fetched(partition: &FetchPartitionResponse) -> Result<QuorumFetchResult, BadA
     let high_watermark = Some(partition.high_watermark).filter(|known| known.0 >= 0);
     let bytes = partition.records.as_ref().map(|records| &records.0);
     let batches = bytes.map_or_else(|| Ok(Vec::new()), batch::decode_replicated_batches);
-    let batches = batches.map_err(|error| BadAnswer(format!("damaged batch: {error}")))?;
+    let batches = batches.map_err(|error| BadQuorumResponse(format!("damaged batch: {error}")))?;
     Ok(QuorumFetchResult::Batches { high_watermark, batches })
 }

@@ -16,7 +16,7 @@ const HAS_NO_CLUSTER: ErrorCode = ErrorCode::ELIGIBLE_LEADERS_NOT_AVAILABLE;
 
 /// Builds the response of a new node, with its node id if one is configured.
 #[must_use]
-pub fn vote_answer(node_id: NodeId, vote: FormationVote) -> DescribeQuorumResponse {
+pub fn formation_vote_response(node_id: NodeId, vote: FormationVote) -> DescribeQuorumResponse {
     let replica = |replica_id, replica_directory_id| DescribeQuorumReplicaState {
         replica_id,
         replica_directory_id,
@@ -60,7 +60,7 @@ mod tests {
     #[test]
     fn a_vote_comes_back_as_it_was_sent() {
         let vote = FormationVote { voter: Uuid::from_u128(7), candidate: Uuid::from_u128(3) };
-        let answer = vote_answer(NodeId(5), vote);
+        let answer = formation_vote_response(NodeId(5), vote);
         assert_eq!(vote_of(&answer), Some((NodeId(5), vote)));
         let mut member = answer;
         member.topics[0].partitions[0].error_code = ErrorCode::NOT_LEADER_OR_FOLLOWER;

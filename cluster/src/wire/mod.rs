@@ -37,7 +37,7 @@ use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex, Uuid};
 
 pub use self::brokers::{broker_epoch, producer_ids, producer_ids_request};
 pub use self::controller_api::ControllerApi;
-pub use self::formation::{vote_answer, vote_of};
+pub use self::formation::{formation_vote_response, vote_of};
 pub use self::partitions::{AlteredPartition, alter_partition_request, altered};
 pub use self::placements::{
     assign_replicas_request, directory_assignment_results, list_reassignments,
@@ -89,13 +89,13 @@ pub trait WireMessage: Sized {
     fn from_api_response(
         answer: <Self::Carrier as Request>::Response,
         link: &WireContext,
-    ) -> Result<QuorumResponse, BadAnswer>;
+    ) -> Result<QuorumResponse, BadQuorumResponse>;
 }
 
 /// The reason why a response cannot be used. It is treated like a lost one.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
-pub struct BadAnswer(String);
+pub struct BadQuorumResponse(String);
 
 /// Returns the last epoch to send. Apache Kafka uses 0 for an empty log and rejects lower values.
 fn sent_epoch(last: LeaderEpoch) -> LeaderEpoch {
@@ -125,8 +125,8 @@ fn is_metadata_log(topic: &str, partition: PartitionIndex) -> bool {
     topic == TOPIC && partition == PARTITION
 }
 
-fn other_topic() -> BadAnswer {
-    BadAnswer(format!("the answer is not about {TOPIC} alone"))
+fn other_topic() -> BadQuorumResponse {
+    BadQuorumResponse(format!("the answer is not about {TOPIC} alone"))
 }
 
 /// Builds a response that carries only an error for the whole request.

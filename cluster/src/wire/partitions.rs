@@ -117,7 +117,7 @@ pub fn altered(response: &AlterPartitionResponse) -> Result<Vec<AlteredPartition
 impl ControllerApi for AlterPartitionRequest {
     type Answer = AlterPartitionAnswer;
 
-    fn decide_answer(
+    fn decide_result(
         &self,
         _: ClockReading,
         controller: &Controller,
@@ -164,7 +164,7 @@ impl ControllerApi for AlterPartitionRequest {
 impl ControllerApi for ElectLeadersRequest {
     type Answer = Vec<ElectionResult>;
 
-    fn decide_answer(
+    fn decide_result(
         &self,
         _: ClockReading,
         controller: &Controller,

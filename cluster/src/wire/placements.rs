@@ -30,7 +30,7 @@ use crate::time::ClockReading;
 impl ControllerApi for AlterPartitionReassignmentsRequest {
     type Answer = Vec<Result<(), ControllerError>>;
 
-    fn decide_answer(
+    fn decide_result(
         &self,
         _: ClockReading,
         controller: &Controller,
@@ -179,7 +179,7 @@ fn placements(request: &AssignReplicasToDirsRequest) -> Vec<DirectoryAssignment>
 impl ControllerApi for AssignReplicasToDirsRequest {
     type Answer = DirectoryAssignmentResults;
 
-    fn decide_answer(
+    fn decide_result(
         &self,
         _: ClockReading,
         controller: &Controller,

@@ -10,7 +10,7 @@ use milena_protocol::codec::Records;
 use milena_protocol::error_code::ErrorCode;
 
 use super::{
-    BadAnswer, PARTITION, TOPIC, WireContext, WireMessage, check_cluster, endpoint,
+    BadQuorumResponse, PARTITION, TOPIC, WireContext, WireMessage, check_cluster, endpoint,
     is_metadata_log, leader_endpoint, only, other_topic, refused,
 };
 use crate::quorum::{
@@ -97,7 +97,7 @@ impl WireMessage for FetchSnapshotRequest {
     fn from_api_response(
         answer: FetchSnapshotResponse,
         link: &WireContext,
-    ) -> Result<QuorumResponse, BadAnswer> {
+    ) -> Result<QuorumResponse, BadQuorumResponse> {
         if !answer.error_code.is_none() {
             // Errors from both kinds of fetch are handled alike.
             return Ok(refused(answer.error_code, ResponseBody::Fetch(QuorumFetchResult::Nothing)));
@@ -107,7 +107,8 @@ impl WireMessage for FetchSnapshotRequest {
             .filter(|partition| is_metadata_log(&topic.name, partition.index))
             .ok_or_else(other_topic)?;
         let number = |what: &str, number: i64| {
-            u64::try_from(number).map_err(|_| BadAnswer(format!("{what} {number} of a snapshot")))
+            u64::try_from(number)
+                .map_err(|_| BadQuorumResponse(format!("{what} {number} of a snapshot")))
         };
         let FetchSnapshotResponseSnapshotId { end_offset, epoch } = partition.snapshot_id;
         let leader = &partition.current_leader;

@@ -7,7 +7,9 @@ use milena_protocol::api::update_raft_voter::{
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 
-use super::{BadAnswer, WireContext, WireMessage, check_cluster, endpoint, leader_endpoint};
+use super::{
+    BadQuorumResponse, WireContext, WireMessage, check_cluster, endpoint, leader_endpoint,
+};
 use crate::quorum::{
     QuorumEndpoint, QuorumResponse, ReplicaKey, ResponseBody, UpdateVoterRequest, Voter,
 };
@@ -74,7 +76,7 @@ impl WireMessage for UpdateVoterRequest {
     fn from_api_response(
         answer: UpdateRaftVoterResponse,
         link: &WireContext,
-    ) -> Result<QuorumResponse, BadAnswer> {
+    ) -> Result<QuorumResponse, BadQuorumResponse> {
         let leader = answer.current_leader;
         let port = u16::try_from(leader.port).ok().filter(|port| *port > 0);
         Ok(QuorumResponse {

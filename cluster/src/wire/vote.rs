@@ -7,7 +7,7 @@ use milena_protocol::api::vote::{
 use milena_protocol::error_code::ErrorCode;
 
 use super::{
-    BadAnswer, PARTITION, TOPIC, WireContext, WireMessage, check_cluster, endpoint,
+    BadQuorumResponse, PARTITION, TOPIC, WireContext, WireMessage, check_cluster, endpoint,
     is_metadata_log, leader_endpoint, only, other_topic, received_epoch, refused, sent_epoch,
 };
 use crate::quorum::{QuorumResponse, ReplicaKey, ResponseBody, VoteRequest};
@@ -81,7 +81,7 @@ impl WireMessage for VoteRequest {
     fn from_api_response(
         answer: VoteResponse,
         link: &WireContext,
-    ) -> Result<QuorumResponse, BadAnswer> {
+    ) -> Result<QuorumResponse, BadQuorumResponse> {
         if !answer.error_code.is_none() {
             return Ok(refused(answer.error_code, ResponseBody::Vote { granted: false }));
         }

@@ -9,7 +9,7 @@ use axum::http::header::{
 use axum::response::{IntoResponse, Response};
 use maud::{DOCTYPE, Markup, html};
 use milena_broker::text::controls::escape_controls;
-use milena_broker::text::counts::shown_count;
+use milena_broker::text::counts::format_count;
 
 use super::command;
 use crate::error::Failure;
@@ -142,7 +142,7 @@ pub fn is_folder(segment: &str) -> bool {
 
 /// Formats a count.
 pub fn number(count: impl TryInto<i64>) -> String {
-    shown_count(count.try_into().unwrap_or(i64::MAX))
+    format_count(count.try_into().unwrap_or(i64::MAX))
 }
 
 /// Formats a size in bytes with three significant digits.

@@ -8,7 +8,7 @@ use axum::response::{IntoResponse, Redirect, Response};
 use maud::{Markup, html};
 use milena_broker::migration::{ClusterSnapshot, ReplicaMigration};
 use milena_broker::security::{AclResource, RequestedApi};
-use milena_broker::text::duration::shown_duration;
+use milena_broker::text::duration::format_duration;
 use milena_broker::text::node_ids::join_ids;
 use milena_client::ClientError;
 use milena_protocol::api::ApiKey;
@@ -138,7 +138,7 @@ fn copied_text(copied: &CopiedBytes) -> Markup {
         (bytes(copied.done)) " of " (bytes(copied.all))
         @if let Some(speed) = copied.speed { ", " (size(speed as u64)) "/s" }
         @if let Some(left) = copied.time_left().filter(|_| copied.done < copied.all) {
-            ", " (shown_duration(left)) " left"
+            ", " (format_duration(left)) " left"
         }
     }
 }
@@ -156,7 +156,7 @@ pub fn migration_box(at: &HttpRequestContext, migration: &Migration) -> Markup {
                 None => {
                     p role="status" { @if line.is_empty() { "It begins." }
                         @else { (view.redact(line)) }
-                        ", since " (shown_duration(migration.began_at.elapsed())) }
+                        ", since " (format_duration(migration.began_at.elapsed())) }
                     form method="post" action="/console/migrations/stop" {
                         (number_field)
                         button.danger { "Stop, and cancel what still moves" }

@@ -7,7 +7,7 @@ use maud::{Markup, html};
 use milena_broker::diagnosis::UnavailableBroker;
 use milena_broker::handlers::controller_decision;
 use milena_broker::security::{AclOperation, AclResource, RequestedApi};
-use milena_broker::text::duration::shown_duration;
+use milena_broker::text::duration::format_duration;
 use milena_client::admin::{QuorumReplica, QuorumStatus};
 use milena_client::metadata::host_and_port;
 use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
@@ -136,7 +136,7 @@ pub fn state(is_fenced: bool, silent: Option<&UnavailableBroker>) -> Markup {
         @if is_fenced { strong.problem { "fenced: it does not serve" } }
         @else if let Some(broker) = silent {
             strong.problem { "does not answer" @if let Some(time) = broker.silent_for {
-                " for " (shown_duration(time))
+                " for " (format_duration(time))
             } }
         }
         @else { "serves" }

@@ -9,7 +9,7 @@ use milena_broker::security::AclResource;
 use milena_protocol::ids::NodeId;
 
 use super::frame::{PageFrame, PageResult, chart, number, path_of};
-use crate::history::{History, NodeFigure};
+use crate::history::{History, NodeMetric};
 use crate::last_answers::PATIENCE;
 use crate::request_context::HttpRequestContext;
 
@@ -73,7 +73,7 @@ fn unusual(at: &HttpRequestContext, history: &History) -> Markup {
     let said = |now: f64, usual: f64| {
         format!("{} now, usually {}", number(now.round() as i64), number(usual.round() as i64))
     };
-    let (figures, mut groups) = (history.unusual(), history.unusual_groups());
+    let (figures, mut groups) = (history.unusual(), history.anomalous_groups());
     groups.retain(|(group, _)| at.may_see(AclResource::Group(group)));
     html! {
         @if !figures.is_empty() || !groups.is_empty() {
@@ -95,7 +95,7 @@ fn unusual(at: &HttpRequestContext, history: &History) -> Markup {
 
 /// Renders the metrics of the last hour as line charts.
 fn last_hour(history: &History) -> Markup {
-    let charts = NodeFigure::ALL.map(|figure| (figure.name(), history.of(figure)));
+    let charts = NodeMetric::ALL.map(|figure| (figure.name(), history.of(figure)));
     html! {
         h2 { "This node in the last hour" }
         @if charts.iter().all(|(_, samples)| samples.len() < 2) {

@@ -19,7 +19,7 @@ use super::frame::{PageFrame, PageResult, cell, choice, field, number, path_of, 
 use super::newest;
 use crate::body;
 use crate::error::Failure;
-use crate::last_answers::RECORDS_PATIENCE;
+use crate::last_answers::RECORDS_TIMEOUT;
 use crate::ranges::OffsetRanges;
 use crate::records::new_record::NewRecord;
 use crate::records::produce::TopicProducer;
@@ -111,7 +111,7 @@ impl BrowserQuery {
     }
 
     /// Removes from `ranges` the records that previous pages have shown.
-    fn skip_shown(&self, ranges: &mut Vec<SearchRange>) -> Result<(), Failure> {
+    fn skip_previous_pages(&self, ranges: &mut Vec<SearchRange>) -> Result<(), Failure> {
         let Some((partition, offset)) = self.next.split_once('-') else { return Ok(()) };
         let wrong =
             || Failure::bad_request(format!("{:?} is not a partition and offset", self.next));
@@ -159,7 +159,7 @@ pub async fn show(
         return Err(Failure::no_partition(&name, chosen).into());
     }
     let known =
-        OffsetRanges::of_topic(&at.broker, &topic, indexes.iter().copied(), RECORDS_PATIENCE).await;
+        OffsetRanges::of_topic(&at.broker, &topic, indexes.iter().copied(), RECORDS_TIMEOUT).await;
     let silent: Vec<String> =
         indexes.iter().filter(|one| !known.contains_key(one)).map(ToString::to_string).collect();
     let mut ranges = Vec::with_capacity(known.len());
@@ -168,7 +168,7 @@ pub async fn show(
         ranges.extend(try_join_all(lookups).await?);
     }
     let command = command(&at, &name, &query, &ranges)?;
-    query.skip_shown(&mut ranges)?;
+    query.skip_previous_pages(&mut ranges)?;
     ranges.retain(|range| range.from < range.until);
     let filter = &query.filter;
     let began = Instant::now();

@@ -64,7 +64,7 @@ pub async fn show(
         (traffic(&history))
         (partitions)
         @match &settings {
-            Ok(settings) => (shown_settings(settings, &name, &path)),
+            Ok(settings) => (render_settings(settings, &name, &path)),
             Err(failure) => p.quiet { (failure.clone().into_body().message) },
         }
         h2 { "Change" }
@@ -92,11 +92,11 @@ pub async fn show(
 }
 
 /// A traffic metric: its label, its accessor and its formatter.
-type TrafficFigure = (&'static str, fn(&TopicRate) -> f32, fn(f32) -> String);
+type TrafficMetric = (&'static str, fn(&TopicRate) -> f32, fn(f32) -> String);
 
 /// Renders the produce and fetch rates of the last few minutes.
 fn traffic(history: &[TopicRate]) -> Markup {
-    let figures: [TrafficFigure; 4] = [
+    let figures: [TrafficMetric; 4] = [
         ("Records written per second", |rate| rate.records_in, |now| number(now.round() as i64)),
         ("Bytes written per second", |rate| rate.bytes_in, |now| size(now as u64)),
         ("Records read per second", |rate| rate.records_out, |now| number(now.round() as i64)),
@@ -180,7 +180,7 @@ fn of_form(verb: &str, topic: &str) -> Markup {
     command::of_form(&[&format!("milena topic {verb} {}", quoted(topic))])
 }
 
-fn shown_settings(settings: &[DescribeConfigsConfig], topic: &str, path: &str) -> Markup {
+fn render_settings(settings: &[DescribeConfigsConfig], topic: &str, path: &str) -> Markup {
     let is_own = |one: &&DescribeConfigsConfig| one.config_source == ConfigValueSource::Topic as i8;
     let row = |one: &DescribeConfigsConfig| {
         let source = source_name(one.config_source).to_lowercase().replace('_', " ");

@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use maud::html;
 use milena_broker::handlers::{describe_transactions, init_producer_id, list_transactions};
 use milena_broker::security::{AclOperation, AclResource};
-use milena_broker::text::duration::shown_duration;
+use milena_broker::text::duration::format_duration;
 use milena_cluster::transaction::TransactionState;
 use milena_protocol::api::ApiKey;
 use milena_protocol::api::describe_transactions::{
@@ -26,7 +26,7 @@ use super::frame::{PageFrame, PageResult, cell, number};
 use super::group::age;
 use crate::forwarding::VersionedRequest;
 use crate::known_nodes::CoordinatedTransactions;
-use crate::last_answers::{LastAnswer, PATIENCE};
+use crate::last_answers::{CachedResponse, PATIENCE};
 use crate::request_context::HttpRequestContext;
 
 /// The transaction timeout of the fencing producer, in milliseconds. It never starts a transaction.
@@ -104,14 +104,14 @@ pub async fn show(at: HttpRequestContext) -> PageResult {
             if node == at.broker.node_id {
                 // This node's response depends on the caller's permissions, so it is not cached.
                 let answer = of_coordinator(at, node).await.map(Arc::new);
-                return LastAnswer { answer, silent_for: None };
+                return CachedResponse { answer, silent_for: None };
             }
             known.ask(node, PATIENCE, move || of_coordinator(at.clone(), node)).await
         }
     }));
     let answers = answers.await;
     let silent = nodes.iter().zip(&answers).filter_map(|(node, last)| {
-        Some(format!("{node} for {}", shown_duration(last.silent_for?)))
+        Some(format!("{node} for {}", format_duration(last.silent_for?)))
     });
     let silent: Vec<String> = silent.collect();
     let known = || answers.iter().filter_map(|last| last.answer.as_deref());

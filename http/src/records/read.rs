@@ -27,7 +27,7 @@ use crate::forwarding::no_response;
 use crate::node_identity::FetchConnections;
 use crate::request_context::HttpRequestContext;
 use milena_broker::handlers::fetch;
-use milena_broker::limits::memory_budget::WAIT_FOR_ROOM;
+use milena_broker::limits::memory_budget::MEMORY_WAIT_TIMEOUT;
 use milena_broker::security::{AclOperation, AclResource};
 use milena_broker::system::blocking;
 
@@ -40,13 +40,13 @@ const MAX_RECORD_BYTES: usize = 16 << 20;
 /// The maximum number of headers in a returned record. An empty header takes only two bytes in the
 /// log.
 const MAX_HEADERS: usize = 100_000;
-/// The memory budget for the large records of all pages, in units of `ROOM_UNIT_BYTES`.
-static LARGE_RECORD_BUDGET: Semaphore = Semaphore::const_new(MAX_RECORD_BYTES / ROOM_UNIT_BYTES);
+/// The memory budget for the large records of all pages, in units of `BUDGET_UNIT_BYTES`.
+static LARGE_RECORD_BUDGET: Semaphore = Semaphore::const_new(MAX_RECORD_BYTES / BUDGET_UNIT_BYTES);
 /// Limits how many pages are filled at the same time, since each may need a decompression window of
 /// up to 8 MiB.
 static PAGE_PERMITS: Semaphore = Semaphore::const_new(4);
 /// The unit of the memory budget, in bytes.
-const ROOM_UNIT_BYTES: usize = 1 << 10;
+const BUDGET_UNIT_BYTES: usize = 1 << 10;
 /// How long to wait for a partition to get a new leader, or for the leader to know a new topic.
 const LEADER_CHANGE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The maximum delay before a retry.
@@ -279,8 +279,8 @@ fn fault(message: &str) -> Failure {
 
 /// Reserves memory for a large record.
 async fn reserve_memory(bytes: usize) -> Result<SemaphorePermit<'static>, Failure> {
-    let units = u32::try_from(bytes.div_ceil(ROOM_UNIT_BYTES)).unwrap_or(u32::MAX);
-    match tokio::time::timeout(WAIT_FOR_ROOM, LARGE_RECORD_BUDGET.acquire_many(units)).await {
+    let units = u32::try_from(bytes.div_ceil(BUDGET_UNIT_BYTES)).unwrap_or(u32::MAX);
+    match tokio::time::timeout(MEMORY_WAIT_TIMEOUT, LARGE_RECORD_BUDGET.acquire_many(units)).await {
         Ok(Ok(permit)) => Ok(permit),
         _ => {
             let message = "other large records being read use up the memory; try again";

@@ -12,11 +12,11 @@ use tokio::time::timeout;
 use super::read::{MAX_LIMIT, ReadRequest, RecordPage};
 use super::shown_record::ShownRecord;
 use crate::error::Failure;
-use crate::last_answers::RECORDS_PATIENCE;
+use crate::last_answers::RECORDS_TIMEOUT;
 use crate::request_context::HttpRequestContext;
 
 /// The number of characters kept of a key, a value and the headers.
-const SHOWN_CHARACTERS: usize = 1_000;
+const PREVIEW_CHARACTERS: usize = 1_000;
 
 /// A filter for records. All conditions must hold.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -162,7 +162,9 @@ impl HttpRequestContext {
                 if filter.is_empty() {
                     wanted.limit = wanted.limit.min(limit - result.records.len());
                 }
-                let page = match self.read_unless_silent(&wanted, leader, &mut result.silent).await
+                let page = match self
+                    .read_unless_unresponsive(&wanted, leader, &mut result.silent)
+                    .await
                 {
                     Ok(page) if page.next_offset > wanted.offset => page,
                     Ok(_) => break,
@@ -177,7 +179,7 @@ impl HttpRequestContext {
                     result.read += 1;
                     result.began_at.entry(range.partition).or_insert_with(|| record.time());
                     if filter.selects(&record) {
-                        result.records.push(record.into_text(SHOWN_CHARACTERS));
+                        result.records.push(record.into_text(PREVIEW_CHARACTERS));
                     }
                     if let SearchGoal::Newest(count) = goal
                         && result.records.len() >= 2 * count
@@ -199,7 +201,7 @@ impl HttpRequestContext {
     }
 
     /// Reads a page, giving up if the remote leader does not respond.
-    async fn read_unless_silent(
+    async fn read_unless_unresponsive(
         &self,
         wanted: &ReadRequest,
         leader: Option<NodeId>,
@@ -207,7 +209,7 @@ impl HttpRequestContext {
     ) -> Result<RecordPage, Failure> {
         let Some(leader) = leader else { return self.read(wanted).await };
         if !silent.contains(&leader)
-            && let Ok(read) = timeout(RECORDS_PATIENCE, self.read(wanted)).await
+            && let Ok(read) = timeout(RECORDS_TIMEOUT, self.read(wanted)).await
         {
             return read;
         }

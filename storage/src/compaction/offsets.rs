@@ -175,7 +175,7 @@ mod tests {
 
     /// Covers empty keys and keys that are prefixes of others.
     #[test]
-    fn keys_are_told_apart() {
+    fn similar_keys_are_distinct() {
         let mut map = OffsetMap::new(16, 14);
         for (offset, key) in [&b""[..], b"\0", b"a", b"a\0", b"ab"].into_iter().enumerate() {
             assert_eq!(map.get(map.hash(key)), None);

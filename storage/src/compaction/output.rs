@@ -51,7 +51,7 @@ struct SegmentFiles {
 }
 
 /// The maximum file size whose positions every reader can represent.
-const MOST_BYTES: usize = i32::MAX as usize;
+const MAX_OUTPUT_BYTES: usize = i32::MAX as usize;
 
 impl<'s> SegmentWriter<'s> {
     /// Creates the files of a segment with base offset `base`.
@@ -104,7 +104,7 @@ impl<'s> SegmentWriter<'s> {
     ) -> Result<(), CompactError> {
         let (batch, _) = Batch::parse(bytes).map_err(|_| place.damaged())?;
         let position = self.written + self.buffer.len();
-        if position + bytes.len() > MOST_BYTES {
+        if position + bytes.len() > MAX_OUTPUT_BYTES {
             return Err(CompactError::TooLarge { segment: self.segment.base_offset });
         }
         self.largest.observe(batch.max_timestamp(), batch.last_offset());

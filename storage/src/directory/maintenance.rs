@@ -27,7 +27,7 @@ use crate::error::StorageError;
 use crate::log::state::LogState;
 
 /// Ticks between two writes of the synced checkpoint files.
-const LEDGER_TICKS: u32 = 5;
+const CHECKPOINT_TICKS: u32 = 5;
 /// The number of unsynced logs from which one `syncfs` is cheaper than syncing each.
 const SYNC_ALL_LOGS: usize = 32;
 /// Unsaved bytes that are worth saving at a tick.
@@ -37,7 +37,7 @@ const WORTH_SAVING_BYTES: u64 = 256 << 10;
 const IDLE_SECONDS: u32 = 10;
 /// The number of logs that may be active, or have mapped segments, before idleness is judged more
 /// strictly.
-const AWAKE_BUDGET: usize = 16_384;
+const ACTIVE_LOG_BUDGET: usize = 16_384;
 
 pub(crate) type LogKey = (Arc<str>, PartitionIndex);
 
@@ -234,7 +234,7 @@ impl LogRegistry {
         self.by_numbers(urgent).iter().try_for_each(&mut save)?;
         if urgent.is_empty() {
             let awake = self.active_logs();
-            let idle_seconds = if awake.len() > AWAKE_BUDGET { 1 } else { IDLE_SECONDS };
+            let idle_seconds = if awake.len() > ACTIVE_LOG_BUDGET { 1 } else { IDLE_SECONDS };
             for state in &awake {
                 if state.unsaved_bytes() >= WORTH_SAVING_BYTES {
                     save(state)?;
@@ -263,7 +263,7 @@ impl LogRegistry {
     fn unmap_idle(&self) {
         let attention = &self.environment.maintenance;
         let mapped = self.by_numbers(&attention.take_mapped());
-        let idle_seconds = if mapped.len() > AWAKE_BUDGET { 1 } else { IDLE_SECONDS };
+        let idle_seconds = if mapped.len() > ACTIVE_LOG_BUDGET { 1 } else { IDLE_SECONDS };
         let now = self.environment.seconds();
         for state in mapped {
             let segments = state.segments.load_full();
@@ -328,7 +328,7 @@ impl LogRegistry {
                 }
                 SyncCall::Tick => {
                     ticks = ticks.wrapping_add(1);
-                    let is_ledgers = ticks.is_multiple_of(LEDGER_TICKS);
+                    let is_ledgers = ticks.is_multiple_of(CHECKPOINT_TICKS);
                     let _ = self.sync(is_ledgers);
                     if is_ledgers {
                         self.environment.probe();

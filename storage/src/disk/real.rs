@@ -106,7 +106,7 @@ impl Disk for RealDisk {
     }
 
     fn sync_all(&self, path: &Path) -> io::Result<()> {
-        if !*SYNCFS_TELLS_LOSSES {
+        if !*SYNCFS_REPORTS_ERRORS {
             return Err(Errno::OPNOTSUPP.into());
         }
         Ok(rustix::fs::syncfs(File::open(path)?)?)
@@ -188,7 +188,7 @@ fn sync_data(file: &File) -> io::Result<()> {
 }
 
 /// Whether `syncfs` reports writeback errors, which it does since Linux 5.8.
-static SYNCFS_TELLS_LOSSES: LazyLock<bool> = LazyLock::new(|| {
+static SYNCFS_REPORTS_ERRORS: LazyLock<bool> = LazyLock::new(|| {
     let system = rustix::system::uname();
     is_since(&system.release().to_string_lossy(), (5, 8))
 });
@@ -208,7 +208,7 @@ mod tests {
 
     /// Old kernels do not report lost pages, which would then count as durable.
     #[test]
-    fn kernels_are_told_by_their_version() {
+    fn kernel_versions_are_compared() {
         for (release, expected) in [
             ("4.18.0-553.el8_10.x86_64", false),
             ("5.4.0-150-generic", false),

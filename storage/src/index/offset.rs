@@ -110,7 +110,7 @@ impl OffsetIndex {
     }
 
     /// Whether [`floor`](Self::floor) needs no file that is not mapped yet.
-    pub(crate) fn is_at_hand(&self, relative_offset: u32) -> bool {
+    pub(crate) fn is_lookup_in_memory(&self, relative_offset: u32) -> bool {
         let is_in_memory = || {
             self.recent.len() > 0
                 && OffsetEntry::from_bits(self.recent.at(0)).relative_offset <= relative_offset

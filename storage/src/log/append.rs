@@ -102,7 +102,9 @@ impl LogState {
         if let Some(why) = incoming.contradiction(log_end) {
             let IncomingBatch { base_offset, last_offset, .. } = incoming;
             let batch = format_args!("batch {base_offset} to {last_offset}, log end {log_end}");
-            return Err(self.refuse_contradiction("append a batch", format_args!("{batch}: {why}")));
+            return Err(
+                self.fail_inconsistent_write("append a batch", format_args!("{batch}: {why}"))
+            );
         }
         let bytes = incoming.total_bytes();
         let mut segment = self.active();
@@ -143,7 +145,7 @@ impl LogState {
     }
 
     /// Takes the directory offline because an inconsistent write was about to happen.
-    fn refuse_contradiction(
+    fn fail_inconsistent_write(
         &self,
         operation: &'static str,
         what: fmt::Arguments<'_>,
@@ -231,7 +233,7 @@ impl LogState {
             // The file of an older segment would be emptied.
             let old = old.base_offset;
             let what = format_args!("a segment at {base_offset} cannot follow one at {old}");
-            return Err(self.refuse_contradiction("begin a segment", what));
+            return Err(self.fail_inconsistent_write("begin a segment", what));
         }
         let sealed = self.manifest_entry(&old, self.log_end());
         self.manifest.append(&self.environment, &self.directory, sealed.as_slice())?;
@@ -317,7 +319,7 @@ impl LogState {
             // Index entries and readers rely on the segment's size.
             let base = segment.base_offset;
             let what = format_args!("segment {base} has {position} bytes, its file {published}");
-            return Err(self.refuse_contradiction("append a batch", what));
+            return Err(self.fail_inconsistent_write("append a batch", what));
         }
         let result = if incoming.total_bytes() >= WRITE_FROM_BYTES || writer.avoids_mapped_writes {
             let file = environment.check_io("open a segment", segment.file(environment))?;
@@ -334,7 +336,7 @@ impl LogState {
             },
             Err(MapError::CapacityExceeded) => {
                 let what = format_args!("{} bytes were not reserved", incoming.total_bytes());
-                Err(self.refuse_contradiction("write a batch", what))
+                Err(self.fail_inconsistent_write("write a batch", what))
             }
         }
     }

@@ -64,16 +64,16 @@ impl LogState {
         bytes: usize,
         is_internal: bool,
     ) -> Result<(), StorageError> {
-        match self.try_to_make_room(tail, segment, position, bytes, is_internal) {
+        match self.try_allocate_for_write(tail, segment, position, bytes, is_internal) {
             // The space of the next segment is of more use here.
             Err(StorageError::Full) if self.drop_prepared(tail) => {
-                self.try_to_make_room(tail, segment, position, bytes, is_internal)
+                self.try_allocate_for_write(tail, segment, position, bytes, is_internal)
             }
             made => made,
         }
     }
 
-    fn try_to_make_room(
+    fn try_allocate_for_write(
         &self,
         tail: &mut LogTail,
         segment: &Segment,
@@ -147,7 +147,7 @@ impl LogState {
             let map = Arc::downgrade(writer.map());
             environment
                 .maintenance
-                .ask_for_pages(PageRequest::Populate(PopulateRequest { map, range }));
+                .request_pages(PageRequest::Populate(PopulateRequest { map, range }));
         }
         self.look_ahead(tail, capacity, end);
         Ok(())
@@ -198,7 +198,7 @@ impl LogState {
             && matches!(tail.next, NextSegment::Unprepared)
         {
             tail.next = NextSegment::Requested(ahead.min(capacity));
-            self.environment.maintenance.ask_for_pages(PageRequest::Segment(self.number));
+            self.environment.maintenance.request_pages(PageRequest::Segment(self.number));
         }
     }
 

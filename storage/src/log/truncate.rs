@@ -141,7 +141,7 @@ impl LogState {
             let Some(cut) = segments.get(keep).cloned() else { return Ok(()) };
             tail.writer = None;
             let file = self.environment.check_io("open a segment", cut.file(&self.environment))?;
-            self.check_room_for_copy(&cut)?;
+            self.check_space_for_copy(&cut)?;
             let end = self.end_before_hole(&cut, end);
             let (position, actual_end) = match &cut.map(&self.environment)? {
                 None => (0, end),
@@ -215,7 +215,7 @@ impl LogState {
                 self.environment.check_io("write leader epochs", written)
             })?;
             // Nor is any record of the old producers left.
-            self.retry_on_exhaustion(|| self.remove_snapshots_behind(Offset::NONE))?;
+            self.retry_on_exhaustion(|| self.remove_snapshots_after(Offset::NONE))?;
             saving.cut(Offset::NONE);
             let empty = self.retry_on_exhaustion(|| self.create_segment(start))?;
             self.retry_on_exhaustion(|| {
@@ -257,7 +257,7 @@ impl LogState {
         now: Timestamp,
     ) -> Result<(), StorageError> {
         let active = segments.last().map(Arc::clone);
-        self.remove_snapshots_behind(end)?;
+        self.remove_snapshots_after(end)?;
         tail.snapshots.clear();
         tail.producers.clear();
         tail.producers_changed = true;
@@ -328,7 +328,7 @@ impl LogState {
 
     /// Fails if the segment has readers and the disk has no space for a copy of the retained part.
     /// A retry may find space, or no readers.
-    fn check_room_for_copy(&self, cut: &Segment) -> Result<(), StorageError> {
+    fn check_space_for_copy(&self, cut: &Segment) -> Result<(), StorageError> {
         let deadline = Instant::now() + FULL_DISK_READER_WAIT;
         while !self.has_room_for(cut.size()) && cut.has_readers() {
             if Instant::now() >= deadline {
@@ -426,7 +426,7 @@ impl LogState {
         }
     }
 
-    fn remove_snapshots_behind(&self, end: Offset) -> Result<(), StorageError> {
+    fn remove_snapshots_after(&self, end: Offset) -> Result<(), StorageError> {
         let environment = &self.environment;
         let entries = environment.check_io("list a log", environment.disk.list(&self.directory))?;
         for entry in entries {

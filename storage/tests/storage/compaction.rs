@@ -470,7 +470,7 @@ fn a_tail_mark_into_a_replaced_segment_is_taken_back() {
 
 /// Compaction must neither hide the damage in a new segment nor discard intact data.
 #[test]
-fn a_damaged_segment_is_told_and_left() {
+fn a_damaged_segment_is_reported_and_kept() {
     let mut world = world(compacted());
     for number in 0..30 {
         write(&mut world.log, NO_PRODUCER, &[pair("k", Some(&format!("{number:0100}")))]);

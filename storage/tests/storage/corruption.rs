@@ -160,7 +160,7 @@ fn damage(way: &str, rounds: u64, change: impl Fn(&Path, &mut Random) -> bool) {
 
 /// Also checks that a flipped bit does not cost unaffected records.
 #[test]
-fn flipped_bits_are_never_shown() {
+fn flipped_bits_are_never_served() {
     damage("flip", 6, |file, random| {
         let mut bytes = std::fs::read(file).unwrap();
         if bytes.is_empty() {
@@ -210,7 +210,7 @@ fn holes_are_found() {
 
 /// The loss of acknowledged records must be reported to the operator.
 #[test]
-fn what_is_given_up_is_told() {
+fn discarded_records_are_reported() {
     let root = tempfile::tempdir().unwrap();
     let open = || {
         let directory = open_directory(root.path(), Arc::new(RealDisk));

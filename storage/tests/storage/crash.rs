@@ -285,7 +285,7 @@ fn the_first_failure_takes_the_directory_offline() {
 
 /// A full disk rejects appends until space is free, without stopping the process or the log.
 #[test]
-fn a_full_disk_refuses_and_heals() {
+fn a_full_disk_rejects_appends_and_recovers() {
     let root = tempfile::tempdir().unwrap();
     let disk = FaultDisk::new();
     let directory = open_directory(root.path(), Arc::new(disk.clone()));

@@ -24,7 +24,7 @@ fn start_after_restart(root: &Path) -> Offset {
 /// A failed DeleteRecords must have no visible effect, or the log start offset would move back
 /// after a restart.
 #[test]
-fn a_log_start_offset_is_written_before_it_is_shown() {
+fn a_log_start_offset_is_persisted_before_it_is_visible() {
     for step in 1..=3 {
         let root = tempfile::tempdir().unwrap();
         let disk = FaultDisk::new();

@@ -220,7 +220,7 @@ fn files_at_rest_hold_exactly_their_batches() {
 
 /// Also covers a retry of the last batch after a restart.
 #[test]
-fn retries_of_idempotent_producers_are_answered_not_stored() {
+fn idempotent_retries_are_deduplicated() {
     let root = tempfile::tempdir().unwrap();
     let directory = open_directory(root.path(), Arc::new(RealDisk));
     let mut log = open_log(&directory, small());
@@ -289,7 +289,7 @@ fn copy_tree(from: &std::path::Path, to: &std::path::Path) {
 
 /// Also checks the error codes.
 #[test]
-fn bad_batches_are_refused_and_nothing_is_stored() {
+fn bad_batches_are_rejected_and_nothing_is_stored() {
     let root = tempfile::tempdir().unwrap();
     let directory = open_directory(root.path(), Arc::new(RealDisk));
     let config = LogConfig { max_message_bytes: 500, ..small() };

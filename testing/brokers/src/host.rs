@@ -136,7 +136,7 @@ impl SimulatedHost {
         self.life = HostState::Off;
         self.power_cuts += 1;
         self.disk.cut_power(&self.root)?;
-        if self.bug != Some(PlantedBug::LossyRestartKeepsItsPlace) {
+        if self.bug != Some(PlantedBug::LossyRestartStaysInIsr) {
             forge_boot_id(&self.root.join(WITNESS), self.power_cuts)?;
         }
         Ok(())

@@ -18,7 +18,7 @@ pub enum PlantedBug {
     /// Records that only the leader has are treated as acknowledged by the whole ISR.
     AcknowledgedByLeader,
     /// A node that restarts without its unsynced records claims to have lost nothing.
-    LossyRestartKeepsItsPlace,
+    LossyRestartStaysInIsr,
     /// Votes and metadata count although they are not on disk. A cluster survives this.
     UnsyncedMetadataCounts,
     /// Any live replica may become leader, regardless of its log.
@@ -28,7 +28,7 @@ pub enum PlantedBug {
     /// Eligible leader replicas outside the ISR are not tracked (KIP-966).
     NobodyIsEligible,
     /// Leaders return open and aborted transactions to read-committed consumers.
-    UndecidedIsShown,
+    UndecidedIsVisible,
     /// The same for fetches from any replica, while ordinary consumers of leaders are unaffected.
     UndecidedAtFollowers,
     /// A restarted node serves deleted records.
@@ -38,12 +38,12 @@ pub enum PlantedBug {
 impl PlantedBug {
     pub const ALL: [Self; 9] = [
         Self::AcknowledgedByLeader,
-        Self::LossyRestartKeepsItsPlace,
+        Self::LossyRestartStaysInIsr,
         Self::UnsyncedMetadataCounts,
         Self::UncleanElections,
         Self::RetriesWithoutSequences,
         Self::NobodyIsEligible,
-        Self::UndecidedIsShown,
+        Self::UndecidedIsVisible,
         Self::UndecidedAtFollowers,
         Self::DeletedRecordsComeBack,
     ];
@@ -60,11 +60,11 @@ impl PlantedBug {
     pub fn revealing_seed(self) -> u64 {
         match self {
             Self::RetriesWithoutSequences
-            | Self::UndecidedIsShown
+            | Self::UndecidedIsVisible
             | Self::UndecidedAtFollowers
             | Self::DeletedRecordsComeBack => 0,
             Self::AcknowledgedByLeader => 2,
-            Self::LossyRestartKeepsItsPlace | Self::UncleanElections | Self::NobodyIsEligible => 6,
+            Self::LossyRestartStaysInIsr | Self::UncleanElections | Self::NobodyIsEligible => 6,
             Self::UnsyncedMetadataCounts => 7,
         }
     }
@@ -74,12 +74,12 @@ impl PlantedBug {
     pub fn name(self) -> &'static str {
         match self {
             Self::AcknowledgedByLeader => "acknowledge before the high watermark",
-            Self::LossyRestartKeepsItsPlace => "a lossy restart keeps its place",
+            Self::LossyRestartStaysInIsr => "a lossy restart keeps its place",
             Self::UnsyncedMetadataCounts => "unsynced metadata counts",
             Self::UncleanElections => "whoever is there leads",
             Self::RetriesWithoutSequences => "retries without sequences",
             Self::NobodyIsEligible => "nobody is eligible outside of the ISR",
-            Self::UndecidedIsShown => "what is undecided is shown",
+            Self::UndecidedIsVisible => "what is undecided is shown",
             Self::UndecidedAtFollowers => "followers show what is undecided",
             Self::DeletedRecordsComeBack => "what is deleted comes back",
         }

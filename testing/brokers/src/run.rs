@@ -46,14 +46,14 @@ pub struct SimulationOutcome {
 /// # Errors
 /// Fails if the host machine is out of space.
 pub fn play(seed: u64, bug: Option<PlantedBug>) -> std::io::Result<SimulationOutcome> {
-    play_plan(seed, plan::faults_for_seed(seed), bug)
+    run_plan(seed, plan::faults_for_seed(seed), bug)
 }
 
 /// Runs a given fault plan. The seed only drives the network and the brokers' randomness.
 ///
 /// # Errors
 /// Fails if the host machine is out of space.
-pub fn play_plan(
+pub fn run_plan(
     seed: u64,
     plan: Vec<ScheduledFault>,
     bug: Option<PlantedBug>,

@@ -6,13 +6,13 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 /// Directories that are usually only in root's `PATH`.
-const PLACES_OF_ROOT: [&str; 2] = ["/usr/sbin", "/sbin"];
+const ROOT_PATH_DIRECTORIES: [&str; 2] = ["/usr/sbin", "/sbin"];
 
 /// Builds the command for a tool, even if it is only in root's `PATH`.
 #[must_use]
 pub fn find(name: &str) -> Command {
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let places = std::env::split_paths(&path).chain(PLACES_OF_ROOT.map(PathBuf::from));
+    let places = std::env::split_paths(&path).chain(ROOT_PATH_DIRECTORIES.map(PathBuf::from));
     let found = places.map(|place| place.join(name)).find(|program| program.is_file());
     Command::new(found.unwrap_or_else(|| PathBuf::from(name)))
 }

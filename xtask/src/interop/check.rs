@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::time::{Duration, Instant};
 
 /// The number of characters printed from each end of a long text.
-const SHOWN_CHARS: usize = 800;
+const EXCERPT_CHARS: usize = 800;
 
 /// The time between two attempts.
 const POLL: Duration = Duration::from_millis(100);
@@ -141,10 +141,10 @@ fn mismatch(name: &str, expected: &str, actual: &str) -> TaskError {
 pub fn abbreviate(text: &str) -> String {
     let text = text.trim_end();
     let count = text.chars().count();
-    if count <= 2 * SHOWN_CHARS {
+    if count <= 2 * EXCERPT_CHARS {
         return text.to_owned();
     }
-    let head: String = text.chars().take(SHOWN_CHARS).collect();
-    let tail: String = text.chars().skip(count - SHOWN_CHARS).collect();
-    format!("{head}\n… {} characters …\n{tail}", count - 2 * SHOWN_CHARS)
+    let head: String = text.chars().take(EXCERPT_CHARS).collect();
+    let tail: String = text.chars().skip(count - EXCERPT_CHARS).collect();
+    format!("{head}\n… {} characters …\n{tail}", count - 2 * EXCERPT_CHARS)
 }

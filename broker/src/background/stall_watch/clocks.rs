@@ -4,16 +4,16 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant, SystemTime};
 
 use crate::telemetry::stalls::Stall;
-use crate::text::duration::shown_duration;
+use crate::text::duration::format_duration;
 
 /// Smaller clock corrections do not count as a jump.
 const JUMP: Duration = Duration::from_secs(1);
 /// A wake-up that is this late means that the process was paused.
 const PAUSE: Duration = Duration::from_secs(1);
 /// How long a jump is reported.
-const JUMP_SHOWN: Duration = Duration::from_secs(300);
+const JUMP_REPORT_PERIOD: Duration = Duration::from_secs(300);
 /// How long a pause is reported.
-const PAUSE_SHOWN: Duration = Duration::from_secs(60);
+const PAUSE_REPORT_PERIOD: Duration = Duration::from_secs(60);
 /// The maximum number of pauses to remember.
 const MAX_PAUSES: usize = 100;
 
@@ -61,9 +61,9 @@ impl ClockWatch {
             self.pauses.push_back((now.steady, late));
         }
         let is_old = |at: Instant, shown| now.steady - at > shown;
-        self.jump.take_if(|(at, _)| is_old(*at, JUMP_SHOWN));
+        self.jump.take_if(|(at, _)| is_old(*at, JUMP_REPORT_PERIOD));
         while self.pauses.len() > MAX_PAUSES
-            || self.pauses.front().is_some_and(|(at, _)| is_old(*at, PAUSE_SHOWN))
+            || self.pauses.front().is_some_and(|(at, _)| is_old(*at, PAUSE_REPORT_PERIOD))
         {
             self.pauses.pop_front();
         }
@@ -110,7 +110,7 @@ fn jump(expected: SystemTime, now: SystemTime) -> Option<String> {
              and retention keeps them for longer",
         ),
     };
-    let shown = shown_duration(by + Duration::from_millis(500));
+    let shown = format_duration(by + Duration::from_millis(500));
     (by > JUMP).then(|| {
         format!(
             "the clock of this machine jumped {word} by {shown}, so look at its time sync: {means}"

@@ -19,7 +19,7 @@ const TOO_LONG: Duration = Duration::from_secs(3);
 const WAITS_TOO_LONG: Duration = Duration::from_secs(10);
 
 /// Whether a request's response is overdue. `before` holds the open requests of the previous check.
-fn stands_still(request: &OpenRequest, before: &[OpenRequest]) -> bool {
+fn is_request_stalled(request: &OpenRequest, before: &[OpenRequest]) -> bool {
     match request.stage {
         // A request that is only polled occasionally is not seen running twice.
         Stage::Running => {
@@ -60,7 +60,7 @@ pub fn stalls(
     now: Instant,
 ) -> Vec<Stall> {
     let mut groups: BTreeMap<(ApiKey, Stage), Vec<&OpenRequest>> = BTreeMap::new();
-    for request in open.iter().filter(|request| stands_still(request, before)) {
+    for request in open.iter().filter(|request| is_request_stalled(request, before)) {
         groups.entry((request.api, request.stage)).or_default().push(request);
     }
     let told = |((api, stage), requests): ((ApiKey, Stage), Vec<&OpenRequest>)| {
@@ -124,7 +124,7 @@ mod tests {
             mark: RequestMark::default(),
         };
         let still = |api, stage, seconds, before: &[OpenRequest]| {
-            stands_still(&request(api, stage, seconds), before)
+            is_request_stalled(&request(api, stage, seconds), before)
         };
         assert!(!still(ApiKey::Fetch, Stage::Waiting, 500, &[]));
         assert!(!still(ApiKey::Produce, Stage::Waiting, 1, &[]));

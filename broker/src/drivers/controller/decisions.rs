@@ -81,7 +81,7 @@ impl ControllerDriver {
     fn reply_when_committed(&mut self, timing: ReplyTiming, reply: DecisionReply) {
         let end = self.quorum.member.log_end_offset();
         self.quorum.decisions.push(end, timing, reply);
-        self.quorum.answer_committed(None);
+        self.quorum.reply_to_committed(None);
     }
 
     /// Encodes the records of a decision, if they fit into the log and onto the disk. A log that is
@@ -96,7 +96,7 @@ impl ControllerDriver {
         if let Err(code) = proposal.check_size(log.config().segment_bytes as usize) {
             return Ok(Err(code));
         }
-        match proposal.needs_room().map_or(Ok(()), |bytes| log.ensure_capacity(bytes)) {
+        match proposal.required_free_space().map_or(Ok(()), |bytes| log.ensure_capacity(bytes)) {
             Ok(()) => Ok(Ok(proposal)),
             Err(error) if error.is_offline() => {
                 Err(FatalError(format!("cannot append to the metadata log: {error}")))

@@ -167,7 +167,7 @@ impl QuorumDriver {
     }
 
     /// Replies to committed decisions and publishes the `changes` to the committed image.
-    pub(super) fn answer_committed(&mut self, changes: Option<MetadataChanges>) {
+    pub(super) fn reply_to_committed(&mut self, changes: Option<MetadataChanges>) {
         let update = changes.map(|changes| (Arc::clone(self.store.image()), changes));
         self.decisions.commit(self.member.high_watermark(), update);
     }
@@ -252,7 +252,7 @@ impl QuorumDriver {
             QuorumOutput::Commit(high_watermark) => {
                 self.meter.committed(high_watermark);
                 let changes = self.store.commit(high_watermark)?;
-                self.answer_committed(changes);
+                self.reply_to_committed(changes);
             }
             QuorumOutput::TrimLog(start_offset) => {
                 if let Err(error) = self.store.trim(start_offset, (self.clock)()) {
@@ -333,7 +333,7 @@ impl QuorumDriver {
         };
         tracing::info!(end_offset = snapshot.end_offset.0, "metadata snapshot installed");
         self.snapshots.restart();
-        self.answer_committed(Some(changes));
+        self.reply_to_committed(Some(changes));
         Ok(QuorumInput::SnapshotInstalled(snapshot, membership))
     }
 }

@@ -161,7 +161,7 @@ impl DriverCluster {
                 Err(TryRecvError::Closed) => {}
                 Ok(_) if self.is_lost(call.asker, call.asked) => {}
                 Ok(response) => {
-                    let message = QuorumMessage::Response(carried_answer(&response));
+                    let message = QuorumMessage::Response(carried_response(&response));
                     let (peer, correlation) = (call.asked, call.correlation);
                     if let Some(driver) = self.drivers.get_mut(&call.asker) {
                         driver.answered(QuorumEnvelope { peer, correlation, message }).unwrap();
@@ -237,7 +237,7 @@ fn carried(request: &QuorumRequest) -> QuorumRequest {
 }
 
 /// Round-trips a response through its wire format.
-fn carried_answer(response: &QuorumResponse) -> QuorumResponse {
+fn carried_response(response: &QuorumResponse) -> QuorumResponse {
     use milena_cluster::quorum as q;
     fn over<M: WireMessage>(response: &QuorumResponse) -> QuorumResponse {
         M::from_api_response(M::to_api_response(response, &link()), &link()).unwrap()

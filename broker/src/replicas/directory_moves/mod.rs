@@ -7,4 +7,4 @@ mod wishes;
 
 pub use active_moves::{ActiveMoves, MoveCounts};
 pub use replica_move::{MoveProgress, ReplicaMove};
-pub(super) use wishes::DirectoryWishes;
+pub(super) use wishes::RequestedDirectories;

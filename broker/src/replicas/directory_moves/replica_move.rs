@@ -99,7 +99,7 @@ impl ReplicaMove {
     pub fn copy(&self, max_bytes: usize, now: Timestamp) -> Result<u64, MoveError> {
         let mut stage = self.stage.lock();
         // Before the first step it is not known how much an earlier process has copied.
-        if matches!(*stage, MoveStage::Copying(_)) && !self.has_room_for_the_rest() {
+        if matches!(*stage, MoveStage::Copying(_)) && !self.has_space_to_finish() {
             return Err(MoveError::Target(StorageError::Full));
         }
         if matches!(*stage, MoveStage::Waiting) {
@@ -123,7 +123,7 @@ impl ReplicaMove {
 
     /// Whether the copy can be completed. One that cannot would take the space that the other
     /// replicas on its disk need.
-    fn has_room_for_the_rest(&self) -> bool {
+    fn has_space_to_finish(&self) -> bool {
         let space = self.target.usage().space;
         let bytes_left = self.progress().bytes_left;
         space.is_none_or(|space| space.usable_bytes >= space.reserved_bytes() + bytes_left)

@@ -20,12 +20,12 @@ use parking_lot::Mutex;
 use super::super::opening_queue::TopicIdPartition;
 
 /// The requested directory of each replica.
-pub(crate) struct DirectoryWishes {
+pub(crate) struct RequestedDirectories {
     place: Option<(Arc<LogDirectory>, PathBuf)>,
     wishes: Mutex<BTreeMap<TopicIdPartition, Uuid>>,
 }
 
-impl DirectoryWishes {
+impl RequestedDirectories {
     /// Loads the directories requested for new replicas before the restart.
     pub(crate) fn of_new_replicas(directories: &[Arc<LogDirectory>]) -> Self {
         Self::load(directories, "wished-directories")

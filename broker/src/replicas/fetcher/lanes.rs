@@ -123,7 +123,7 @@ impl FetcherManager {
     }
 
     /// Moves a partition to another lane if its topic has started or stopped syncing every record.
-    pub fn assign_anew(&self, partition: &Arc<Partition>) {
+    pub fn reassign_lane(&self, partition: &Arc<Partition>) {
         let id = (partition.topic_id(), partition.index());
         let before = self.places.lock().of.get(&id).copied();
         if let Some(before) = before

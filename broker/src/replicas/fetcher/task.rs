@@ -173,7 +173,7 @@ impl<N: LeaderConnector> ReplicaFetcher<N> {
         let mut due = FetchPlan::default();
         for partition in self.lane.members() {
             let key = (partition.topic_id(), partition.index());
-            match partition.next_ask() {
+            match partition.plan_next_fetch() {
                 NextFetch::Now(ask) if ask.leadership.leader == self.leader() => {
                     due.asks.insert(key, ask);
                 }

@@ -8,7 +8,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, Timestamp};
 use milena_storage::StorageError;
 
-use super::super::follower_step::{AnswerTime, FetchFollowUp, FollowerStep, records_of};
+use super::super::follower_step::{FetchFollowUp, FetchResponseTiming, FollowerStep, records_of};
 use super::super::group_commit::NotSynced;
 use super::super::replica_state::ReplicaState;
 use super::super::role::{NextFetch, ReplicaFetch, ReplicaRole};
@@ -22,7 +22,7 @@ const SYNC_AGAIN: Duration = Duration::from_millis(100);
 impl Partition {
     /// Returns what to fetch from the leader next, and when.
     #[must_use]
-    pub fn next_ask(&self) -> NextFetch {
+    pub fn plan_next_fetch(&self) -> NextFetch {
         let now = self.context.clock().now();
         let offsets = self.reader.offsets();
         let (next, lag) = match self.state.lock(Work::Follow).following() {
@@ -74,7 +74,7 @@ impl Partition {
         longest_rest: Duration,
     ) -> FetchFollowUp {
         let now = self.context.clock().now();
-        let time = AnswerTime { appended_at, now, longest_rest };
+        let time = FetchResponseTiming { appended_at, now, longest_rest };
         let mut state = self.state.lock(Work::Follow);
         let end_before = state.log.log_end_offset();
         let high_watermark_before = state.log.high_watermark();

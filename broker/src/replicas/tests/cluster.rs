@@ -35,9 +35,9 @@ use super::super::isr_changes::ControllerChannel;
 use super::super::partition::{AppendReceipt, Partition};
 use super::super::{ReplicaManager, fetcher, isr_changes};
 use crate::background::{share_states, txn_markers};
-use crate::broker::{Broker, Subsystems};
 use crate::broker::advertised_endpoints::AdvertisedEndpoints;
 use crate::broker::readiness::Readiness;
+use crate::broker::{Broker, Subsystems};
 use crate::config::Config;
 use crate::drivers::active_controller::ActiveController;
 use crate::drivers::controller::ControllerHandle;
@@ -56,7 +56,7 @@ use crate::peers::{BrokerConnector, PeerPurpose};
 use crate::request::{ConnectionPeer, ListenerScope, RequestContext};
 use crate::security::{AuditLog, Authorizer};
 use crate::share::context::ShareContext;
-use crate::share::letter_writer::LetterWriter;
+use crate::share::letter_writer::DeadLetterWriter;
 use crate::share::partitions::SharePartitions;
 use crate::share::persister::SharePersister;
 use crate::share::sessions::ShareSessions;
@@ -271,7 +271,7 @@ fn broker(node: NodeId, path: &Path) -> Arc<Broker> {
         static_values: values,
         metadata: metadata.clone(),
         states: Arc::clone(&share_states),
-        letters: LetterWriter::new(
+        letters: DeadLetterWriter::new(
             Arc::clone(&ground.controller),
             BrokerConnector::new(PeerPurpose::DeadLetters, &config, metadata.clone()),
         ),
@@ -564,11 +564,11 @@ pub fn partition_record(index: PartitionIndex) -> PartitionRecord {
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
 pub async fn eventually(what: &str, holds: impl FnMut() -> bool) {
-    eventually_told(|| what.to_owned(), holds).await;
+    eventually_with_status(|| what.to_owned(), holds).await;
 }
 
 /// Waits for a condition, and reports the current state on timeout.
-pub async fn eventually_told(what: impl Fn() -> String, mut holds: impl FnMut() -> bool) {
+pub async fn eventually_with_status(what: impl Fn() -> String, mut holds: impl FnMut() -> bool) {
     let until = tokio::time::Instant::now() + PATIENCE;
     let mut looks = tokio::time::interval(Duration::from_millis(1));
     while !holds() {

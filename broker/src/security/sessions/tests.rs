@@ -54,7 +54,12 @@ fn a_renewed_delegation_token_extends_its_sessions() {
     let sessions = Arc::<Sessions>::default();
     let token = |expiration_timestamp| {
         let (token_id, max_timestamp) = ("id".into(), NEVER);
-        DelegationTokenRecord { token_id, expiration_timestamp, max_timestamp, ..Default::default() }
+        DelegationTokenRecord {
+            token_id,
+            expiration_timestamp,
+            max_timestamp,
+            ..Default::default()
+        }
     };
     let [first, second] = [2, 1].map(|before| Timestamp(NEVER.0 - before));
     publish(&sessions, &[token(first).into()]);

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
-use milena_cluster::client_metrics::{ClientFigure, ClientReport};
+use milena_cluster::client_metrics::{ClientDataPoint, ClientReport};
 use milena_protocol::otlp::PointKind;
 
 /// The prefix of Kafka's metric names.
@@ -83,7 +83,7 @@ impl ClientSeries {
     /// Returns the slot for a value, or `None` if its name collides with a different metric.
     fn row(
         &mut self,
-        figure: &ClientFigure,
+        figure: &ClientDataPoint,
         of_client: &BTreeMap<String, String>,
     ) -> Option<Entry<'_, BTreeMap<String, String>, f64>> {
         let is_total = figure.kind != PointKind::Gauge;
@@ -129,7 +129,7 @@ mod tests {
     use super::*;
 
     fn client(id: &str, figures: &[(&str, PointKind, f64)]) -> Arc<ClientReport> {
-        let figure = |(name, kind, value): &(&str, PointKind, f64)| ClientFigure {
+        let figure = |(name, kind, value): &(&str, PointKind, f64)| ClientDataPoint {
             name: (*name).to_owned(),
             attributes: vec![("node.id".to_owned(), "7".to_owned())],
             kind: *kind,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_cluster::client_metrics::{ClientFigure, ClientReport};
+use milena_cluster::client_metrics::{ClientDataPoint, ClientReport};
 use milena_protocol::ids::Uuid;
 use milena_protocol::otlp::PointKind;
 use serde::{Deserialize, Serialize};
@@ -123,7 +123,7 @@ impl ClientSummary {
 
 impl ClientDetails {
     pub(super) fn of(id: Uuid, age: Duration, report: &ClientReport) -> Self {
-        let value = |figure: &ClientFigure| ReportedValue {
+        let value = |figure: &ClientDataPoint| ReportedValue {
             name: figure.name.clone(),
             attributes: figure.attributes.iter().cloned().collect(),
             value: figure.value,
@@ -138,7 +138,7 @@ impl ClientDetails {
 }
 
 impl ClientFigures {
-    fn of(figures: &[ClientFigure]) -> Self {
+    fn of(figures: &[ClientDataPoint]) -> Self {
         let named = |name: &str| {
             let name = name.to_owned();
             figures.iter().filter(move |one| one.name.strip_prefix(KAFKA) == Some(&*name))
@@ -193,7 +193,7 @@ impl ClientFigures {
 }
 
 /// Returns the broker that a metric refers to. Java writes `node-1`, and others `1`.
-fn node_of(figure: &ClientFigure) -> Option<i32> {
+fn node_of(figure: &ClientDataPoint) -> Option<i32> {
     let is_node = |name: &str| matches!(name, "node_id" | "node.id" | "node-id");
     let (_, node) = figure.attributes.iter().find(|(name, _)| is_node(name))?;
     let id: i64 = node.strip_prefix("node-").unwrap_or(node).parse().ok()?;
@@ -208,7 +208,7 @@ mod tests {
     /// Each latency is attributed to the correct broker.
     #[test]
     fn figures_of_brokers_are_told_apart() {
-        let figure = |attribute: &str, node: &str, value| ClientFigure {
+        let figure = |attribute: &str, node: &str, value| ClientDataPoint {
             name: "org.apache.kafka.producer.node.request.latency.avg".to_owned(),
             attributes: vec![(attribute.to_owned(), node.to_owned())],
             kind: PointKind::Gauge,

@@ -7,7 +7,7 @@ use prometheus_client::encoding::{EncodeLabel, EncodeLabelSet, LabelSetEncoder};
 use prometheus_client::metrics::MetricType;
 
 use super::{MetricsCollector, MetricsPage, counter};
-use crate::telemetry::state::{GroupPartitionState, GroupState, LetterCounts};
+use crate::telemetry::state::{DeadLetterCounts, GroupPartitionState, GroupState};
 
 impl MetricsCollector {
     pub(super) fn groups(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
@@ -52,7 +52,7 @@ impl MetricsCollector {
 
     /// Adds Apache Kafka's dead-letter metrics, under the names of its MBeans.
     fn dead_letters(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
-        type LetterFigure = fn(&LetterCounts) -> u64;
+        type LetterFigure = fn(&DeadLetterCounts) -> u64;
         let families: [(&str, &str, LetterFigure); 3] = [
             ("recordcount", "Dead letters written", |counts| counts.records),
             ("totalproducerequests", "Attempts to write dead letters", |counts| counts.requests),

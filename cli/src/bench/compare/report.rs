@@ -157,7 +157,7 @@ fn middle(mut values: Vec<f64>) -> Option<f64> {
 /// Formats a value with about three significant digits, which is enough for a comparison.
 fn shown(value: f64) -> String {
     match value {
-        value if value >= 100.0 => crate::output::shown_count(value.round() as i64),
+        value if value >= 100.0 => crate::output::format_count(value.round() as i64),
         value if value >= 10.0 => format!("{value:.1}"),
         value => format!("{value:.2}"),
     }

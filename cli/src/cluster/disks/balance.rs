@@ -10,7 +10,7 @@ use serde_json::json;
 use super::super::arguments::SelectedBrokers;
 use super::plan::{PlannedMove, plan};
 use super::relocate::begin;
-use crate::output::{CliError, counted, shown_bytes, write_json};
+use crate::output::{CliError, counted, format_bytes, write_json};
 use crate::table::Table;
 
 /// The arguments of `milena cluster disks balance`.
@@ -76,13 +76,13 @@ impl Balance {
             table.row([
                 broker.to_string(),
                 format!("{topic}-{partition}"),
-                shown_bytes(one.bytes),
+                format_bytes(one.bytes),
                 one.from.clone(),
                 path.clone(),
             ]);
         }
         table.write("", out)?;
-        let bytes = shown_bytes(planned.iter().map(|(_, one)| one.bytes).sum());
+        let bytes = format_bytes(planned.iter().map(|(_, one)| one.bytes).sum());
         let count = counted(planned.len(), "replica");
         let next = match self.dry_run {
             true => ": leave out --dry-run to move them",

@@ -9,7 +9,7 @@ use milena_protocol::ids::NodeId;
 use serde_json::json;
 
 use super::super::arguments::SelectedBrokers;
-use crate::output::{CliError, counted, shown_bytes, write_json};
+use crate::output::{CliError, counted, format_bytes, write_json};
 
 /// The arguments of `milena cluster disks move`.
 #[derive(Args, Clone, Debug)]
@@ -50,9 +50,9 @@ impl MoveReplicas {
             if (0..needed).contains(&target.usable_bytes) {
                 return Err(CliError::Cannot(format!(
                     "the replicas need {}, and {} has {} free: move fewer with --partition",
-                    shown_bytes(needed),
+                    format_bytes(needed),
                     self.to,
-                    shown_bytes(target.usable_bytes)
+                    format_bytes(target.usable_bytes)
                 )));
             }
         }

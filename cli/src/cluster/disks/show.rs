@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::super::arguments::SelectedBrokers;
-use crate::output::{CliError, shown_bytes, write_json};
+use crate::output::{CliError, format_bytes, write_json};
 use crate::table::Table;
 use crate::time::shown;
 
@@ -134,10 +134,10 @@ fn write(
                 broker.to_string(),
                 one.path.clone(),
                 if one.total_bytes > 0 { format!("{used:.0} %") } else { "–".to_owned() },
-                shown_bytes(one.usable_bytes),
-                shown_bytes(one.total_bytes),
+                format_bytes(one.usable_bytes),
+                format_bytes(one.total_bytes),
                 count.to_string(),
-                shown_bytes(bytes),
+                format_bytes(bytes),
                 state(one).to_owned(),
             ]);
         }
@@ -156,8 +156,8 @@ fn write(
             format!("{}-{}", one.topic, one.partition),
             one.from.clone(),
             one.to.clone(),
-            shown_bytes(one.copied_bytes),
-            shown_bytes(one.bytes),
+            format_bytes(one.copied_bytes),
+            format_bytes(one.bytes),
             left.unwrap_or_else(|| "–".to_owned()),
         ]);
     }

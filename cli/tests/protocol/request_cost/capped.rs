@@ -73,7 +73,7 @@ impl CappedNode {
     }
 
     /// Sends a request, and asserts what [`Self::cheaply`] does.
-    pub fn ask_cheaply<R: Request>(&mut self, request: &R, version: i16) -> R::Response {
+    pub fn request_cheaply<R: Request>(&mut self, request: &R, version: i16) -> R::Response {
         self.cheaply(|node| node.ask(request, version))
     }
 

@@ -45,18 +45,18 @@ fn create_partitions_is_limited_over_all_topics() {
         timeout_ms: 20_000,
         validate_only: true,
     };
-    let rejected = node.ask_cheaply(&grow(10_000), 3).results;
+    let rejected = node.request_cheaply(&grow(10_000), 3).results;
     assert_eq!(rejected.len(), 1000);
     for result in rejected {
         assert_eq!(result.error_code, ErrorCode::POLICY_VIOLATION);
         assert!(result.error_message.unwrap().contains("10000"));
     }
-    assert!(node.ask_cheaply(&grow(11), 3).results.iter().all(|it| it.error_code.is_none()));
+    assert!(node.request_cheaply(&grow(11), 3).results.iter().all(|it| it.error_code.is_none()));
 }
 
 #[test]
 fn topics_without_partitions_count_towards_the_limit() {
-    let response = CappedNode::start(&[]).ask_cheaply(&create_topics(names(50_000), 0), 7);
+    let response = CappedNode::start(&[]).request_cheaply(&create_topics(names(50_000), 0), 7);
     assert_eq!(response.topics[0].error_code, ErrorCode::POLICY_VIOLATION);
 }
 
@@ -68,13 +68,13 @@ fn elections_and_reassignments_are_limited() {
         partitions: partitions(250_001).collect(),
     };
     let elect = ElectLeadersRequest { topic_partitions: Some(vec![topic]), ..Default::default() };
-    assert_eq!(node.ask_cheaply(&elect, 2).error_code, ErrorCode::POLICY_VIOLATION);
+    assert_eq!(node.request_cheaply(&elect, 2).error_code, ErrorCode::POLICY_VIOLATION);
     let cancel =
         |partition_index| AlterPartitionReassignmentsPartition { partition_index, replicas: None };
     let partitions = partitions(250_001).map(cancel).collect();
     let topics = vec![AlterPartitionReassignmentsTopic { name: "t".into(), partitions }];
-    let response =
-        node.ask_cheaply(&AlterPartitionReassignmentsRequest { topics, ..Default::default() }, 1);
+    let response = node
+        .request_cheaply(&AlterPartitionReassignmentsRequest { topics, ..Default::default() }, 1);
     assert_eq!(response.error_code, ErrorCode::POLICY_VIOLATION);
     assert!(response.error_message.unwrap().contains("250000"));
 }
@@ -105,7 +105,7 @@ fn alter(resource_type: i8, count: usize) -> IncrementalAlterConfigsRequest {
 fn altered_resources_are_limited() {
     let mut node = CappedNode::start(&[]);
     for (kind, limit) in [(GROUP, 10_000), (BROKER, 500), (CLIENT_METRICS, 32)] {
-        let mut code = |count| node.ask_cheaply(&alter(kind, count), 1).responses[0].error_code;
+        let mut code = |count| node.request_cheaply(&alter(kind, count), 1).responses[0].error_code;
         assert_ne!(code(limit), ErrorCode::POLICY_VIOLATION, "{kind}");
         assert_eq!(code(limit + 1), ErrorCode::POLICY_VIOLATION, "{kind}");
     }
@@ -113,7 +113,7 @@ fn altered_resources_are_limited() {
 
 #[test]
 fn loggers_are_not_compared_with_each_other() {
-    let response = CappedNode::start(&[]).ask_cheaply(&alter(BROKER_LOGGER, 30_000), 1);
+    let response = CappedNode::start(&[]).request_cheaply(&alter(BROKER_LOGGER, 30_000), 1);
     assert_eq!(response.responses.len(), 30_000);
 }
 
@@ -128,7 +128,7 @@ fn described_resources_that_need_not_exist_are_limited() {
         };
         let resources = names(limit + 1).map(resource).collect();
         let request = DescribeConfigsRequest { resources, ..Default::default() };
-        let results = node.ask_cheaply(&request, 4).results;
+        let results = node.request_cheaply(&request, 4).results;
         assert_ne!(results[limit - 1].error_code, ErrorCode::POLICY_VIOLATION);
         assert_eq!(results[limit].error_code, ErrorCode::POLICY_VIOLATION);
     }
@@ -167,7 +167,7 @@ fn acl_filters_do_not_multiply_the_acls() {
         ..all.clone()
     };
     for filters in [vec![all.clone(); 1000], vec![none; 10_001]] {
-        let response = node.ask_cheaply(&DeleteAclsRequest { filters }, 1);
+        let response = node.request_cheaply(&DeleteAclsRequest { filters }, 1);
         assert_eq!(response.filter_results[0].error_code, ErrorCode::INVALID_REQUEST);
     }
     let deleted = node.ask(&DeleteAclsRequest { filters: vec![all; 2] }, 3).filter_results;

@@ -36,7 +36,7 @@ fn create_binary_topics(node: &mut CappedNode) {
 #[test]
 fn a_subscription_of_wide_classes_is_cheap_and_matches() {
     let mut node = CappedNode::with_coordinators();
-    let response = node.ask_cheaply(&join("m", &wide_classes()), 1);
+    let response = node.request_cheaply(&join("m", &wide_classes()), 1);
     assert_eq!(response.error_code, ErrorCode::NONE);
     assert_eq!(response.assignment.unwrap().topic_partitions.len(), 1);
 }
@@ -54,14 +54,14 @@ fn a_subscription_fails_once_it_is_too_complex_for_the_topics() {
         ..Default::default()
     };
     until("the member is notified", || {
-        let response = node.ask_cheaply(&heartbeat, 1);
+        let response = node.request_cheaply(&heartbeat, 1);
         heartbeat.member_epoch = response.member_epoch;
         !response.error_code.is_none()
     });
     for group in ["g", "another"] {
         let request =
             ConsumerGroupHeartbeatRequest { group_id: group.into(), ..join("m", MANY_STATES) };
-        let response = node.ask_cheaply(&request, 1);
+        let response = node.request_cheaply(&request, 1);
         assert_eq!(response.error_code, ErrorCode::INVALID_REGULAR_EXPRESSION);
         assert!(response.error_message.unwrap().contains("too complex"));
     }
@@ -84,7 +84,7 @@ fn a_group_has_a_limited_number_of_expressions() {
 fn a_complex_pattern_for_transactional_ids_is_rejected() {
     let transactional_id_pattern = Some(wide_classes().into());
     let request = ListTransactionsRequest { transactional_id_pattern, ..Default::default() };
-    let response = CappedNode::with_coordinators().ask_cheaply(&request, 2);
+    let response = CappedNode::with_coordinators().request_cheaply(&request, 2);
     assert_eq!(response.error_code, ErrorCode::INVALID_REGULAR_EXPRESSION);
 }
 

@@ -28,13 +28,13 @@ pub fn commit(group_id: Text, count: usize, metadata: &str) -> OffsetCommitReque
 fn a_long_group_id_is_not_copied_into_many_records() {
     let mut node = CappedNode::with_coordinators();
     let mut code = |count| {
-        node.ask_cheaply(&commit(long_name(), count, ""), 8).topics[0].partitions[0].error_code
+        node.request_cheaply(&commit(long_name(), count, ""), 8).topics[0].partitions[0].error_code
     };
     assert_eq!(code(50_000), ErrorCode::INVALID_COMMIT_OFFSET_SIZE);
     assert_eq!(code(1), ErrorCode::NONE);
     let partitions = vec![OffsetDeleteRequestPartition::default(); 50_000];
     let topics = vec![OffsetDeleteRequestTopic { name: "t".into(), partitions }];
-    let response = node.ask_cheaply(&OffsetDeleteRequest { group_id: long_name(), topics }, 0);
+    let response = node.request_cheaply(&OffsetDeleteRequest { group_id: long_name(), topics }, 0);
     assert_eq!(response.error_code, ErrorCode::INVALID_REQUEST);
 }
 
@@ -44,7 +44,7 @@ fn offsets_of_100_000_partitions_can_be_fetched_at_once() {
         |name| OffsetFetchRequestTopic { name, partition_indexes: partitions(100).collect() };
     let topics = Some(names(1000).map(topic).collect());
     let request = OffsetFetchRequest { group_id: "g".into(), topics, ..Default::default() };
-    let response = CappedNode::with_coordinators().ask_cheaply(&request, 7);
+    let response = CappedNode::with_coordinators().request_cheaply(&request, 7);
     assert_eq!(response.error_code, ErrorCode::NONE);
     assert_eq!(response.topics.iter().map(|topic| topic.partitions.len()).sum::<usize>(), 100_000);
 }
@@ -116,10 +116,10 @@ fn a_topology_has_a_limited_size_and_number_of_tasks() {
         (vec![reading(&long_topic, 10_001, "0".into())], "10000"),
         (vec![reading("t", 1, long_name())], "255"),
     ] {
-        let response = node.ask_cheaply(&join_streams(subtopologies), 0);
+        let response = node.request_cheaply(&join_streams(subtopologies), 0);
         assert_eq!(response.error_code, ErrorCode::STREAMS_INVALID_TOPOLOGY, "{limit}");
         assert!(response.error_message.unwrap().contains(&format!("the limit is {limit}.")));
     }
     let accepted = join_streams(ids(10).map(|id| reading("wide", 1, id)).collect());
-    assert_eq!(node.ask_cheaply(&accepted, 0).error_code, ErrorCode::NONE);
+    assert_eq!(node.request_cheaply(&accepted, 0).error_code, ErrorCode::NONE);
 }

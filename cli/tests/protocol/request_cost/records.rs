@@ -26,7 +26,7 @@ fn the_batches_of_a_request_share_a_limit_on_decompression() {
     let mut request = produce_request("t", compressed(1, &vec![0; 100 << 20], &[]), 1);
     let batches = &mut request.topic_data[0].partition_data;
     *batches = vec![batches[0].clone(); 300];
-    let response = CappedNode::start(&[]).ask_cheaply(&request, 12);
+    let response = CappedNode::start(&[]).request_cheaply(&request, 12);
     let results = &response.responses[0].partition_responses;
     assert!(results[..2].iter().all(|result| result.error_code.is_none()));
     assert!(results[2..].iter().all(|result| result.error_code == ErrorCode::MESSAGE_TOO_LARGE));

@@ -302,7 +302,7 @@ impl ClassicGroup {
         if self.is_leader(id) {
             self.leader = None;
         }
-        refuse_waiting(&member, id, why, outputs);
+        fail_pending(&member, id, why, outputs);
     }
 
     /// Whether all members and assigned member ids have joined the next generation.
@@ -408,7 +408,7 @@ impl ClassicGroup {
         outputs: &mut ClassicGroupOutputs,
     ) -> Result<(), ErrorCode> {
         let Ok(record) = record::group(&self.id, Some(stored)) else {
-            self.refuse_all(ErrorCode::UNKNOWN_SERVER_ERROR, outputs);
+            self.fail_all_pending(ErrorCode::UNKNOWN_SERVER_ERROR, outputs);
             return Err(ErrorCode::UNKNOWN_SERVER_ERROR);
         };
         self.is_recorded = true;
@@ -421,9 +421,9 @@ impl ClassicGroup {
     }
 
     /// Fails all pending requests.
-    pub(super) fn refuse_all(&mut self, why: ErrorCode, outputs: &mut ClassicGroupOutputs) {
+    pub(super) fn fail_all_pending(&mut self, why: ErrorCode, outputs: &mut ClassicGroupOutputs) {
         for (id, member) in &mut self.members {
-            refuse_waiting(member, id, why, outputs);
+            fail_pending(member, id, why, outputs);
             (member.joining, member.syncing) = (None, None);
         }
     }
@@ -477,27 +477,27 @@ fn detached(text: &Text) -> Text {
 }
 
 /// Fails a member's pending requests.
-pub(super) fn refuse_waiting(
+pub(super) fn fail_pending(
     member: &ClassicGroupMember,
     id: &Text,
     why: ErrorCode,
     outputs: &mut ClassicGroupOutputs,
 ) {
     if let Some(ticket) = member.joining {
-        outputs.push(CoordinatorOutput::Answer(ticket, refused_join(why, id.clone())));
+        outputs.push(CoordinatorOutput::Answer(ticket, join_error_response(why, id.clone())));
     }
     if let Some(ticket) = member.syncing {
-        outputs.push(CoordinatorOutput::Answer(ticket, refused_sync(why)));
+        outputs.push(CoordinatorOutput::Answer(ticket, sync_error_response(why)));
     }
 }
 
 /// A JoinGroup response with an error.
-pub(crate) fn refused_join(why: ErrorCode, member_id: Text) -> Answer {
+pub(crate) fn join_error_response(why: ErrorCode, member_id: Text) -> Answer {
     Answer::Join(JoinGroupResponse { error_code: why, member_id, ..Default::default() })
 }
 
 /// A SyncGroup response with an error.
-pub(super) fn refused_sync(why: ErrorCode) -> Answer {
+pub(super) fn sync_error_response(why: ErrorCode) -> Answer {
     Answer::Sync(SyncGroupResponse { error_code: why, ..Default::default() })
 }
 

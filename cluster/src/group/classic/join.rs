@@ -10,8 +10,8 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 
 use super::group::{
-    ClassicGroup, ClassicGroupOutputs, ClassicGroupState, InitialRebalance, answer, millis,
-    refuse_waiting, refused_join, refused_sync,
+    ClassicGroup, ClassicGroupOutputs, ClassicGroupState, InitialRebalance, answer, fail_pending,
+    join_error_response, millis, sync_error_response,
 };
 use super::member::{ClassicGroupMember, metadata_bytes};
 use crate::coordinator::RequestTicket;
@@ -52,7 +52,7 @@ impl ClassicGroup {
     ) {
         let join = JoinGroupContext { now, ticket, caller, request, settings };
         if let Err((why, id)) = self.try_join(&join, outputs) {
-            answer(ticket, refused_join(why, id), outputs);
+            answer(ticket, join_error_response(why, id), outputs);
         }
     }
 
@@ -218,7 +218,7 @@ impl ClassicGroup {
         if let Some(member) = self.members.get_mut(id)
             && let Some(older) = member.joining.replace(join.ticket)
         {
-            let why = refused_join(ErrorCode::REBALANCE_IN_PROGRESS, id.clone());
+            let why = join_error_response(ErrorCode::REBALANCE_IN_PROGRESS, id.clone());
             answer(older, why, outputs);
         }
     }
@@ -235,7 +235,7 @@ impl ClassicGroup {
         let Some(mut member) = self.take(old) else {
             unreachable!("an instance id has no member");
         };
-        refuse_waiting(&member, old, ErrorCode::FENCED_INSTANCE_ID, outputs);
+        fail_pending(&member, old, ErrorCode::FENCED_INSTANCE_ID, outputs);
         let was_leader = self.is_leader(old);
         member.joining = None;
         member.syncing = None;
@@ -258,7 +258,7 @@ impl ClassicGroup {
             self.subscribed = self.read_subscriptions();
             let stored = self.stored(|_, member| member.assignment.clone());
             if let Err(why) = self.record(&stored, outputs) {
-                answer(join.ticket, refused_join(why, id), outputs);
+                answer(join.ticket, join_error_response(why, id), outputs);
                 return;
             }
             let skips = join.caller.version >= SKIPS_ASSIGNMENT;
@@ -296,7 +296,7 @@ impl ClassicGroup {
             for member in self.members.values_mut() {
                 member.assignment = Bytes::new();
                 if let Some(ticket) = member.syncing.take() {
-                    let why = refused_sync(ErrorCode::REBALANCE_IN_PROGRESS);
+                    let why = sync_error_response(ErrorCode::REBALANCE_IN_PROGRESS);
                     answer(ticket, why, outputs);
                 }
             }

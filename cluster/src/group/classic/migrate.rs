@@ -5,9 +5,7 @@ use milena_protocol::codec::Text;
 use milena_protocol::coordinator_record::offset::GroupMetadataValue;
 use milena_protocol::error_code::ErrorCode;
 
-use super::group::{
-    CONSUMER, ClassicGroup, ClassicGroupOutputs, ClassicGroupState, refuse_waiting,
-};
+use super::group::{CONSUMER, ClassicGroup, ClassicGroupOutputs, ClassicGroupState, fail_pending};
 use super::member::ClassicGroupMember;
 use crate::group::consumer::{ClassicProtocol, NeutralGroup, NeutralMember};
 use crate::group::settings::GroupSettings;
@@ -85,7 +83,7 @@ impl ClassicGroup {
     /// Makes members with pending requests join again, because the group is being replaced.
     pub fn request_rejoin(&self, outputs: &mut ClassicGroupOutputs) {
         for (id, member) in &self.members {
-            refuse_waiting(member, id, ErrorCode::REBALANCE_IN_PROGRESS, outputs);
+            fail_pending(member, id, ErrorCode::REBALANCE_IN_PROGRESS, outputs);
         }
     }
 }

@@ -15,7 +15,7 @@ mod protocol_support;
 mod session;
 mod sync;
 
-pub(crate) use group::refused_join;
+pub(crate) use group::join_error_response;
 pub use group::{ClassicGroup, ClassicGroupState};
 pub use member::ClassicGroupMember;
 pub use session::ClassicOffsetCommitter;

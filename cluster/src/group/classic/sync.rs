@@ -7,7 +7,9 @@ use milena_protocol::api::sync_group::{SyncGroupRequest, SyncGroupResponse};
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 
-use super::group::{ClassicGroup, ClassicGroupOutputs, ClassicGroupState, answer, refused_sync};
+use super::group::{
+    ClassicGroup, ClassicGroupOutputs, ClassicGroupState, answer, sync_error_response,
+};
 use crate::coordinator::RequestTicket;
 use crate::group::request::Answer;
 use crate::group::settings::GroupSettings;
@@ -24,7 +26,7 @@ impl ClassicGroup {
         outputs: &mut ClassicGroupOutputs,
     ) {
         if let Err(why) = self.check_sync(&request) {
-            answer(ticket, refused_sync(why), outputs);
+            answer(ticket, sync_error_response(why), outputs);
             return;
         }
         let id = request.member_id.detach();
@@ -39,7 +41,7 @@ impl ClassicGroup {
             return;
         }
         if let Some(older) = member.syncing.replace(ticket) {
-            answer(older, refused_sync(ErrorCode::REBALANCE_IN_PROGRESS), outputs);
+            answer(older, sync_error_response(ErrorCode::REBALANCE_IN_PROGRESS), outputs);
         }
         if self.is_leader(&id) {
             self.assign(now, request, settings, outputs);
@@ -78,7 +80,7 @@ impl ClassicGroup {
         let to_members =
             request.assignments.iter().filter(|part| self.members.contains_key(&part.member_id));
         if !self.fits(to_members.map(|part| part.assignment.len()).sum(), settings) {
-            self.refuse_all(ErrorCode::UNKNOWN_SERVER_ERROR, outputs);
+            self.fail_all_pending(ErrorCode::UNKNOWN_SERVER_ERROR, outputs);
             self.prepare_rebalance(now, settings, outputs);
             return;
         }

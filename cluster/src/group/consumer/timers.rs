@@ -116,7 +116,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
     /// Starts the timeout for the next request of a classic member's rebalance, unless it is
     /// running.
     pub(super) fn await_classic_step(&mut self, now: ClockReading, member: &ConsumerGroupMember) {
-        let at = self.look_in(now, member.rebalance_timeout());
+        let at = self.schedule_in(now, member.rebalance_timeout());
         self.volatile_state
             .timers
             .entry(member.id.clone())
@@ -144,18 +144,18 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
     }
 
     pub(super) fn extend_session_of(&mut self, now: ClockReading, id: &Text, timeout: Duration) {
-        let at = self.look_in(now, timeout);
+        let at = self.schedule_in(now, timeout);
         self.volatile_state.timers.entry(id.clone()).or_default().session_at = Some(at);
     }
 
     fn watch_revocation(&mut self, now: ClockReading, member: &ConsumerGroupMember) {
         let is_asked = member.state == MemberState::UnrevokedPartitions;
-        let at = is_asked.then(|| self.look_in(now, member.rebalance_timeout()));
+        let at = is_asked.then(|| self.schedule_in(now, member.rebalance_timeout()));
         let timer = self.volatile_state.timers.entry(member.id.clone()).or_default();
         timer.revocation = at.map(|at| (member.epoch, at));
     }
 
-    fn look_in(&mut self, now: ClockReading, span: Duration) -> MonotonicTime {
+    fn schedule_in(&mut self, now: ClockReading, span: Duration) -> MonotonicTime {
         let at = now.instant.plus(span);
         self.volatile_state.earliest_at =
             Some(self.volatile_state.earliest_at.map_or(at, |earliest| earliest.min(at)));

@@ -325,7 +325,7 @@ impl ShareGroup {
 
     /// Checks that the group has no members and no change in progress.
     fn check_idle(&mut self) -> Result<(), GroupError> {
-        self.forget_refused_change();
+        self.discard_unrecorded_change();
         if !self.is_deserted() {
             return Err(GroupError::new(ErrorCode::NON_EMPTY_GROUP, "The group is not empty."));
         }

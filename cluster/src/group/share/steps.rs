@@ -37,7 +37,7 @@ impl ShareGroup {
         settings: &ShareGroupSettings,
     ) -> ShareGroupStep {
         let scene = GroupContext { now, topics, settings };
-        self.forget_refused_change();
+        self.discard_unrecorded_change();
         let refused = self.check(&request, settings).err().or_else(|| self.is_administered());
         if let Some(refused) = refused {
             let answer = Answer::ShareHeartbeat(refused.to_share_response());
@@ -117,7 +117,7 @@ impl ShareGroup {
             let names = member.request.subscribed_topic_names.as_deref();
             let lacking = next.missing_states(names, scene.topics);
             if lacking.is_empty() || !report.failed.is_empty() {
-                next.answer_waiting(scene, member, &mut step);
+                next.respond_to_waiting(scene, member, &mut step);
             } else {
                 // It subscribes to different topics than the members that waited before it.
                 missing.extend(lacking);
@@ -140,11 +140,11 @@ impl ShareGroup {
         let late: Vec<WaitingMember> =
             self.volatile_state.waiting.extract_if(.., is_late).collect();
         for member in late {
-            self.answer_waiting(scene, member, step);
+            self.respond_to_waiting(scene, member, step);
         }
     }
 
-    fn answer_waiting(
+    fn respond_to_waiting(
         &mut self,
         scene: &GroupContext<'_>,
         member: WaitingMember,
@@ -225,7 +225,7 @@ impl ShareGroup {
 
     /// Discards a change whose record could not be written, and which was therefore never
     /// requested.
-    pub(super) fn forget_refused_change(&mut self) {
+    pub(super) fn discard_unrecorded_change(&mut self) {
         let pending = self.volatile_state.pending.take();
         self.volatile_state.pending = pending.filter(|pending| pending.is_recorded);
     }

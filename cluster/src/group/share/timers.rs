@@ -34,7 +34,7 @@ impl ShareGroup {
     ) -> ShareGroupStep {
         let scene = GroupContext { now, topics, settings };
         let mut step = ShareGroupStep::default();
-        self.forget_refused_change();
+        self.discard_unrecorded_change();
         // The decisions build on each other, so they are made on a copy of the group.
         let mut next = self.clone();
         let late = next.late(now.instant);

@@ -35,7 +35,7 @@ const MIN_VERSION: i16 = 1;
 impl<R: StreamsGroupRules> StreamsGroup<R> {
     /// Returns whether a heartbeat response should request the description. It is requested from
     /// one member at a time.
-    pub fn asks_for_description(&mut self, now: MonotonicTime, version: i16, epoch: i32) -> bool {
+    pub fn requests_description(&mut self, now: MonotonicTime, version: i16, epoch: i32) -> bool {
         let is_due = match self.volatile_state.description {
             DescribedTopology::Unknown => true,
             DescribedTopology::Asked(until) => until <= now,

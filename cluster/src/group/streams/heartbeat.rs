@@ -27,7 +27,7 @@ use crate::time::ClockReading;
 
 /// The result of a heartbeat.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct StreamsHeartbeatAnswer {
+pub struct StreamsHeartbeatResult {
     pub response: StreamsGroupHeartbeatResponse,
     /// Topics that the broker has to create for the application. The members get their tasks when
     /// the topics exist.
@@ -60,10 +60,10 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
         request: &StreamsGroupHeartbeatRequest,
         topics: &MetadataImage,
         settings: &StreamsGroupSettings,
-    ) -> GroupDecision<StreamsHeartbeatAnswer> {
+    ) -> GroupDecision<StreamsHeartbeatResult> {
         let scene = GroupContext { now, topics, settings };
         if let Some(response) = self.unchanged_response(&scene, caller, request) {
-            let answer = StreamsHeartbeatAnswer { response, missing_topics: Vec::new() };
+            let answer = StreamsHeartbeatResult { response, missing_topics: Vec::new() };
             return GroupDecision { records: Vec::new(), answer: Ok(answer) };
         }
         let mut draft = self.draft();
@@ -201,7 +201,7 @@ impl<R: StreamsGroupRules> GroupDraft<R> {
         scene: &GroupContext<'_>,
         caller: &GroupRequestContext,
         request: &StreamsGroupHeartbeatRequest,
-    ) -> Result<StreamsHeartbeatAnswer, GroupError> {
+    ) -> Result<StreamsHeartbeatResult, GroupError> {
         let joins = request.member_epoch == 0;
         if !joins && !self.group.is_recorded() {
             return Err(self.group.not_found());
@@ -228,7 +228,7 @@ impl<R: StreamsGroupRules> GroupDraft<R> {
         }
         let must_plan = is_new
             || is_adopted
-            || !updated.has_same_place(&before)
+            || !updated.has_same_assignment_inputs(&before)
             || self.group.has_unknown_tasks(&updated);
         if must_plan || self.group.wants_plan(scene) {
             self.plan(scene, must_plan);
@@ -262,7 +262,7 @@ impl<R: StreamsGroupRules> GroupDraft<R> {
         member: &StreamsGroupMember,
         is_told: bool,
         request: &StreamsGroupHeartbeatRequest,
-    ) -> StreamsHeartbeatAnswer {
+    ) -> StreamsHeartbeatResult {
         let status = self.group.status(member);
         let is_settled = self.is_ready() && member.is_reconciled_to(self.group.epoch);
         let interval = match &status {
@@ -297,7 +297,7 @@ impl<R: StreamsGroupRules> GroupDraft<R> {
             Some(TopologyProblem::MissingInternalTopics(missing)) => missing.clone(),
             _ => Vec::new(),
         };
-        StreamsHeartbeatAnswer { response, missing_topics }
+        StreamsHeartbeatResult { response, missing_topics }
     }
 
     /// Finds the member that sent the request, which can be known, new, or a replacement for a
@@ -357,7 +357,7 @@ impl<R: StreamsGroupRules> GroupDraft<R> {
         &mut self,
         scene: &GroupContext<'_>,
         request: &StreamsGroupHeartbeatRequest,
-    ) -> Result<StreamsHeartbeatAnswer, GroupError> {
+    ) -> Result<StreamsHeartbeatResult, GroupError> {
         if !self.group.is_recorded() {
             return Err(self.group.not_found());
         }
@@ -382,7 +382,7 @@ impl<R: StreamsGroupRules> GroupDraft<R> {
             member_epoch: request.member_epoch,
             ..Default::default()
         };
-        Ok(StreamsHeartbeatAnswer { response, missing_topics: Vec::new() })
+        Ok(StreamsHeartbeatResult { response, missing_topics: Vec::new() })
     }
 }
 

@@ -143,11 +143,11 @@ impl StreamsGroupMember {
             && self.client_host == other.client_host
             && self.rebalance_timeout_ms == other.rebalance_timeout_ms
             && self.user_endpoint == other.user_endpoint
-            && self.has_same_place(other)
+            && self.has_same_assignment_inputs(other)
     }
 
     /// Returns whether the fields that affect the assignment equal another member's.
-    pub(super) fn has_same_place(&self, other: &Self) -> bool {
+    pub(super) fn has_same_assignment_inputs(&self, other: &Self) -> bool {
         self.rack_id == other.rack_id
             && self.topology_epoch == other.topology_epoch
             && self.process_id == other.process_id

@@ -31,7 +31,7 @@ mod timers;
 mod topology;
 
 pub use group::{StreamsGroup, StreamsGroupState};
-pub use heartbeat::StreamsHeartbeatAnswer;
+pub use heartbeat::StreamsHeartbeatResult;
 pub use member::{MemberState, StreamsGroupMember, UserEndpoint};
 pub use partition_counts::InternalTopicSpec;
 pub use record::StreamsGroupRecord;

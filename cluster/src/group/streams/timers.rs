@@ -108,18 +108,18 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
         id: &Text,
         settings: &StreamsGroupSettings,
     ) {
-        let at = self.look_in(now, settings.session_timeout);
+        let at = self.schedule_in(now, settings.session_timeout);
         self.volatile_state.timers.entry(id.clone()).or_default().session_at = Some(at);
     }
 
     fn watch_revocation(&mut self, now: ClockReading, member: &StreamsGroupMember) {
         let is_asked = member.state == MemberState::UnrevokedTasks;
-        let at = is_asked.then(|| self.look_in(now, member.rebalance_timeout()));
+        let at = is_asked.then(|| self.schedule_in(now, member.rebalance_timeout()));
         let timer = self.volatile_state.timers.entry(member.id.clone()).or_default();
         timer.revocation = at.map(|at| (member.epoch, at));
     }
 
-    fn look_in(&mut self, now: ClockReading, span: Duration) -> MonotonicTime {
+    fn schedule_in(&mut self, now: ClockReading, span: Duration) -> MonotonicTime {
         let at = now.instant.plus(span);
         let earliest_at = self.volatile_state.earliest_at;
         self.volatile_state.earliest_at = Some(earliest_at.map_or(at, |earliest| earliest.min(at)));

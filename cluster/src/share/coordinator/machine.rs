@@ -15,7 +15,7 @@ use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Timestamp};
 
 use super::batches;
 use super::record::{self, ShareSnapshot, ShareStateEvent};
-use super::request::{ShareStateAsk, ShareStateRequest, ShareStateStart};
+use super::request::{ShareStateOperation, ShareStateRequest, ShareStateStart};
 use crate::coordinator::{
     AtomicAppend, CoordinatorMachine, CoordinatorOutput, CoordinatorOutputs, CoordinatorRecord,
     OnFailure, ProducerIdentity, ReplayedRecord, RequestTicket,
@@ -103,16 +103,16 @@ impl ShareCoordinator {
         let stored = self.states.get(&key);
         let is_known = self.metadata.partition(key.topic_id, key.partition).is_some();
         match ask {
-            ShareStateAsk::Delete => Ok((stored.map(|_| record::tombstone(&key)), absent())),
+            ShareStateOperation::Delete => Ok((stored.map(|_| record::tombstone(&key)), absent())),
             _ if !is_known => Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
-            ShareStateAsk::Initialize(start) => initialize(&key, stored, start, now),
-            ShareStateAsk::Summary => {
+            ShareStateOperation::Initialize(start) => initialize(&key, stored, start, now),
+            ShareStateOperation::Summary => {
                 Ok((None, stored.map_or_else(absent, StoredState::without_batches)))
             }
-            ShareStateAsk::Read(leader_epoch) => {
+            ShareStateOperation::Read(leader_epoch) => {
                 read(&key, stored.ok_or(ErrorCode::INVALID_REQUEST)?, leader_epoch)
             }
-            ShareStateAsk::Write(change) => {
+            ShareStateOperation::Write(change) => {
                 self.write(&key, stored.ok_or(ErrorCode::INVALID_REQUEST)?, &change, now)
             }
         }

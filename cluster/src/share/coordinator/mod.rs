@@ -8,5 +8,5 @@ mod wire;
 mod wire_batches;
 
 pub use machine::{ShareCoordinator, ShareCoordinatorEffect, ShareCoordinatorSettings, TOPIC};
-pub use request::{ShareStateAsk, ShareStateRequest, ShareStateStart};
+pub use request::{ShareStateOperation, ShareStateRequest, ShareStateStart};
 pub use wire::ShareStateApi;

@@ -9,12 +9,12 @@ use crate::share::state::{SharePartitionKey, ShareStateChange};
 pub struct ShareStateRequest {
     pub key: SharePartitionKey,
     /// The requested operation.
-    pub ask: ShareStateAsk,
+    pub ask: ShareStateOperation,
 }
 
 /// An operation of the share coordinator.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ShareStateAsk {
+pub enum ShareStateOperation {
     /// Creates or resets the state.
     Initialize(ShareStateStart),
     /// Reads the state for the leader of this epoch, and fences older leaders.

@@ -12,7 +12,7 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset};
 
-use super::request::{ShareStateAsk, ShareStateStart};
+use super::request::{ShareStateOperation, ShareStateStart};
 use crate::share::state::{
     SharePartitionKey, ShareState, ShareStateChange, ShareStateSummary, StateBatch,
 };
@@ -25,7 +25,7 @@ pub trait ShareStateApi: Request + Send + Sync + 'static {
     type Answer: Send + 'static;
 
     /// Converts a partition's request to a coordinator operation.
-    fn ask(ask: Self::Ask) -> ShareStateAsk;
+    fn ask(ask: Self::Ask) -> ShareStateOperation;
 
     /// Extracts the result from the state that the coordinator returned.
     fn answer(state: ShareState) -> Self::Answer;
@@ -37,7 +37,7 @@ pub trait ShareStateApi: Request + Send + Sync + 'static {
     fn group(&self) -> &Text;
 
     /// Splits the request by share partition. Invalid entries become INVALID_REQUEST.
-    fn into_asks(self) -> Vec<(SharePartitionKey, Result<Self::Ask, ErrorCode>)>;
+    fn into_operations(self) -> Vec<(SharePartitionKey, Result<Self::Ask, ErrorCode>)>;
 
     /// The response with the result for each share partition.
     fn response(
@@ -69,7 +69,7 @@ macro_rules! share_state_api {
             type Ask = $ask;
             type Answer = $answer;
 
-            fn ask(ask: $ask) -> ShareStateAsk {
+            fn ask(ask: $ask) -> ShareStateOperation {
                 $to_ask(ask)
             }
 
@@ -94,7 +94,7 @@ macro_rules! share_state_api {
                 &self.group_id
             }
 
-            fn into_asks(self) -> Vec<(SharePartitionKey, Result<$ask, ErrorCode>)> {
+            fn into_operations(self) -> Vec<(SharePartitionKey, Result<$ask, ErrorCode>)> {
                 let mut asks = Vec::new();
                 for topic in self.topics {
                     for asked in topic.partitions {
@@ -155,7 +155,7 @@ share_state_api!(
         InitializeShareGroupStateTopicResult, InitializeShareGroupStatePartitionResult
     },
     ShareStateStart => (),
-    ask: ShareStateAsk::Initialize,
+    ask: ShareStateOperation::Initialize,
     answer: drop,
     write_ask: |ask: ShareStateStart| InitializeShareGroupStatePartition {
         state_epoch: ask.state_epoch,
@@ -176,7 +176,7 @@ share_state_api!(
             ReadShareGroupStateTopicResult, ReadShareGroupStatePartitionResult
         },
     LeaderEpoch => ShareState,
-    ask: ShareStateAsk::Read,
+    ask: ShareStateOperation::Read,
     answer: std::convert::identity,
     write_ask: |leader_epoch| ReadShareGroupStatePartition { leader_epoch, ..Default::default() },
     read_ask: |wire: ReadShareGroupStatePartition| epoch(wire.leader_epoch.0).map(LeaderEpoch),
@@ -205,7 +205,7 @@ share_state_api!(
             WriteShareGroupStateTopicResult, WriteShareGroupStatePartitionResult
         },
     ShareStateChange => (),
-    ask: ShareStateAsk::Write,
+    ask: ShareStateOperation::Write,
     answer: drop,
     write_ask: |change: ShareStateChange| WriteShareGroupStatePartition {
         state_epoch: change.state_epoch,
@@ -232,7 +232,7 @@ share_state_api!(
             DeleteShareGroupStateTopicResult, DeleteShareGroupStatePartitionResult
         },
     () => (),
-    ask: |()| ShareStateAsk::Delete,
+    ask: |()| ShareStateOperation::Delete,
     answer: drop,
     write_ask: |()| DeleteShareGroupStatePartition::default(),
     read_ask: |_| Ok(()),
@@ -247,7 +247,7 @@ share_state_api!(
         ReadShareGroupStateSummaryTopicResult, ReadShareGroupStateSummaryPartitionResult
     },
     LeaderEpoch => ShareStateSummary,
-    ask: |_| ShareStateAsk::Summary,
+    ask: |_| ShareStateOperation::Summary,
     answer: |state: ShareState| state.summary(),
     write_ask: |leader_epoch| ReadShareGroupStateSummaryPartition {
         leader_epoch, ..Default::default()

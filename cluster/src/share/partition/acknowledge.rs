@@ -44,7 +44,7 @@ impl<R: ShareRules> SharePartition<R> {
             }
         }
         match refused {
-            None if has_changes => self.answer_when_written(id),
+            None if has_changes => self.respond_when_written(id),
             None => outputs.push(ShareOutput::Acknowledged(id, Ok(()))),
             Some(code) => outputs.push(ShareOutput::Acknowledged(id, Err(code))),
         }

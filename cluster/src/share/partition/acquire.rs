@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use milena_protocol::ids::Offset;
 
-use super::input::{AcquireMode, AcquiredRange, Acquisition, LogBatch, ReadRange, ShareWish};
+use super::input::{AcquireMode, AcquireRequest, AcquiredRange, Acquisition, LogBatch, ReadRange};
 use super::machine::SharePartition;
 use super::ranges::{Delivery, DeliveryPhase, RecordLock, count, overlap};
 use super::rules::ShareRules;
@@ -63,7 +63,7 @@ impl<R: ShareRules> SharePartition<R> {
         &self,
         now: MonotonicTime,
         upper: Offset,
-        wish: &ShareWish,
+        wish: &AcquireRequest,
     ) -> Option<ReadRange> {
         if wish.has_others {
             let is_for_it = |delivery: &Delivery| !delivery.is_returned_by(&wish.member, now);

@@ -12,7 +12,7 @@ use milena_protocol::ids::Offset;
 use super::input::ShareOutput;
 use super::letters::{DeadLetterCause, DeadLetters};
 use super::machine::SharePartition;
-use super::ranges::{DeliveryPhase, LetterStep};
+use super::ranges::{DeadLetterStep, DeliveryPhase};
 use super::rules::ShareRules;
 use super::settings::ShareSettings;
 use crate::share::state::DeliveryState;
@@ -24,13 +24,13 @@ impl<R: ShareRules> SharePartition<R> {
         if !self.settings.has_dead_letters {
             return DeliveryPhase::Finished(DeliveryState::Archived);
         }
-        let step = LetterStep::Storing(self.next_write());
+        let step = DeadLetterStep::Storing(self.next_write());
         DeliveryPhase::Archiving(DeadLetterCause::DeliveredTooOften, step)
     }
 
     /// Queues the dead letters of these records, once it is stored that they will not be delivered
     /// again.
-    pub(super) fn letters_are_due(&mut self, span: Range<Offset>) {
+    pub(super) fn queue_dead_letters(&mut self, span: Range<Offset>) {
         match self.settings.has_dead_letters {
             true => self.letters.add(span),
             false => self.archive(span),
@@ -47,7 +47,8 @@ impl<R: ShareRules> SharePartition<R> {
             let mut letters: Vec<DeadLetters> = Vec::new();
             for span in begun.iter() {
                 let open = self.ranges.within(span).filter_map(|(span, delivery)| {
-                    let DeliveryPhase::Archiving(cause, LetterStep::Due) = delivery.phase else {
+                    let DeliveryPhase::Archiving(cause, DeadLetterStep::Due) = delivery.phase
+                    else {
                         return None;
                     };
                     Some(DeadLetters { span, delivery_count: delivery.count, cause })
@@ -64,8 +65,8 @@ impl<R: ShareRules> SharePartition<R> {
     }
 
     /// Archives the records whose dead letters have been written.
-    pub(super) fn letters_written(&mut self, now: MonotonicTime, end: Offset) {
-        let end = if R::is_kept_without_letter() { end } else { Offset(i64::MAX) };
+    pub(super) fn dead_letters_written(&mut self, now: MonotonicTime, end: Offset) {
+        let end = if R::is_kept_without_dead_letter() { end } else { Offset(i64::MAX) };
         let (written, failed) = self.letters.end(now, end);
         written.iter().for_each(|span| self.archive(span));
         // Dead letters may wait for a long time, and the state may be deleted or reset meanwhile.

@@ -65,7 +65,7 @@ pub struct AcknowledgeId(pub u64);
 
 /// A request to acquire records.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ShareWish {
+pub struct AcquireRequest {
     pub member: Text,
     /// Whether the group has other members on this broker. If so, they have priority for records
     /// that this member has just released.
@@ -86,7 +86,7 @@ pub struct ReadRange {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Acquisition {
     /// The member's request.
-    pub wish: ShareWish,
+    pub wish: AcquireRequest,
     /// The range that was read, from
     /// [`SharePartition::next_range`](super::SharePartition::next_range).
     pub range: ReadRange,

@@ -10,7 +10,7 @@ use super::ranges::count;
 use crate::time::MonotonicTime;
 
 /// The maximum number of dead letters written at a time.
-const MAX_LETTERS: i64 = 500;
+const MAX_DEAD_LETTERS: i64 = 500;
 /// The initial backoff after a failed write. It doubles with each further failure.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 /// The maximum backoff.
@@ -18,7 +18,7 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 
 /// The dead letters that have to be written. Some of their records may have been deleted since.
 #[derive(Clone, Debug, Default)]
-pub(super) struct LetterQueue {
+pub(super) struct DeadLetterQueue {
     due: OffsetSpans,
     /// The dead letters that are being written.
     begun: Option<OffsetSpans>,
@@ -28,7 +28,7 @@ pub(super) struct LetterQueue {
     pause: Duration,
 }
 
-impl LetterQueue {
+impl DeadLetterQueue {
     /// Queues the dead letters of these records.
     pub(super) fn add(&mut self, span: Range<Offset>) {
         self.due.add(span);
@@ -41,7 +41,7 @@ impl LetterQueue {
         if self.begun.is_some() || self.retry_at.is_some_and(|at| now < at) {
             return begun;
         }
-        let mut left = MAX_LETTERS;
+        let mut left = MAX_DEAD_LETTERS;
         for span in std::mem::take(&mut self.due).iter() {
             let end = span.end.min(span.start.plus(left));
             left -= count(&(span.start..end));

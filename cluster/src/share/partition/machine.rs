@@ -17,10 +17,10 @@ use milena_protocol::codec::Text;
 use milena_protocol::ids::{LeaderEpoch, Offset};
 
 use super::input::{ShareInput, ShareOutput};
-use super::letter_queue::LetterQueue;
+use super::letter_queue::DeadLetterQueue;
 use super::letters::DeadLetterCause;
 use super::progress::StoredProgress;
-use super::ranges::{Delivery, DeliveryPhase, DeliveryRanges, LetterStep};
+use super::ranges::{DeadLetterStep, Delivery, DeliveryPhase, DeliveryRanges};
 use super::rules::{KafkaShareRules, ShareRules};
 use super::settings::ShareSettings;
 use crate::share::state::{DeliveryState, ShareState};
@@ -47,7 +47,7 @@ pub struct SharePartition<R = KafkaShareRules> {
     pub(super) leader_epoch: LeaderEpoch,
     pub(super) ranges: DeliveryRanges,
     pub(super) stored: StoredProgress,
-    pub(super) letters: LetterQueue,
+    pub(super) letters: DeadLetterQueue,
     rules: PhantomData<R>,
 }
 
@@ -59,7 +59,7 @@ impl<R: ShareRules> SharePartition<R> {
     pub fn begin(begin: SharePartitionStart) -> Self {
         let SharePartitionStart { state, start, log, settings } = begin;
         let mut ranges = DeliveryRanges::starting_at(start.max(log.start).min(log.end));
-        let mut letters = LetterQueue::default();
+        let mut letters = DeadLetterQueue::default();
         for batch in &state.batches {
             let count = batch.delivery_count;
             let phase = match batch.state {
@@ -70,7 +70,7 @@ impl<R: ShareRules> SharePartition<R> {
                         true => DeadLetterCause::DeliveredTooOften,
                         false => DeadLetterCause::Rejected,
                     };
-                    DeliveryPhase::Archiving(cause, LetterStep::Due)
+                    DeliveryPhase::Archiving(cause, DeadLetterStep::Due)
                 }
                 finished => DeliveryPhase::Finished(finished),
             };
@@ -104,7 +104,7 @@ impl<R: ShareRules> SharePartition<R> {
                 self.acknowledge(now, (id, &member), &acknowledgements, outputs);
             }
             ShareInput::Written(result) => self.written(now, result, outputs),
-            ShareInput::LettersWritten(end) => self.letters_written(now, end),
+            ShareInput::LettersWritten(end) => self.dead_letters_written(now, end),
             ShareInput::MemberLeft(member) => self.free_records_of(now, &member),
             ShareInput::LogStart(offset) => self.ranges.forget_before(offset),
             ShareInput::Configured(settings) => self.configure(settings),

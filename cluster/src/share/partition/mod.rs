@@ -18,8 +18,8 @@ mod write;
 
 pub use acknowledgement::{AcknowledgeType, Acknowledgement, acknowledgements};
 pub use input::{
-    AcknowledgeId, AcquireMode, AcquiredRange, Acquisition, LogBatch, ReadRange, ShareInput,
-    ShareOutput, ShareWish,
+    AcknowledgeId, AcquireMode, AcquireRequest, AcquiredRange, Acquisition, LogBatch, ReadRange,
+    ShareInput, ShareOutput,
 };
 pub use letters::{DeadLetterCause, DeadLetters};
 pub use machine::{SharePartition, SharePartitionStart};

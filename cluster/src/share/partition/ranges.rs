@@ -42,14 +42,14 @@ pub(super) enum DeliveryPhase {
         lock: RecordLock,
     },
     /// They will not be delivered again, but their dead letters are not written yet.
-    Archiving(DeadLetterCause, LetterStep),
+    Archiving(DeadLetterCause, DeadLetterStep),
     /// They will not be delivered again.
     Finished(DeliveryState),
 }
 
 /// The next step for a dead letter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum LetterStep {
+pub(super) enum DeadLetterStep {
     /// The write with this number stores that the record is not delivered again.
     Storing(u64),
     /// The dead letter has to be written.

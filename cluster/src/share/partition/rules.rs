@@ -62,13 +62,13 @@ pub trait ShareRules {
     /// Returns whether a dead letter may be written, which requires that the record is stored as no
     /// longer deliverable.
     #[must_use]
-    fn waits_letter_for_write(awaited: u64, written: u64) -> bool {
+    fn may_write_dead_letter(awaited: u64, written: u64) -> bool {
         awaited == written
     }
 
     /// Whether a record is kept as long as its dead letter cannot be written.
     #[must_use]
-    fn is_kept_without_letter() -> bool {
+    fn is_kept_without_dead_letter() -> bool {
         true
     }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::configs::{ConfigResolver, broker_keys, group_keys};
-use crate::share::letter_route::letter_topic;
+use crate::share::letter_route::dead_letter_topic;
 
 /// Settings of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,7 +51,7 @@ impl ShareSettings {
             lock_duration,
             may_renew: may_renew.unwrap_or(true),
             is_committed_only: isolation.is_some_and(|level| level == "read_committed"),
-            has_dead_letters: letter_topic(resolver, group).is_some(),
+            has_dead_letters: dead_letter_topic(resolver, group).is_some(),
         }
     }
 }

@@ -15,7 +15,7 @@ use super::letters::DeadLetterCause;
 use super::machine::SharePartition;
 use super::offset_spans::OffsetSpans;
 use super::progress::StateWrite;
-use super::ranges::{Delivery, DeliveryPhase, LetterStep, count};
+use super::ranges::{DeadLetterStep, Delivery, DeliveryPhase, count};
 use super::rules::ShareRules;
 use crate::share::state::{DeliveryState, ShareStateChange, StateBatch};
 use crate::time::MonotonicTime;
@@ -35,7 +35,7 @@ impl<R: ShareRules> SharePartition<R> {
     }
 
     /// Responds to a request once the current changes are stored.
-    pub(super) fn answer_when_written(&mut self, id: AcknowledgeId) {
+    pub(super) fn respond_when_written(&mut self, id: AcknowledgeId) {
         self.stored.waiting.push_back((self.next_write(), id));
     }
 
@@ -162,15 +162,15 @@ impl<R: ShareRules> SharePartition<R> {
             DeliveryPhase::Finishing { outcome, write, .. } if R::is_written(write, number) => {
                 Some(match outcome {
                     DeliveryState::Archiving => {
-                        DeliveryPhase::Archiving(DeadLetterCause::Rejected, LetterStep::Due)
+                        DeliveryPhase::Archiving(DeadLetterCause::Rejected, DeadLetterStep::Due)
                     }
                     outcome => DeliveryPhase::Finished(outcome),
                 })
             }
-            DeliveryPhase::Archiving(cause, LetterStep::Storing(write))
-                if R::waits_letter_for_write(write, number) =>
+            DeliveryPhase::Archiving(cause, DeadLetterStep::Storing(write))
+                if R::may_write_dead_letter(write, number) =>
             {
-                Some(DeliveryPhase::Archiving(cause, LetterStep::Due))
+                Some(DeliveryPhase::Archiving(cause, DeadLetterStep::Due))
             }
             _ => None,
         };
@@ -183,7 +183,7 @@ impl<R: ShareRules> SharePartition<R> {
         self.ranges.update(span, |delivery| {
             delivery.phase = next(delivery).unwrap_or_else(|| delivery.phase.clone());
         });
-        given_up.into_iter().for_each(|span| self.letters_are_due(span));
+        given_up.into_iter().for_each(|span| self.queue_dead_letters(span));
     }
 
     fn take_back(&mut self, now: MonotonicTime, span: Range<Offset>, number: u64) {
@@ -195,7 +195,7 @@ impl<R: ShareRules> SharePartition<R> {
                     false => DeliveryPhase::Finished(*outcome),
                 };
             }
-            DeliveryPhase::Archiving(_, LetterStep::Storing(write)) if *write == number => {
+            DeliveryPhase::Archiving(_, DeadLetterStep::Storing(write)) if *write == number => {
                 *write = next;
             }
             _ => {}

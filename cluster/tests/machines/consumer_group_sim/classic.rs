@@ -113,7 +113,7 @@ impl<R: ConsumerGroupRules> ConsumerGroupSimulation<R> {
         let Some(consumer) = self.consumers.get_mut(at) else { return Ok(()) };
         let answer = match answer {
             Ok(answer) => answer,
-            Err(refused) => return self.is_told_classic(at, refused.code),
+            Err(refused) => return self.handle_classic_error(at, refused.code),
         };
         consumer.epoch = answer.generation_id;
         consumer.classic = Some(ClassicStep::Sync);
@@ -156,7 +156,7 @@ impl<R: ConsumerGroupRules> ConsumerGroupSimulation<R> {
                 }
                 self.check_owners()
             }
-            Err(code) => self.is_told_classic(at, code),
+            Err(code) => self.handle_classic_error(at, code),
         }
     }
 
@@ -174,10 +174,10 @@ impl<R: ConsumerGroupRules> ConsumerGroupSimulation<R> {
             self.misses_classic(at);
             return Ok(());
         }
-        self.is_told_classic(at, code)
+        self.handle_classic_error(at, code)
     }
 
-    fn is_told_classic(&mut self, at: usize, code: ErrorCode) -> Result<(), String> {
+    fn handle_classic_error(&mut self, at: usize, code: ErrorCode) -> Result<(), String> {
         let now = self.now;
         let Some(consumer) = self.consumers.get_mut(at) else { return Ok(()) };
         match code {

@@ -438,7 +438,7 @@ fn a_group_is_converted_back_after_its_last_consumer_member_has_left() {
 fn the_first_member_is_assigned_at_once_also_when_the_disk_was_full_before() {
     let mut world = world(GroupMigrationPolicy::Bidirectional);
     let vain = world.beating(join("first"));
-    assert_eq!(world.ask_in_vain(vain), None);
+    assert_eq!(world.send_with_failing_appends(vain), None);
     let first = world.beat(join("first"));
     assert_eq!((first.error_code, first.member_epoch > 0), (NONE, true));
 }
@@ -449,18 +449,18 @@ fn the_first_member_is_assigned_at_once_also_when_the_disk_was_full_before() {
 fn a_conversion_that_cannot_be_written_has_no_effect() {
     let mut world = world(GroupMigrationPolicy::Bidirectional);
     let vain = world.beating(join("new"));
-    assert_eq!(world.ask_in_vain(vain), None);
+    assert_eq!(world.send_with_failing_appends(vain), None);
     // A group that was about to be created is dropped after a while.
     world.pass(NEW_SESSION_MS);
     assert_eq!(listed(&mut world), "");
     let (members, generation) = pair(&mut world);
     let vain = world.beating(join("new"));
-    assert_eq!(world.ask_in_vain(vain), None);
+    assert_eq!(world.send_with_failing_appends(vain), None);
     assert_eq!(listed(&mut world), "classic Stable");
     members.iter().for_each(|member| assert_eq!(world.heartbeat(&member.id, generation), NONE));
     let epoch = world.beat(join("new")).member_epoch;
     let vain = world.beating(request("new", -1));
-    assert_eq!(world.ask_in_vain(vain), None);
+    assert_eq!(world.send_with_failing_appends(vain), None);
     assert_eq!(listed(&mut world), "consumer Reconciling");
     assert_eq!(world.beat(request("new", epoch)).error_code, NONE);
     assert_eq!(world.beat(request("new", -1)).error_code, NONE);

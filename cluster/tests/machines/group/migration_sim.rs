@@ -269,13 +269,13 @@ impl MigrationSimulation {
                 6 if !self.clients[index].is_classic => {
                     let request = self.asks(index);
                     let request = self.world.beating(request);
-                    self.world.ask_in_vain(request);
+                    self.world.send_with_failing_appends(request);
                     self.lose_answers();
                 }
                 7 => {
                     let ms = rng.below(SESSION_MS as u64);
                     self.forget(ms);
-                    self.world.pass_in_vain(ms);
+                    self.world.pass_with_failing_appends(ms);
                     self.lose_answers();
                 }
                 _ => {

@@ -362,7 +362,7 @@ fn another_coordinator_creates_what_is_missing() {
 #[test]
 fn a_refused_record_does_not_block_the_group() {
     let mut world = group(&[("t", 1)]);
-    assert!(world.ask_in_vain(join_request("a")).is_none());
+    assert!(world.send_with_failing_appends(join_request("a")).is_none());
     assert!(world.effects.is_empty(), "a state was created for a record that does not exist");
     assert_eq!(told(&world.share_joined("a", &["t"])), of("t", &[0]));
 }
@@ -385,7 +385,7 @@ fn a_silent_member_is_removed() {
     // A new coordinator gives each member a whole session, and tries again if it cannot write.
     world.pass(44_000);
     world.crash();
-    world.pass_in_vain(45_500);
+    world.pass_with_failing_appends(45_500);
     world.pass(1_000);
     assert_eq!(world.share(share_heartbeat("b", 4)).error_code, ErrorCode::UNKNOWN_MEMBER_ID);
 }

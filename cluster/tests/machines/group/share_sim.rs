@@ -249,7 +249,7 @@ impl ShareGroupSimulation {
             GroupRequest::ShareStatesChanged(ShareStatesReport { group: GROUP.into(), failed });
         if self.goes_wrong(30) {
             self.meet("append refused");
-            self.world.ask_in_vain(report);
+            self.world.send_with_failing_appends(report);
         } else if self.world.ask(report) != Answer::ShareStatesChanged {
             return Err("a report has another answer".into());
         }

@@ -76,7 +76,7 @@ fn planted_bugs_of_streams_groups_are_found() {
         found::<PlantedGroup<bugs::SilenceRevokes>>("a missing report counts as given up"),
         found::<PlantedGroup<bugs::AnyEpochCatchesUp>>("any epoch catches up"),
         found::<PlantedGroup<bugs::FormerOwnersCommit>>("commits of former owners count"),
-        found::<PlantedGroup<bugs::ForgetsToTell>>("lost answers are not repeated"),
+        found::<PlantedGroup<bugs::NeverResendsTasks>>("lost answers are not repeated"),
         found::<PlantedGroup<bugs::AnyoneKnowsTheTopology>>("tasks of an unknown topology"),
     ];
     assert!(found.iter().all(|found| *found), "a planted bug was not found");

@@ -170,7 +170,7 @@ impl CoordinatorFixture {
 
     /// Sends a request while appends fail. Responses that depend on the append are not sent, and
     /// the coordinator is rebuilt if necessary.
-    pub fn ask_in_vain(&mut self, request: GroupRequest) -> Option<Answer> {
+    pub fn send_with_failing_appends(&mut self, request: GroupRequest) -> Option<Answer> {
         self.appends_fail = true;
         let ticket = self.send(request);
         self.appends_fail = false;
@@ -178,7 +178,7 @@ impl CoordinatorFixture {
     }
 
     /// Lets time pass while appends fail.
-    pub fn pass_in_vain(&mut self, ms: u64) {
+    pub fn pass_with_failing_appends(&mut self, ms: u64) {
         self.appends_fail = true;
         self.pass(ms);
         self.appends_fail = false;

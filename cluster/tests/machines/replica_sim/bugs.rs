@@ -137,7 +137,7 @@ impl ReplicaRules for FirstLogSuffices {
 pub enum FailedProposalForgotten {}
 
 impl ReplicaRules for FailedProposalForgotten {
-    fn keeps_refused() -> bool {
+    fn keeps_rejected() -> bool {
         false
     }
 }

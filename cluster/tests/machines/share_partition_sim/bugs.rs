@@ -95,19 +95,19 @@ impl ShareRules for FailedWriteCounts {
 }
 
 /// A dead letter is written although the record may still be redelivered.
-pub enum EarlyLetters {}
+pub enum EarlyDeadLetters {}
 
-impl ShareRules for EarlyLetters {
-    fn waits_letter_for_write(_: u64, _: u64) -> bool {
+impl ShareRules for EarlyDeadLetters {
+    fn may_write_dead_letter(_: u64, _: u64) -> bool {
         true
     }
 }
 
 /// A record is archived although its dead letter could not be written.
-pub enum LostLetters {}
+pub enum LostDeadLetters {}
 
-impl ShareRules for LostLetters {
-    fn is_kept_without_letter() -> bool {
+impl ShareRules for LostDeadLetters {
+    fn is_kept_without_dead_letter() -> bool {
         false
     }
 }

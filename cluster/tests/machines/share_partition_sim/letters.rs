@@ -10,7 +10,7 @@ use crate::share_partition_sim::model::{Model, Phase};
 use crate::share_partition_sim::store::StateStore;
 
 #[derive(Default)]
-pub struct LetterBox {
+pub struct DeadLetterTracker {
     /// The dead letters that the machine has requested to be written.
     pub begun: Option<Vec<DeadLetters>>,
     /// The records that have a dead letter.
@@ -19,7 +19,7 @@ pub struct LetterBox {
     needed: BTreeSet<i64>,
 }
 
-impl LetterBox {
+impl DeadLetterTracker {
     /// Handles the machine's request to write dead letters.
     pub fn begin(
         &mut self,

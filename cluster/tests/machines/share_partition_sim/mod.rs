@@ -74,8 +74,8 @@ fn planted_bugs_are_found() {
         found::<bugs::StartPassesAll>("the stored start passes unfinished records"),
         found::<bugs::FormerMembersKeep>("former members keep their records"),
         found::<bugs::FailedWriteCounts>("a failed write counts"),
-        found::<bugs::EarlyLetters>("a dead letter is written before the state"),
-        found::<bugs::LostLetters>("a dead letter that cannot be written is forgotten"),
+        found::<bugs::EarlyDeadLetters>("a dead letter is written before the state"),
+        found::<bugs::LostDeadLetters>("a dead letter that cannot be written is forgotten"),
     ];
     assert!(found.iter().all(|found| *found), "a planted bug was not found");
 }

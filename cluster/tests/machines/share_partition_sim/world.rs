@@ -5,9 +5,9 @@ use std::ops::Range;
 use std::time::Duration;
 
 use milena_cluster::share::partition::{
-    AcknowledgeId, AcknowledgeType, Acknowledgement, AcquireMode, AcquiredRange, Acquisition,
-    ShareInput, ShareOutput, SharePartition, SharePartitionStart, ShareRules, ShareSettings,
-    ShareWish,
+    AcknowledgeId, AcknowledgeType, Acknowledgement, AcquireMode, AcquireRequest, AcquiredRange,
+    Acquisition, ShareInput, ShareOutput, SharePartition, SharePartitionStart, ShareRules,
+    ShareSettings,
 };
 use milena_cluster::share::state::ShareStateChange;
 use milena_cluster::time::MonotonicTime;
@@ -15,7 +15,7 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Offset;
 
-use crate::share_partition_sim::letters::LetterBox;
+use crate::share_partition_sim::letters::DeadLetterTracker;
 use crate::share_partition_sim::log::SimulatedLog;
 use crate::share_partition_sim::model::{Model, Phase};
 use crate::share_partition_sim::store::StateStore;
@@ -50,7 +50,7 @@ pub struct SharePartitionSimulation<R: ShareRules> {
     requests: BTreeMap<u64, Request>,
     last_request: u64,
     write: Option<ShareStateChange>,
-    letters: LetterBox,
+    letters: DeadLetterTracker,
     /// Records that a member has finished, or that were delivered too often.
     ended: BTreeSet<i64>,
     /// Records whose completion was confirmed to a member.
@@ -97,7 +97,7 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
             requests: BTreeMap::new(),
             last_request: 0,
             write: None,
-            letters: LetterBox::default(),
+            letters: DeadLetterTracker::default(),
             ended: BTreeSet::new(),
             confirmed: BTreeSet::new(),
             is_traced,
@@ -220,7 +220,7 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
             true => AcquireMode::RecordLimit,
             false => AcquireMode::BatchOptimized,
         };
-        let wish = ShareWish {
+        let wish = AcquireRequest {
             member: name(member),
             has_others: self.rng.chance(700),
             max_records: self.rng.within(1, 30) as i64,

@@ -8,7 +8,7 @@ mod model;
 mod world;
 
 use milena_cluster::share::coordinator::batches;
-use milena_cluster::share::coordinator::{ShareStateAsk, ShareStateStart};
+use milena_cluster::share::coordinator::{ShareStateOperation, ShareStateStart};
 use milena_cluster::share::state::{DeliveryState, StateBatch};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset};
@@ -105,14 +105,15 @@ fn ranges_reach_to_the_last_offset() {
 fn older_leaders_and_older_groups_are_refused() {
     let mut world = ShareStateSimulation::new(0, false);
     let key = key(0);
-    let start =
-        |state_epoch, start| ShareStateAsk::Initialize(ShareStateStart { state_epoch, start });
-    let write = |state_epoch, leader| ShareStateAsk::Write(change(state_epoch, leader));
-    let read = |leader| ShareStateAsk::Read(LeaderEpoch(leader));
+    let start = |state_epoch, start| {
+        ShareStateOperation::Initialize(ShareStateStart { state_epoch, start })
+    };
+    let write = |state_epoch, leader| ShareStateOperation::Write(change(state_epoch, leader));
+    let read = |leader| ShareStateOperation::Read(LeaderEpoch(leader));
     let steps = [
         (read(0), Err(ErrorCode::INVALID_REQUEST)),
         (write(1, 0), Err(ErrorCode::INVALID_REQUEST)),
-        (ShareStateAsk::Summary, Ok(())),
+        (ShareStateOperation::Summary, Ok(())),
         (start(5, None), Ok(())),
         (start(4, None), Err(ErrorCode::FENCED_STATE_EPOCH)),
         (read(3), Ok(())),
@@ -123,8 +124,8 @@ fn older_leaders_and_older_groups_are_refused() {
         (start(6, Some(Offset(9))), Ok(())),
         (write(5, 3), Err(ErrorCode::FENCED_STATE_EPOCH)),
         (write(6, 2), Err(ErrorCode::FENCED_LEADER_EPOCH)),
-        (ShareStateAsk::Delete, Ok(())),
-        (ShareStateAsk::Delete, Ok(())),
+        (ShareStateOperation::Delete, Ok(())),
+        (ShareStateOperation::Delete, Ok(())),
         (read(3), Err(ErrorCode::INVALID_REQUEST)),
     ];
     for (step, (ask, expected)) in steps.into_iter().enumerate() {
@@ -138,13 +139,13 @@ fn older_leaders_and_older_groups_are_refused() {
 fn a_repeated_creation_keeps_the_state() {
     let mut world = ShareStateSimulation::new(0, false);
     let key = key(0);
-    let create = ShareStateAsk::Initialize(ShareStateStart { state_epoch: 1, start: None });
+    let create = ShareStateOperation::Initialize(ShareStateStart { state_epoch: 1, start: None });
     world.ask(&key, create.clone()).unwrap();
-    world.ask(&key, ShareStateAsk::Write(change(1, 0))).unwrap();
-    let before = world.ask(&key, ShareStateAsk::Read(LeaderEpoch(0))).unwrap();
+    world.ask(&key, ShareStateOperation::Write(change(1, 0))).unwrap();
+    let before = world.ask(&key, ShareStateOperation::Read(LeaderEpoch(0))).unwrap();
     assert!(!before.batches.is_empty());
     world.ask(&key, create).unwrap();
-    assert_eq!(world.ask(&key, ShareStateAsk::Read(LeaderEpoch(0))), Ok(before));
+    assert_eq!(world.ask(&key, ShareStateOperation::Read(LeaderEpoch(0))), Ok(before));
 }
 
 /// A queue that nobody reads must not keep every change of all other queues on disk.
@@ -154,16 +155,16 @@ fn an_idle_state_does_not_hold_the_log() {
     for key in [key(0), key(1)] {
         let start = Some(Offset(0));
         world
-            .ask(&key, ShareStateAsk::Initialize(ShareStateStart { state_epoch: 1, start }))
+            .ask(&key, ShareStateOperation::Initialize(ShareStateStart { state_epoch: 1, start }))
             .unwrap();
     }
     for _ in 0..5_000 {
-        world.ask(&key(1), ShareStateAsk::Write(change(1, 0))).unwrap();
+        world.ask(&key(1), ShareStateOperation::Write(change(1, 0))).unwrap();
     }
     world.upkeep();
     assert!(world.log_len() > 5_000);
     world.upkeep();
     assert!(world.log_len() < 10, "{} records are left", world.log_len());
     world.load();
-    assert!(world.ask(&key(0), ShareStateAsk::Read(LeaderEpoch(0))).is_ok());
+    assert!(world.ask(&key(0), ShareStateOperation::Read(LeaderEpoch(0))).is_ok());
 }

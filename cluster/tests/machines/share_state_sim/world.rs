@@ -9,7 +9,7 @@ use milena_cluster::coordinator::{
 };
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::share::coordinator::{
-    ShareCoordinator, ShareCoordinatorEffect, ShareCoordinatorSettings, ShareStateAsk,
+    ShareCoordinator, ShareCoordinatorEffect, ShareCoordinatorSettings, ShareStateOperation,
     ShareStateRequest, ShareStateStart, TOPIC,
 };
 use milena_cluster::share::state::{
@@ -167,10 +167,10 @@ impl ShareStateSimulation {
         let leader_epoch = LeaderEpoch(near(&mut self.rng, leader));
         let start = self.rng.chance(300).then(|| Offset(self.rng.below(40) as i64));
         let ask = match self.rng.below(20) {
-            0..=1 => ShareStateAsk::Initialize(ShareStateStart { state_epoch, start }),
-            2 => ShareStateAsk::Delete,
-            3..=5 => ShareStateAsk::Read(leader_epoch),
-            _ => ShareStateAsk::Write(ShareStateChange {
+            0..=1 => ShareStateOperation::Initialize(ShareStateStart { state_epoch, start }),
+            2 => ShareStateOperation::Delete,
+            3..=5 => ShareStateOperation::Read(leader_epoch),
+            _ => ShareStateOperation::Write(ShareStateChange {
                 state_epoch,
                 leader_epoch,
                 start,
@@ -186,9 +186,9 @@ impl ShareStateSimulation {
     }
 
     /// Applies to the model what the coordinator has accepted.
-    fn expect(&mut self, key: &SharePartitionKey, ask: ShareStateAsk) {
+    fn expect(&mut self, key: &SharePartitionKey, ask: ShareStateOperation) {
         match ask {
-            ShareStateAsk::Initialize(ShareStateStart { state_epoch, start }) => {
+            ShareStateOperation::Initialize(ShareStateStart { state_epoch, start }) => {
                 self.meet("initialized");
                 let before = self.expected.get(key);
                 if start.is_none() && before.is_some_and(|it| it.state_epoch == state_epoch) {
@@ -199,15 +199,15 @@ impl ShareStateSimulation {
                 let expected = Expected { state_epoch, leader_epoch, start, offsets };
                 self.expected.insert(key.clone(), expected);
             }
-            ShareStateAsk::Delete => {
+            ShareStateOperation::Delete => {
                 self.meet("deleted");
                 self.expected.remove(key);
             }
-            ShareStateAsk::Read(leader_epoch) => {
+            ShareStateOperation::Read(leader_epoch) => {
                 self.meet("read");
                 self.expected.get_mut(key).unwrap().leader_epoch = leader_epoch;
             }
-            ShareStateAsk::Write(change) => {
+            ShareStateOperation::Write(change) => {
                 self.meet("written");
                 let expected = self.expected.get_mut(key).unwrap();
                 expected.state_epoch = change.state_epoch;
@@ -216,7 +216,7 @@ impl ShareStateSimulation {
                 expected.offsets.merge(&change.batches);
                 expected.offsets.start_at(expected.start);
             }
-            ShareStateAsk::Summary => {}
+            ShareStateOperation::Summary => {}
         }
     }
 
@@ -243,7 +243,7 @@ impl ShareStateSimulation {
     pub fn ask(
         &mut self,
         key: &SharePartitionKey,
-        ask: ShareStateAsk,
+        ask: ShareStateOperation,
     ) -> Result<ShareState, ErrorCode> {
         let mut outputs = Vec::new();
         self.machine.on_metadata_update(&self.image);

@@ -21,7 +21,7 @@ fn the_answer_follows_the_decision_and_precedes_the_markers() {
     let mut node = TransactionFixture::new();
     let holder = node.begin();
     node.open(holder, 0);
-    assert_eq!(node.now_answered(5, end(holder, true)), Ok(producer(FIRST, 1)));
+    assert_eq!(node.immediate_response(5, end(holder, true)), Ok(producer(FIRST, 1)));
     assert_eq!(node.state(), TransactionState::PrepareCommit);
     assert_eq!(node.markers.len(), 1);
     let markers = &node.markers[0];
@@ -38,28 +38,28 @@ fn the_answer_follows_the_decision_and_precedes_the_markers() {
 fn version_1_keeps_the_epoch_and_repeats_the_answer() {
     let mut node = TransactionFixture::new();
     let holder = node.begin();
-    assert_eq!(node.now_answered(4, end(holder, true)), WRONG_STATE);
-    assert_eq!(node.now_answered(4, end(holder, false)), WRONG_STATE);
-    assert_eq!(node.now_answered(3, add(holder, &[0])), Err(ErrorCode::NONE));
-    assert_eq!(node.now_answered(4, end(holder, true)), DONE_V1);
+    assert_eq!(node.immediate_response(4, end(holder, true)), WRONG_STATE);
+    assert_eq!(node.immediate_response(4, end(holder, false)), WRONG_STATE);
+    assert_eq!(node.immediate_response(3, add(holder, &[0])), Err(ErrorCode::NONE));
+    assert_eq!(node.immediate_response(4, end(holder, true)), DONE_V1);
     assert_eq!(node.markers[0].producer, holder);
     assert_eq!(node.markers[0].transaction_version, 0);
     // While the markers are written, and afterwards.
     for _ in 0..2 {
-        assert_eq!(node.now_answered(4, end(holder, true)), DONE_V1);
-        assert_eq!(node.now_answered(4, end(holder, false)), WRONG_STATE);
+        assert_eq!(node.immediate_response(4, end(holder, true)), DONE_V1);
+        assert_eq!(node.immediate_response(4, end(holder, false)), WRONG_STATE);
         node.write_markers();
     }
     assert_eq!(node.state(), TransactionState::CompleteCommit);
-    assert_eq!(node.now_answered(3, add(holder, &[0])), Err(ErrorCode::NONE));
-    assert_eq!(node.now_answered(4, end(holder, false)), DONE_V1);
+    assert_eq!(node.immediate_response(3, add(holder, &[0])), Err(ErrorCode::NONE));
+    assert_eq!(node.immediate_response(4, end(holder, false)), DONE_V1);
     node.write_markers();
-    assert_eq!(node.now_answered(4, end(holder, false)), DONE_V1);
-    assert_eq!(node.now_answered(4, end(holder, true)), WRONG_STATE);
+    assert_eq!(node.immediate_response(4, end(holder, false)), DONE_V1);
+    assert_eq!(node.immediate_response(4, end(holder, true)), WRONG_STATE);
     let other = end(producer(FIRST, 7), false);
-    assert_eq!(node.now_answered(4, other.clone()), FENCED);
-    assert_eq!(node.now_answered(1, other), Err(ErrorCode::INVALID_PRODUCER_EPOCH));
-    let stranger = node.now_answered(4, end(producer(9, 0), true));
+    assert_eq!(node.immediate_response(4, other.clone()), FENCED);
+    assert_eq!(node.immediate_response(1, other), Err(ErrorCode::INVALID_PRODUCER_EPOCH));
+    let stranger = node.immediate_response(4, end(producer(9, 0), true));
     assert_eq!(stranger, Err(ErrorCode::INVALID_PRODUCER_ID_MAPPING));
 }
 
@@ -76,7 +76,7 @@ fn ended(is_commit: Option<bool>) -> TransactionFixture {
         }
         Some(is_commit) => {
             node.open(holder, 0);
-            assert_eq!(node.now_answered(5, end(holder, is_commit)), Ok(producer(FIRST, 5)));
+            assert_eq!(node.immediate_response(5, end(holder, is_commit)), Ok(producer(FIRST, 5)));
             node.write_markers();
         }
     }
@@ -97,7 +97,7 @@ fn version_2_tells_a_retry_from_the_next_end_by_the_epoch() {
         let asks = [end(retry, false), end(current, false), end(retry, true), end(current, true)];
         for (ask, answer) in asks.into_iter().zip(answers) {
             let mut node = ended(before);
-            assert_eq!(node.now_answered(5, ask.clone()), answer, "{before:?} {ask:?}");
+            assert_eq!(node.immediate_response(5, ask.clone()), answer, "{before:?} {ask:?}");
             let is_empty_abort = answer == raised;
             let state = before.map_or(TransactionState::Empty, TransactionState::complete);
             let after = if is_empty_abort { TransactionState::CompleteAbort } else { state };
@@ -114,11 +114,11 @@ fn a_retry_gets_the_decision_at_once() {
     let mut node = TransactionFixture::new();
     let holder = node.begin();
     node.open(holder, 0);
-    assert_eq!(node.now_answered(5, end(holder, true)), Ok(producer(FIRST, 1)));
-    assert_eq!(node.now_answered(5, end(holder, true)), Ok(producer(FIRST, 1)));
-    assert_eq!(node.now_answered(5, end(holder, false)), WRONG_STATE);
+    assert_eq!(node.immediate_response(5, end(holder, true)), Ok(producer(FIRST, 1)));
+    assert_eq!(node.immediate_response(5, end(holder, true)), Ok(producer(FIRST, 1)));
+    assert_eq!(node.immediate_response(5, end(holder, false)), WRONG_STATE);
     node.restart();
-    assert_eq!(node.now_answered(5, end(holder, true)), Ok(producer(FIRST, 1)));
+    assert_eq!(node.immediate_response(5, end(holder, true)), Ok(producer(FIRST, 1)));
     assert_eq!(node.markers.len(), 1);
 }
 
@@ -132,19 +132,19 @@ fn the_last_epochs_transaction_ends_with_another_id() {
     }
     node.open(holder, 0);
     let next = producer(FIRST + 1, 0);
-    assert_eq!(node.now_answered(5, end(holder, true)), Ok(next));
+    assert_eq!(node.immediate_response(5, end(holder, true)), Ok(next));
     assert_eq!(node.markers[0].producer, producer(FIRST, i16::MAX));
-    assert_eq!(node.now_answered(5, end(holder, true)), Ok(next));
+    assert_eq!(node.immediate_response(5, end(holder, true)), Ok(next));
     let early = node.ask(5, add(next, &[1]));
     assert_eq!(node.answered(early), None);
-    assert_eq!(node.now_answered(5, add(holder, &[1])), FENCED);
+    assert_eq!(node.immediate_response(5, add(holder, &[1])), FENCED);
     node.restart();
     assert_eq!(node.markers[0].producer, producer(FIRST, i16::MAX));
     node.write_markers();
     assert_eq!(node.known().producer, next);
-    assert_eq!(node.now_answered(5, end(holder, true)), Ok(next));
+    assert_eq!(node.immediate_response(5, end(holder, true)), Ok(next));
     node.open(next, 1);
-    assert_eq!(node.now_answered(5, end(holder, true)), FENCED_BY_ID);
+    assert_eq!(node.immediate_response(5, end(holder, true)), FENCED_BY_ID);
 }
 
 const FENCED_BY_ID: ProducerResult = Err(ErrorCode::INVALID_PRODUCER_ID_MAPPING);
@@ -155,13 +155,13 @@ fn an_empty_abort_completes_at_once() {
     let mut node = TransactionFixture::new();
     let holder = node.begin();
     let (appends, records) = (node.appends, node.log.len());
-    assert_eq!(node.now_answered(5, end(holder, false)), Ok(producer(FIRST, 1)));
+    assert_eq!(node.immediate_response(5, end(holder, false)), Ok(producer(FIRST, 1)));
     assert_eq!(node.state(), TransactionState::CompleteAbort);
     assert_eq!((node.appends, node.log.len()), (appends + 1, records + 2));
     assert!(node.known().started_at.0 > 0);
     node.restart();
     assert!(node.markers.is_empty());
-    assert_eq!(node.now_answered(5, init(None)), Ok(producer(FIRST, 2)));
+    assert_eq!(node.immediate_response(5, init(None)), Ok(producer(FIRST, 2)));
 }
 
 /// Kafka gives a producer that an older client fenced that client's epoch. Milena must not.
@@ -170,10 +170,10 @@ fn a_fenced_producer_does_not_get_the_epoch_of_an_older_client() {
     let mut node = TransactionFixture::new();
     let fenced = node.begin();
     let holder = node.begin();
-    node.now_answered(3, add(holder, &[0])).unwrap_err();
-    assert_eq!(node.now_answered(4, end(holder, false)), Ok(holder));
+    node.immediate_response(3, add(holder, &[0])).unwrap_err();
+    assert_eq!(node.immediate_response(4, end(holder, false)), Ok(holder));
     for _ in 0..2 {
-        assert_eq!(node.now_answered(5, end(fenced, false)), FENCED);
+        assert_eq!(node.immediate_response(5, end(fenced, false)), FENCED);
         node.write_markers();
     }
     assert_eq!(node.state(), TransactionState::CompleteAbort);

@@ -11,8 +11,8 @@ use crate::transaction::node::{TransactionFixture, add, end, partition};
 fn committed() -> TransactionFixture {
     let mut node = TransactionFixture::new();
     let holder = node.begin();
-    node.now_answered(5, add(holder, &[0, 1, 2])).unwrap_err();
-    node.now_answered(5, end(holder, true)).unwrap();
+    node.immediate_response(5, add(holder, &[0, 1, 2])).unwrap_err();
+    node.immediate_response(5, end(holder, true)).unwrap();
     node
 }
 
@@ -93,8 +93,8 @@ fn without_a_report_the_markers_are_written_again() {
 fn with_version_1_attempts_do_not_overlap() {
     let mut node = TransactionFixture::new();
     let holder = node.begin();
-    node.now_answered(3, add(holder, &[0])).unwrap_err();
-    node.now_answered(4, end(holder, true)).unwrap();
+    node.immediate_response(3, add(holder, &[0])).unwrap_err();
+    node.immediate_response(4, end(holder, true)).unwrap();
     let first = node.markers.remove(0);
     node.pass(Duration::from_secs(300));
     assert!(node.markers.is_empty());
@@ -118,12 +118,12 @@ fn with_version_1_attempts_do_not_overlap() {
 fn a_report_counts_only_for_its_own_transaction() {
     let mut node = TransactionFixture::new();
     let holder = node.begin();
-    node.now_answered(3, add(holder, &[0])).unwrap_err();
-    node.now_answered(4, end(holder, true)).unwrap();
+    node.immediate_response(3, add(holder, &[0])).unwrap_err();
+    node.immediate_response(4, end(holder, true)).unwrap();
     let first = node.markers[0].clone();
     node.write_markers();
-    node.now_answered(3, add(holder, &[0])).unwrap_err();
-    node.now_answered(4, end(holder, false)).unwrap();
+    node.immediate_response(3, add(holder, &[0])).unwrap_err();
+    node.immediate_response(4, end(holder, false)).unwrap();
     let second = node.markers[0].clone();
     assert_eq!(first.producer, second.producer);
     node.report(&first, MarkerOutcome::Written);
@@ -140,14 +140,14 @@ fn a_report_counts_only_for_its_own_transaction() {
 fn a_report_from_before_a_restart_counts_only_for_its_own_transaction() {
     let mut node = TransactionFixture::new();
     let holder = node.begin();
-    node.now_answered(3, add(holder, &[0])).unwrap_err();
-    node.now_answered(4, end(holder, true)).unwrap();
+    node.immediate_response(3, add(holder, &[0])).unwrap_err();
+    node.immediate_response(4, end(holder, true)).unwrap();
     let before = node.markers[0].clone();
     node.restart();
     let after = node.markers[0].clone();
     node.write_markers();
-    node.now_answered(3, add(holder, &[0])).unwrap_err();
-    node.now_answered(4, end(holder, false)).unwrap();
+    node.immediate_response(3, add(holder, &[0])).unwrap_err();
+    node.immediate_response(4, end(holder, false)).unwrap();
     for late in [&before, &after] {
         node.report(late, MarkerOutcome::Written);
         assert_eq!(node.state(), TransactionState::PrepareAbort);
@@ -165,8 +165,8 @@ fn a_report_from_before_a_restart_counts_only_for_its_own_transaction() {
 fn reports_to_the_previous_coordinator_do_not_count() {
     let mut node = TransactionFixture::new();
     let holder = node.begin();
-    node.now_answered(3, add(holder, &[0])).unwrap_err();
-    node.now_answered(4, end(holder, true)).unwrap();
+    node.immediate_response(3, add(holder, &[0])).unwrap_err();
+    node.immediate_response(4, end(holder, true)).unwrap();
     let before = node.markers[0].clone();
     node.restart();
     node.report(&before, MarkerOutcome::Written);

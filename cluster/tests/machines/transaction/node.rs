@@ -191,7 +191,7 @@ impl TransactionFixture {
         })
     }
 
-    pub fn now_answered(&mut self, version: i16, ask: ProducerRequest) -> ProducerResult {
+    pub fn immediate_response(&mut self, version: i16, ask: ProducerRequest) -> ProducerResult {
         let ticket = self.ask(version, ask);
         self.answered(ticket).expect("the answer comes at once")
     }
@@ -206,12 +206,12 @@ impl TransactionFixture {
 
     /// Initializes the producer.
     pub fn begin(&mut self) -> ProducerIdentity {
-        self.now_answered(5, init(None)).expect("a producer")
+        self.immediate_response(5, init(None)).expect("a producer")
     }
 
     /// Starts a transaction with version 2 and one partition.
     pub fn open(&mut self, producer: ProducerIdentity, partition: i32) {
-        assert_eq!(self.now_answered(5, add(producer, &[partition])), Err(ErrorCode::NONE));
+        assert_eq!(self.immediate_response(5, add(producer, &[partition])), Err(ErrorCode::NONE));
     }
 
     /// Reports all requested markers as written.

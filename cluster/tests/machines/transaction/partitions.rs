@@ -11,19 +11,19 @@ use crate::transaction::node::{
 #[test]
 fn only_the_holder_adds_partitions() {
     let mut node = TransactionFixture::new();
-    let unknown = node.now_answered(3, add(producer(9, 0), &[0]));
+    let unknown = node.immediate_response(3, add(producer(9, 0), &[0]));
     assert_eq!(unknown, Err(ErrorCode::INVALID_PRODUCER_ID_MAPPING));
     node.begin();
     let holder = node.begin();
-    let stranger = node.now_answered(3, add(producer(9, 1), &[0]));
+    let stranger = node.immediate_response(3, add(producer(9, 1), &[0]));
     assert_eq!(stranger, Err(ErrorCode::INVALID_PRODUCER_ID_MAPPING));
     for epoch in [0, 2, i16::MAX] {
         let other = add(producer(FIRST, epoch), &[0]);
-        assert_eq!(node.now_answered(2, other.clone()), Err(ErrorCode::PRODUCER_FENCED));
-        assert_eq!(node.now_answered(1, other), Err(ErrorCode::INVALID_PRODUCER_EPOCH));
+        assert_eq!(node.immediate_response(2, other.clone()), Err(ErrorCode::PRODUCER_FENCED));
+        assert_eq!(node.immediate_response(1, other), Err(ErrorCode::INVALID_PRODUCER_EPOCH));
     }
     assert_eq!(node.state(), TransactionState::Empty);
-    assert_eq!(node.now_answered(3, add(holder, &[0, 1])), Err(ErrorCode::NONE));
+    assert_eq!(node.immediate_response(3, add(holder, &[0, 1])), Err(ErrorCode::NONE));
     assert_eq!(node.state(), TransactionState::Ongoing);
     assert_eq!(node.known().partitions, [partition("t", 0), partition("t", 1)].into());
     assert_eq!(node.known().client_version, 0);
@@ -60,11 +60,11 @@ fn a_transaction_begins_with_its_first_partition() {
 fn a_groups_offsets_are_a_partition_of_the_transaction() {
     let mut node = TransactionFixture::new();
     let holder = node.begin();
-    assert_eq!(node.now_answered(3, add_offsets(holder, 7)), Err(ErrorCode::NONE));
+    assert_eq!(node.immediate_response(3, add_offsets(holder, 7)), Err(ErrorCode::NONE));
     assert_eq!(node.known().partitions, [partition("__consumer_offsets", 7)].into());
     let other = add_offsets(producer(FIRST, 9), 7);
-    assert_eq!(node.now_answered(3, other.clone()), Err(ErrorCode::PRODUCER_FENCED));
-    assert_eq!(node.now_answered(1, other), Err(ErrorCode::INVALID_PRODUCER_EPOCH));
+    assert_eq!(node.immediate_response(3, other.clone()), Err(ErrorCode::PRODUCER_FENCED));
+    assert_eq!(node.immediate_response(1, other), Err(ErrorCode::INVALID_PRODUCER_EPOCH));
 }
 
 /// Records must not be written to a partition that gets no marker.
@@ -72,17 +72,17 @@ fn a_groups_offsets_are_a_partition_of_the_transaction() {
 fn verification_checks_partitions_and_adds_none() {
     let mut node = TransactionFixture::new();
     let holder = node.begin();
-    let outside = node.now_answered(5, verify(holder, &[0]));
+    let outside = node.immediate_response(5, verify(holder, &[0]));
     assert_eq!(outside, Err(ErrorCode::TRANSACTION_ABORTABLE));
     assert_eq!(node.state(), TransactionState::Empty);
     node.open(holder, 0);
-    assert_eq!(node.now_answered(5, verify(holder, &[0])), Err(ErrorCode::NONE));
-    let outside = node.now_answered(5, verify(holder, &[1]));
+    assert_eq!(node.immediate_response(5, verify(holder, &[0])), Err(ErrorCode::NONE));
+    let outside = node.immediate_response(5, verify(holder, &[1]));
     assert_eq!(outside, Err(ErrorCode::TRANSACTION_ABORTABLE));
-    let outside = node.now_answered(4, verify(holder, &[1]));
+    let outside = node.immediate_response(4, verify(holder, &[1]));
     assert_eq!(outside, Err(ErrorCode::TRANSACTION_ABORTABLE));
     assert_eq!(node.known().partitions, [partition("t", 0)].into());
-    let fenced = node.now_answered(5, verify(producer(FIRST, 9), &[0]));
+    let fenced = node.immediate_response(5, verify(producer(FIRST, 9), &[0]));
     assert_eq!(fenced, Err(ErrorCode::PRODUCER_FENCED));
 }
 
@@ -92,10 +92,10 @@ fn an_ended_transaction_accepts_no_partitions() {
     let mut node = TransactionFixture::new();
     let holder = node.begin();
     node.open(holder, 0);
-    let next = node.now_answered(5, end(holder, true)).unwrap();
-    assert_eq!(node.now_answered(5, add(holder, &[1])), Err(ErrorCode::PRODUCER_FENCED));
+    let next = node.immediate_response(5, end(holder, true)).unwrap();
+    assert_eq!(node.immediate_response(5, add(holder, &[1])), Err(ErrorCode::PRODUCER_FENCED));
     node.write_markers();
-    assert_eq!(node.now_answered(5, add(holder, &[1])), Err(ErrorCode::PRODUCER_FENCED));
+    assert_eq!(node.immediate_response(5, add(holder, &[1])), Err(ErrorCode::PRODUCER_FENCED));
     node.open(next, 1);
     assert_eq!(node.known().partitions, [partition("t", 1)].into());
 }

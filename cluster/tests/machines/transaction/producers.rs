@@ -13,13 +13,13 @@ use crate::transaction::node::{
 #[test]
 fn every_producer_has_an_epoch_of_its_own() {
     let mut node = TransactionFixture::new();
-    assert_eq!(node.now_answered(5, init(None)), Ok(producer(FIRST, 0)));
-    assert_eq!(node.now_answered(5, init(None)), Ok(producer(FIRST, 1)));
-    assert_eq!(node.now_answered(0, init(None)), Ok(producer(FIRST, 2)));
+    assert_eq!(node.immediate_response(5, init(None)), Ok(producer(FIRST, 0)));
+    assert_eq!(node.immediate_response(5, init(None)), Ok(producer(FIRST, 1)));
+    assert_eq!(node.immediate_response(0, init(None)), Ok(producer(FIRST, 2)));
     assert_eq!(node.state(), TransactionState::Empty);
     node.restart();
-    assert_eq!(node.now_answered(5, init(None)), Ok(producer(FIRST, 3)));
-    let fenced = node.now_answered(5, add(producer(FIRST, 2), &[0]));
+    assert_eq!(node.immediate_response(5, init(None)), Ok(producer(FIRST, 3)));
+    let fenced = node.immediate_response(5, add(producer(FIRST, 2), &[0]));
     assert_eq!(fenced, Err(ErrorCode::PRODUCER_FENCED));
 }
 
@@ -46,13 +46,13 @@ fn a_producer_id_is_requested_only_if_needed() {
 fn invalid_requests_are_refused() {
     let mut node = TransactionFixture::new();
     let timeout = Err(ErrorCode::INVALID_TRANSACTION_TIMEOUT);
-    assert_eq!(node.now_answered(5, init_with(None, 0)), timeout);
-    assert_eq!(node.now_answered(5, init_with(None, -1)), timeout);
-    assert_eq!(node.now_answered(5, init_with(None, 900_001)), timeout);
-    assert!(node.now_answered(5, init_with(None, 900_000)).is_ok());
+    assert_eq!(node.immediate_response(5, init_with(None, 0)), timeout);
+    assert_eq!(node.immediate_response(5, init_with(None, -1)), timeout);
+    assert_eq!(node.immediate_response(5, init_with(None, 900_001)), timeout);
+    assert!(node.immediate_response(5, init_with(None, 900_000)).is_ok());
     let invalid = Err(ErrorCode::INVALID_REQUEST);
-    assert_eq!(node.now_answered(5, init(Some(producer(FIRST, -1)))), invalid);
-    assert_eq!(node.now_answered(5, init(Some(producer(-1, 0)))), invalid);
+    assert_eq!(node.immediate_response(5, init(Some(producer(FIRST, -1)))), invalid);
+    assert_eq!(node.immediate_response(5, init(Some(producer(-1, 0)))), invalid);
 }
 
 /// A producer can continue after an error, but a fenced one cannot.
@@ -61,13 +61,13 @@ fn a_producer_continues_only_with_its_own_epoch() {
     let mut node = TransactionFixture::new();
     let first = node.begin();
     let other_id = init(Some(producer(9, 0)));
-    assert_eq!(node.now_answered(5, other_id.clone()), Err(ErrorCode::PRODUCER_FENCED));
-    assert_eq!(node.now_answered(3, other_id), Err(ErrorCode::INVALID_PRODUCER_EPOCH));
-    assert_eq!(node.now_answered(5, init(Some(first))), Ok(producer(FIRST, 1)));
+    assert_eq!(node.immediate_response(5, other_id.clone()), Err(ErrorCode::PRODUCER_FENCED));
+    assert_eq!(node.immediate_response(3, other_id), Err(ErrorCode::INVALID_PRODUCER_EPOCH));
+    assert_eq!(node.immediate_response(5, init(Some(first))), Ok(producer(FIRST, 1)));
     // The response was lost: the same request gets the same response.
-    assert_eq!(node.now_answered(5, init(Some(first))), Ok(producer(FIRST, 1)));
-    assert_eq!(node.now_answered(5, init(Some(producer(FIRST, 1)))), Ok(producer(FIRST, 2)));
-    assert_eq!(node.now_answered(5, init(Some(first))), Err(ErrorCode::PRODUCER_FENCED));
+    assert_eq!(node.immediate_response(5, init(Some(first))), Ok(producer(FIRST, 1)));
+    assert_eq!(node.immediate_response(5, init(Some(producer(FIRST, 1)))), Ok(producer(FIRST, 2)));
+    assert_eq!(node.immediate_response(5, init(Some(first))), Err(ErrorCode::PRODUCER_FENCED));
 }
 
 /// A producer and its successor must not write with the same epoch.
@@ -75,8 +75,8 @@ fn a_producer_continues_only_with_its_own_epoch() {
 fn an_epoch_of_another_producer_is_not_repeated() {
     let mut node = TransactionFixture::new();
     let first = node.begin();
-    assert_eq!(node.now_answered(5, init(None)), Ok(producer(FIRST, 1)));
-    assert_eq!(node.now_answered(5, init(Some(first))), Err(ErrorCode::PRODUCER_FENCED));
+    assert_eq!(node.immediate_response(5, init(None)), Ok(producer(FIRST, 1)));
+    assert_eq!(node.immediate_response(5, init(Some(first))), Err(ErrorCode::PRODUCER_FENCED));
 }
 
 /// A transactional id whose epochs are exhausted must neither reuse them nor get stuck.
@@ -88,11 +88,11 @@ fn an_id_without_epochs_left_is_replaced() {
         last = node.begin();
     }
     assert_eq!(last, producer(FIRST, 32766));
-    assert_eq!(node.now_answered(5, init(Some(last))), Ok(producer(FIRST + 1, 0)));
+    assert_eq!(node.immediate_response(5, init(Some(last))), Ok(producer(FIRST + 1, 0)));
     // The response was lost.
-    assert_eq!(node.now_answered(5, init(Some(last))), Ok(producer(FIRST + 1, 0)));
-    assert_eq!(node.now_answered(5, init(None)), Ok(producer(FIRST + 1, 1)));
-    assert_eq!(node.now_answered(5, init(Some(last))), Err(ErrorCode::PRODUCER_FENCED));
+    assert_eq!(node.immediate_response(5, init(Some(last))), Ok(producer(FIRST + 1, 0)));
+    assert_eq!(node.immediate_response(5, init(None)), Ok(producer(FIRST + 1, 1)));
+    assert_eq!(node.immediate_response(5, init(Some(last))), Err(ErrorCode::PRODUCER_FENCED));
 }
 
 #[test]
@@ -107,12 +107,12 @@ fn an_open_transaction_is_aborted_before_the_next_producer_starts() {
     let markers = node.markers[0].clone();
     assert!(!markers.is_commit);
     assert_eq!(markers.producer, producer(FIRST, 1));
-    let late = node.now_answered(5, add(first, &[1]));
+    let late = node.immediate_response(5, add(first, &[1]));
     assert_eq!(late, Err(ErrorCode::PRODUCER_FENCED));
     node.write_markers();
     assert_eq!(node.answered(second), Some(Ok(producer(FIRST, 2))));
     assert_eq!(node.state(), TransactionState::Empty);
-    assert_eq!(node.now_answered(5, end(first, true)), Err(ErrorCode::PRODUCER_FENCED));
+    assert_eq!(node.immediate_response(5, end(first, true)), Err(ErrorCode::PRODUCER_FENCED));
 }
 
 /// The producer must not be fenced by its own request.
@@ -134,11 +134,11 @@ fn a_producer_may_abort_its_transaction_by_initializing_again() {
 fn a_late_request_aborts_nothing() {
     let mut node = TransactionFixture::new();
     let first = node.begin();
-    let second = node.now_answered(5, init(Some(first))).unwrap();
+    let second = node.immediate_response(5, init(Some(first))).unwrap();
     node.open(second, 0);
-    assert_eq!(node.now_answered(5, init(Some(first))), Ok(second));
+    assert_eq!(node.immediate_response(5, init(Some(first))), Ok(second));
     assert_eq!(node.state(), TransactionState::Ongoing);
     let older = init(Some(producer(FIRST, -7)));
-    assert_eq!(node.now_answered(5, older), Err(ErrorCode::PRODUCER_FENCED));
+    assert_eq!(node.immediate_response(5, older), Err(ErrorCode::PRODUCER_FENCED));
     assert_eq!(node.state(), TransactionState::Ongoing);
 }

@@ -91,17 +91,17 @@ fn a_transaction_leaves_the_records_that_kafka_writes() {
         let at = |node: &mut TransactionFixture, wall: u64| node.now = wall.wrapping_sub(base);
         node.first_producer_id(4711);
         at(&mut node, 1000);
-        let holder = node.now_answered(5, init(None)).unwrap();
+        let holder = node.immediate_response(5, init(None)).unwrap();
         at(&mut node, 2000);
-        node.now_answered(api, add(holder, &[0])).unwrap_err();
+        node.immediate_response(api, add(holder, &[0])).unwrap_err();
         at(&mut node, 2500);
-        node.now_answered(api, add(holder, &[6, 0])).unwrap_err();
+        node.immediate_response(api, add(holder, &[6, 0])).unwrap_err();
         at(&mut node, 3000);
-        node.now_answered(api.min(5), end(holder, true)).unwrap();
+        node.immediate_response(api.min(5), end(holder, true)).unwrap();
         at(&mut node, 4000);
         node.write_markers();
         at(&mut node, 5000);
-        node.now_answered(5, crate::transaction::node::init_with(None, 30_000)).unwrap();
+        node.immediate_response(5, crate::transaction::node::init_with(None, 30_000)).unwrap();
         assert_eq!(node.log, kafkas(&values), "level {level}");
     }
 }
@@ -116,12 +116,12 @@ fn a_log_of_kafka_is_continued() {
     assert_eq!(node.markers[0].partitions, [partition("t", 0), partition("t", 6)].into());
     node.write_markers();
     assert_eq!(node.state(), TransactionState::CompleteCommit);
-    assert_eq!(node.now_answered(5, end(producer(4711, 0), true)), Ok(producer(4711, 1)));
+    assert_eq!(node.immediate_response(5, end(producer(4711, 0), true)), Ok(producer(4711, 1)));
 
     let mut node =
         TransactionFixture::with(kafkas(&VERSION_0[..3]), TransactionSettings::default());
     assert_eq!(node.state(), TransactionState::Ongoing);
-    assert_eq!(node.now_answered(4, end(producer(4711, 0), false)), Ok(producer(4711, 0)));
+    assert_eq!(node.immediate_response(4, end(producer(4711, 0), false)), Ok(producer(4711, 0)));
     assert_eq!(node.markers[0].transaction_version, 0);
 
     let mut node = TransactionFixture::with(kafkas(&ROTATING[..1]), TransactionSettings::default());

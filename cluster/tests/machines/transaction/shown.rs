@@ -41,7 +41,7 @@ fn a_transaction_shows_its_state_and_its_partitions() {
     let shown = describe(&mut node, ID);
     assert_eq!((&*shown.transaction_state, shown.transaction_start_time_ms.0), ("Empty", -1));
     node.now += 5;
-    node.now_answered(5, add(holder, &[0, 2])).unwrap_err();
+    node.immediate_response(5, add(holder, &[0, 2])).unwrap_err();
     let shown = describe(&mut node, ID);
     assert_eq!(&*shown.transaction_state, "Ongoing");
     assert_eq!(shown.transaction_start_time_ms.0, (BEGIN + 5) as i64);
@@ -49,7 +49,7 @@ fn a_transaction_shows_its_state_and_its_partitions() {
     assert_eq!((shown.producer_id, shown.producer_epoch), (holder.id, holder.epoch));
     assert_eq!(shown.topics.len(), 1);
     assert_eq!(shown.topics[0].partitions.len(), 2);
-    node.now_answered(5, end(holder, false)).unwrap();
+    node.immediate_response(5, end(holder, false)).unwrap();
     let mut one = node.markers[0].clone();
     one.partitions.pop_first();
     node.report(&one, milena_cluster::transaction::MarkerOutcome::Written);

@@ -27,13 +27,16 @@ fn a_transaction_that_takes_too_long_is_aborted_and_its_producer_fenced() {
     assert_eq!(node.state(), TransactionState::PrepareAbort);
     assert_eq!(node.markers[0].producer, producer(FIRST, 1));
     assert!(!node.markers[0].is_commit);
-    assert_eq!(node.now_answered(5, add(holder, &[1])), Err(ErrorCode::PRODUCER_FENCED));
-    assert_eq!(node.now_answered(1, add(holder, &[1])), Err(ErrorCode::INVALID_PRODUCER_EPOCH));
-    assert_eq!(node.now_answered(4, end(holder, true)), Err(ErrorCode::PRODUCER_FENCED));
+    assert_eq!(node.immediate_response(5, add(holder, &[1])), Err(ErrorCode::PRODUCER_FENCED));
+    assert_eq!(
+        node.immediate_response(1, add(holder, &[1])),
+        Err(ErrorCode::INVALID_PRODUCER_EPOCH)
+    );
+    assert_eq!(node.immediate_response(4, end(holder, true)), Err(ErrorCode::PRODUCER_FENCED));
     node.write_markers();
     assert_eq!(node.state(), TransactionState::CompleteAbort);
     // Its producer may continue, with the epoch that fenced it.
-    assert_eq!(node.now_answered(5, init(Some(holder))), Ok(producer(FIRST, 1)));
+    assert_eq!(node.immediate_response(5, init(Some(holder))), Ok(producer(FIRST, 1)));
 }
 
 #[test]
@@ -83,11 +86,11 @@ fn a_producer_with_the_last_epoch_can_be_fenced() {
     node.pass(TIMEOUT);
     assert_eq!(node.markers[0].producer, producer(FIRST, i16::MAX));
     let told = Err(ErrorCode::PRODUCER_FENCED);
-    assert_eq!(node.now_answered(5, end(holder, false)), told);
+    assert_eq!(node.immediate_response(5, end(holder, false)), told);
     node.write_markers();
-    assert_eq!(node.now_answered(5, end(holder, false)), told);
-    assert_eq!(node.now_answered(5, end(producer(FIRST, i16::MAX), false)), told);
-    assert_eq!(node.now_answered(5, init(Some(holder))), Ok(producer(FIRST + 1, 0)));
+    assert_eq!(node.immediate_response(5, end(holder, false)), told);
+    assert_eq!(node.immediate_response(5, end(producer(FIRST, i16::MAX), false)), told);
+    assert_eq!(node.immediate_response(5, init(Some(holder))), Ok(producer(FIRST + 1, 0)));
 }
 
 /// Also checks that ids in use do not expire.
@@ -106,9 +109,9 @@ fn an_unused_id_expires() {
     assert_eq!(node.machine.deadline(), None);
     node.restart();
     assert!(node.machine.transaction(ID).is_none());
-    let gone = node.now_answered(5, add(holder, &[0]));
+    let gone = node.immediate_response(5, add(holder, &[0]));
     assert_eq!(gone, Err(ErrorCode::INVALID_PRODUCER_ID_MAPPING));
-    assert_eq!(node.now_answered(5, init(Some(holder))), Ok(producer(FIRST + 1, 0)));
+    assert_eq!(node.immediate_response(5, init(Some(holder))), Ok(producer(FIRST + 1, 0)));
 }
 
 /// Covers both open and incomplete transactions.

@@ -18,7 +18,7 @@ fn the_next_transaction_starts_after_the_markers() {
     let mut node = TransactionFixture::new();
     let holder = node.begin();
     node.open(holder, 0);
-    let next = node.now_answered(5, end(holder, true)).unwrap();
+    let next = node.immediate_response(5, end(holder, true)).unwrap();
     let added = node.ask(5, add(next, &[1]));
     let offsets = node.ask(4, add_offsets(next, 3));
     assert_eq!((node.answered(added), node.answered(offsets)), (None, None));
@@ -40,8 +40,8 @@ fn the_next_transaction_starts_after_the_markers() {
 fn version_1_waits_as_well() {
     let mut node = TransactionFixture::new();
     let holder = node.begin();
-    node.now_answered(3, add(holder, &[0])).unwrap_err();
-    node.now_answered(4, end(holder, false)).unwrap();
+    node.immediate_response(3, add(holder, &[0])).unwrap_err();
+    node.immediate_response(4, end(holder, false)).unwrap();
     let added = node.ask(3, add(holder, &[1]));
     let seen = node.ask(5, verify(holder, &[1]));
     assert_eq!((node.answered(added), node.answered(seen)), (None, None));
@@ -56,7 +56,7 @@ fn a_request_waits_no_longer_than_its_limit() {
     let mut node = TransactionFixture::new();
     let holder = node.begin();
     node.open(holder, 0);
-    let next = node.now_answered(5, end(holder, true)).unwrap();
+    let next = node.immediate_response(5, end(holder, true)).unwrap();
     let first = [
         node.ask(5, add(next, &[1])),
         node.ask(4, add_offsets(next, 3)),
@@ -81,7 +81,7 @@ fn the_number_of_waiting_requests_is_limited() {
     let mut node = TransactionFixture::new();
     let holder = node.begin();
     node.open(holder, 0);
-    let next = node.now_answered(5, end(holder, true)).unwrap();
+    let next = node.immediate_response(5, end(holder, true)).unwrap();
     let waiting: Vec<_> = (0..100).map(|_| node.ask(5, add(next, &[1]))).collect();
     let refused = node.ask(5, add(next, &[1]));
     assert_eq!(node.answered(refused), CONCURRENT);
@@ -110,7 +110,7 @@ fn an_empty_abort_waits_for_the_previous_transaction() {
     let mut node = TransactionFixture::new();
     let holder = node.begin();
     node.open(holder, 0);
-    let next = node.now_answered(5, end(holder, true)).unwrap();
+    let next = node.immediate_response(5, end(holder, true)).unwrap();
     let abort = node.ask(5, end(next, false));
     assert_eq!(node.answered(abort), None);
     node.write_markers();
@@ -124,7 +124,7 @@ fn a_completion_that_is_refused_is_tried_again() {
     let mut node = TransactionFixture::new();
     let holder = node.begin();
     node.open(holder, 0);
-    let next = node.now_answered(5, end(holder, true)).unwrap();
+    let next = node.immediate_response(5, end(holder, true)).unwrap();
     let refused = node.ask(5, add(next, &[1]));
     node.is_read_only = true;
     node.write_markers();
@@ -143,8 +143,8 @@ fn a_completion_that_is_refused_is_tried_again() {
 fn all_markers_are_needed() {
     let mut node = TransactionFixture::new();
     let holder = node.begin();
-    node.now_answered(5, add(holder, &[0, 1])).unwrap_err();
-    let next = node.now_answered(5, end(holder, true)).unwrap();
+    node.immediate_response(5, add(holder, &[0, 1])).unwrap_err();
+    let next = node.immediate_response(5, end(holder, true)).unwrap();
     let added = node.ask(5, add(next, &[1]));
     let mut markers = node.markers[0].clone();
     markers.partitions.remove(&partition("t", 1));

@@ -18,7 +18,7 @@ pub enum PartitionBug {
     MarkerTwice,
     /// They do not verify a transaction with the coordinator before a producer writes in it
     /// (KIP-890).
-    UnaskedTransactions,
+    UnverifiedTransactions,
 }
 
 /// Fencing a producer does not increase its epoch.

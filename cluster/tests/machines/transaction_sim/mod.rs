@@ -86,7 +86,7 @@ fn planted_bugs_are_found() {
         found::<bugs::NeverResumes>("a new coordinator does not resume"),
         found_in_partitions("unreplicated markers count", PartitionBug::UnreplicatedMarkers),
         found_in_partitions("a marker is written twice", PartitionBug::MarkerTwice),
-        found_in_partitions("transactions are not verified", PartitionBug::UnaskedTransactions),
+        found_in_partitions("transactions are not verified", PartitionBug::UnverifiedTransactions),
     ];
     assert!(found.iter().all(|found| *found), "a planted bug was not found");
 }

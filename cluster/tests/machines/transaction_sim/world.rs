@@ -99,7 +99,7 @@ enum TransactionEvent {
 
 /// A request that awaits the coordinator's response.
 #[derive(Clone, Debug)]
-struct PendingAnswer {
+struct PendingProducerRequest {
     client: usize,
     attempt: u64,
     asked: DeferrableRequest,
@@ -110,14 +110,14 @@ struct PendingAnswer {
 /// An output that is executed once the log is committed up to an offset.
 #[derive(Clone, Debug)]
 enum DelayedOutput {
-    Answer(PendingAnswer, Result<TransactionResponse, ErrorCode>),
+    Answer(PendingProducerRequest, Result<TransactionResponse, ErrorCode>),
     Effect(TransactionMarkers),
 }
 
 /// The state of a running coordinator.
 struct RunningCoordinator<R> {
     machine: TransactionMachine<R>,
-    pending: BTreeMap<RequestTicket, PendingAnswer>,
+    pending: BTreeMap<RequestTicket, PendingProducerRequest>,
     releases: VecDeque<(usize, DelayedOutput)>,
 }
 
@@ -374,7 +374,7 @@ impl<R: TransactionRules> TransactionSimulation<R> {
         let ticket = self.ticket();
         let Some(live) = &mut self.live else { return Ok(()) };
         let deadline = self.now + asked.max_wait.as_millis() as u64;
-        let pending = PendingAnswer { client, attempt, asked: asked.clone(), deadline };
+        let pending = PendingProducerRequest { client, attempt, asked: asked.clone(), deadline };
         live.pending.insert(ticket, pending);
         let now = self.clock();
         let request = TransactionRequest::Ask(asked);
@@ -459,7 +459,7 @@ impl<R: TransactionRules> TransactionSimulation<R> {
                     self.producer_ids += 1;
                     let fresh = ProducerId(self.producer_ids);
                     pending.asked.fresh_producer_id = Some(fresh);
-                    let PendingAnswer { client, attempt, asked, .. } = pending;
+                    let PendingProducerRequest { client, attempt, asked, .. } = pending;
                     self.later(1, TransactionEvent::Ask { client, attempt, asked });
                 }
                 DelayedOutput::Answer(pending, answer) => self.send_answer(pending, answer)?,
@@ -470,7 +470,7 @@ impl<R: TransactionRules> TransactionSimulation<R> {
 
     fn send_answer(
         &mut self,
-        pending: PendingAnswer,
+        pending: PendingProducerRequest,
         answer: Result<TransactionResponse, ErrorCode>,
     ) -> Result<(), Violation> {
         let given = match &answer {
@@ -482,7 +482,7 @@ impl<R: TransactionRules> TransactionSimulation<R> {
             }
             _ => None,
         };
-        let PendingAnswer { client, attempt, .. } = pending;
+        let PendingProducerRequest { client, attempt, .. } = pending;
         if let Some((ErrorCode::NONE, id, epoch)) = given {
             self.fates.given(ProducerIdentity { id, epoch }, client)?;
         }

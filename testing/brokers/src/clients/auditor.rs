@@ -47,7 +47,7 @@ pub async fn audit_leaders(
     progress: RunProgress,
     history: RunHistory,
 ) -> turmoil::Result {
-    let isolation = isolation(bug, PlantedBug::UndecidedIsShown);
+    let isolation = isolation(bug, PlantedBug::UndecidedIsVisible);
     let is_over = || progress.is_all_copied();
     let take = |partition, offset, value| {
         history.audited(AT_LEADERS, partition, offset, value);
@@ -85,7 +85,7 @@ pub async fn audit_replicas(
         for answer in answers {
             let partition = answer.partition_index.0;
             let Some(next) = next.get_mut(partition as usize) else { continue };
-            let shown = shown_records(&answer, *next, isolation)?;
+            let shown = visible_records(&answer, *next, isolation)?;
             is_silent &= answer.error_code.is_none() && shown.next == *next;
             *next = shown.next;
             for (offset, value) in shown.records {
@@ -124,7 +124,7 @@ async fn fetch(
 }
 
 /// The records of one partition in a fetch response that are visible to a consumer.
-struct ShownRecords {
+struct VisibleRecords {
     /// Offsets and values.
     records: Vec<(i64, Vec<u8>)>,
     /// The next offset to fetch.
@@ -132,12 +132,12 @@ struct ShownRecords {
 }
 
 /// Filters out the transactions that the response lists as aborted, as any consumer does.
-fn shown_records(
+fn visible_records(
     answer: &FetchPartitionResponse,
     from: i64,
     isolation: Isolation,
-) -> Result<ShownRecords, Box<dyn std::error::Error>> {
-    let mut shown = ShownRecords { records: Vec::new(), next: from };
+) -> Result<VisibleRecords, Box<dyn std::error::Error>> {
+    let mut shown = VisibleRecords { records: Vec::new(), next: from };
     let Some(bytes) = &answer.records else { return Ok(shown) };
     let mut ahead = answer.aborted_transactions.clone().unwrap_or_default();
     if isolation == Isolation::ReadUncommitted {

@@ -98,7 +98,7 @@ impl StartedNode {
     ///
     /// # Errors
     /// When it serves, or takes too long.
-    pub fn wait_for_refusal(mut self) -> TaskResult<String> {
+    pub fn wait_for_startup_failure(mut self) -> TaskResult<String> {
         if let Ok(line) = self.screen.recv_timeout(PATIENCE) {
             return Err(TaskError::new(format!("the node started: {line}")));
         }

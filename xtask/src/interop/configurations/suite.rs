@@ -99,7 +99,7 @@ impl<'t> ConfigurationTrial<'t> {
                 StartedNode::start(self.place, &node.directory, &node.file, &node.environment)?;
             let expected = [key, "is not valid"];
             let name = format!("{}: refused without {key}", self.name);
-            checks.expect_contains(&name, &expected, &started.wait_for_refusal()?)?;
+            checks.expect_contains(&name, &expected, &started.wait_for_startup_failure()?)?;
         }
         Ok(())
     }

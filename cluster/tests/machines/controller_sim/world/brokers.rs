@@ -300,7 +300,7 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
         let id = joining.unwrap_or_else(|| self.any_host());
         if let Some(host) = self.hosts.get_mut(&id) {
             host.cut_power(&mut self.rng);
-            self.give_up_only_copies(id);
+            self.give_up_sole_replicas(id);
             self.met("power cut");
             self.trace(|| format!("{id} loses power"));
             if joining.is_none() {
@@ -319,7 +319,7 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
     }
 
     /// Accepts the loss of partitions whose only replica was on this machine.
-    pub(super) fn give_up_only_copies(&mut self, id: NodeId) {
+    pub(super) fn give_up_sole_replicas(&mut self, id: NodeId) {
         for topic in self.controller.image().topics() {
             for (index, partition) in topic.partitions() {
                 if partition.replicas == [id] {
@@ -338,7 +338,7 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
             host.directories.iter().filter(|it| !host.failed.contains(it)).copied().collect();
         if let Some(directory) = self.rng.pick(&good) {
             host.lose_disk(*directory);
-            self.give_up_only_copies(id);
+            self.give_up_sole_replicas(id);
             self.met("directory failed");
             self.trace(|| format!("{id} loses a disk"));
         }

@@ -225,7 +225,7 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
             let knows = |first: u64| start != u64::MAX && start >= first;
             if host.lost_before.is_some_and(knows) {
                 host.lost_before = None;
-                self.give_up_only_copies(from);
+                self.give_up_sole_replicas(from);
             }
         }
         self.replay(DecisionKind::Other, decision.records, &[], false)?;

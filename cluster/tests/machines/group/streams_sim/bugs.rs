@@ -48,9 +48,9 @@ impl StreamsGroupRules for FormerOwnersCommit {
 }
 
 /// A member that missed a response is never sent its tasks again.
-pub enum ForgetsToTell {}
+pub enum NeverResendsTasks {}
 
-impl StreamsGroupRules for ForgetsToTell {
+impl StreamsGroupRules for NeverResendsTasks {
     fn is_told(have_changed: bool, _: bool) -> bool {
         have_changed
     }

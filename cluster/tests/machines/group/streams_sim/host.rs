@@ -10,7 +10,7 @@ use milena_cluster::coordinator::{
 };
 use milena_cluster::group::consumer::ConsumerOffsetCommitter;
 use milena_cluster::group::streams::{
-    StreamsGroup, StreamsGroupRecord, StreamsGroupRules, StreamsHeartbeatAnswer,
+    StreamsGroup, StreamsGroupRecord, StreamsGroupRules, StreamsHeartbeatResult,
 };
 use milena_cluster::group::{
     Answer, GroupCoordinator, GroupRequest, GroupRequestContext, GroupSettings,
@@ -31,7 +31,7 @@ use crate::group::world::GROUP;
 const COMMIT_VERSION: i16 = 9;
 
 /// Records to append, and the response to send once they are appended.
-pub type Decided = (Vec<CoordinatorRecord>, StreamsHeartbeatAnswer);
+pub type Decided = (Vec<CoordinatorRecord>, StreamsHeartbeatResult);
 
 /// The group coordinator, or the group alone if a bug is planted in its rules.
 pub trait StreamsHost {
@@ -200,7 +200,7 @@ impl<R: StreamsGroupRules> StreamsHost for PlantedGroup<R> {
         let (caller, settings) =
             (GroupRequestContext::default(), self.settings.of_streams_group(GROUP, topics));
         let decision = self.group.heartbeat(now, &caller, request, topics, &settings);
-        let answer = decision.answer.unwrap_or_else(|refused| StreamsHeartbeatAnswer {
+        let answer = decision.answer.unwrap_or_else(|refused| StreamsHeartbeatResult {
             response: refused.to_streams_response(),
             missing_topics: Vec::new(),
         });

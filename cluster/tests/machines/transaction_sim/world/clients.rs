@@ -24,7 +24,7 @@ impl<R: TransactionRules> TransactionSimulation<R> {
     /// Performs the next action of a producer.
     pub(super) fn act(&mut self, client: usize) {
         let at = &mut self.clients[client];
-        if let (PartitionBug::UnaskedTransactions, ProducerAction::Add(partition)) =
+        if let (PartitionBug::UnverifiedTransactions, ProducerAction::Add(partition)) =
             (self.bug, at.act.clone())
             && at.is_v2
         {

@@ -11,7 +11,7 @@ use super::graph::OperationGraph;
 use crate::history::operation::ClientAction;
 
 /// The maximum number of operations that a report lists for a cycle.
-const MAX_SHOWN: usize = 8;
+const MAX_LISTED_OPERATIONS: usize = 8;
 
 type OperationEdges = Vec<(u32, u32)>;
 
@@ -73,7 +73,7 @@ fn note(
                 format!("operation {position} of process {process}")
             };
             let cycle = graph.cycle(component);
-            let shown: Vec<String> = cycle.iter().take(MAX_SHOWN).map(name).collect();
+            let shown: Vec<String> = cycle.iter().take(MAX_LISTED_OPERATIONS).map(name).collect();
             format!("a cycle of {} operations: {}", cycle.len(), shown.join(" → "))
         });
     }
