@@ -103,7 +103,11 @@ impl IdentityFiles<'_> {
     /// # Errors
     /// When the file cannot be read or written.
     pub fn retain_ca_keys(self, state: &CaState, received: &str) -> Result<(), AuthorityFileError> {
-        let stored = read_optional(&self.0.authority_key())?;
+        let stored = match read_optional(&self.0.authority_key()) {
+            // A damaged file is replaced once another voter has sent the keys.
+            Err(_) if !received.is_empty() => None,
+            stored => stored?,
+        };
         let all = format!("{received}{}", stored.as_deref().unwrap_or_default());
         let found = state.trusted().filter_map(|ca| Authority::read(&ca.certificate, &all).ok());
         match found.map(|ca| ca.key_pem()).collect::<String>() {

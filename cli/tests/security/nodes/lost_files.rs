@@ -35,6 +35,20 @@ fn a_broker_without_its_ca_state_creates_no_ca() {
 }
 
 #[test]
+fn a_voter_replaces_a_ca_key_that_is_not_text() {
+    let first = SecureNode::founder(&[]);
+    let (mut second, _third) = (first.invite(&[]), first.invite(&[]));
+    first.await_healthy(3, 3);
+    let path = second.file("authority.key");
+    until("the voter's copy of the key", || path.exists());
+    let key = std::fs::read(&path).unwrap();
+    second.kill();
+    std::fs::write(&path, [0x80; 200]).unwrap();
+    second.start(&[]);
+    until("the restored key", || std::fs::read(&path).is_ok_and(|stored| stored == key));
+}
+
+#[test]
 fn a_new_token_replaces_a_lost_key() {
     let voter = SecureNode::founder(&[]);
     let mut broker = voter.invite(&BROKER_ONLY);
