@@ -188,9 +188,11 @@ pub fn next_step_of(code: ErrorCode) -> Option<&'static str> {
         ErrorCode::TOPIC_AUTHORIZATION_FAILED
         | ErrorCode::GROUP_AUTHORIZATION_FAILED
         | ErrorCode::CLUSTER_AUTHORIZATION_FAILED
-        | ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED => {
-            Some("an administrator can allow it with `milena acl add`")
-        }
+        | ErrorCode::DELEGATION_TOKEN_AUTHORIZATION_FAILED
+        | ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED => Some(
+            "an administrator can allow it with `milena acl add`; the audit log names the missing \
+             permission",
+        ),
         // No majority of controllers, too few replicas, or no space.
         ErrorCode::NOT_CONTROLLER
         | ErrorCode::BROKER_NOT_AVAILABLE

@@ -16,21 +16,35 @@ const BROKER_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a command is repeated during an election.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(20);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+const DENIED: &str = "you may not see the CA of the cluster; an administrator can allow it with \
+                      `milena acl add USER describe --cluster`";
 
 /// The state of the CA as the first broker that responds knows it; `None` without `--secure`.
 ///
 /// # Errors
-/// When no broker responds.
+/// When no broker responds, or the user may not describe the cluster.
 pub async fn status(admin: &Admin) -> Result<Option<CaStatus>, CliError> {
     let mut failure = CliError::Cannot("no broker responds".to_owned());
     for broker in admin.describe_cluster().await?.brokers.iter().filter(|it| !it.is_fenced) {
         match timeout(BROKER_TIMEOUT, admin.broker_setting(broker.node_id, CA_STATUS_KEY)).await {
             Ok(Ok(json)) => return Ok(json.and_then(|json| serde_json::from_str(&json).ok())),
+            Ok(Err(error)) if is_denied(&error) => {
+                // A broker without a CA treats the key as a setting, which needs DescribeConfigs.
+                // The quorum needs only Describe, like the state of a CA.
+                return match admin.describe_quorum().await {
+                    Err(error) if is_denied(&error) => Err(CliError::Cannot(DENIED.to_owned())),
+                    _ => Ok(None),
+                };
+            }
             Ok(Err(error)) => failure = error.into(),
             Err(_) => {}
         }
     }
     Err(failure)
+}
+
+fn is_denied(error: &ClientError) -> bool {
+    error.code() == Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED)
 }
 
 /// Has the active controller execute a command. It is repeated after a temporary error.

@@ -106,7 +106,8 @@ impl ClusterReport {
     }
 
     fn write(&self, out: &mut impl Write) -> Result<(), CliError> {
-        let controller = self.controller().map_or("none".to_owned(), |id| id.to_string());
+        let absent = if self.quorum.is_ok() { "not reported" } else { "none" };
+        let controller = self.controller().map_or(absent.to_owned(), |id| id.to_string());
         writeln!(out, "cluster     {}", self.cluster.cluster_id)?;
         writeln!(out, "controller  {controller}")?;
         writeln!(

@@ -210,6 +210,10 @@ impl Admin {
         };
         let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
         let response = self.client.broker(node_id).await?.ask(&request).await?;
+        for result in &response.results {
+            Refused::check(result.error_code, result.error_message.as_deref())
+                .map_err(|refused| refused.of(format!("broker {node_id}")))?;
+        }
         let found = response.results.iter().flat_map(|result| &result.configs);
         // A long value is split across several entries.
         let parts = found

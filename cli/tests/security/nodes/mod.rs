@@ -5,4 +5,5 @@ mod identity_migration;
 mod join_tokens;
 mod lost_files;
 mod node_removal;
+mod permissions;
 mod secure_nodes;
