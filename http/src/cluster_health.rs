@@ -268,7 +268,7 @@ fn space(directory: &DescribeLogDirsResult) -> Option<DiskSpace> {
 /// Reports what is wrong with the cluster and how to fix it.
 ///
 /// Any node can serve this request. It queries every broker and the leader of the metadata quorum,
-/// and reports those that do not respond within two seconds.
+/// and reports those that do not respond within 1.5 seconds.
 #[utoipa::path(get, path = "/v3/clusters/{cluster_id}/health", operation_id = "getClusterHealth",
     tag = "Clusters", params(ClusterPath),
     responses((status = 200, description = "The findings.", body = Diagnosis), Failure))]
