@@ -13,6 +13,10 @@ use super::settings::{COMPACTED_PARTITIONS, COMPACTED_TOPIC, ClientSettings, PRO
 const PATIENCE: Duration = Duration::from_secs(120);
 /// The pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(100);
+/// `message.timestamp.after.max.ms` of the main topic: one day, more than any clock jump. With the
+/// default, a leader whose clock is hours behind rejects records. librdkafka then bumps its epoch
+/// and can duplicate records of other partitions, whichever broker it writes to.
+const TIMESTAMP_AFTER_MAX_MS: &str = "86400000";
 
 /// Waits for this many brokers and creates the topics. With `is_durable`, brokers sync each record
 /// before they acknowledge it.
@@ -66,7 +70,9 @@ async fn attempt(
         .config("delete.retention.ms", "500")
         .config("min.cleanable.dirty.ratio", "0.01")
         .config("segment.ms", "500");
-    let topics = [topic(TOPIC, settings.partitions), topic(PROBE_TOPIC, 1), compacted];
+    let main = topic(TOPIC, settings.partitions)
+        .config("message.timestamp.after.max.ms", TIMESTAMP_AFTER_MAX_MS);
+    let topics = [main, topic(PROBE_TOPIC, 1), compacted];
     for (name, created) in admin.create_topics(&topics, false).await? {
         match created {
             Ok(_) => {}
