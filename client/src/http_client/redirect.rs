@@ -25,11 +25,12 @@ pub(super) fn target(
     let to = location.and_then(|location| HttpUrl::validate(from.0.join(location).ok()?).ok());
     let to = to.ok_or(RequestError::Redirect("its Location is not a valid URL"))?;
     let is_same_origin = to.has_same_origin(from);
+    let is_private = to.is_https() || (from.is_loopback() && to.is_loopback());
     let reason = if from.is_https() && !to.is_https() {
         "it leads from https to http"
     } else if !is_same_origin && !request.is_public() {
         "it would send credentials or data to another origin"
-    } else if !is_same_origin && !to.is_https() && !(from.is_loopback() && to.is_loopback()) {
+    } else if !is_same_origin && !is_private {
         "it leads to another host without TLS"
     } else if request.method != Method::GET && !matches!(status, 307 | 308) {
         "it would turn the request into a GET"

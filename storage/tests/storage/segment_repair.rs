@@ -595,7 +595,8 @@ fn remove_deleted_files(replica: &Replica) {
 
 #[test]
 fn every_lost_segment_of_a_compacted_log_is_found_at_the_start_and_repaired() {
-    let changes: [(&str, fn(&Path)); 3] = [
+    type Change = fn(&Path);
+    let changes: [(&str, Change); 3] = [
         ("emptied", |file| set_len(file, 0)),
         ("without its last batch", |file| {
             set_len(file, *positions(file).iter().nth_back(1).unwrap())

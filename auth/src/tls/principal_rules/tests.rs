@@ -76,12 +76,13 @@ fn reserved_names_are_withheld_after_mapping() {
 fn generated_rules_give_the_names_that_kafka_gives() {
     let checked_in = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/principal-rules.jsonl");
     let path = std::env::var("PRINCIPAL_RULE_CASES").unwrap_or_else(|_| checked_in.to_owned());
+    /// A subject, and the name that Kafka maps it to.
+    type Case = (String, Option<String>);
     let mut counts = std::collections::BTreeMap::<String, usize>::new();
     let mut count = |outcome: &str| *counts.entry(outcome.to_owned()).or_default() += 1;
     let mut differences = Vec::new();
     for line in std::fs::read_to_string(path).unwrap().lines() {
-        let (text, cases): (String, Option<Vec<(String, Option<String>)>>) =
-            serde_json::from_str(line).unwrap();
+        let (text, cases): (String, Option<Vec<Case>>) = serde_json::from_str(line).unwrap();
         match (PrincipalRules::read(&text), cases) {
             (Err(_), None) => count("rules: rejected by both"),
             (Err(error), Some(_)) => count(&format!("rules: rejected here: {}", error.reason)),

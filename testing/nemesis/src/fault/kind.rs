@@ -93,14 +93,14 @@ impl Kind {
         let conflicts = |one, other| destroys(one) && (destroys(other) || weakens(other));
         // A removal is completed before other faults are healed.
         let blocks_removal = |one, other| one == Self::NodeRemove && other != Self::CaRotate;
+        let excludes = |one, other| blocks_removal(one, other) || conflicts(one, other);
+        let share_network = self.is_of_network() && second.is_of_network();
         self != second
-            && !blocks_removal(self, second)
-            && !blocks_removal(second, self)
             // A change of voters needs a healthy quorum.
             && second != Self::Voter
-            && !(self.is_of_network() && second.is_of_network())
-            && !conflicts(self, second)
-            && !conflicts(second, self)
+            && !share_network
+            && !excludes(self, second)
+            && !excludes(second, self)
     }
 
     /// Returns the name used on the command line.
