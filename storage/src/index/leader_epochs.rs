@@ -120,6 +120,16 @@ impl LeaderEpochHistory {
         entry.map_or(LeaderEpoch::NONE, |entry| entry.epoch)
     }
 
+    /// Whether `epoch` is this history's epoch at `offset` with one bit raised, and no epoch of its
+    /// own.
+    pub(crate) fn is_raised(&self, offset: Offset, epoch: LeaderEpoch) -> bool {
+        let expected = self.epoch_at(offset);
+        expected != LeaderEpoch::NONE
+            && epoch > expected
+            && (epoch.0 ^ expected.0).count_ones() == 1
+            && self.entries.iter().all(|entry| entry.epoch != epoch)
+    }
+
     /// Removes epochs that start at or after the new log end. Returns whether there were any.
     pub(crate) fn truncate_to(&mut self, end: Offset) -> bool {
         let count = self.entries.partition_point(|entry| entry.start_offset < end);

@@ -18,7 +18,7 @@ use crate::error::OpenLogError;
 use crate::index::leader_epochs::LeaderEpochHistory;
 use crate::index::producers::ProducerStateManager;
 use crate::log::damage::LogDamage;
-use crate::log::derived::leader_epochs::UnreadLog;
+use crate::log::derived::leader_epochs::{UnreadLog, read_stored_epochs};
 use crate::log::derived::log_start;
 use crate::log::evidence::FileEnding;
 use crate::log::growth_rate::{GrowthPace, NextSegment};
@@ -71,6 +71,8 @@ pub(crate) fn recover(
         directory: Arc::clone(&directory),
         index_interval_bytes: target.config.index_interval_bytes as usize,
         epochs: LeaderEpochHistory::default(),
+        stored_epochs: read_stored_epochs(&directory),
+        synced_end: target.marks.recovery_point,
         producers: ProducerStateManager::default(),
         largest: TimestampOffset::NONE,
         bytes_since_index: 0,
@@ -87,8 +89,9 @@ pub(crate) fn recover(
     }
     let log_start = target.marks.log_start.unwrap_or(Offset::ZERO);
     let unread = UnreadLog { environment, segments: &segments, log_start, end: start.offset };
+    let checksum = start.mark.and_then(|mark| mark.epochs_checksum);
     let (epochs, are_epochs_rebuilt) =
-        unread.load_epochs(&directory, start.mark.and_then(|mark| mark.epochs_checksum))?;
+        unread.load_epochs(recovery.stored_epochs.as_ref(), checksum)?;
     recovery.epochs = epochs;
     if start.mark.is_none_or(|mark| mark.has_producers) {
         let saved = SavedProducers { windows: &files.windows, snapshots: &files.snapshots };

@@ -6,8 +6,8 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
 
-use milena_protocol::ids::Offset;
-use milena_protocol::record::batch::HEADER_BYTES;
+use milena_protocol::ids::{LeaderEpoch, Offset};
+use milena_protocol::record::batch::{Batch, HEADER_BYTES};
 
 use super::indexes::load_indexes;
 use super::scan_start::ScanStart;
@@ -32,6 +32,9 @@ pub(super) struct LogRecovery<'r> {
     pub(super) directory: Arc<Path>,
     pub(super) index_interval_bytes: usize,
     pub(super) epochs: LeaderEpochHistory,
+    /// The content of `leader-epoch-checkpoint`, which is complete below `synced_end`.
+    pub(super) stored_epochs: Option<LeaderEpochHistory>,
+    pub(super) synced_end: Option<Offset>,
     pub(super) producers: ProducerStateManager,
     pub(super) largest: TimestampOffset,
     pub(super) bytes_since_index: usize,
@@ -131,6 +134,7 @@ impl LogRecovery<'_> {
             self.environment.check_io("map a segment", map)?
         };
         let mut position = usize::try_from(from).unwrap_or(usize::MAX);
+        let mut checked_from = from;
         while let Ok(Some(batch)) = segment.batch_at(&map, position, map.published()) {
             let follows = batch.base_offset() >= *next_offset
                 && batch.last_offset_delta() >= 0
@@ -141,7 +145,8 @@ impl LogRecovery<'_> {
             }
             let following = map.bytes(position + batch.total_bytes()..map.published());
             // The checksum covers neither the base offset nor the leader epoch.
-            let has_moved = match BatchPrefix::decode(following.unwrap_or_default()) {
+            let next = BatchPrefix::decode(following.unwrap_or_default());
+            let has_moved = match next {
                 Some(next) => next.exposes(&batch, *next_offset, self.epochs.latest()),
                 None => {
                     let count = i64::from(batch.last_offset_delta()) + 1;
@@ -151,7 +156,12 @@ impl LogRecovery<'_> {
             if has_moved {
                 break;
             }
-            self.epochs.assign(batch.leader_epoch(), batch.base_offset());
+            let corrected = self.corrected_epoch(&batch).filter(|_| next.is_none());
+            if corrected.is_some() {
+                // The batch stays, so that a read reports it and a repair restores its header.
+                checked_from = (position + batch.total_bytes()) as u64;
+            }
+            self.epochs.assign(corrected.unwrap_or(batch.leader_epoch()), batch.base_offset());
             if let Some(aborted) = producer_replay::apply(&mut self.producers, &batch) {
                 segment.with_transactions(|index| index.push(aborted));
             }
@@ -167,8 +177,18 @@ impl LogRecovery<'_> {
         }
         // The log must not be truncated at a page that could not be read.
         segment.ensure_intact(self.environment, &map)?;
-        segment.set_checked_from(from);
+        segment.set_checked_from(checked_from);
         Ok(position as u64)
+    }
+
+    /// Returns the stored epoch of a synced batch that begins a new epoch only by a flipped bit.
+    fn corrected_epoch(&self, batch: &Batch<'_>) -> Option<LeaderEpoch> {
+        let stored = self.stored_epochs.as_ref()?;
+        let (base, epoch) = (batch.base_offset(), batch.leader_epoch());
+        let is_raised = Some(epoch) > self.epochs.latest()
+            && Some(batch.next_offset()) <= self.synced_end
+            && stored.is_raised(base, epoch);
+        is_raised.then(|| stored.epoch_at(base))
     }
 
     /// Returns whether nothing was written after the last valid batch. This relies on the kernel

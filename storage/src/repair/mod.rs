@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `error` | why a repair does not go on |
 //! | `fill` | batches that are made here: restored headers, and placeholders for lost records |
+//! | `gaps` | whether a log was compacted before this replica copied it |
 //! | `rewrite` | the files of one repaired segment, and how they are swapped in |
 //! | `rules` | the rules on which its safety rests |
 //! | `scrub`, `offline_check` | finding damage in an open log, and in a closed one |
@@ -11,6 +12,7 @@
 
 mod error;
 mod fill;
+mod gaps;
 pub(crate) mod offline_check;
 mod rewrite;
 mod rules;

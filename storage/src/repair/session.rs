@@ -20,6 +20,7 @@ use milena_protocol::record::run::Batches;
 
 use super::error::RepairError;
 use super::fill;
+use super::gaps::has_gap_from;
 use super::rewrite::{self, SegmentRewrite};
 use super::rules::{RepairRules, SafeRepairRules};
 use crate::disk::OpenMode;
@@ -63,6 +64,8 @@ enum RepairScope {
         remains: FileWindow,
         /// Whether every batch so far matched its remains.
         is_identical: bool,
+        /// Whether this log has a gap after the range, once that has been checked.
+        has_later_gap: Option<bool>,
         /// The offsets of the abort markers among the new batches.
         aborts: Vec<Offset>,
     },
@@ -91,6 +94,7 @@ impl LogRepair {
             damage: damage.clone(),
             remains: rewrite.read_source()?,
             is_identical: true,
+            has_later_gap: None,
             aborts: Vec::new(),
         };
         Ok(Self::new(state, damage.offsets.clone(), vec![rewrite], scope))
@@ -187,7 +191,9 @@ impl<R: RepairRules> LogRepair<R> {
         if base < end && !R::is_copy(self.rules.has_expected_epoch(batch)) {
             return Err(RepairError::Rejected("it has records of another leader epoch"));
         }
-        let RepairScope::Range { damage, remains, is_identical, .. } = &mut self.scope else {
+        let RepairScope::Range { damage, remains, is_identical, has_later_gap, .. } =
+            &mut self.scope
+        else {
             if base < end {
                 return self.push(batch);
             }
@@ -201,7 +207,12 @@ impl<R: RepairRules> LogRepair<R> {
         let is_same = is_same && *is_identical && base < end;
         let is_complete_there =
             base <= wanted && i64::from(batch.record_count()) == batch.next_offset().0 - base.0;
-        let is_uncompacted_here = self.state.first_dirty_offset().is_none_or(|dirty| dirty <= base);
+        let is_dirty = self.state.first_dirty_offset().is_none_or(|dirty| dirty <= base);
+        if !is_same && is_dirty && has_later_gap.is_none() && self.state.may_be_compacted() {
+            // The leader may have removed a tombstone before this replica copied the log.
+            *has_later_gap = Some(has_gap_from(&self.state, end)?);
+        }
+        let is_uncompacted_here = is_dirty && *has_later_gap != Some(true);
         // A rebuild lowers the checkpoint to 0. It may have been interrupted, or have copied a
         // compacted log, so only another rebuild is safe until the next compaction.
         let was_rebuilt = self.state.first_dirty_offset() == Some(Offset::ZERO);

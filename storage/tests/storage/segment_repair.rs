@@ -345,6 +345,66 @@ fn a_damaged_header_is_restored_without_another_replica() {
     }
 }
 
+/// No later batch contradicts the last one, and an epoch above the partition's stops a replica.
+#[test]
+fn a_raised_epoch_in_the_last_batch_is_restored() {
+    // After a reboot, and as an earlier release leaves the tail checkpoint.
+    for (count, has_tail_mark) in [(1, false), (1, true), (3, false), (3, true)] {
+        let case = format!("{count} batches, tail mark: {has_tail_mark}");
+        let mut replica = Replica::new(config());
+        for _ in 0..count {
+            replica.log.append_as_leader(&batch(&Random(1).values(2, 20)), context(1)).unwrap();
+        }
+        replica.settle();
+        let written = batches(&replica.log);
+        let marks = replica.root.path().join("milena-tail-checkpoint");
+        let points = replica.root.path().join("recovery-point-offset-checkpoint");
+        let end = replica.log.log_end_offset();
+        let mut replica = replica.restart(|files| {
+            flip(&files[0], positions(&files[0])[count - 1] + 15, 6);
+            std::fs::write(points, format!("0\n1\norders 0 {}\n", end.0)).unwrap();
+            let text = std::fs::read_to_string(&marks).unwrap();
+            let kernel = text.lines().next().unwrap().rsplit_once(' ').unwrap().0;
+            let body = format!("0\n1\n{}\n", text.lines().nth(3).unwrap());
+            let crc = crc32fast::hash(body.as_bytes());
+            match has_tail_mark {
+                true => std::fs::write(marks, format!("{kernel} {crc:08x}\n{body}")).unwrap(),
+                false => std::fs::remove_file(marks).unwrap(),
+            }
+        });
+        assert_eq!(replica.log.latest_epoch().map(|epoch| epoch.0), Some(1), "{case}");
+        let kinds: Vec<_> = replica.scrub().iter().map(|range| range.kind).collect();
+        assert_eq!(kinds, [DamageKind::LeaderEpoch], "{case}");
+        assert_eq!(replica.repair_from(&Replica::new(config())), Ok(()), "{case}");
+        assert_eq!(batches(&replica.log), written, "{case}");
+        replica.log.append_as_leader(&batch(&Random(1).values(2, 20)), context(2)).unwrap();
+    }
+}
+
+#[test]
+fn a_copy_of_a_compacted_log_is_not_patched_with_a_deleted_key() {
+    let mut source = Replica::new(compacted());
+    write(&mut source.log, NO_PRODUCER, &[pair("deleted", Some("x")), pair("a", Some("x"))]);
+    write(&mut source.log, NO_PRODUCER, &[pair("b", Some("x"))]);
+    write(&mut source.log, NO_PRODUCER, &[pair("deleted", None)]);
+    write(&mut source.log, NO_PRODUCER, &[pair("c", Some("x"))]);
+    source.settle();
+    let mut leader = source.follower();
+    for after_ms in [0, 1 << 32, 1 << 33] {
+        leader.compact(after_ms);
+        write(&mut source.log, NO_PRODUCER, &[pair("filler", Some("x"))]);
+    }
+    source.settle();
+    let mut replica = leader.follower();
+    replica.log.roll(NOW).unwrap();
+    replica.settle();
+    let expected = table(&replica.committed());
+    let replica = replica.restart(|files| damage_batch(&files[0], 0));
+    drop(replica.scrub());
+    assert_eq!(replica.repair_from(&source), Ok(()));
+    assert_eq!(table(&replica.committed()), expected);
+}
+
 /// Copies the first segment over the second, which has as many records.
 fn assert_copied_segment_needs_a_replica(value_bytes: usize, batches_per_segment: usize) {
     let mut source = Replica::new(config());

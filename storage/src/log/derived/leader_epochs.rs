@@ -2,6 +2,9 @@
 //!
 //! The file is used if it has the checksum that the tail checkpoint names, or if the batches on
 //! both sides of each entry agree with it. Otherwise the epochs are rebuilt from the batches.
+//!
+//! The last batch alone does not raise the file's epoch. No later batch would expose a flipped bit
+//! in it, and a replica with an epoch above the partition's can neither follow nor lead.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,6 +16,12 @@ use crate::environment::DirectoryEnvironment;
 use crate::error::{ReadError, StorageError};
 use crate::index::leader_epochs::LeaderEpochHistory;
 use crate::segment::Segment;
+
+/// Reads a log's `leader-epoch-checkpoint`; `None` if it is missing or malformed.
+pub(crate) fn read_stored_epochs(directory: &Path) -> Option<LeaderEpochHistory> {
+    let text = std::fs::read_to_string(directory.join("leader-epoch-checkpoint")).ok()?;
+    LeaderEpochHistory::parse(&text)
+}
 
 /// The part of a log that recovery does not read.
 #[derive(Clone, Copy)]
@@ -27,12 +36,11 @@ impl UnreadLog<'_> {
     /// Returns the epochs that start below the end, and whether the file must be rewritten.
     pub(crate) fn load_epochs(
         &self,
-        directory: &Path,
+        file: Option<&LeaderEpochHistory>,
         checksum: Option<u32>,
     ) -> Result<(LeaderEpochHistory, bool), StorageError> {
-        let text = std::fs::read_to_string(directory.join("leader-epoch-checkpoint"));
-        let Some(mut stored) = text.ok().and_then(|text| LeaderEpochHistory::parse(&text)) else {
-            let (rebuilt, _) = self.rebuild()?;
+        let Some(mut stored) = file.cloned() else {
+            let (rebuilt, _) = self.rebuild(None)?;
             let is_changed = rebuilt.latest().is_some();
             return Ok((rebuilt, is_changed));
         };
@@ -42,7 +50,8 @@ impl UnreadLog<'_> {
             return Ok((stored, false));
         }
         // The epoch in a batch has no checksum either, so the damage may be in the batch.
-        let (rebuilt, is_plausible) = self.rebuild()?;
+        // A file that differs from its checksum is no evidence against a batch.
+        let (rebuilt, is_plausible) = self.rebuild(file.filter(|_| checksum.is_none()))?;
         Ok(if is_plausible { (rebuilt, true) } else { (stored, false) })
     }
 
@@ -102,20 +111,27 @@ impl UnreadLog<'_> {
     }
 
     /// Rebuilds the epochs from the batches, up to the first batch at or after the end. Also
-    /// returns whether all batches were readable and their epochs never decrease.
-    fn rebuild(&self) -> Result<(LeaderEpochHistory, bool), StorageError> {
+    /// returns whether all batches were readable, their epochs never decrease, and the last one is
+    /// not alone in raising the epoch of `file`.
+    fn rebuild(
+        &self,
+        file: Option<&LeaderEpochHistory>,
+    ) -> Result<(LeaderEpochHistory, bool), StorageError> {
         let mut epochs = LeaderEpochHistory::default();
         let mut is_plausible = true;
         let first_base = self.segments.first().map_or(self.end, |segment| segment.base_offset);
         if self.end <= first_base {
             return Ok((epochs, true));
         }
-        let mut is_done = false;
+        let (mut is_done, mut is_last_raised) = (false, false);
         for segment in self.segments {
             let Some(map) = segment.map(self.environment)? else { continue };
             let visited = segment.visit(&map, 0..segment.limit(&map), |_, batch| {
                 let epoch = batch.leader_epoch();
                 is_plausible &= epoch >= epochs.latest().unwrap_or(LeaderEpoch::NONE);
+                is_last_raised = Some(epoch) > epochs.latest()
+                    && batch.base_offset() < self.end
+                    && file.is_some_and(|file| file.is_raised(batch.base_offset(), epoch));
                 if batch.base_offset() < self.end {
                     // Compaction may have removed the first batches of the first epoch.
                     let is_first = epochs.latest().is_none();
@@ -131,6 +147,6 @@ impl UnreadLog<'_> {
                 break;
             }
         }
-        Ok((epochs, is_plausible))
+        Ok((epochs, is_plausible && !is_last_raised))
     }
 }
