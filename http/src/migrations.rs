@@ -9,13 +9,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use milena_broker::broker::Broker;
-use milena_broker::limits::log_suppressor::LogSuppressor;
 use milena_broker::migration::{
     ClusterSnapshot, MigrationError, MigrationObserver, PartitionId, PlacementGoal, PlannedMove,
     RATE_KEYS, REPLICA_LIST_KEYS, ReplicaMigration, ReplicationThrottle, remove_limits, set_rates,
 };
 use milena_broker::peers::PeerPurpose;
 use milena_broker::security::{AclOperation, AclResource};
+use milena_broker::system::log_suppressor::LogSuppressor;
 use milena_client::ClientError;
 use milena_client::admin::{Admin, Resource};
 use milena_client::error::Refused;

@@ -32,13 +32,13 @@ use milena_broker::config::{HttpListener, ListenerSecurity};
 use milena_broker::limits::connection_quotas::{
     ConnectionCap, ConnectionLimits, ConnectionPermit, ConnectionPriority, ConnectionQuotas,
 };
-use milena_broker::limits::log_suppressor::LogSuppressor;
 use milena_broker::limits::response_budget::EVICTED;
 use milena_broker::network::admission::is_disconnect;
 use milena_broker::network::refused_clients::RejectedClients;
 use milena_broker::node::Node;
 use milena_broker::security::Sessions;
 use milena_broker::system::descriptors::{self, DescriptorAllocation};
+use milena_broker::system::log_suppressor::LogSuppressor;
 
 /// The timeout for the TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -15,9 +15,9 @@ use tokio::time::{Instant, sleep};
 use super::own_topic;
 use crate::broker::Broker;
 use crate::drivers::active_controller::ActiveController;
-use crate::limits::log_suppressor::LogSuppressor;
 use crate::peers::{BrokerConnector, PeerPurpose};
 use crate::security::audit::AuditEvent;
+use crate::system::log_suppressor::LogSuppressor;
 
 /// The maximum number of events per write.
 const MAX_BATCH: usize = 500;

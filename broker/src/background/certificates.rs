@@ -11,8 +11,8 @@ use tokio::time::Instant;
 use crate::authority::renew_shared_certificate;
 use crate::broker::Broker;
 use crate::config::{Config, SecureFiles};
-use crate::limits::log_suppressor::LogSuppressor;
 use crate::system::blocking::run_blocking_in_place;
+use crate::system::log_suppressor::LogSuppressor;
 
 /// How often keystores are reloaded.
 const INTERVAL: Duration = Duration::from_secs(10);

@@ -15,8 +15,8 @@ use tokio::time::sleep;
 use super::own_topic;
 use crate::broker::Broker;
 use crate::drivers::active_controller::ActiveController;
-use crate::limits::log_suppressor::LogSuppressor;
 use crate::peers::{BrokerConnector, PeerPurpose};
+use crate::system::log_suppressor::LogSuppressor;
 use crate::telemetry::client_metrics::PushedMetrics;
 
 /// The maximum size of a batch.

@@ -13,7 +13,6 @@ pub mod log_cleaner;
 pub mod log_directories;
 pub mod log_repair;
 pub mod node_identity;
-pub mod orphaned_tokens;
 mod own_topic;
 pub mod reachability;
 pub mod retention;

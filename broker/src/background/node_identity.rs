@@ -21,9 +21,9 @@ use crate::broker::Broker;
 use crate::ca::{self, CaPeers, CaStatus};
 use crate::config::SecureFiles;
 use crate::drivers::controller::QuorumView;
-use crate::limits::log_suppressor::LogSuppressor;
 use crate::security::{CredentialKind, TrustView};
 use crate::system::blocking::run_blocking_in_place;
+use crate::system::log_suppressor::LogSuppressor;
 
 /// The time between passes while nothing is pending.
 const IDLE_INTERVAL: Duration = Duration::from_secs(10);

@@ -43,6 +43,4 @@ pub use sources::ConfigSources;
 pub use typed::{Config, ProcessRoles, QuorumConfig};
 
 #[cfg(test)]
-mod security_tests;
-#[cfg(test)]
 mod tests;

@@ -1,5 +1,7 @@
 //! Tests of the whole configuration: precedence, errors, secrets.
 
+mod security;
+
 use std::io::Write;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};

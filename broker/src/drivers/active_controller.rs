@@ -16,8 +16,8 @@ use tokio::time::Instant;
 
 use super::controller::{ControllerHandle, QuorumView};
 use crate::config::{Config, HostPort};
-use crate::limits::log_suppressor::LogSuppressor;
 use crate::peers::{NodeDialer, PeerPurpose};
+use crate::system::log_suppressor::LogSuppressor;
 
 /// The pause between two attempts.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);

@@ -18,7 +18,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::connection_rate::ConnectionRate;
-use super::log_suppressor::LogSuppressor;
+use crate::system::log_suppressor::LogSuppressor;
 
 /// The open connections and their limits.
 #[derive(Debug)]

@@ -4,7 +4,6 @@ mod address_quotas;
 mod client_limits;
 pub mod connection_quotas;
 mod connection_rate;
-pub mod log_suppressor;
 pub mod memory_budget;
 pub mod quota_meters;
 pub mod response_budget;

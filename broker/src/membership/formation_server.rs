@@ -25,7 +25,6 @@ use tokio::time::timeout;
 
 use crate::config::Config;
 use crate::handlers::{api_versions, dispatch};
-use crate::limits::log_suppressor::LogSuppressor;
 use crate::limits::memory_budget::MemoryBudget;
 use crate::metadata::MetadataCache;
 use crate::network::admission::{
@@ -40,6 +39,7 @@ use crate::security::password_throttle::PasswordThrottle;
 use crate::security::{
     AclOperation, AclResource, AuditLog, AuthenticationGuard, Authorizer, RequestOrigin,
 };
+use crate::system::log_suppressor::LogSuppressor;
 
 /// The maximum request size.
 const MAX_REQUEST_BYTES: usize = 1024;

@@ -17,10 +17,10 @@ use super::node_gate::NodeGate;
 use super::refused_clients::RejectedClients;
 use crate::broker::Broker;
 use crate::config::{Config, ListenerSecurity, NODE_LISTENER};
-use crate::limits::log_suppressor::LogSuppressor;
 use crate::limits::memory_budget::MemoryBudget;
 use crate::request::{ConnectionPeer, ListenerScope};
 use crate::system::descriptors;
+use crate::system::log_suppressor::LogSuppressor;
 
 /// The pause after an error; new clients wait in the backlog.
 const FAILED_PAUSE: Duration = Duration::from_millis(100);

@@ -4,6 +4,7 @@ mod broker_state;
 mod directory_check;
 mod error;
 mod join;
+mod orphaned_tokens;
 mod ports;
 mod quorum_seat;
 mod resources;

@@ -14,6 +14,7 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use super::error::ServeError;
+use super::orphaned_tokens;
 use super::ports::endpoint;
 use super::secure;
 use super::start::Node;
@@ -21,7 +22,7 @@ use super::startup_banner::{StartupBanner, StartupMode};
 use crate::background::{
     audit_topic, broker_liveness, certificates, client_metrics, coordinators, decoy_secret,
     directory_moves, failure_detection, left_letters, log_cleaner, log_directories, log_repair,
-    node_identity, orphaned_tokens, reachability, retention, scrubber, stall_watch, truststores,
+    node_identity, reachability, retention, scrubber, stall_watch, truststores,
 };
 use crate::broker::Broker;
 use crate::debug;

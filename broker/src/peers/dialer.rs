@@ -16,8 +16,8 @@ use super::connect_timeouts::ConnectTimeouts;
 use super::identity::{PeerIdentity, identify_controller};
 use super::purpose::PeerPurpose;
 use crate::config::Config;
-use crate::limits::log_suppressor::LogSuppressor;
 use crate::security::NodeDirectory;
+use crate::system::log_suppressor::LogSuppressor;
 
 /// Opens connections to other nodes for one purpose. Clones share what they learn about addresses.
 #[derive(Clone, Debug)]

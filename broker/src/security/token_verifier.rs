@@ -16,8 +16,8 @@ use tokio::time::Instant;
 
 use super::key_set_source::KeySetSource;
 use super::{Credential, CredentialKind, Sessions};
-use crate::limits::log_suppressor::LogSuppressor;
 use crate::system::clock::WallClock;
+use crate::system::log_suppressor::LogSuppressor;
 
 /// How long an authentication waits for a key set with the key of its token: the longest pause
 /// between two fetches on demand, and time for the fetch.

@@ -7,6 +7,7 @@ pub mod descriptors;
 pub mod entropy;
 pub mod environment;
 pub mod local_hosts;
+pub mod log_suppressor;
 pub mod named_task;
 pub mod private_file;
 pub mod service_manager;

@@ -46,7 +46,8 @@ struct PasswordSetting {
         value_parser = clap::value_parser!(u32).range(4096..=16384))]
     iterations: Option<u32>,
     /// Writes client properties with the user's credentials, by default to NAME.properties, and
-    /// NAME.librdkafka.conf beside it for librdkafka and kcat. The password is generated if none is given.
+    /// NAME.librdkafka.conf beside it for librdkafka and kcat. The password is generated if none
+    /// is given.
     #[arg(long, value_name = "FILE", num_args = 0..=1, require_equals = true,
         default_missing_value = "")]
     client_config: Option<String>,

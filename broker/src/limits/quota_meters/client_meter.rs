@@ -8,7 +8,7 @@ use milena_cluster::quota::{QuotaKind, QuotaMeter, QuotaRule};
 use milena_cluster::time::MonotonicTime;
 use parking_lot::Mutex;
 
-use crate::limits::log_suppressor::LogSuppressor;
+use crate::system::log_suppressor::LogSuppressor;
 use crate::telemetry::state::ThrottledClient;
 
 /// Users and client ids are kept up to this length, for metrics and the log.

@@ -1,8 +1,8 @@
 //! The ways in: each opens a session that has access, and then waits until it has none.
 //!
 //! They use resources whose names begin with `app`: the topic `app` to read, `app-in` to write, and
-//! the groups `app-classic` and `app-share`. The share group reads the topic `queue`, which everyone
-//! may, so that only the group's ACL protects it.
+//! the groups `app-classic` and `app-share`. The share group reads the topic `queue`, which
+//! everyone may read, so that only the group's ACL protects it.
 
 use std::thread::sleep;
 use std::time::Instant;
@@ -142,7 +142,7 @@ fn repeat(mut has_access: impl FnMut() -> bool + Send + 'static) -> Option<Until
         let deadline = Instant::now() + TIMEOUT;
         while has_access() {
             assert!(Instant::now() < deadline, "the session still has access");
-            sleep(4 * POLL_PAUSE);
+            sleep(POLL_PAUSE);
         }
     }))
 }
@@ -171,7 +171,7 @@ fn wait_in<R: Request + Send + 'static>(
         let deadline = Instant::now() + TIMEOUT;
         while connection.receive::<R>(version).is_some_and(|response| !is_denial(&response)) {
             assert!(Instant::now() < deadline, "the session still has access");
-            sleep(4 * POLL_PAUSE);
+            sleep(POLL_PAUSE);
             let Some(()) = connection.send(&request, version) else { return };
         }
     }))

@@ -2,8 +2,8 @@
 //! other protocol, and a coordinator that dies, in random order. No partition ever has two readers,
 //! and at the end each has one.
 //!
-//! `MIGRATION_SEEDS=1000000 cargo test --release -p milena-cluster group::migration_sim` runs that many
-//! schedules.
+//! `MIGRATION_SEEDS=1000000 cargo test --release -p milena-cluster group::migration_sim` runs that
+//! many schedules.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -2,7 +2,7 @@
 
 use milena_cluster::configs::{self, broker_keys};
 
-use super::*;
+use crate::config::*;
 
 const CANARY: &str = "canary4f1e";
 const SECURITY: &str = "org.apache.kafka.common.security";
