@@ -10,6 +10,7 @@ use milena_harness::group_client::{
     NO_DELAY, commit_without_membership, write_in_open_transaction,
 };
 use milena_harness::milena;
+use milena_harness::process::broker::until;
 use milena_harness::rest_client::{Answer, Rest};
 use serde_json::json;
 
@@ -200,8 +201,12 @@ fn every_group_has_a_page() {
     for name in names {
         commit_without_membership(&mut rest.process.connect(), name, ("orders", 0, 0));
     }
-    let links = between(&page(&rest, "/console/groups").body, "<td><a href=\"", "\"");
-    assert_eq!(links.len(), names.len(), "{links:?}");
+    // The page leaves out the groups of a coordinator that is slow to respond.
+    let mut links = Vec::new();
+    until("all groups are listed", || {
+        links = between(&page(&rest, "/console/groups").body, "<td><a href=\"", "\"");
+        links.len() == names.len()
+    });
     for link in links {
         assert!(!link.split('/').any(|part| part == "." || part == ".."), "{link}");
         let title = between(&page(&rest, &link).body, "<h1>", "</h1>");
