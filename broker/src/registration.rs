@@ -277,7 +277,8 @@ impl BrokerLifecycle {
     /// could not be notified of a failed data directory in time.
     pub async fn run_heartbeats(self: Arc<Self>, epoch: BrokerEpoch) -> EndOfLife {
         let mut view = self.local().watch();
-        let mut informed = (view.borrow().leader, view.borrow().epoch);
+        let QuorumView { leader, epoch: leader_epoch, .. } = self.local().quorum();
+        let mut informed = (leader, leader_epoch);
         let mut failures = UnreportedFailures::default();
         loop {
             let cordon = self.cordon(&self.metadata.image());

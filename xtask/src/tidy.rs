@@ -1,7 +1,8 @@
 //! `cargo xtask tidy`: checks a few rules of the source tree. Crates depend on each other only as
 //! allowed, files and folders do not import each other, unsafe code is in one module, nothing is
-//! unwrapped or unimplemented outside of tests, and lines are short.
+//! unwrapped or unimplemented outside of tests, no line takes a lock twice, and lines are short.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -151,6 +152,9 @@ fn file_violations(source: &SourceFile, faults: &mut Vec<String>) {
         if !in_tests && (code.contains(".unwrap()") || code.contains("todo!(")) {
             fault("unwrap and todo are allowed only in tests");
         }
+        if !in_tests && takes_read_lock_twice(code) {
+            fault("a second read lock deadlocks with a waiting writer: take the lock once");
+        }
         let waits_by_the_clock =
             ["sleep(", "sleep_until("].iter().any(|wait| is_called(code, wait))
                 && !code.contains("sleep(POLL_PAUSE)");
@@ -158,6 +162,19 @@ fn file_violations(source: &SourceFile, faults: &mut Vec<String>) {
             fault("a test must not sleep: poll for the condition, with `sleep(POLL_PAUSE)`");
         }
     }
+}
+
+/// Returns whether the code borrows the same watch channel, or reads the same `RwLock`, twice. The
+/// first guard usually lives until the end of the statement.
+fn takes_read_lock_twice(code: &str) -> bool {
+    let is_in_path = |it: char| it.is_alphanumeric() || it == '_' || it == '.';
+    [".borrow()", ".read()"].into_iter().any(|call| {
+        let mut locks = BTreeSet::new();
+        code.match_indices(call).any(|(at, _)| {
+            let before = code.get(..at).unwrap_or_default();
+            !locks.insert(before.rsplit(|it: char| !is_in_path(it)).next())
+        })
+    })
 }
 
 /// Returns whether the code calls the function with exactly this name.
@@ -258,6 +275,14 @@ mod tests {
         assert_eq!(found("broker/tests/a.rs", "fell_asleep(log); fn sleep() {}"), 0);
         assert_eq!(found("broker/tests/a.rs", "std::thread::sleep(POLL_PAUSE);"), 0);
         assert_eq!(found("broker/src/a.rs", &"x".repeat(101)), 1);
+    }
+
+    #[test]
+    fn a_read_lock_may_not_be_taken_twice_in_a_line() {
+        let faults = |line| found("broker/src/a.rs", line);
+        assert_eq!(faults("let a = (view.borrow().leader, view.borrow().epoch);"), 1);
+        assert_eq!(faults("f(self.a.read().b, self.a.read().c);"), 1);
+        assert_eq!(faults("f(self.a.read().b, other.a.read().b);"), 0);
     }
 
     #[test]
