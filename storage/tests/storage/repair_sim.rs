@@ -20,8 +20,11 @@ use milena_storage::{
 
 /// With seed 52 a crash interrupts a rebuild, and the next repair could patch the log.
 const SEEDS: u64 = 60;
-const SEEDS_PER_BUG: u64 = 2_000;
+/// How many seeds are searched when the recorded one no longer reveals a bug.
+const SEEDS_PER_BUG: u64 = 300;
 const RECORDS: u64 = 24;
+
+type Table = BTreeMap<Vec<u8>, Vec<u8>>;
 
 /// A bug outside of [`RepairRules`].
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -105,7 +108,7 @@ impl Replica {
     }
 
     /// The table of a consumer; `None` if damage stops it.
-    fn table(&self) -> Option<BTreeMap<Vec<u8>, Vec<u8>>> {
+    fn table(&self) -> Option<Table> {
         let (end, mut next) = (self.log.log_end_offset(), self.log.log_start_offset());
         while next < end {
             let slice = self.log.reader().read(next, ReadLimit::new(end, 1 << 20)).ok()?;
@@ -180,7 +183,8 @@ fn run<R: RepairRules>(seed: u64, bug: Bug) -> Result<(), String> {
     let mut random = Random(seed);
     let written = records(&mut random);
     let (passes, damage_seed) = (random.below(2) * 3, random.next());
-    let source = Replica::with(&written, 1, random.below(2) * 3);
+    let source_passes = random.below(2) * 3;
+    let source = Replica::with(&written, 1, source_passes);
     let diverged = Replica::with(&records(&mut random), 2, 0);
     let damaged = || {
         let replica = Replica::with(&written, 1, passes);
@@ -201,21 +205,40 @@ fn run<R: RepairRules>(seed: u64, bug: Bug) -> Result<(), String> {
     twin.repair::<R>(&[&diverged, &source])
         .map_err(|error| format!("the repair fails: {error}"))?;
     let steps = twin.disk.steps() - before;
-    let (replica, expected) = damaged();
-    replica.disk.fail_in((steps + 2).saturating_sub(random.below(70)).max(1), InjectedFault::Crash);
-    let repaired = replica.repair::<R>(&[&diverged, &source]);
+    let mut steps_from_end = vec![random.below(70)];
+    if passes != source_passes {
+        // Only a crash in the few steps between two renames can leave a mix of both logs.
+        steps_from_end.extend((random.below(6)..36).step_by(6));
+    }
+    steps_from_end.into_iter().try_for_each(|from_end| {
+        let (replica, expected) = damaged();
+        replica.disk.fail_in((steps + 2).saturating_sub(from_end).max(1), InjectedFault::Crash);
+        check_interrupted_repair::<R>(replica, expected.as_ref(), &diverged, &source)
+    })
+}
+
+/// Repairs a replica whose disk is set to crash, restarts it, and repairs it again.
+fn check_interrupted_repair<R: RepairRules>(
+    replica: Replica,
+    expected: Option<&Table>,
+    diverged: &Replica,
+    source: &Replica,
+) -> Result<(), String> {
+    let repaired = replica.repair::<R>(&[diverged, source]);
     if !replica.disk.has_crashed() {
         repaired.map_err(|error| format!("the repair fails: {error}"))?;
     }
     let replica = replica.restart(|| ());
-    if replica.table().is_some_and(|found| Some(found) != expected) {
+    if replica.table().is_some_and(|found| Some(&found) != expected) {
         return Err("a consumer gets other values after the first repair".to_owned());
     }
     replica.scrub();
-    replica.repair::<R>(&[&source]).map_err(|error| format!("the second repair fails: {error}"))?;
+    replica.repair::<R>(&[source]).map_err(|error| format!("the second repair fails: {error}"))?;
     match replica.table() {
         None => Err("the damage stays although a replica has a copy".to_owned()),
-        found if found != expected => Err("a consumer gets other values in the end".to_owned()),
+        found if found.as_ref() != expected => {
+            Err("a consumer gets other values in the end".to_owned())
+        }
         _ => Ok(()),
     }
 }
@@ -232,10 +255,13 @@ fn a_repaired_log_has_the_same_table() {
 }
 
 /// Whether a bug is found. Prints the result for `cargo xtask mutants`, which sets the number of
-/// schedules; otherwise the first finding is enough.
-fn finds<R: RepairRules>(name: &str, bug: Bug) -> bool {
+/// schedules; otherwise the first finding is enough, and `revealing_seed` is tried first.
+fn finds<R: RepairRules>(name: &str, bug: Bug, revealing_seed: u64) -> bool {
     let seeds = number("REPAIR_BUG_SEEDS");
-    let mut findings = (0..seeds.unwrap_or(SEEDS_PER_BUG))
+    let recorded = seeds.is_none().then_some(revealing_seed);
+    let mut findings = recorded
+        .into_iter()
+        .chain(0..seeds.unwrap_or(SEEDS_PER_BUG))
         .filter_map(|seed| Some((seed, run::<R>(seed, bug).err()?)));
     let Some((seed, violation)) = findings.next() else {
         println!("{name}: not found");
@@ -289,12 +315,12 @@ impl RepairRules for SwapsDamagedFirst {
 #[test]
 fn planted_bugs_are_found() {
     let found = [
-        finds::<AnyEpoch>("a batch of another epoch is a copy", Bug::None),
-        finds::<IgnoresOwnCompaction>("a compacted log is patched", Bug::None),
-        finds::<IgnoresOtherCompaction>("a patch comes from a compacted log", Bug::None),
-        finds::<RestoresAnyBaseOffset>("any base offset is recomputed", Bug::None),
-        finds::<SwapsDamagedFirst>("a rebuild swaps the damaged segment first", Bug::None),
-        finds::<SafeRepairRules>("sealed segments are not listed", Bug::NoManifest),
+        finds::<AnyEpoch>("a batch of another epoch is a copy", Bug::None, 2),
+        finds::<IgnoresOwnCompaction>("a compacted log is patched", Bug::None, 52),
+        finds::<IgnoresOtherCompaction>("a patch comes from a compacted log", Bug::None, 9),
+        finds::<RestoresAnyBaseOffset>("any base offset is recomputed", Bug::None, 75),
+        finds::<SwapsDamagedFirst>("a rebuild swaps the damaged segment first", Bug::None, 52),
+        finds::<SafeRepairRules>("sealed segments are not listed", Bug::NoManifest, 5),
     ];
     assert_eq!(found, [true; 6]);
 }
