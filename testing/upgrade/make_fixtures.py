@@ -2,8 +2,8 @@
 
     make_fixtures.py MILENA_132BC03 MILENA_48073FED cli/tests/fixtures
 
-`cli/tests/durability/upgrade.rs` opens the archives and expects what is written here. `cargo xtask upgrade`
-leaves the binaries in `target/upgrade`. Needs confluent-kafka and tar.
+`cli/tests/durability/upgrade.rs` opens the archives and expects what is written here.
+`cargo xtask upgrade` leaves the binaries in `target/upgrade`. Needs confluent-kafka and tar.
 """
 
 import pathlib
