@@ -64,7 +64,8 @@ impl PlantedBug {
             | Self::UndecidedAtFollowers
             | Self::DeletedRecordsComeBack => 0,
             Self::AcknowledgedByLeader => 2,
-            Self::LossyRestartStaysInIsr | Self::UncleanElections | Self::NobodyIsEligible => 6,
+            Self::NobodyIsEligible => 4,
+            Self::LossyRestartStaysInIsr | Self::UncleanElections => 6,
             Self::UnsyncedMetadataCounts => 7,
         }
     }
