@@ -11,6 +11,8 @@ function settings ({ address, protocol, certificate, mechanism, user, password }
   const settings = {
     brokers: [address],
     logLevel: logLevel.NOTHING,
+    // The default of one second is too short for a TLS handshake on a busy machine.
+    connectionTimeout: 5000,
     retry: { initialRetryTime: 100, retries: 3 },
     // How long before its end a login is renewed. The default is longer than the logins here.
     reauthenticationThreshold: 1000
