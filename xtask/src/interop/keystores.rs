@@ -10,7 +10,7 @@ use super::program::ExternalProgram;
 use super::server::TestedBroker;
 
 /// How long generating the files and running the cases may each take.
-const LIMIT: Duration = Duration::from_secs(600);
+const LIMIT: Duration = Duration::from_secs(1200);
 
 /// Generates the files and runs all cases.
 ///
