@@ -20,6 +20,7 @@ use milena_protocol::record::batch::Batch;
 
 use crate::disk::OpenMode;
 use crate::disk::checkpoint::DurabilityLevel;
+use crate::disk::map::SegmentMap;
 use crate::environment::DirectoryEnvironment;
 use crate::environment::checkpoint_store::CheckpointFile;
 use crate::environment::health;
@@ -145,7 +146,10 @@ impl LogState {
             let end = self.end_before_hole(&cut, end);
             let (position, actual_end) = match &cut.map(&self.environment)? {
                 None => (0, end),
-                Some(map) => self.find_truncation_point(&cut, map, end)?,
+                Some(map) => {
+                    let (position, end) = self.find_truncation_point(&cut, map, end)?;
+                    (position, self.end_before_gap(&cut, map, position, end))
+                }
             };
             self.lower_checkpoints(actual_end, None)?;
             self.update_manifest(|entries| {
@@ -191,6 +195,26 @@ impl LogState {
             }
             _ => end,
         }
+    }
+
+    /// Lowers a truncation offset to the end of the batches before `position`, except within what
+    /// this replica has compacted. The gap may come from a raised base offset in the first removed
+    /// batch, and a follower that kept it would never fetch the records that belong there.
+    fn end_before_gap(
+        &self,
+        segment: &Segment,
+        map: &SegmentMap,
+        position: usize,
+        end: Offset,
+    ) -> Offset {
+        let mut kept_end = segment.base_offset;
+        let visited = segment.visit(map, 0..position, |_, batch| {
+            kept_end = batch.next_offset();
+            true
+        });
+        let floor = self.first_dirty_offset().unwrap_or(Offset::ZERO).max(self.log_start());
+        // The rebuild after the truncation reads the same batches, and reports their damage.
+        if visited.is_ok() { kept_end.max(floor).min(end) } else { end }
     }
 
     pub(crate) fn truncate_fully(&self, start: Offset, now: Timestamp) -> Result<(), StorageError> {
@@ -413,7 +437,7 @@ impl LogState {
     pub(crate) fn find_truncation_point(
         &self,
         segment: &Segment,
-        map: &crate::disk::map::SegmentMap,
+        map: &SegmentMap,
         end: Offset,
     ) -> Result<(usize, Offset), StorageError> {
         let located = segment.locate(&self.environment, map, end);

@@ -377,8 +377,9 @@ impl Log {
         self.start_handle().apply_retention(now)
     }
 
-    /// Truncates the log to `end`, or to the start of the batch that contains `end`. Readers keep
-    /// the bytes they hold.
+    /// Truncates the log to `end`, or to the start of the batch that contains `end`. A gap before
+    /// that offset is removed too, unless this replica has compacted it. Readers keep the bytes
+    /// they hold.
     ///
     /// # Errors
     /// Fails on a disk error.

@@ -168,3 +168,18 @@ fn the_last_record_before_the_bound_of_a_pass_stays() {
         assert_eq!(log.log_end_offset(), end);
     }
 }
+
+/// Recovery cannot tell a raised base offset in the last, unflushed batch from a gap that was
+/// copied. A follower that kept the gap would never fetch the leader's records in it.
+#[test]
+fn a_truncation_removes_the_gap_before_a_batch_with_a_raised_base_offset() {
+    let layouts: [&[&[(i64, [bool; 2])]]; 2] =
+        [&[&[(0, WHOLE), (32_770, WHOLE)]], &[&[(0, WHOLE)], &[(32_770, WHOLE)]]];
+    for segments in layouts {
+        let root = tempfile::tempdir().unwrap();
+        let directory = open_directory(root.path(), Arc::new(RealDisk));
+        let mut log = copied(&directory, segments);
+        log.truncate_to(Offset(12), NOW).unwrap();
+        assert_eq!(log.log_end_offset(), Offset(2));
+    }
+}
