@@ -173,7 +173,8 @@ fn the_last_record_before_the_bound_of_a_pass_stays() {
 /// copied. A follower that kept the gap would never fetch the leader's records in it.
 #[test]
 fn a_truncation_removes_the_gap_before_a_batch_with_a_raised_base_offset() {
-    let layouts: [&[&[(i64, [bool; 2])]]; 2] =
+    type Batches = [(i64, [bool; 2])];
+    let layouts: [&[&Batches]; 2] =
         [&[&[(0, WHOLE), (32_770, WHOLE)]], &[&[(0, WHOLE)], &[(32_770, WHOLE)]]];
     for segments in layouts {
         let root = tempfile::tempdir().unwrap();
