@@ -61,7 +61,8 @@ async fn decide_expiry(
     request: ExpireDelegationTokenRequest,
 ) -> ExpireDelegationTokenResponse {
     let period = period(request.expiry_time_period_ms);
-    // Whoever may remove a user may expire its tokens. Without an authorizer Kafka's rule applies.
+    // Permission to remove a user includes expiring its tokens. Without an authorizer, Kafka's rule
+    // applies.
     let (requester, authorizer) = (&context.peer.requester, &broker.authorizer);
     let is_administrator = authorizer.is_enforced()
         && authorizer.sees(requester, AclOperation::Alter, AclResource::Cluster);
