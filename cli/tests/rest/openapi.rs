@@ -193,7 +193,7 @@ fn check_answer(document: &Value, operation: &Value, answer: &Answer, what: &str
 
 #[test]
 fn what_is_served_is_documented() {
-    let source = include_str!("../../../http/src/routes.rs");
+    let source = include_str!("../../../http/src/server/routes.rs");
     let undocumented = [".route(", ".route_service(", ".nest_service(", ".fallback_service("];
     for call in undocumented {
         assert!(!source.contains(call), "{call} registers a route without documentation");

@@ -23,7 +23,7 @@ use serde::Deserialize;
 use super::command;
 use super::fields::ConsoleQuery;
 use super::frame::{PageFrame, PageResult, cell, choice, number, text_field};
-use crate::request_context::HttpRequestContext;
+use crate::context::request_context::HttpRequestContext;
 use milena_broker::security::{self, AclResource};
 
 /// The maximum number of rows in a table.

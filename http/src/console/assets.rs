@@ -6,7 +6,7 @@ use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 
 use super::frame::PageFailure;
-use crate::error::Failure;
+use crate::context::error::Failure;
 
 /// The files, with their media types.
 const FILES: [(&str, &str, &str); 2] = [

@@ -11,7 +11,7 @@ use serde::Deserialize;
 
 use super::fields::ConsoleQuery;
 use super::frame::{PageFrame, PageResult, cell, number, text_field};
-use crate::request_context::HttpRequestContext;
+use crate::context::request_context::HttpRequestContext;
 
 /// The maximum number of clients on the page.
 const ROWS: usize = 300;

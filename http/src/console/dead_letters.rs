@@ -21,10 +21,10 @@ use super::command;
 use super::fields::{ConsoleQuery, NameInPath};
 use super::form::ConsoleForm;
 use super::frame::{PageFrame, PageResult, cell, number, path_of, text_field};
-use super::moves::failed;
-use crate::error::Failure;
-use crate::request_context::HttpRequestContext;
-use crate::request_limits;
+use super::reassignments::failed;
+use crate::context::error::Failure;
+use crate::context::request_context::HttpRequestContext;
+use crate::context::request_limits;
 
 /// The maximum number of records on the page.
 const ROWS: usize = 100;

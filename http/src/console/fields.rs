@@ -7,7 +7,7 @@ use milena_protocol::ids::Timestamp;
 use serde::de::DeserializeOwned;
 
 use super::frame::{PageFailure, is_folder};
-use crate::error::Failure;
+use crate::context::error::Failure;
 
 /// The query string of a page. Parse errors are rendered as an error page.
 pub struct ConsoleQuery<T>(pub T);

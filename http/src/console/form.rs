@@ -12,8 +12,8 @@ use milena_broker::limits::memory_budget::MemoryReservation;
 use serde::de::DeserializeOwned;
 
 use super::frame::PageFailure;
-use crate::body;
-use crate::error::Failure;
+use crate::context::body;
+use crate::context::error::Failure;
 
 /// The maximum size of a form, in bytes.
 pub const MAX_FORM_BYTES: usize = 2 << 20;

@@ -12,9 +12,9 @@ use milena_broker::text::controls::escape_controls;
 use milena_broker::text::counts::format_count;
 
 use super::command;
-use crate::error::Failure;
-use crate::last_answers;
-use crate::resource::encode_path_segment;
+use crate::context::error::Failure;
+use crate::context::resource::encode_path_segment;
+use crate::context::response_cache;
 
 /// The Content Security Policy: what a page may load, and where its forms may be submitted.
 const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; \
@@ -22,7 +22,7 @@ const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; c
 /// Makes the browser load the files of a new release.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// How long a page waits for other nodes.
-pub const PATIENCE: Duration = last_answers::PATIENCE;
+pub const PATIENCE: Duration = response_cache::PATIENCE;
 /// The maximum number of characters of user text in a table cell.
 const CELL_CHARACTERS: usize = 300;
 

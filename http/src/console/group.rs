@@ -16,15 +16,15 @@ use super::command;
 use super::fields::{NameInPath, read_offset, read_time};
 use super::form::ConsoleForm;
 use super::frame::{PageFrame, PageResult, cell, chart, choice, number, path_of, text_field};
-use crate::body;
-use crate::error::Failure;
-use crate::group_lag::IsolationLevel;
-use crate::groups::alter::{NewGroup, OffsetReset};
-use crate::groups::description::{GroupMember, TopicPartition};
-use crate::groups::lags::PartitionLag;
-use crate::groups::share::ShareProgress;
-use crate::history::History;
-use crate::request_context::HttpRequestContext;
+use crate::context::body;
+use crate::context::error::Failure;
+use crate::context::request_context::HttpRequestContext;
+use crate::monitoring::group_lag::IsolationLevel;
+use crate::monitoring::history::History;
+use crate::rest::groups::alter::{NewGroup, OffsetReset};
+use crate::rest::groups::description::{GroupMember, TopicPartition};
+use crate::rest::groups::lags::PartitionLag;
+use crate::rest::groups::share::ShareProgress;
 
 /// The maximum number of partitions in a table. Those with the highest lag are shown.
 const PARTITIONS: usize = 200;

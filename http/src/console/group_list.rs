@@ -10,7 +10,7 @@ use super::frame::{
     PATIENCE, PageFrame, PageResult, cell, last_page, number, pages, path_of, text_field,
 };
 use super::group::{GroupKind, GroupProgress, age};
-use crate::request_context::HttpRequestContext;
+use crate::context::request_context::HttpRequestContext;
 
 /// Groups per page.
 const PAGE_SIZE: usize = 50;
@@ -50,7 +50,7 @@ pub async fn show(
         (*id, *state, *kind, timeout(PATIENCE, look_up).await.ok().flatten())
     }));
     let rows = rows.await;
-    let search = crate::resource::encode_path_segment(&query.search);
+    let search = crate::context::resource::encode_path_segment(&query.search);
     let frame = PageFrame {
         section: "/console/groups",
         title: "Groups".to_owned(),

@@ -11,11 +11,11 @@ mod form;
 mod frame;
 mod group;
 mod group_list;
-mod moves;
 mod newest;
 mod node;
 mod nodes;
 mod overview;
+mod reassignments;
 mod record_browser;
 mod topic;
 mod topic_list;
@@ -30,7 +30,7 @@ use axum::routing::{get, post};
 use milena_broker::broker::Broker;
 
 use self::form::MAX_FORM_BYTES;
-use crate::erased_handler::erased;
+use crate::context::erased_handler::erased;
 
 /// Returns the routes under `/console`. `/` redirects there.
 pub fn router() -> Router<Arc<Broker>> {
@@ -62,11 +62,14 @@ pub fn router() -> Router<Arc<Broker>> {
         .route("/console/nodes/{id}", get(erased!(node::show)))
         .route("/console/nodes/{id}/drain", get(erased!(node::preview)).post(erased!(node::drain)))
         .route("/console/leaders", post(erased!(nodes::take_leadership_back)))
-        .route("/console/moves", get(erased!(moves::show)).post(erased!(moves::start)))
-        .route("/console/moves/cancel", post(erased!(moves::cancel)))
-        .route("/console/moves/limit", post(erased!(moves::change_limit)))
-        .route("/console/migrations/stop", post(erased!(moves::stop)))
-        .route("/console/migrations/undo", post(erased!(moves::undo)))
+        .route(
+            "/console/moves",
+            get(erased!(reassignments::show)).post(erased!(reassignments::start)),
+        )
+        .route("/console/moves/cancel", post(erased!(reassignments::cancel)))
+        .route("/console/moves/limit", post(erased!(reassignments::change_limit)))
+        .route("/console/migrations/stop", post(erased!(reassignments::stop)))
+        .route("/console/migrations/undo", post(erased!(reassignments::undo)))
         .route("/console/clients", get(erased!(clients::show)))
         .route("/console/access", get(erased!(access::show)))
         .route("/console/assets/{name}", get(erased!(assets::serve)))

@@ -4,10 +4,10 @@ use std::time::Instant;
 
 use milena_protocol::ids::Timestamp;
 
-use crate::error::Failure;
+use crate::context::error::Failure;
+use crate::context::request_context::HttpRequestContext;
+use crate::records::record_view::ShownRecord;
 use crate::records::search::{RecordFilter, SearchGoal, SearchRange, SearchResult};
-use crate::records::shown_record::ShownRecord;
-use crate::request_context::HttpRequestContext;
 
 /// The number of records read in the first pass of a filtered search, across all partitions.
 const FILTERED: usize = 20_000;

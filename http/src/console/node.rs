@@ -20,14 +20,14 @@ use super::command;
 use super::fields::ConsoleQuery;
 use super::form::ConsoleForm;
 use super::frame::{PageFrame, PageResult, number, path_of, text_field};
-use super::moves::{migration_box, read_limit};
 use super::nodes::{ALTER, DESCRIBE, disks, leadership, loads, node_path, silent, state};
-use crate::brokers::broker_not_found;
-use crate::error::Failure;
-use crate::history::History;
-use crate::last_answers::PATIENCE;
-use crate::migrations::NewMigration;
-use crate::request_context::HttpRequestContext;
+use super::reassignments::{migration_box, read_limit};
+use crate::context::error::Failure;
+use crate::context::request_context::HttpRequestContext;
+use crate::context::response_cache::PATIENCE;
+use crate::monitoring::history::History;
+use crate::monitoring::reassignment_jobs::NewMigration;
+use crate::rest::brokers::broker_not_found;
 
 /// The maximum number of reassignments in a preview.
 const ROWS: usize = 50;

@@ -19,8 +19,8 @@ use serde::Deserialize;
 
 use super::form::ConsoleForm;
 use super::frame::{PageFrame, PageResult, number, size};
-use crate::last_answers::PATIENCE;
-use crate::request_context::HttpRequestContext;
+use crate::context::request_context::HttpRequestContext;
+use crate::context::response_cache::PATIENCE;
 
 /// The permission to view the nodes.
 pub const DESCRIBE: (AclOperation, AclResource<'static>) =

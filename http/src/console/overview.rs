@@ -9,9 +9,9 @@ use milena_broker::security::AclResource;
 use milena_protocol::ids::NodeId;
 
 use super::frame::{PageFrame, PageResult, chart, number, path_of};
-use crate::history::{History, NodeMetric};
-use crate::last_answers::PATIENCE;
-use crate::request_context::HttpRequestContext;
+use crate::context::request_context::HttpRequestContext;
+use crate::context::response_cache::PATIENCE;
+use crate::monitoring::history::{History, NodeMetric};
 
 /// The maximum number of names listed for a finding.
 const NAMES: usize = 12;

@@ -17,16 +17,16 @@ use super::fields::{ConsoleQuery, NameInPath, read_offset, read_time};
 use super::form::ConsoleForm;
 use super::frame::{PageFrame, PageResult, cell, choice, field, number, path_of, text_field};
 use super::newest;
-use crate::body;
-use crate::error::Failure;
-use crate::last_answers::RECORDS_TIMEOUT;
-use crate::ranges::OffsetRanges;
+use crate::context::body;
+use crate::context::error::Failure;
+use crate::context::request_context::HttpRequestContext;
+use crate::context::resource::encode_path_segment;
+use crate::context::response_cache::RECORDS_TIMEOUT;
+use crate::monitoring::offset_ranges::OffsetRanges;
 use crate::records::new_record::NewRecord;
 use crate::records::produce::TopicProducer;
+use crate::records::record_view::{ShownData, ShownRecord, ShownSchema};
 use crate::records::search::{RecordFilter, SearchGoal, SearchRange, SearchResult};
-use crate::records::shown_record::{ShownData, ShownRecord, ShownSchema};
-use crate::request_context::HttpRequestContext;
-use crate::resource::encode_path_segment;
 
 /// Records per page.
 const PAGE_SIZE: usize = 50;

@@ -16,15 +16,15 @@ use super::frame::{
     PageFrame, PageResult, cell, chart, last_page, number, pages, path_of, size, text_field,
 };
 use super::topic_list::lacks_replicas;
-use crate::configs::alter::{Alteration, NewValue};
-use crate::configs::describe::source_name;
-use crate::configs::owner::ConfigTarget;
-use crate::error::Failure;
-use crate::last_answers::PATIENCE;
-use crate::ranges::OffsetRanges;
-use crate::request_context::HttpRequestContext;
-use crate::resource::encode_path_segment;
-use crate::topics::Growth;
+use crate::context::error::Failure;
+use crate::context::request_context::HttpRequestContext;
+use crate::context::resource::encode_path_segment;
+use crate::context::response_cache::PATIENCE;
+use crate::monitoring::offset_ranges::OffsetRanges;
+use crate::rest::configs::alter::{Alteration, NewValue};
+use crate::rest::configs::describe::source_name;
+use crate::rest::configs::owner::ConfigTarget;
+use crate::rest::topics::Growth;
 
 /// Partitions per page.
 const PAGE_SIZE: usize = 100;

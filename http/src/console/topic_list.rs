@@ -20,9 +20,9 @@ use super::form::ConsoleForm;
 use super::frame::{
     PageFrame, PageResult, choice, last_page, number, pages, path_of, size, text_field,
 };
-use crate::body;
-use crate::request_context::HttpRequestContext;
-use crate::topic_traffic::ClusterRates;
+use crate::context::body;
+use crate::context::request_context::HttpRequestContext;
+use crate::monitoring::topic_throughput::ClusterRates;
 
 /// Topics per page.
 const PAGE_SIZE: usize = 100;
@@ -131,7 +131,7 @@ pub async fn show(
     let page = query.page.min(last_page(PAGE_SIZE, count));
     let shown = rows.iter().skip(page * PAGE_SIZE).take(PAGE_SIZE);
     let order = query.sort.name();
-    let search = crate::resource::encode_path_segment(&query.search);
+    let search = crate::context::resource::encode_path_segment(&query.search);
     let path = format!("/console/topics?search={search}&sort={order}&");
     let frame = PageFrame {
         section: "/console/topics",

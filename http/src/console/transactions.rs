@@ -24,10 +24,10 @@ use super::command;
 use super::form::ConsoleForm;
 use super::frame::{PageFrame, PageResult, cell, number};
 use super::group::age;
-use crate::forwarding::VersionedRequest;
-use crate::known_nodes::CoordinatedTransactions;
-use crate::last_answers::{CachedResponse, PATIENCE};
-use crate::request_context::HttpRequestContext;
+use crate::context::forwarding::VersionedRequest;
+use crate::context::known_nodes::CoordinatedTransactions;
+use crate::context::request_context::HttpRequestContext;
+use crate::context::response_cache::{CachedResponse, PATIENCE};
 
 /// The transaction timeout of the fencing producer, in milliseconds. It never starts a transaction.
 const TIMEOUT_MS: i32 = 60_000;

@@ -11,9 +11,9 @@ use utoipa::ToSchema;
 
 use super::new_record::{Data, NewHeader, NewRecord};
 use super::produce::{Delivery, TopicProducer};
-use crate::body::{JsonBody, MAX_RECORD_BODY_BYTES};
-use crate::error::{ErrorBody, Failure};
-use crate::path::{ClusterRequest, TopicPath};
+use crate::context::body::{JsonBody, MAX_RECORD_BODY_BYTES};
+use crate::context::error::{ErrorBody, Failure};
+use crate::context::path::{ClusterRequest, TopicPath};
 
 /// The maximum number of records in a batch.
 const MAX_ENTRIES: usize = 1000;

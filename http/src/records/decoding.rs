@@ -11,9 +11,9 @@ use milena_schemas::payload::{KEY_HEADER, SchemaId, VALUE_HEADER};
 use milena_schemas::registry::{self, Decoded, Encoded, LogPart, SchemaLog, SchemaRegistry};
 
 use super::read::{MAX_LIMIT, ReadRequest};
-use super::shown_record::{ShownData, ShownRecord, ShownSchema};
-use crate::error::Failure;
-use crate::request_context::HttpRequestContext;
+use super::record_view::{ShownData, ShownRecord, ShownSchema};
+use crate::context::error::Failure;
+use crate::context::request_context::HttpRequestContext;
 
 /// The maximum size of the JSON for a key or value, in bytes.
 const MAX_JSON_BYTES: usize = 1 << 20;

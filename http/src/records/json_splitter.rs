@@ -3,8 +3,8 @@
 
 use bytes::{Buf, BytesMut};
 
-use crate::body::{MAX_RECORD_BODY_BYTES, too_large};
-use crate::error::Failure;
+use crate::context::body::{MAX_RECORD_BODY_BYTES, too_large};
+use crate::context::error::Failure;
 
 /// Splits received bytes into objects.
 #[derive(Debug, Default)]

@@ -10,8 +10,8 @@ pub mod watch;
 pub mod new_record;
 pub mod produce;
 pub mod read;
+pub mod record_view;
 pub mod search;
-pub mod shown_record;
 
 mod json_splitter;
 mod partitioner;

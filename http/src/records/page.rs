@@ -10,9 +10,9 @@ use tokio::sync::SemaphorePermit;
 use utoipa::{IntoParams, ToSchema};
 
 use super::read::{MAX_LIMIT, ReadRequest};
-use super::shown_record::ShownRecord;
-use crate::error::Failure;
-use crate::path::{ClusterRequest, PartitionPath};
+use super::record_view::ShownRecord;
+use crate::context::error::Failure;
+use crate::context::path::{ClusterRequest, PartitionPath};
 
 /// The default number of records in a page.
 const DEFAULT_LIMIT: usize = 100;

@@ -18,9 +18,9 @@ use utoipa::ToSchema;
 
 use super::new_record::{Format, NewRecord, RecordPayload};
 use super::partitioner::Partitioner;
-use crate::error::Failure;
-use crate::node_identity::NodeAccess;
-use crate::request_context::HttpRequestContext;
+use crate::context::error::Failure;
+use crate::context::node_identity::NodeAccess;
+use crate::context::request_context::HttpRequestContext;
 use milena_broker::handlers::produce::{self as here, ProduceOutcome};
 use milena_broker::security::{AclOperation, AclResource};
 use milena_broker::text::timestamp;

@@ -21,11 +21,11 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 
 use super::batch_reader::{BatchRecordReader, SizedRecord};
-use super::shown_record::ShownRecord;
-use crate::error::Failure;
-use crate::forwarding::no_response;
-use crate::node_identity::FetchConnections;
-use crate::request_context::HttpRequestContext;
+use super::record_view::ShownRecord;
+use crate::context::error::Failure;
+use crate::context::forwarding::no_response;
+use crate::context::node_identity::FetchConnections;
+use crate::context::request_context::HttpRequestContext;
 use milena_broker::handlers::fetch;
 use milena_broker::limits::memory_budget::MEMORY_WAIT_TIMEOUT;
 use milena_broker::security::{AclOperation, AclResource};

@@ -10,10 +10,10 @@ use serde::Deserialize;
 use tokio::time::timeout;
 
 use super::read::{MAX_LIMIT, ReadRequest, RecordPage};
-use super::shown_record::ShownRecord;
-use crate::error::Failure;
-use crate::last_answers::RECORDS_TIMEOUT;
-use crate::request_context::HttpRequestContext;
+use super::record_view::ShownRecord;
+use crate::context::error::Failure;
+use crate::context::request_context::HttpRequestContext;
+use crate::context::response_cache::RECORDS_TIMEOUT;
 
 /// The number of characters kept of a key, a value and the headers.
 const PREVIEW_CHARACTERS: usize = 1_000;
@@ -52,7 +52,7 @@ impl RecordFilter {
     /// Returns whether a record matches.
     #[must_use]
     pub fn selects(&self, record: &ShownRecord) -> bool {
-        let has = |data: Option<&super::shown_record::ShownData>, text: &str| {
+        let has = |data: Option<&super::record_view::ShownData>, text: &str| {
             text.is_empty() || data.is_some_and(|data| data.text().contains(text))
         };
         has(record.key.as_ref(), &self.key)

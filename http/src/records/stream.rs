@@ -21,10 +21,10 @@ use utoipa::ToSchema;
 use super::json_splitter::JsonObjectSplitter;
 use super::new_record::NewRecord;
 use super::produce::{Delivery, PendingDelivery, TopicProducer};
-use crate::body::{self, MAX_RECORD_BODY_BYTES};
-use crate::error::{ErrorBody, Failure};
-use crate::path::{ClusterRequest, TopicPath};
-use crate::request_context::HttpRequestContext;
+use crate::context::body::{self, MAX_RECORD_BODY_BYTES};
+use crate::context::error::{ErrorBody, Failure};
+use crate::context::path::{ClusterRequest, TopicPath};
+use crate::context::request_context::HttpRequestContext;
 use milena_broker::broker::Broker;
 use milena_broker::limits::memory_budget::MemoryReservation;
 

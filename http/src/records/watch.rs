@@ -21,11 +21,11 @@ use utoipa::IntoParams;
 
 use super::decoding::RecordDecoder;
 use super::read::ReadRequest;
+use super::record_view::ShownRecord;
 use super::search::RecordFilter;
-use super::shown_record::ShownRecord;
-use crate::error::Failure;
-use crate::path::{ClusterRequest, PartitionPath};
-use crate::request_context::HttpRequestContext;
+use crate::context::error::Failure;
+use crate::context::path::{ClusterRequest, PartitionPath};
+use crate::context::request_context::HttpRequestContext;
 
 /// How long one fetch waits for records, in milliseconds.
 const WAIT_MS: i32 = 2_000;

@@ -1,0 +1,135 @@
+//! Forwards requests that another broker must handle: the coordinator of a group, or the leader of
+//! a partition.
+
+use std::collections::BTreeSet;
+use std::future::Future;
+use std::sync::Arc;
+
+use milena_protocol::api;
+use milena_protocol::codec::Text;
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::{NodeId, PartitionIndex};
+
+use crate::context::error::Failure;
+use crate::context::node_identity::{ReadOnlyQuery, query_unfiltered};
+use crate::context::request_context::HttpRequestContext;
+use milena_broker::broker::Broker;
+use milena_broker::request::RequestContext;
+use milena_broker::security::{AclOperation, AclResource};
+
+/// A request and the version in which to send it.
+#[derive(Debug)]
+pub struct VersionedRequest<R> {
+    pub request: R,
+    /// The highest version to use. A lower one is used if the other broker does not support it.
+    pub version: i16,
+}
+
+impl<R: api::Request> VersionedRequest<R> {
+    /// Wraps a request with its latest version.
+    pub fn newest(request: R) -> Self {
+        Self { request, version: R::VERSIONS.max }
+    }
+}
+
+impl HttpRequestContext {
+    /// Sends a request to a broker: to the local handler `here` if it is this node, otherwise over
+    /// the network. The other broker sees this node as the caller, so the HTTP caller is authorized
+    /// here.
+    ///
+    /// # Errors
+    /// If the caller is not authorized, or the broker does not respond.
+    pub async fn send_to_broker<R: api::Request, F: Future<Output = R::Response>>(
+        &self,
+        to: NodeId,
+        (operation, resource): (AclOperation, AclResource<'_>),
+        asked: VersionedRequest<R>,
+        here: impl FnOnce(Arc<Broker>, RequestContext, R) -> F,
+    ) -> Result<R::Response, Failure> {
+        let VersionedRequest { request, version } = asked;
+        if to == self.broker.node_id {
+            return Ok(here(self.broker.clone(), self.context_in::<R>(version), request).await);
+        }
+        let node = self.as_node(R::KEY, (operation, resource))?;
+        node.send(to, &request, version).await.ok_or_else(|| no_response(to))
+    }
+
+    /// As [`HttpRequestContext::send_to_broker`], for a query whose response the route filters
+    /// instead: another broker responds as if the HTTP caller had all permissions.
+    ///
+    /// # Errors
+    /// If the broker does not respond.
+    pub async fn query_unfiltered<R: ReadOnlyQuery, F: Future<Output = R::Response>>(
+        &self,
+        to: NodeId,
+        asked: VersionedRequest<R>,
+        here: impl FnOnce(Arc<Broker>, RequestContext, R) -> F,
+    ) -> Result<R::Response, Failure> {
+        let VersionedRequest { request, version } = asked;
+        let context = self.context_in::<R>(version);
+        if to == self.broker.node_id {
+            return Ok(here(self.broker.clone(), context, request).await);
+        }
+        query_unfiltered(&self.broker, to, &request, version).await.ok_or_else(|| no_response(to))
+    }
+
+    /// Returns the leader of a partition.
+    ///
+    /// # Errors
+    /// If there is no such partition, or it has no leader until one of its replicas returns.
+    pub fn leader(&self, topic: &str, index: i32) -> Result<NodeId, Failure> {
+        let image = self.broker.metadata.image();
+        let found = image.topic(topic).and_then(|it| it.partition(PartitionIndex(index)));
+        let partition = found.ok_or_else(|| Failure::no_partition(topic, index))?;
+        if partition.leader != NodeId::NONE {
+            return Ok(partition.leader);
+        }
+        let known = [&partition.isr, &partition.elr, &partition.last_known_elr];
+        let missed = known.into_iter().find(|ids| !ids.is_empty()).unwrap_or(&partition.replicas);
+        let missed: Vec<String> = missed.iter().map(ToString::to_string).collect();
+        let message = format!(
+            "{topic}-{index} has no leader until broker {} is back, which has its records",
+            missed.join(" or ")
+        );
+        Err(Failure::from_error_code(ErrorCode::BROKER_NOT_AVAILABLE, Some(&message.into())))
+    }
+
+    /// Sends a request to the coordinator of a group.
+    ///
+    /// # Errors
+    /// If the caller is not authorized, or the coordinator does not respond.
+    pub async fn send_to_coordinator<R: api::Request, F: Future<Output = R::Response>>(
+        &self,
+        (operation, group): (AclOperation, &str),
+        asked: VersionedRequest<R>,
+        here: impl FnOnce(Arc<Broker>, RequestContext, R) -> F,
+    ) -> Result<R::Response, Failure> {
+        let right = (operation, AclResource::Group(group));
+        self.send_to_broker(self.coordinator(group), right, asked, here).await
+    }
+
+    /// Returns the coordinator of a group. If there is none, returns this node, whose handler
+    /// produces the correct error.
+    #[must_use]
+    pub fn coordinator(&self, group: &str) -> NodeId {
+        let leader = self.broker.groups.leader_of(group);
+        leader.filter(|leader| *leader != NodeId::NONE).unwrap_or(self.broker.node_id)
+    }
+
+    /// Returns all brokers that coordinate groups. Includes [`NodeId::NONE`] if some groups have no
+    /// coordinator.
+    #[must_use]
+    pub fn coordinators(&self) -> BTreeSet<NodeId> {
+        let image = self.broker.metadata.image_owned();
+        let topic = image.topic(self.broker.groups.topic());
+        let partitions = topic.into_iter().flat_map(|topic| topic.partitions());
+        partitions.map(|(_, partition)| partition.leader).collect()
+    }
+}
+
+/// Returns the failure for a broker that does not respond.
+#[must_use]
+pub fn no_response(broker: NodeId) -> Failure {
+    let message = Text::from(format!("broker {broker} does not answer"));
+    Failure::from_error_code(ErrorCode::BROKER_NOT_AVAILABLE, Some(&message))
+}

@@ -1,0 +1,18 @@
+//! What every route needs: the caller, permission checks, request bodies, errors, and requests to
+//! other nodes.
+
+pub mod body;
+pub mod connection;
+pub mod erased_handler;
+pub mod error;
+pub mod forwarding;
+pub mod known_nodes;
+pub mod node_identity;
+pub mod path;
+pub mod permissions;
+pub mod quotas;
+pub mod reassignment_speeds;
+pub mod request_context;
+pub mod request_limits;
+pub mod resource;
+pub mod response_cache;

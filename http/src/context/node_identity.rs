@@ -1,0 +1,183 @@
+//! The only place where HTTP requests use this node's identity.
+//!
+//! Handlers on this node and the active controller see the caller. Other brokers see this node,
+//! because Kafka's protocol cannot forward a principal to them. So a route that needs another
+//! broker has three ways, and each says what protects it:
+//!
+//! - [`HttpRequestContext::as_node`] checks a permission of the caller first.
+//! - [`query_unfiltered`] only reads, and the route filters the response for its caller.
+//! - [`HttpRequestContext::client`] executes all changes of the metadata as the caller.
+
+use std::fmt;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use milena_broker::broker::Broker;
+use milena_broker::handlers::api_table::{self, RespondingNode};
+use milena_broker::handlers::dispatch;
+use milena_broker::inter_broker::BrokerConnectionPool;
+use milena_broker::peers::{BrokerConnector, PeerPurpose};
+use milena_broker::request::{ConnectionPeer, ResponseAction, StartedRequest};
+use milena_client::ClientError;
+use milena_client::client::Client;
+use milena_client::interceptor::RequestInterceptor;
+use milena_client::producer::{Delivery, NewRecord};
+use milena_protocol::api::describe_configs::DescribeConfigsRequest;
+use milena_protocol::api::describe_log_dirs::DescribeLogDirsRequest;
+use milena_protocol::api::describe_transactions::DescribeTransactionsRequest;
+use milena_protocol::api::fetch::{FetchRequest, FetchResponse};
+use milena_protocol::api::list_groups::ListGroupsRequest;
+use milena_protocol::api::list_offsets::ListOffsetsRequest;
+use milena_protocol::api::list_transactions::ListTransactionsRequest;
+use milena_protocol::api::metadata::MetadataRequest;
+use milena_protocol::api::{ApiKey, Request};
+use milena_protocol::ids::NodeId;
+use milena_protocol::message::Message;
+use tokio::sync::oneshot;
+
+use crate::context::error::Failure;
+use crate::context::permissions::Right;
+use crate::context::request_context::HttpRequestContext;
+
+/// A request that changes nothing and returns no records.
+pub trait ReadOnlyQuery: Request {}
+
+impl ReadOnlyQuery for DescribeConfigsRequest {}
+impl ReadOnlyQuery for DescribeLogDirsRequest {}
+impl ReadOnlyQuery for DescribeTransactionsRequest {}
+impl ReadOnlyQuery for ListGroupsRequest {}
+impl ReadOnlyQuery for ListOffsetsRequest {}
+impl ReadOnlyQuery for ListTransactionsRequest {}
+
+/// Queries a broker as this node. The response may name resources that the caller must not see.
+/// None if there is no response.
+pub async fn query_unfiltered<R: ReadOnlyQuery>(
+    broker: &Broker,
+    to: NodeId,
+    request: &R,
+    version: i16,
+) -> Option<R::Response> {
+    broker.broker_clients.questions.ask(to, request, version).await
+}
+
+/// Connections for fetches, which only [`NodeAccess::fetch`] can use.
+#[derive(Clone, Debug)]
+pub struct FetchConnections(BrokerConnectionPool);
+
+impl FetchConnections {
+    /// The connections that all requests share.
+    pub fn shared(broker: &Broker) -> Self {
+        Self(broker.broker_clients.records.clone())
+    }
+
+    /// Separate connections, for fetches that wait.
+    #[must_use]
+    pub fn apart(&self) -> Self {
+        Self(self.0.apart())
+    }
+}
+
+/// Access to other brokers as this node, for a caller whose permission was checked.
+pub struct NodeAccess<'a>(&'a Broker);
+
+impl NodeAccess<'_> {
+    /// Sends a request to a broker. None if there is no response.
+    pub async fn send<R: Request>(
+        &self,
+        to: NodeId,
+        request: &R,
+        version: i16,
+    ) -> Option<R::Response> {
+        self.0.broker_clients.questions.ask(to, request, version).await
+    }
+
+    /// Fetches from a leader. The route charges the caller's quota.
+    pub async fn fetch(
+        &self,
+        connections: &FetchConnections,
+        leader: NodeId,
+        request: &FetchRequest,
+    ) -> Option<FetchResponse> {
+        connections.0.ask(leader, request, FetchRequest::VERSIONS.max).await
+    }
+
+    /// Sends a record to its leader. The route charges the caller's quota.
+    ///
+    /// # Errors
+    /// If the record cannot be queued.
+    pub async fn produce(&self, record: NewRecord) -> Result<Delivery, ClientError> {
+        self.0.broker_clients.forwarder.send(record).await
+    }
+}
+
+impl HttpRequestContext {
+    /// Checks a permission of the caller, and lets the route use this node's identity for it.
+    ///
+    /// # Errors
+    /// If the caller lacks the permission.
+    pub fn as_node(&self, api: ApiKey, permission: Right<'_>) -> Result<NodeAccess<'_>, Failure> {
+        self.check(api, permission)?;
+        Ok(NodeAccess(&self.broker))
+    }
+
+    /// A client for work that takes many requests. Those that the active controller handles are
+    /// authorized, charged and audited as the caller's. All others run as this node: the route has
+    /// to check them, and filter their results.
+    ///
+    /// # Errors
+    /// When no broker responds.
+    pub async fn client(&self, purpose: PeerPurpose) -> Result<Client, ClientError> {
+        let broker = self.broker.clone();
+        let connector = BrokerConnector::new(purpose, &broker.config, broker.metadata.clone());
+        let caller = self.context::<MetadataRequest>().peer;
+        Ok(connector.client().await?.intercepted(Arc::new(AsCaller { broker, caller })))
+    }
+}
+
+/// Executes requests on this node as if the caller had sent them.
+struct AsCaller {
+    broker: Arc<Broker>,
+    caller: Arc<ConnectionPeer>,
+}
+
+impl fmt::Debug for AsCaller {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("AsCaller").field(&self.caller.requester).finish()
+    }
+}
+
+impl RequestInterceptor for AsCaller {
+    fn intercepts(&self, api: ApiKey) -> bool {
+        api_table::find(api).is_some_and(|api| api.answered_by == RespondingNode::ActiveController)
+    }
+
+    fn submit(&self, request: Bytes) -> oneshot::Receiver<Result<Bytes, ClientError>> {
+        let (sender, receiver) = oneshot::channel();
+        let (broker, caller) = (self.broker.clone(), self.caller.clone());
+        tokio::spawn(async move {
+            // Without a response the client reports a closed connection, as it would over TCP.
+            if let Some(response) = execute(&broker, &caller, request).await {
+                let _ = sender.send(Ok(response));
+            }
+        });
+        receiver
+    }
+}
+
+async fn execute(
+    broker: &Arc<Broker>,
+    caller: &Arc<ConnectionPeer>,
+    request: Bytes,
+) -> Option<Bytes> {
+    let request = dispatch::read_header(caller, request).ok()?;
+    let action = match dispatch::start(broker, request).ok()? {
+        StartedRequest::Done(action) => action,
+        StartedRequest::Produce(later) | StartedRequest::Other(later) => later.await,
+    };
+    match action {
+        ResponseAction::Send(chunks) | ResponseAction::SendTraced(chunks, _) => {
+            Some(Bytes::from(chunks.concat()).slice(size_of::<i32>()..))
+        }
+        ResponseAction::Nothing | ResponseAction::Close(_) => None,
+    }
+}

@@ -1,0 +1,100 @@
+//! Authorization of the caller. A denial names the missing permission.
+
+use std::fmt;
+
+use milena_broker::security::audit::{self, AuditedChange};
+use milena_broker::security::{AclOperation, AclResource, RequestOrigin, RequestedApi, Visibility};
+use milena_protocol::codec::Text;
+use milena_protocol::error_code::ErrorCode;
+
+use crate::context::error::Failure;
+use crate::context::request_context::HttpRequestContext;
+
+/// A permission: an operation on a resource.
+pub type Right<'a> = (AclOperation, AclResource<'a>);
+
+/// A resource formatted for use in a message.
+struct InWords<'a>(AclResource<'a>);
+
+impl fmt::Display for InWords<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.0 {
+            AclResource::Cluster => f.write_str("the cluster"),
+            AclResource::Topic(name) => write!(f, "topic {name}"),
+            AclResource::Group(name) => write!(f, "group {name}"),
+            AclResource::TransactionalId(name) => write!(f, "transactional id {name}"),
+            AclResource::DelegationToken(name) => write!(f, "delegation token {name}"),
+            AclResource::User(name) => f.write_str(name),
+        }
+    }
+}
+
+impl HttpRequestContext {
+    /// Checks that the caller is authorized for an operation. `api` identifies the request in the
+    /// audit log.
+    ///
+    /// # Errors
+    /// If the caller is not authorized.
+    pub fn check(
+        &self,
+        api: impl Into<RequestedApi>,
+        (operation, resource): Right<'_>,
+    ) -> Result<(), Failure> {
+        let origin = RequestOrigin { requester: self.requester(), api: api.into() };
+        if self.broker.authorizer.allows(origin, operation, resource) {
+            return Ok(());
+        }
+        Err(self.missing_permission((operation, resource)))
+    }
+
+    /// Returns whether a list may show a resource to the caller.
+    #[must_use]
+    pub fn may_see(&self, resource: AclResource<'_>) -> bool {
+        self.broker.authorizer.sees(self.requester(), AclOperation::Describe, resource)
+    }
+
+    /// What the caller may see of the data that this node collects.
+    #[must_use]
+    pub fn visibility(&self) -> Visibility<'_> {
+        self.broker.visibility(self.requester())
+    }
+
+    /// Records a change that the caller has made, where no handler records it.
+    pub fn audit(&self, api: impl Into<RequestedApi>, resource: AclResource<'_>, change: String) {
+        let origin = RequestOrigin { requester: self.requester(), api: api.into() };
+        let resource = audit::resource(resource.resource_type(), resource.name());
+        self.broker.audit.changed(origin, AuditedChange::new(resource, change));
+    }
+
+    /// Converts a handler's error code to a result. `right` is the permission that the handler
+    /// requires.
+    ///
+    /// # Errors
+    /// As [`Failure::from_error_code`].
+    pub fn check_answer(
+        &self,
+        code: ErrorCode,
+        message: Option<&Text>,
+        right: Right<'_>,
+    ) -> Result<(), Failure> {
+        if code.is_none() { Ok(()) } else { Err(self.refusal(code, message, right)) }
+    }
+
+    /// Returns the failure for an error code from a handler that requires `right`.
+    #[must_use]
+    pub fn refusal(&self, code: ErrorCode, message: Option<&Text>, right: Right<'_>) -> Failure {
+        match code {
+            ErrorCode::TOPIC_AUTHORIZATION_FAILED
+            | ErrorCode::GROUP_AUTHORIZATION_FAILED
+            | ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED
+            | ErrorCode::CLUSTER_AUTHORIZATION_FAILED => self.missing_permission(right),
+            code => Failure::from_error_code(code, message),
+        }
+    }
+
+    fn missing_permission(&self, (operation, resource): Right<'_>) -> Failure {
+        let user = &self.requester().principal;
+        let (kind, name, resource) = (&user.kind, &user.name, InWords(resource));
+        Failure::forbidden(format!("{kind}:{name} lacks the right {operation} on {resource}"))
+    }
+}

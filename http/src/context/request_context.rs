@@ -1,0 +1,240 @@
+//! The context of an HTTP request for the Kafka protocol handlers: the caller, the connection, and
+//! the base URL for links in the response.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Instant;
+
+use axum::extract::{FromRequestParts, OriginalUri};
+use axum::http::header::HOST;
+use axum::http::request::Parts;
+use milena_client::metadata::host_and_port;
+use milena_protocol::api;
+use milena_protocol::api::describe_cluster::{
+    DescribeClusterBroker, DescribeClusterRequest, DescribeClusterResponse,
+};
+use milena_protocol::api::metadata::{MetadataRequest, MetadataRequestTopic, MetadataTopic};
+use milena_protocol::codec::Text;
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::message::Message;
+use milena_schemas::registry::SchemaRegistry;
+use tokio::sync::Notify;
+
+use crate::context::connection::{Caller, ClientConnection, LISTENER};
+use crate::context::error::Failure;
+use crate::context::known_nodes::KnownNodes;
+use milena_broker::broker::Broker;
+use milena_broker::handlers::{describe_cluster, metadata};
+use milena_broker::limits::response_budget::{HeldResponse, MIN_COUNTED_BYTES};
+use milena_broker::request::{ConnectionPeer, ListenerScope, RequestContext};
+use milena_broker::security::{AclOperation, AclResource, Requester};
+
+/// A second prefix of all `/v3` paths, as in Confluent Cloud.
+pub const CLOUD_PREFIX: &str = "/kafka";
+
+/// The context of one request.
+#[derive(Clone)]
+pub struct HttpRequestContext {
+    /// The broker that handles the request.
+    pub broker: Arc<Broker>,
+    /// The cached state of the other nodes.
+    pub nodes: Arc<KnownNodes>,
+    /// The schemas of records.
+    pub schemas: Arc<SchemaRegistry>,
+    peer: Arc<ConnectionPeer>,
+    /// Whether the caller is authenticated, or authentication is not required.
+    is_admitted: bool,
+    /// The scheme, host and prefix of links in the response.
+    base: Arc<str>,
+    /// Closes the connection.
+    evicted: Arc<Notify>,
+}
+
+impl FromRequestParts<Arc<Broker>> for HttpRequestContext {
+    type Rejection = Failure;
+
+    async fn from_request_parts(parts: &mut Parts, broker: &Arc<Broker>) -> Result<Self, Failure> {
+        // The HTTP server and the authentication layer add these to every request.
+        let (client, caller) = (parts.extensions.get(), parts.extensions.get());
+        let client: &Arc<ClientConnection> = client.ok_or_else(Failure::without_connection)?;
+        let caller: &Caller = caller.ok_or_else(Failure::without_connection)?;
+        let nodes: &Arc<KnownNodes> =
+            parts.extensions.get().ok_or_else(Failure::without_connection)?;
+        let schemas: &Arc<SchemaRegistry> =
+            parts.extensions.get().ok_or_else(Failure::without_connection)?;
+        let ends = client.ends;
+        let host = parts.headers.get(HOST).and_then(|host| host.to_str().ok());
+        let host = host.map_or_else(|| ends.local.to_string(), str::to_owned);
+        let path = parts.extensions.get::<OriginalUri>().map_or("", |uri| uri.path());
+        let prefix = if path.starts_with(CLOUD_PREFIX) { CLOUD_PREFIX } else { "" };
+        let mut peer = ConnectionPeer::anonymous(
+            LISTENER.into(),
+            ListenerScope::Brokers,
+            ends.local,
+            ends.remote,
+        );
+        peer.requester.principal = caller.principal.clone();
+        Ok(Self {
+            broker: broker.clone(),
+            nodes: nodes.clone(),
+            schemas: schemas.clone(),
+            peer: Arc::new(peer),
+            is_admitted: caller.is_admitted,
+            evicted: client.evicted.clone(),
+            base: format!("{}://{host}{prefix}", client.scheme()).into(),
+        })
+    }
+}
+
+impl HttpRequestContext {
+    /// Returns the identity on whose behalf the request is made.
+    #[must_use]
+    pub fn requester(&self) -> &Requester {
+        &self.peer.requester
+    }
+
+    /// Counts bytes that wait for the client towards the response budget, unless they are few.
+    #[must_use]
+    pub fn hold_response(&self, bytes: usize) -> Option<HeldResponse> {
+        let budget = self.broker.limits.responses();
+        (bytes >= MIN_COUNTED_BYTES).then(|| budget.hold(bytes, &self.evicted))
+    }
+
+    /// Returns whether the caller may see this node's state.
+    #[must_use]
+    pub fn may_see_state(&self) -> bool {
+        self.is_admitted && self.may_see(AclResource::Cluster)
+    }
+
+    /// Returns the context for a Kafka request in its latest version.
+    #[must_use]
+    pub fn context<R: api::Request>(&self) -> RequestContext {
+        self.context_in::<R>(<R as Message>::VERSIONS.max)
+    }
+
+    /// Returns the context for a Kafka request in a given version.
+    #[must_use]
+    pub fn context_in<R: api::Request>(&self, version: i16) -> RequestContext {
+        RequestContext {
+            peer: self.peer.clone(),
+            api: R::KEY,
+            version,
+            correlation_id: 0,
+            client_id: "http".into(),
+            received_at: Instant::now(),
+            frame_bytes: 0,
+        }
+    }
+
+    /// Returns the URL of the list of clusters.
+    #[must_use]
+    pub fn clusters_url(&self) -> String {
+        format!("{}/v3/clusters", self.base)
+    }
+
+    /// Returns the URL of a path relative to the cluster.
+    #[must_use]
+    pub fn url(&self, path: &str) -> String {
+        format!("{}/v3/clusters/{}{path}", self.base, self.broker.cluster_id)
+    }
+
+    /// Returns Confluent's resource name for a path relative to the cluster.
+    #[must_use]
+    pub fn name(&self, path: &str) -> String {
+        format!("crn:///kafka={}{path}", self.broker.cluster_id)
+    }
+
+    /// Describes the cluster and its live brokers. Their addresses are those for a Kafka client
+    /// that reached the local address of this connection.
+    ///
+    /// # Errors
+    /// If the caller is not authorized.
+    pub async fn cluster(&self) -> Result<DescribeClusterResponse, Failure> {
+        self.describe_cluster(false).await
+    }
+
+    /// Returns all registered brokers, including fenced ones.
+    ///
+    /// # Errors
+    /// As [`HttpRequestContext::cluster`].
+    pub async fn registered_brokers(&self) -> Result<Vec<DescribeClusterBroker>, Failure> {
+        Ok(self.describe_cluster(true).await?.brokers)
+    }
+
+    async fn describe_cluster(
+        &self,
+        include_fenced_brokers: bool,
+    ) -> Result<DescribeClusterResponse, Failure> {
+        let mut context = self.context::<DescribeClusterRequest>();
+        if let Some(peer) = self.as_kafka_client() {
+            context.peer = Arc::new(peer);
+        }
+        let request = DescribeClusterRequest { include_fenced_brokers, ..Default::default() };
+        let response = describe_cluster::handle(self.broker.clone(), context, request).await;
+        let right = (AclOperation::Describe, AclResource::Cluster);
+        self.check_answer(response.error_code, response.error_message.as_ref(), right)?;
+        Ok(response)
+    }
+
+    /// Returns the caller as if it were connected to the broker's first Kafka listener. A
+    /// controller-only node uses the first listener of another broker.
+    fn as_kafka_client(&self) -> Option<ConnectionPeer> {
+        let image = self.broker.metadata.image_owned();
+        let Some(node) = image.broker(self.broker.node_id) else {
+            let listener = image.brokers().find_map(|broker| broker.endpoints.first())?;
+            let listener = listener.name.as_str().into();
+            return Some(ConnectionPeer { listener, ..(*self.peer).clone() });
+        };
+        let endpoint = node.endpoints.first()?;
+        Some(ConnectionPeer {
+            listener: endpoint.name.as_str().into(),
+            local: SocketAddr::new(self.peer.local.ip(), endpoint.port),
+            ..(*self.peer).clone()
+        })
+    }
+
+    /// Returns this node's `host:port` for a Kafka client that reached the local address of this
+    /// connection, or `None` if the node has no Kafka listener.
+    #[must_use]
+    pub fn kafka_address(&self) -> Option<String> {
+        let peer = self.as_kafka_client()?;
+        let image = self.broker.metadata.image_owned();
+        let endpoint =
+            self.broker.endpoints.of_broker(image.broker(self.broker.node_id)?, &peer)?;
+        Some(host_and_port(&endpoint.host, endpoint.port))
+    }
+
+    /// Returns all topics, ordered by name.
+    pub async fn topics(&self) -> Vec<MetadataTopic> {
+        self.metadata(None).await
+    }
+
+    /// Describes a topic.
+    ///
+    /// # Errors
+    /// If it does not exist, or the caller may not describe it.
+    pub async fn topic(&self, name: &str) -> Result<MetadataTopic, Failure> {
+        let asked = MetadataRequestTopic { name: Some(name.into()), ..Default::default() };
+        let found = self.metadata(Some(vec![asked])).await.into_iter().next();
+        let missing = || Failure::not_found(format!("there is no topic {name}"));
+        let topic = found.ok_or_else(missing)?;
+        if topic.error_code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION {
+            let message = Text::from(format!("there is no topic {name}"));
+            return Err(Failure::from_error_code(topic.error_code, Some(&message)));
+        }
+        let right = (AclOperation::Describe, AclResource::Topic(name));
+        self.check_answer(topic.error_code, None, right)?;
+        Ok(topic)
+    }
+
+    async fn metadata(&self, topics: Option<Vec<MetadataRequestTopic>>) -> Vec<MetadataTopic> {
+        let request = MetadataRequest {
+            topics,
+            allow_auto_topic_creation: false,
+            include_topic_authorized_operations: true,
+            ..Default::default()
+        };
+        let context = self.context::<MetadataRequest>();
+        metadata::handle(self.broker.clone(), context, request).await.topics
+    }
+}

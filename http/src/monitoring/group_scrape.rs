@@ -1,0 +1,228 @@
+//! The progress of all groups, for a scrape of the metrics. A scrape returns what is available
+//! within a time limit and a row limit, and reports how much it left out.
+//!
+//! Coordinators are loaded if needed and queried one page at a time, so that other requests do not
+//! wait long. The time lag is looked up in the log while time remains.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use milena_cluster::group::{
+    Answer, CommittedPosition, GroupProgress, GroupProgressPage, GroupRequest,
+};
+use milena_protocol::codec::Text;
+use milena_protocol::error_code::ErrorCode;
+use tokio::sync::Semaphore;
+
+use crate::monitoring::group_lag::{GroupLag, GroupOffset, IsolationLevel};
+use crate::monitoring::offset_ranges::{OffsetRanges, PartitionKey};
+use milena_broker::broker::Broker;
+use milena_broker::system::blocking;
+use milena_broker::telemetry::state::{GroupPartitionState, GroupState, GroupsState};
+
+/// The maximum number of rows in a scrape: one per committed offset, and one per group without any.
+const MAX_ROWS: usize = 10_000;
+/// The maximum total size of the names in these rows, in bytes. A name can be 32 KiB long and
+/// appears in several metrics of its row.
+const MAX_NAME_BYTES: usize = 2 << 20;
+/// Rows per request to a coordinator.
+const PAGE_ROWS: usize = 500;
+/// The timeout for loading and querying all coordinators.
+const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(1);
+/// The timeout for responses from the leaders of partitions without a local replica.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time limit for looking up ages.
+const LAG_AGE_TIMEOUT: Duration = Duration::from_millis(500);
+/// Limits how many scrapes read logs at the same time.
+static SCRAPE_PERMITS: Semaphore = Semaphore::const_new(1);
+
+/// The rows of a scrape.
+#[derive(Debug, Default)]
+struct ScrapeRows {
+    rows: Vec<GroupProgress>,
+    name_bytes: usize,
+}
+
+impl ScrapeRows {
+    /// Adds as many rows of a page as fit. Returns how many it left out.
+    fn take(&mut self, page: Vec<GroupProgress>) -> usize {
+        let mut left_out = 0;
+        for row in page {
+            let topic = row.committed.as_ref().map_or(0, |committed| committed.topic.len());
+            let bytes = row.group.len() + topic;
+            if self.name_bytes + bytes > MAX_NAME_BYTES {
+                left_out += 1;
+                continue;
+            }
+            self.name_bytes += bytes;
+            self.rows.push(row);
+        }
+        left_out
+    }
+}
+
+/// Returns the current state of all groups that this broker coordinates.
+pub(super) async fn groups(broker: &Arc<Broker>) -> GroupsState {
+    let deadline = tokio::time::Instant::now() + COORDINATOR_TIMEOUT;
+    // Continues after a timeout, so that the next scrape finds the coordinators loaded.
+    let asked = Arc::clone(broker);
+    let loading = tokio::spawn(async move { asked.groups.all().await.missing });
+    if let Ok(Ok(Some(code))) = tokio::time::timeout_at(deadline, loading).await {
+        tracing::debug!(%code, "a coordinator cannot be loaded for a scrape");
+    }
+    let shards = broker.groups.loaded();
+    let mut state = GroupsState {
+        coordinators_left_out: expected_coordinators(broker).saturating_sub(shards.len()),
+        ..GroupsState::default()
+    };
+    let mut rows = ScrapeRows::default();
+    for shard in &shards {
+        let asking = async {
+            let mut behind = None;
+            loop {
+                let max_rows = PAGE_ROWS.min(MAX_ROWS.saturating_sub(rows.rows.len()));
+                let asked = GroupRequest::Progress { behind, max_rows };
+                let Answer::Progress(GroupProgressPage { rows: page, left }) =
+                    shard.ask(asked).await?
+                else {
+                    return Err(ErrorCode::UNKNOWN_SERVER_ERROR);
+                };
+                behind = page.last().cloned();
+                state.rows_left_out += rows.take(page);
+                if left == 0 || behind.is_none() {
+                    return Ok(left);
+                }
+            }
+        };
+        match tokio::time::timeout_at(deadline, asking).await {
+            Ok(Ok(left)) => state.rows_left_out += left,
+            Ok(Err(_)) | Err(_) => state.coordinators_left_out += 1,
+        }
+    }
+    let places = remote_partitions(broker, &rows.rows);
+    let asking = OffsetRanges::fetch(broker, places, IsolationLevel::ReadUncommitted);
+    let ranges = tokio::time::timeout(LEADER_TIMEOUT, asking).await.unwrap_or_default();
+    let Ok(turn) = SCRAPE_PERMITS.acquire().await else { return state };
+    let broker = Arc::clone(broker);
+    let measured = blocking::spawn(move || {
+        // This task keeps running after a timeout, so it must own the permit.
+        let _turn = turn;
+        add_group_states((&broker, &ranges), rows.rows, &mut state);
+        state
+    });
+    measured.await.unwrap_or_default()
+}
+
+/// Returns the number of group coordinators that this broker should run.
+fn expected_coordinators(broker: &Broker) -> usize {
+    let image = broker.metadata.image();
+    let topic = image.topic(broker.groups.topic());
+    let partitions = topic.into_iter().flat_map(|topic| topic.partitions());
+    partitions.filter(|(_, partition)| partition.leader == broker.node_id).count()
+}
+
+/// Returns the partitions in these rows that have no replica on this broker.
+fn remote_partitions(broker: &Broker, rows: &[GroupProgress]) -> BTreeSet<PartitionKey> {
+    let image = broker.metadata.image_owned();
+    let committed = rows.iter().filter_map(|row| row.committed.as_ref().map(committed));
+    let there = committed.filter(|one| one.is_there(&image) && one.find(broker).is_none());
+    there.map(|one| (one.topic, one.partition)).collect()
+}
+
+fn committed(position: &CommittedPosition) -> GroupOffset {
+    GroupOffset {
+        topic: position.topic.clone(),
+        topic_id: position.topic_id,
+        partition: position.partition,
+        offset: position.offset,
+    }
+}
+
+/// Groups the rows and adds the lag of each. Blocks.
+fn add_group_states(
+    (broker, ranges): (&Broker, &OffsetRanges),
+    rows: Vec<GroupProgress>,
+    state: &mut GroupsState,
+) {
+    let image = broker.metadata.image_owned();
+    let until = Instant::now() + LAG_AGE_TIMEOUT;
+    let mut groups: BTreeMap<Text, GroupState> = BTreeMap::new();
+    for row in rows {
+        let group = groups.entry(row.group.clone()).or_insert_with(|| GroupState {
+            group: row.group.to_string(),
+            ..GroupState::default()
+        });
+        (group.members, group.generation) = (row.members, row.generation);
+        let Some(committed) = row.committed.as_ref().map(committed) else { continue };
+        if !committed.is_there(&image) {
+            continue;
+        }
+        let Some(one) = partition_state((broker, ranges), committed, until) else {
+            state.rows_left_out += 1;
+            continue;
+        };
+        state.ages_left_out += usize::from(one.lag_seconds.is_none());
+        group.partitions.push(one);
+    }
+    state.groups = groups.into_values().collect();
+}
+
+/// Returns the state of a group in one partition, from the local log or from the leader, which does
+/// not report ages.
+fn partition_state(
+    (broker, ranges): (&Broker, &OffsetRanges),
+    committed: GroupOffset,
+    until: Instant,
+) -> Option<GroupPartitionState> {
+    let partition = committed.find(broker);
+    let place = (committed.topic, committed.partition);
+    let lag = match &partition {
+        Some(partition) => {
+            GroupLag::of(partition, committed.offset, IsolationLevel::ReadUncommitted)
+        }
+        None => ranges.lag(&place, committed.offset)?,
+    };
+    let age = match partition {
+        _ if lag.offsets() == 0 => Some(Duration::ZERO),
+        Some(partition) if Instant::now() < until => {
+            lag.age(&partition, broker.clock.now()).ok().flatten()
+        }
+        _ => None,
+    };
+    Some(GroupPartitionState {
+        topic: place.0.to_string(),
+        partition: place.1,
+        current_offset: committed.offset,
+        lag: lag.offsets(),
+        lag_seconds: age.map(|age| age.as_secs_f64()),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
+
+    use super::*;
+
+    fn row(group: &str) -> GroupProgress {
+        let committed = CommittedPosition {
+            topic: "topic".into(),
+            topic_id: Uuid::ZERO,
+            partition: PartitionIndex(0),
+            offset: Offset(0),
+        };
+        GroupProgress { group: group.into(), members: 0, generation: 0, committed: Some(committed) }
+    }
+
+    /// Long names must not inflate a scrape to gigabytes or crowd out other groups.
+    #[test]
+    fn long_names_leave_others_their_place() {
+        let mut rows = ScrapeRows::default();
+        let long = "x".repeat(32_000);
+        let left_out = rows.take(vec![row(&long); 100]);
+        assert!(left_out > 0 && left_out < 100, "{left_out}");
+        assert!(rows.name_bytes <= MAX_NAME_BYTES);
+        assert_eq!(rows.take(vec![row("g")]), 0, "a short name still fits");
+    }
+}

@@ -1,0 +1,178 @@
+//! Liveness, readiness and metrics of the node.
+
+use axum::Json;
+use axum::http::HeaderMap;
+use axum::http::header::{ACCEPT, CONTENT_TYPE};
+use axum::response::IntoResponse;
+use milena_cluster::reachability;
+use serde::Serialize;
+use tokio::sync::Semaphore;
+use utoipa::ToSchema;
+
+use crate::context::error::Failure;
+use crate::context::request_context::HttpRequestContext;
+use crate::context::request_limits;
+use crate::monitoring::node_state;
+use crate::monitoring::visible_metrics;
+use milena_broker::diagnosis::{ClusterHealthCheck, Finding, NodeObservations, OfflineStorage};
+use milena_broker::security::{AclOperation, AclResource, RequestedApi};
+use milena_broker::system::blocking;
+use milena_broker::telemetry::metrics::Metrics;
+use milena_broker::telemetry::scrape::ExpositionFormat;
+use milena_broker::telemetry::state::NodeState;
+
+/// Scrapes that may run at the same time. Each holds all metrics in memory.
+static SCRAPES: Semaphore = Semaphore::const_new(4);
+
+/// The liveness of the node.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct Health {
+    /// `alive`.
+    status: &'static str,
+}
+
+/// The readiness of the node.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct Ready {
+    /// `ready`.
+    status: &'static str,
+    /// Problems with the node's disks. With a full disk the node stays ready, but rejects records
+    /// that do not fit.
+    findings: Vec<Finding>,
+}
+
+impl HttpRequestContext {
+    /// Checks that the node is ready, and returns any problems with its disks.
+    ///
+    /// # Errors
+    /// The reason why the node is not ready.
+    async fn readiness(&self) -> Result<Vec<Finding>, String> {
+        let broker = &self.broker;
+        let is_broker = broker.config.process_roles.broker;
+        if let Some((path, cause)) = self.offline_storage().directories.first_key_value() {
+            return Err(format!(
+                "a data directory is offline: {path} ({cause}); fix the cause and restart the node"
+            ));
+        }
+        if !broker.readiness.is_ready() {
+            return Err("this node is not registered yet".to_owned());
+        }
+        if is_broker && !broker.metadata.image().is_live(broker.node_id) {
+            return Err("this broker is fenced; its log says why its heartbeats fail".to_owned());
+        }
+        if broker.readiness.is_cut_off()
+            || !is_broker && !broker.controller.quorum().has_leader_contact
+        {
+            return Err("this node knows no leader of the metadata quorum".to_owned());
+        }
+        let is_checked = reachability::is_checked(&broker.metadata.image(), broker.node_id);
+        if is_checked && !broker.readiness.is_reached().await {
+            return Err("no other broker reaches this one; check its advertised.listeners, name \
+                        resolution and firewalls"
+                .to_owned());
+        }
+        let mut examination = ClusterHealthCheck::default();
+        self.examine_disks(&mut examination);
+        Ok(examination.full_disks().into_iter().collect())
+    }
+
+    fn offline_storage(&self) -> OfflineStorage {
+        self.broker.replicas.storage_failures().into_iter().collect()
+    }
+
+    /// Examines this node's disks.
+    pub fn examine_disks(&self, examination: &mut ClusterHealthCheck) {
+        let noticed =
+            NodeObservations { offline_storage: self.offline_storage(), ..Default::default() };
+        examination.note_observations(self.broker.node_id, &noticed, |_| true);
+        for directory in self.broker.replicas.directories() {
+            if let Some(space) = directory.usage().space {
+                let path = directory.path().to_string_lossy();
+                examination.check_disk(self.broker.node_id, &path, space);
+            }
+        }
+    }
+}
+
+/// Checks whether the process is alive.
+#[utoipa::path(get, path = "/healthz", operation_id = "healthz", tag = "Node",
+    responses((status = 200, description = "Alive.", body = Health)))]
+pub async fn healthz() -> Json<Health> {
+    Json(Health { status: "alive" })
+}
+
+/// Checks whether the node is ready.
+///
+/// A node is ready if its log directories are online and it is in contact with the leader of the
+/// metadata quorum. A broker must also be registered, unfenced, and reachable by other brokers at
+/// its advertised address. Only callers who may describe the cluster see details.
+#[utoipa::path(get, path = "/readyz", operation_id = "readyz", tag = "Node",
+    responses((status = 200, description = "Ready.", body = Ready), Failure))]
+pub async fn readyz(call: HttpRequestContext) -> Result<Json<Ready>, Failure> {
+    let status = "ready";
+    match (call.readiness().await, call.may_see_state()) {
+        (Ok(findings), true) => Ok(Json(Ready { status, findings })),
+        (Ok(_), false) => Ok(Json(Ready { status, findings: Vec::new() })),
+        (Err(reason), true) => Err(Failure::not_ready(reason)),
+        (Err(_), false) => Err(Failure::not_ready("this node is not ready; log in to see why")),
+    }
+}
+
+/// The same as `/readyz`, at the path that Redpanda uses.
+#[utoipa::path(get, path = "/v1/status/ready", operation_id = "statusReady", tag = "Node",
+    responses((status = 200, description = "Ready.", body = Ready), Failure))]
+pub async fn status_ready(call: HttpRequestContext) -> Result<Json<Ready>, Failure> {
+    readyz(call).await
+}
+
+/// Returns the node's metrics.
+///
+/// Uses the Prometheus text format, or OpenMetrics if the `Accept` header requests it.
+#[utoipa::path(get, path = "/metrics", operation_id = "metrics", tag = "Node",
+    responses((status = 200, description = "The metrics.",
+        content((String = "text/plain"), (String = "application/openmetrics-text"))), Failure))]
+pub async fn metrics(
+    call: HttpRequestContext,
+    headers: HeaderMap,
+) -> Result<impl IntoResponse, Failure> {
+    page(call, &headers, "/metrics", Metrics::encode).await
+}
+
+/// Returns the metrics that dashboards and alerts for Redpanda expect.
+///
+/// Uses the same formats as `/metrics`.
+#[utoipa::path(get, path = "/public_metrics", operation_id = "publicMetrics", tag = "Node",
+    responses((status = 200, description = "The metrics.",
+        content((String = "text/plain"), (String = "application/openmetrics-text"))), Failure))]
+pub async fn public_metrics(
+    call: HttpRequestContext,
+    headers: HeaderMap,
+) -> Result<impl IntoResponse, Failure> {
+    page(call, &headers, "/public_metrics", Metrics::encode_for_redpanda).await
+}
+
+async fn page(
+    call: HttpRequestContext,
+    headers: &HeaderMap,
+    path: &'static str,
+    encode: fn(&Metrics, NodeState, ExpositionFormat) -> String,
+) -> Result<impl IntoResponse + use<>, Failure> {
+    call.check(RequestedApi::Http(path), (AclOperation::Describe, AclResource::Cluster))?;
+    let permit = request_limits::acquire(&SCRAPES, "scrapes").await?;
+    let state = node_state::of_node(&call.broker, call.kafka_address()).await;
+    // The header may be repeated.
+    let accepted = headers.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok());
+    let format = ExpositionFormat::accepted(&accepted.collect::<Vec<_>>().join(","));
+    // Encoding the metrics of many partitions and groups is slow.
+    let text = blocking::spawn(move || {
+        // This task keeps running if the client disconnects, so it must own the permit.
+        let _permit = permit;
+        let (page, view) = (encode(&call.broker.metrics, state, format), call.visibility());
+        if view.sees_all() {
+            return page;
+        }
+        visible_metrics::filter(&page, |name, value| view.sees_label(name, value))
+    });
+    let text = text.await.unwrap_or_default();
+    Ok(([(CONTENT_TYPE, format.content_type())], text))
+}

@@ -1,0 +1,173 @@
+//! The progress of reassignments: bytes copied, speed and remaining time.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures_util::future::join_all;
+use milena_broker::handlers::describe_log_dirs;
+use milena_broker::migration::{PartitionId, reassignment};
+use milena_client::admin::Reassignment;
+use milena_protocol::api::describe_log_dirs::{
+    DescribeLogDirsRequest, DescribeLogDirsRequestTopic,
+};
+use milena_protocol::ids::NodeId;
+
+use crate::context::forwarding::VersionedRequest;
+use crate::context::known_nodes::ReplicaSizes;
+use crate::context::request_context::HttpRequestContext;
+use crate::context::response_cache::PATIENCE;
+
+/// The maximum number of partitions whose progress is measured.
+const MAX_MEASURED: usize = 2_000;
+
+/// A partition that is being reassigned.
+#[derive(Debug)]
+pub struct MovingPartition {
+    /// The source and target replicas.
+    pub moved: Reassignment,
+    /// The in-sync replicas.
+    pub in_sync: Vec<NodeId>,
+    /// The copy progress; `None` if it was not measured or a node does not respond.
+    pub copied: Option<CopiedBytes>,
+}
+
+/// The progress of a copy.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct CopiedBytes {
+    /// The bytes copied so far.
+    pub done: i64,
+    /// The total bytes to copy.
+    pub all: i64,
+    /// Bytes per second; `None` before the second sample.
+    pub speed: Option<f64>,
+}
+
+impl CopiedBytes {
+    /// Returns the remaining time at the current speed.
+    pub fn time_left(&self) -> Option<Duration> {
+        let speed = self.speed.filter(|speed| *speed >= 1.0)?;
+        Some(Duration::from_secs_f64((self.all - self.done) as f64 / speed))
+    }
+
+    /// Returns the combined progress of two copies.
+    pub fn and(self, other: Self) -> Self {
+        let speed = match (self.speed, other.speed) {
+            (Some(one), Some(other)) => Some(one + other),
+            (one, other) => one.or(other),
+        };
+        Self { done: self.done + other.done, all: self.all + other.all, speed }
+    }
+}
+
+impl HttpRequestContext {
+    /// Returns the partitions being reassigned, with the copy progress of the first
+    /// [`MAX_MEASURED`].
+    pub async fn moving_partitions(&self) -> Vec<MovingPartition> {
+        let image = self.broker.metadata.image_owned();
+        let mut moving = Vec::new();
+        let mut leaders = Vec::new();
+        for topic in image.topics() {
+            let partitions = topic.partitions().filter(|(_, one)| one.is_reassigning());
+            for (index, one) in partitions {
+                leaders.push(one.leader);
+                moving.push(MovingPartition {
+                    moved: reassignment(topic.name(), index, one),
+                    in_sync: one.isr.clone(),
+                    copied: None,
+                });
+            }
+        }
+        let measured = || moving.iter().zip(&leaders).take(MAX_MEASURED);
+        let adding = measured().flat_map(|(one, _)| one.moved.adding.iter().copied());
+        let asked: BTreeSet<NodeId> =
+            adding.chain(leaders.iter().copied().take(MAX_MEASURED)).collect();
+        let sizes = self.replica_sizes(asked, measured().map(|(one, _)| &one.moved)).await;
+        let mut copied: BTreeMap<PartitionId, CopiedBytes> = BTreeMap::new();
+        let mut missing = BTreeMap::new();
+        for (one, leader) in measured() {
+            let moved = &one.moved;
+            let key = (moved.topic.as_str().into(), moved.partition);
+            let bytes = |id: NodeId| sizes.get(&id).and_then(|own| own.get(&key)).copied();
+            let is_known = |id: &NodeId| sizes.contains_key(id);
+            let (Some(size), true) = (bytes(*leader), moved.adding.iter().all(is_known)) else {
+                continue;
+            };
+            let all = size * moved.adding.len() as i64;
+            let left = moved.missing_bytes(*leader, |id| bytes(id).unwrap_or(0));
+            let place = (moved.topic.clone(), moved.partition);
+            missing.insert(place.clone(), left);
+            copied.insert(place, CopiedBytes { done: all - left, all, speed: None });
+        }
+        let speeds = self.nodes.speeds.update(&missing, Instant::now());
+        for one in &mut moving {
+            let place = (one.moved.topic.clone(), one.moved.partition);
+            let speed = speeds.get(&place).copied();
+            one.copied = copied.get(&place).map(|copied| CopiedBytes { speed, ..*copied });
+        }
+        moving
+    }
+
+    /// Fetches replica sizes from the given brokers, omitting brokers that do not respond.
+    async fn replica_sizes(
+        &self,
+        brokers: BTreeSet<NodeId>,
+        moving: impl Iterator<Item = &Reassignment>,
+    ) -> HashMap<NodeId, Arc<ReplicaSizes>> {
+        let mut topics: BTreeMap<&str, Vec<_>> = BTreeMap::new();
+        for one in moving {
+            topics.entry(&one.topic).or_default().push(one.partition);
+        }
+        let topics: Vec<DescribeLogDirsRequestTopic> = topics
+            .into_iter()
+            .map(|(topic, partitions)| DescribeLogDirsRequestTopic {
+                topic: topic.into(),
+                partitions,
+            })
+            .collect();
+        let asked = brokers.into_iter().filter(|id| *id != NodeId::NONE).map(async |node| {
+            let (at, topics) = (self.clone(), topics.clone());
+            let last = self.nodes.sizes.ask(node, PATIENCE, move || {
+                let (at, topics) = (at.clone(), topics.clone());
+                async move { at.sizes_at(node, topics).await }
+            });
+            let last = last.await;
+            Some((node, last.answer.filter(|_| last.silent_for.is_none())?))
+        });
+        join_all(asked).await.into_iter().flatten().collect()
+    }
+
+    async fn sizes_at(
+        &self,
+        node: NodeId,
+        topics: Vec<DescribeLogDirsRequestTopic>,
+    ) -> Option<ReplicaSizes> {
+        let request = DescribeLogDirsRequest { topics: Some(topics) };
+        let asked = VersionedRequest::newest(request);
+        let answer = self.query_unfiltered(node, asked, describe_log_dirs::handle).await.ok()?;
+        let topics = answer.results.into_iter().flat_map(|directory| directory.topics);
+        let replicas = topics.flat_map(|topic| {
+            let name = topic.name;
+            topic
+                .partitions
+                .into_iter()
+                .filter(|one| !one.is_future_key)
+                .map(move |one| ((name.clone(), one.partition_index), one.partition_size))
+        });
+        Some(replicas.collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_time_left_follows_from_the_speed() {
+        let copied = CopiedBytes { done: 600, all: 1_000, speed: Some(4.0) };
+        assert_eq!(copied.time_left(), Some(Duration::from_secs(100)));
+        let both = copied.and(CopiedBytes { done: 0, all: 100, speed: None });
+        assert_eq!((both.all - both.done, both.speed), (500, Some(4.0)));
+        assert_eq!(CopiedBytes { speed: Some(0.0), ..copied }.time_left(), None, "it stands still");
+    }
+}

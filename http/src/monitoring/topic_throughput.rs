@@ -1,0 +1,82 @@
+//! The throughput of topics, summed over all nodes.
+
+use std::collections::BTreeMap;
+
+use futures_util::future::join_all;
+use milena_broker::telemetry::observations::{TOPIC_HISTORY_KEY, TOPIC_RATES_KEY};
+use milena_broker::telemetry::topic_rates::TopicRate;
+use milena_protocol::ids::NodeId;
+use tokio::time::timeout;
+
+use crate::context::request_context::HttpRequestContext;
+use crate::context::response_cache::PATIENCE;
+
+/// The rates of topics, and the nodes missing from them.
+#[derive(Debug, Default)]
+pub struct ClusterRates {
+    /// The sum over all nodes that respond. Topics without traffic are omitted.
+    topics: BTreeMap<String, TopicRate>,
+    /// The nodes that did not respond.
+    pub silent: Vec<NodeId>,
+}
+
+impl ClusterRates {
+    /// Returns the rates of a topic.
+    pub fn of(&self, topic: &str) -> TopicRate {
+        self.topics.get(topic).copied().unwrap_or_default()
+    }
+}
+
+impl HttpRequestContext {
+    /// Returns the brokers that are not fenced.
+    pub fn live_brokers(&self) -> Vec<NodeId> {
+        let image = self.broker.metadata.image();
+        image.brokers().filter(|broker| !broker.fenced).map(|broker| broker.id).collect()
+    }
+
+    /// Returns the produce and fetch rates of each topic.
+    pub async fn topic_rates(&self) -> ClusterRates {
+        let nodes = self.live_brokers();
+        let answers = join_all(nodes.iter().map(|node| {
+            let (at, node) = (self.clone(), *node);
+            self.nodes.rates.ask(node, PATIENCE, move || {
+                let at = at.clone();
+                async move { at.observed(node, TOPIC_RATES_KEY).await }
+            })
+        }));
+        let mut rates = ClusterRates::default();
+        for (node, last) in nodes.iter().zip(answers.await) {
+            match last.answer.filter(|_| last.silent_for.is_none()) {
+                Some(own) => {
+                    for (topic, rate) in &*own {
+                        *rates.topics.entry(topic.clone()).or_default() += *rate;
+                    }
+                }
+                None => rates.silent.push(*node),
+            }
+        }
+        rates
+    }
+
+    /// Returns a topic's rates over the last few minutes, oldest sample first. Nodes that do not
+    /// respond are omitted.
+    pub async fn topic_history(&self, topic: &str) -> Vec<TopicRate> {
+        let key = format!("{TOPIC_HISTORY_KEY}{topic}");
+        let nodes = self.live_brokers();
+        let asked = nodes
+            .iter()
+            .map(|node| timeout(PATIENCE, self.observed::<Vec<TopicRate>>(*node, &key)));
+        let answers = join_all(asked).await.into_iter().filter_map(|answer| answer.ok().flatten());
+        let mut sum: Vec<TopicRate> = Vec::new();
+        // Nodes sample at different moments, so align the series at their latest samples.
+        for own in answers {
+            if own.len() > sum.len() {
+                let missing = own.len() - sum.len();
+                sum.splice(0..0, std::iter::repeat_n(TopicRate::default(), missing));
+            }
+            let skipped = sum.len() - own.len();
+            sum.iter_mut().skip(skipped).zip(own).for_each(|(sum, own)| *sum += own);
+        }
+        sum
+    }
+}

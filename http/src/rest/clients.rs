@@ -1,0 +1,94 @@
+//! The clients of the cluster, with what they report about themselves.
+
+use axum::Json;
+use futures_util::future::join_all;
+use milena_broker::handlers::visible_observations::{hide_in_client, hide_in_client_details};
+use milena_broker::security::{AclOperation, AclResource, RequestedApi};
+use milena_broker::telemetry::client_metrics::{
+    ClientDetails, ClientSummary, connected_clients, merge_details,
+};
+use milena_broker::telemetry::observations::{CLIENT_KEY, CLIENTS_KEY};
+use milena_protocol::ids::NodeId;
+use tokio::time::timeout;
+
+use crate::context::error::Failure;
+use crate::context::path::{ClientPath, ClusterPath, ClusterRequest};
+use crate::context::request_context::HttpRequestContext;
+use crate::context::resource::{List, encode_path_segment};
+use crate::context::response_cache::PATIENCE;
+
+/// The clients of all nodes that respond, and the nodes that do not.
+#[derive(Debug, Default)]
+pub struct ClusterClients {
+    /// The clients, those with the longest waits first.
+    pub clients: Vec<ClientSummary>,
+    /// The nodes that did not respond.
+    pub silent: Vec<NodeId>,
+}
+
+impl HttpRequestContext {
+    /// Returns the clients that are connected to any node.
+    pub async fn cluster_clients(&self) -> ClusterClients {
+        let nodes = self.live_brokers();
+        let answers = join_all(nodes.iter().map(|node| {
+            let (at, node) = (self.clone(), *node);
+            self.nodes.clients.ask(node, PATIENCE, move || {
+                let at = at.clone();
+                async move { at.observed(node, CLIENTS_KEY).await }
+            })
+        }));
+        let (mut known, mut silent) = (Vec::new(), Vec::new());
+        for (node, last) in nodes.iter().zip(answers.await) {
+            match last.answer.filter(|_| last.silent_for.is_none()) {
+                Some(clients) => known.push((*clients).clone()),
+                None => silent.push(*node),
+            }
+        }
+        let (mut clients, view) = (connected_clients(known), self.visibility());
+        clients.iter_mut().for_each(|client| hide_in_client(&view, client));
+        ClusterClients { clients, silent }
+    }
+
+    /// Returns all metrics of the clients with this client id or instance id.
+    async fn client_details(&self, client: &str) -> Vec<ClientDetails> {
+        let key = format!("{CLIENT_KEY}{client}");
+        let nodes = self.live_brokers();
+        let asked = nodes.iter().map(|node| timeout(PATIENCE, self.observed(*node, &key)));
+        let responses = join_all(asked).await.into_iter().filter_map(|it| it.ok().flatten());
+        let (mut details, view) = (merge_details(responses), self.visibility());
+        details.iter_mut().for_each(|client| hide_in_client_details(&view, client));
+        details
+    }
+}
+
+/// Lists the clients that are connected to any broker, those with the longest waits first.
+///
+/// Returns at most 2,000 clients. Kafka 3.7 and later, librdkafka 2.5 and later and some other
+/// clients report how long they wait, and for which broker.
+#[utoipa::path(get, path = "/v3/clusters/{cluster_id}/clients", operation_id = "listClients",
+    tag = "Clients", params(ClusterPath),
+    responses((status = 200, description = "The clients.", body = List<ClientSummary>), Failure))]
+pub async fn list(at: ClusterRequest<ClusterPath>) -> Result<Json<List<ClientSummary>>, Failure> {
+    let api = RequestedApi::Http("/v3/clusters/{cluster_id}/clients");
+    at.check(api, (AclOperation::Describe, AclResource::Cluster))?;
+    let clients = at.cluster_clients().await.clients;
+    Ok(Json(at.list("KafkaClientList", "/clients", clients)))
+}
+
+/// Returns the latest metrics that a client has sent.
+///
+/// Several clients may have the same client id.
+#[utoipa::path(get, path = "/v3/clusters/{cluster_id}/clients/{client}",
+    operation_id = "getClient", tag = "Clients", params(ClientPath),
+    responses((status = 200, description = "The clients.", body = List<ClientDetails>), Failure))]
+pub async fn one(at: ClusterRequest<ClientPath>) -> Result<Json<List<ClientDetails>>, Failure> {
+    let api = RequestedApi::Http("/v3/clusters/{cluster_id}/clients/{client}");
+    at.check(api, (AclOperation::Describe, AclResource::Cluster))?;
+    let client = &at.path.client;
+    let found = at.client_details(client).await;
+    if found.is_empty() {
+        return Err(Failure::not_found(format!("no client {client} has sent metrics")));
+    }
+    let path = format!("/clients/{}", encode_path_segment(client));
+    Ok(Json(at.list("KafkaClientList", &path, found)))
+}

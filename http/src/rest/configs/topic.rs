@@ -1,0 +1,139 @@
+//! Configurations of topics.
+
+use axum::Json;
+use axum::http::StatusCode;
+use axum::response::Response;
+use futures_util::stream::{self, StreamExt};
+use milena_protocol::api::create_topics::{CreateTopicsRequest, CreateTopicsTopic};
+use milena_protocol::api::describe_configs::DescribeConfigsConfig;
+
+use super::alter::{Alteration, Alterations, NewValue};
+use super::describe::Config;
+use super::owner::ConfigTarget;
+use crate::context::body::JsonBody;
+use crate::context::error::Failure;
+use crate::context::path::{ClusterPath, ClusterRequest, TopicConfigPath, TopicPath};
+use crate::context::request_context::HttpRequestContext;
+use crate::context::resource::List;
+use milena_broker::handlers::create_topics;
+use milena_broker::security::{AclOperation, AclResource};
+use milena_broker::system::entropy::new_uuid;
+
+fn topic(name: &str) -> ConfigTarget {
+    ConfigTarget::Topic(name.to_owned())
+}
+
+/// Lists the configurations of a topic.
+#[utoipa::path(get, path = "/v3/clusters/{cluster_id}/topics/{topic_name}/configs",
+    operation_id = "listTopicConfigs", tag = "Configs", params(TopicPath),
+    responses((status = 200, description = "Effective values.", body = List<Config>), Failure))]
+pub async fn list(at: ClusterRequest<TopicPath>) -> Result<Json<List<Config>>, Failure> {
+    let owner = topic(&at.path.topic_name);
+    Ok(Json(at.config_list(&owner).await?))
+}
+
+/// Changes configurations of a topic: all of them or none.
+#[utoipa::path(post, path = "/v3/clusters/{cluster_id}/topics/{topic_name}/configs:alter",
+    operation_id = "alterTopicConfigs", tag = "Configs", params(TopicPath),
+    request_body = Alterations,
+    responses((status = 204, description = "Changed."), Failure))]
+pub async fn alter(
+    at: ClusterRequest<TopicPath>,
+    JsonBody(changes): JsonBody<Alterations>,
+) -> Result<StatusCode, Failure> {
+    let owner = topic(&at.path.topic_name);
+    at.alter(&owner, changes).await
+}
+
+/// Describes a configuration of a topic.
+#[utoipa::path(get, path = "/v3/clusters/{cluster_id}/topics/{topic_name}/configs/{name}",
+    operation_id = "getTopicConfig", tag = "Configs", params(TopicConfigPath),
+    responses((status = 200, description = "The effective value.", body = Config), Failure))]
+pub async fn one(at: ClusterRequest<TopicConfigPath>) -> Result<Json<Config>, Failure> {
+    let owner = topic(&at.path.topic_name);
+    Ok(Json(at.config(&owner, &at.path.name).await?))
+}
+
+/// Sets a configuration of a topic.
+#[utoipa::path(put, path = "/v3/clusters/{cluster_id}/topics/{topic_name}/configs/{name}",
+    operation_id = "updateTopicConfig", tag = "Configs",
+    params(TopicConfigPath), request_body = NewValue,
+    responses((status = 204, description = "Set."), Failure))]
+pub async fn set(
+    at: ClusterRequest<TopicConfigPath>,
+    JsonBody(new): JsonBody<NewValue>,
+) -> Result<StatusCode, Failure> {
+    let owner = topic(&at.path.topic_name);
+    at.alter_one(&owner, Alteration::set(&at.path.name, new)).await
+}
+
+/// Resets a configuration of a topic to its default.
+#[utoipa::path(delete, path = "/v3/clusters/{cluster_id}/topics/{topic_name}/configs/{name}",
+    operation_id = "resetTopicConfig", tag = "Configs", params(TopicConfigPath),
+    responses((status = 204, description = "Reset."), Failure))]
+pub async fn reset(at: ClusterRequest<TopicConfigPath>) -> Result<StatusCode, Failure> {
+    let owner = topic(&at.path.topic_name);
+    at.alter_one(&owner, Alteration::delete(&at.path.name)).await
+}
+
+/// Lists the configurations of all topics.
+#[utoipa::path(get, path = "/v3/clusters/{cluster_id}/topics/-/configs",
+    operation_id = "listAllTopicsConfigs", tag = "Configs", params(ClusterPath),
+    responses((status = 200, description = "Effective values.", body = List<Config>), Failure))]
+pub async fn list_all(at: ClusterRequest<ClusterPath>) -> Response {
+    let names: Vec<_> = at.topics().await.into_iter().filter_map(|topic| topic.name).collect();
+    let list = at.list::<Config>("KafkaTopicConfigList", "/topics/-/configs", Vec::new());
+    let parts = stream::iter(names).then(move |name| {
+        let call = at.clone();
+        // Omit topics that have since been deleted or that the caller may not describe.
+        async move { call.configs(&topic(&name)).await.unwrap_or_default() }
+    });
+    list.into_streaming_response(parts)
+}
+
+/// Lists the configurations that a topic would have without overrides.
+#[utoipa::path(get, path = "/v3/clusters/{cluster_id}/topics/{topic_name}/default-configs",
+    operation_id = "listTopicDefaultConfigs", tag = "Configs", params(TopicPath),
+    responses((status = 200, description = "Defaults.", body = List<Config>), Failure))]
+pub async fn list_defaults(at: ClusterRequest<TopicPath>) -> Result<Json<List<Config>>, Failure> {
+    let owner = topic(&at.path.topic_name);
+    let exists = at.topic(&at.path.topic_name).await.is_ok();
+    // The defaults do not depend on the name, and validation rejects the name of an existing topic.
+    let name = if exists { new_uuid().to_string() } else { at.path.topic_name.clone() };
+    let described = default_configs(&at, &name).await?;
+    let data = described.into_iter().map(|config| Config::of(&at, &owner, config)).collect();
+    let path = format!("/topics/{}/default-configs", at.path.topic_name);
+    Ok(Json(at.list("KafkaTopicConfigList", &path, data)))
+}
+
+/// Returns the configurations that a new topic would get, using a validate-only CreateTopics
+/// request.
+async fn default_configs(
+    call: &HttpRequestContext,
+    name: &str,
+) -> Result<Vec<DescribeConfigsConfig>, Failure> {
+    let topic = CreateTopicsTopic {
+        name: name.into(),
+        num_partitions: -1,
+        replication_factor: -1,
+        ..Default::default()
+    };
+    let request = CreateTopicsRequest { topics: vec![topic], validate_only: true, timeout_ms: 0 };
+    let context = call.context::<CreateTopicsRequest>();
+    let response = create_topics::handle(call.broker.clone(), context, request).await;
+    let result = response.topics.into_iter().next();
+    let result = result.ok_or_else(|| Failure::not_found(format!("there is no topic {name}")))?;
+    let right = (AclOperation::Create, AclResource::Topic(name));
+    call.check_answer(result.error_code, result.error_message.as_ref(), right)?;
+    let configs = result.configs.unwrap_or_default().into_iter();
+    Ok(configs
+        .map(|config| DescribeConfigsConfig {
+            name: config.name,
+            value: config.value,
+            read_only: config.read_only,
+            config_source: config.config_source,
+            is_sensitive: config.is_sensitive,
+            ..Default::default()
+        })
+        .collect())
+}

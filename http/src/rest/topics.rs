@@ -1,0 +1,359 @@
+//! Topics: list, create, describe, grow and delete.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use axum::Json;
+use axum::extract::Query;
+use axum::extract::rejection::QueryRejection;
+use axum::http::StatusCode;
+use axum::http::header::LOCATION;
+use axum::response::{IntoResponse, Response};
+use milena_cluster::metadata::image::MetadataImage;
+use milena_protocol::api::create_partitions::{CreatePartitionsRequest, CreatePartitionsTopic};
+use milena_protocol::api::create_topics::{
+    CreateTopicsConfig, CreateTopicsReplicaAssignment, CreateTopicsRequest, CreateTopicsTopic,
+    CreateTopicsTopicResult,
+};
+use milena_protocol::api::delete_topics::{DeleteTopicsRequest, DeleteTopicsTopic};
+use milena_protocol::api::metadata::MetadataTopic;
+use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
+use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
+use utoipa::{IntoParams, ToSchema};
+
+use crate::context::body::JsonBody;
+use crate::context::error::Failure;
+use crate::context::path::{ClusterPath, ClusterRequest, TopicPath};
+use crate::context::request_context::HttpRequestContext;
+use crate::context::resource::{List, Relationship, ResourceMetadata};
+use milena_broker::handlers::{create_partitions, create_topics, delete_topics};
+use milena_broker::security::{AclOperation, AclResource};
+
+/// The timeout for an administrative request, in milliseconds.
+const TIMEOUT_MS: i32 = 30_000;
+
+/// How long to wait for a change by the active controller to reach this node.
+const LEARNING_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The metadata of a topic.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct Topic {
+    kind: &'static str,
+    metadata: ResourceMetadata,
+    cluster_id: String,
+    topic_name: String,
+    /// Whether it is an internal Kafka topic.
+    is_internal: bool,
+    /// The number of replicas of its first partition.
+    replication_factor: usize,
+    partitions_count: usize,
+    partitions: Relationship,
+    configs: Relationship,
+    partition_reassignments: Relationship,
+    /// The operations that the caller is authorized to perform on it, if requested.
+    authorized_operations: Vec<&'static str>,
+}
+
+/// The names of operations, by their number in the protocol.
+const OPERATIONS: [(u32, &str); 8] = [
+    (3, "READ"),
+    (4, "WRITE"),
+    (5, "CREATE"),
+    (6, "DELETE"),
+    (7, "ALTER"),
+    (8, "DESCRIBE"),
+    (10, "DESCRIBE_CONFIGS"),
+    (11, "ALTER_CONFIGS"),
+];
+
+/// What to include in the description of topics.
+#[derive(Debug, Default, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct TopicQuery {
+    /// Whether to include the operations that the caller is authorized to perform.
+    #[serde(default, alias = "includeAuthorizedOperations")]
+    include_authorized_operations: bool,
+}
+
+impl Topic {
+    fn of(call: &HttpRequestContext, topic: &MetadataTopic, shown: &TopicQuery) -> Self {
+        let name = topic.name.as_deref().unwrap_or_default();
+        let replicas = topic.partitions.first().map_or(0, |first| first.replica_nodes.len());
+        let operations =
+            if shown.include_authorized_operations { topic.topic_authorized_operations } else { 0 };
+        Self {
+            authorized_operations: OPERATIONS
+                .iter()
+                .filter(|(bit, _)| operations & (1 << bit) != 0)
+                .map(|(_, name)| *name)
+                .collect(),
+            ..Self::new(call, name, topic.partitions.len(), replicas, topic.is_internal)
+        }
+    }
+
+    /// Builds a topic from a CreateTopics result, which may come from a validate-only request.
+    fn from_validation(call: &HttpRequestContext, result: &CreateTopicsTopicResult) -> Self {
+        let partitions = usize::try_from(result.num_partitions).unwrap_or(0);
+        let replicas = usize::try_from(result.replication_factor).unwrap_or(0);
+        Self::new(call, &result.name, partitions, replicas, false)
+    }
+
+    fn new(
+        call: &HttpRequestContext,
+        name: &str,
+        partitions_count: usize,
+        replication_factor: usize,
+        is_internal: bool,
+    ) -> Self {
+        let path = format!("/topics/{name}");
+        Self {
+            kind: "KafkaTopic",
+            metadata: call.resource(&path, &format!("/topic={name}")),
+            cluster_id: call.broker.cluster_id.to_string(),
+            topic_name: name.to_owned(),
+            is_internal,
+            replication_factor,
+            partitions_count,
+            partitions: call.link(&format!("{path}/partitions")),
+            configs: call.link(&format!("{path}/configs")),
+            partition_reassignments: call.link(&format!("{path}/partitions/-/reassignment")),
+            authorized_operations: Vec::new(),
+        }
+    }
+}
+
+impl HttpRequestContext {
+    /// Waits until this node's metadata shows the topic with at least `partitions` partitions. The
+    /// active controller that made the change may be another node.
+    async fn until_known(&self, topic: &str, partitions: i32) {
+        let has_them = |image: &MetadataImage| {
+            image.topic(topic).is_some_and(|topic| topic.partition_count() >= partitions)
+        };
+        let known = self.broker.metadata.until(has_them);
+        // On timeout, the topic is described from the metadata that this node has.
+        let _ = timeout(LEARNING_TIMEOUT, known).await;
+    }
+
+    /// Creates a topic and waits until it appears in this node's metadata.
+    ///
+    /// # Errors
+    /// If the topic cannot be created.
+    pub async fn create_topic(&self, new: NewTopic) -> Result<CreateTopicsTopicResult, Failure> {
+        let request = new.into_request()?;
+        let validate_only = request.validate_only;
+        let context = self.context::<CreateTopicsRequest>();
+        let response = create_topics::handle(self.broker.clone(), context, request).await;
+        let result = response.topics.into_iter().next();
+        let result = result.ok_or_else(|| Failure::bad_request("no topic was created"))?;
+        let right = (AclOperation::Create, AclResource::Topic(&result.name));
+        self.check_answer(result.error_code, result.error_message.as_ref(), right)?;
+        if !validate_only {
+            self.until_known(&result.name, result.num_partitions).await;
+        }
+        Ok(result)
+    }
+
+    /// Deletes a topic.
+    ///
+    /// # Errors
+    /// If the topic cannot be deleted.
+    pub async fn delete_topic(&self, name: &str) -> Result<(), Failure> {
+        let request = DeleteTopicsRequest {
+            topics: vec![DeleteTopicsTopic { name: Some(name.into()), topic_id: Uuid::ZERO }],
+            timeout_ms: TIMEOUT_MS,
+            ..Default::default()
+        };
+        let context = self.context::<DeleteTopicsRequest>();
+        let response = delete_topics::handle(self.broker.clone(), context, request).await;
+        let right = (AclOperation::Delete, AclResource::Topic(name));
+        for result in &response.responses {
+            self.check_answer(result.error_code, result.error_message.as_ref(), right)?;
+        }
+        Ok(())
+    }
+
+    /// Adds partitions to a topic and waits until they appear in this node's metadata.
+    ///
+    /// # Errors
+    /// If the partitions cannot be added.
+    pub async fn grow_topic(&self, name: &str, growth: &Growth) -> Result<(), Failure> {
+        let request = CreatePartitionsRequest {
+            topics: vec![CreatePartitionsTopic {
+                name: name.into(),
+                count: growth.partitions_count,
+                assignments: None,
+            }],
+            timeout_ms: TIMEOUT_MS,
+            validate_only: growth.validate_only,
+        };
+        let context = self.context::<CreatePartitionsRequest>();
+        let response = create_partitions::handle(self.broker.clone(), context, request).await;
+        let right = (AclOperation::Alter, AclResource::Topic(name));
+        for result in &response.results {
+            self.check_answer(result.error_code, result.error_message.as_ref(), right)?;
+        }
+        if !growth.validate_only {
+            self.until_known(name, growth.partitions_count).await;
+        }
+        Ok(())
+    }
+}
+
+/// A topic to create.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NewTopic {
+    /// The topic name.
+    #[schema(example = "orders")]
+    topic_name: String,
+    /// The number of partitions; `num.partitions` by default.
+    partitions_count: Option<i32>,
+    /// The replication factor; `default.replication.factor` by default.
+    replication_factor: Option<i16>,
+    /// The replicas of each partition, the preferred leader first. Use this instead of
+    /// `partitions_count` and `replication_factor`.
+    #[serde(default)]
+    replicas_assignments: BTreeMap<String, Vec<i32>>,
+    /// Configurations that differ from the defaults.
+    #[serde(default)]
+    configs: Vec<NewConfig>,
+    /// Validate the request without creating the topic.
+    #[serde(default)]
+    validate_only: bool,
+}
+
+/// A configuration of a new topic.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NewConfig {
+    /// The name of the configuration.
+    #[schema(example = "retention.ms")]
+    name: String,
+    /// The value of the configuration.
+    #[schema(example = "86400000")]
+    value: Option<String>,
+}
+
+impl NewTopic {
+    fn into_request(self) -> Result<CreateTopicsRequest, Failure> {
+        let assignments = self
+            .replicas_assignments
+            .into_iter()
+            .map(|(index, replicas)| {
+                let index = index.parse().map_err(|_| {
+                    Failure::bad_request(format!("{index} is not a partition number"))
+                })?;
+                Ok(CreateTopicsReplicaAssignment {
+                    partition_index: PartitionIndex(index),
+                    broker_ids: replicas.into_iter().map(NodeId).collect(),
+                })
+            })
+            .collect::<Result<Vec<_>, Failure>>()?;
+        let configs = self.configs.into_iter().map(|config| CreateTopicsConfig {
+            name: config.name.into(),
+            value: config.value.map(Into::into),
+        });
+        let topic = CreateTopicsTopic {
+            name: self.topic_name.into(),
+            num_partitions: self.partitions_count.unwrap_or(-1),
+            replication_factor: self.replication_factor.unwrap_or(-1),
+            assignments,
+            configs: configs.collect(),
+        };
+        let validate_only = self.validate_only;
+        Ok(CreateTopicsRequest { topics: vec![topic], timeout_ms: TIMEOUT_MS, validate_only })
+    }
+}
+
+/// Lists the topics that the caller may describe.
+#[utoipa::path(get, path = "/v3/clusters/{cluster_id}/topics", operation_id = "listTopics",
+    tag = "Topics", params(ClusterPath, TopicQuery),
+    responses((status = 200, description = "The topics.", body = List<Topic>), Failure))]
+pub async fn list(
+    at: ClusterRequest<ClusterPath>,
+    query: Result<Query<TopicQuery>, QueryRejection>,
+) -> Result<Json<List<Topic>>, Failure> {
+    let Query(shown) = query.map_err(Failure::bad_query)?;
+    let data = at.topics().await.iter().map(|topic| Topic::of(&at, topic, &shown)).collect();
+    Ok(Json(at.list("KafkaTopicList", "/topics", data)))
+}
+
+/// Creates a topic.
+///
+/// When the response arrives, the partitions have leaders and can be written to.
+#[utoipa::path(post, path = "/v3/clusters/{cluster_id}/topics", operation_id = "createTopic",
+    tag = "Topics", params(ClusterPath), request_body = NewTopic,
+    responses(
+        (status = 201, description = "The topic.", body = Topic,
+            headers(("Location" = String, description = "Its address."))),
+        (status = 200, description = "The topic, if `validate_only` is set.", body = Topic),
+        Failure,
+    ))]
+pub async fn create(
+    at: ClusterRequest<ClusterPath>,
+    JsonBody(new): JsonBody<NewTopic>,
+) -> Result<Response, Failure> {
+    let validate_only = new.validate_only;
+    let result = at.create_topic(new).await?;
+    if validate_only {
+        return Ok(Json(Topic::from_validation(&at, &result)).into_response());
+    }
+    let topic = match at.topic(&result.name).await {
+        Ok(topic) => Topic::of(&at, &topic, &TopicQuery::default()),
+        // Users may create topics that they may not describe.
+        Err(_) => Topic::from_validation(&at, &result),
+    };
+    let location = at.url(&format!("/topics/{}", result.name));
+    Ok((StatusCode::CREATED, [(LOCATION, location)], Json(topic)).into_response())
+}
+
+/// Describes a topic.
+#[utoipa::path(get, path = "/v3/clusters/{cluster_id}/topics/{topic_name}",
+    operation_id = "getTopic", tag = "Topics", params(TopicPath, TopicQuery),
+    responses((status = 200, description = "The topic.", body = Topic), Failure))]
+pub async fn one(
+    at: ClusterRequest<TopicPath>,
+    query: Result<Query<TopicQuery>, QueryRejection>,
+) -> Result<Json<Topic>, Failure> {
+    let Query(shown) = query.map_err(Failure::bad_query)?;
+    let topic = at.topic(&at.path.topic_name).await?;
+    Ok(Json(Topic::of(&at, &topic, &shown)))
+}
+
+/// Deletes a topic with all its records.
+#[utoipa::path(delete, path = "/v3/clusters/{cluster_id}/topics/{topic_name}",
+    operation_id = "deleteTopic", tag = "Topics", params(TopicPath),
+    responses((status = 204, description = "Deleted."), Failure))]
+pub async fn delete(at: ClusterRequest<TopicPath>) -> Result<StatusCode, Failure> {
+    at.delete_topic(&at.path.topic_name).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// An increase of a topic's partition count.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Growth {
+    /// The new number of partitions; must be larger than the current one.
+    #[schema(example = 4)]
+    pub partitions_count: i32,
+    /// Validate the change without applying it.
+    #[serde(default)]
+    pub validate_only: bool,
+}
+
+/// Adds partitions to a topic.
+///
+/// Keys may map to different partitions afterwards.
+#[utoipa::path(patch, path = "/v3/clusters/{cluster_id}/topics/{topic_name}",
+    operation_id = "growTopic", tag = "Topics", params(TopicPath), request_body = Growth,
+    responses((status = 200, description = "The topic.", body = Topic), Failure))]
+pub async fn grow(
+    at: ClusterRequest<TopicPath>,
+    JsonBody(growth): JsonBody<Growth>,
+) -> Result<Json<Topic>, Failure> {
+    let name = at.path.topic_name.as_str();
+    at.grow_topic(name, &growth).await?;
+    let topic = at.topic(name).await?;
+    Ok(Json(Topic::of(&at, &topic, &TopicQuery::default())))
+}

@@ -1,0 +1,207 @@
+//! Authenticates each request: by password (Basic), by an identity provider's token (Bearer), or by
+//! client certificate (mTLS).
+//!
+//! The users are the same as for the Kafka protocol: PLAIN users from the configuration and SCRAM
+//! users from the metadata. As in that protocol, the response to a failed authentication is
+//! delayed.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::{Request, State};
+use axum::http::header::{AUTHORIZATION, RETRY_AFTER, WWW_AUTHENTICATE};
+use axum::http::{HeaderMap, HeaderValue, StatusCode};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use milena_auth::basic::BasicLogin;
+use milena_auth::sasl::SaslError;
+use milena_cluster::configs::broker_keys;
+use tokio::time::Instant;
+
+use crate::context::connection::{Caller, ClientConnection, LISTENER};
+use crate::context::error::Failure;
+use crate::server::claimed_identity::Claim;
+use crate::server::passwords::PasswordCheck;
+use crate::server::revocation;
+use milena_broker::broker::Broker;
+use milena_broker::network::refused_clients::RejectedClients;
+use milena_broker::security::authentication_guard::THROTTLED;
+use milena_broker::security::token_verifier::TokenVerifier;
+use milena_broker::security::{Credential, Principal, Sessions};
+
+/// Served without authentication, ignoring any credentials. Otherwise a supervisor would restart a
+/// healthy node after a password change.
+const LIVENESS: &str = "/healthz";
+/// Also served without authentication, but then without details.
+const READINESS: [&str; 2] = ["/readyz", "/v1/status/ready"];
+
+/// The authentication schemes offered in the `WWW-Authenticate` header.
+const BY_PASSWORD: &str = r#"Basic realm="Milena", charset="UTF-8""#;
+const BY_PASSWORD_OR_TOKEN: &str =
+    r#"Basic realm="Milena", charset="UTF-8", Bearer realm="Milena""#;
+
+/// The reason why authentication failed.
+#[derive(Debug, thiserror::Error)]
+enum LoginRefusal {
+    /// The header is repeated or is not text.
+    #[error("the header Authorization is there twice, or is no text")]
+    Header,
+    /// The client used an unsupported authentication scheme.
+    #[error(
+        "the header Authorization needs Basic with user and password or, where OAUTHBEARER is \
+         enabled, Bearer with a token"
+    )]
+    Scheme,
+    /// The password or token is wrong or malformed.
+    #[error(transparent)]
+    Credentials(SaslError),
+}
+
+/// The user of a request.
+#[derive(Debug)]
+struct RequestUser {
+    principal: Principal,
+    /// The credential whose revocation ends the request. A certificate's ends the connection.
+    credential: Option<Credential>,
+}
+
+impl From<Principal> for RequestUser {
+    fn from(principal: Principal) -> Self {
+        Self { principal, credential: None }
+    }
+}
+
+/// The authenticator for HTTP requests.
+pub struct Logins {
+    broker: Arc<Broker>,
+    passwords: PasswordCheck,
+    tokens: Vec<Arc<TokenVerifier>>,
+    sessions: Arc<Sessions>,
+    pause_after_failure: Duration,
+    /// Clients that failed to authenticate, by address. Each is logged at most once a minute.
+    refused: RejectedClients,
+}
+
+impl Logins {
+    /// Creates the authenticator of a node.
+    #[must_use]
+    pub fn new(broker: &Arc<Broker>) -> Self {
+        let pause = broker_keys::CONNECTION_FAILED_AUTHENTICATION_DELAY_MS;
+        Self {
+            broker: broker.clone(),
+            passwords: PasswordCheck::new(broker),
+            tokens: broker.config.http_tokens(),
+            sessions: broker.users.clone(),
+            pause_after_failure: broker.config.get(pause),
+            refused: RejectedClients::default(),
+        }
+    }
+
+    /// Authenticates the credentials in an `Authorization` header.
+    async fn user(&self, header: &HeaderValue) -> Result<RequestUser, LoginRefusal> {
+        let text = header.to_str().map_err(|_| LoginRefusal::Header)?;
+        let (scheme, credentials) = text.split_once(' ').unwrap_or((text, ""));
+        let user = if scheme.eq_ignore_ascii_case("basic") {
+            self.owner_of_password(credentials).await
+        } else if scheme.eq_ignore_ascii_case("bearer") && !self.tokens.is_empty() {
+            self.owner_of_token(credentials.trim()).await
+        } else {
+            return Err(LoginRefusal::Scheme);
+        };
+        user.map_err(LoginRefusal::Credentials)
+    }
+
+    async fn owner_of_password(&self, credentials: &str) -> Result<RequestUser, SaslError> {
+        let login = BasicLogin::read(credentials)?;
+        let principal = Principal::user(login.user());
+        Ok(RequestUser { principal, credential: self.passwords.check(login).await? })
+    }
+
+    /// Tries every verifier, since each client listener may accept tokens from a different identity
+    /// provider.
+    async fn owner_of_token(&self, token: &str) -> Result<RequestUser, SaslError> {
+        let checked = TokenVerifier::check_with_any(&self.tokens, token).await;
+        let (verifier, owner) =
+            checked.ok_or(SaslError::InvalidCredentials)?.map_err(SaslError::InvalidToken)?;
+        let credential = Some(verifier.credential(&owner));
+        Ok(RequestUser { principal: Principal::user(&owner.name), credential })
+    }
+
+    /// Builds the 401 response for a client that must authenticate or failed to.
+    fn authentication_challenge(&self, message: String) -> Response {
+        let ways = if self.tokens.is_empty() { BY_PASSWORD } else { BY_PASSWORD_OR_TOKEN };
+        let mut answer = Failure::plain(StatusCode::UNAUTHORIZED, message).into_response();
+        answer.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static(ways));
+        answer
+    }
+
+    /// Authenticates a request by its header, or else by the connection's client certificate.
+    async fn log_in(
+        &self,
+        client: &ClientConnection,
+        headers: &mut HeaderMap,
+    ) -> Result<Option<RequestUser>, LoginRefusal> {
+        let is_repeated = headers.get_all(AUTHORIZATION).iter().count() > 1;
+        // Remove the header, so that no later code can display or log it.
+        match headers.remove(AUTHORIZATION) {
+            Some(_) if is_repeated => Err(LoginRefusal::Header),
+            Some(header) => self.user(&header).await.map(Some),
+            None => Ok(client.certificate_owner.clone().map(RequestUser::from)),
+        }
+    }
+}
+
+/// Adds the [`Caller`] to a request, or rejects the request.
+pub async fn check(
+    State(logins): State<Arc<Logins>>,
+    mut request: Request,
+    next: Next,
+) -> Response {
+    let began_at = Instant::now();
+    let Some(client) = request.extensions().get::<Arc<ClientConnection>>().cloned() else {
+        return Failure::without_connection().into_response();
+    };
+    if request.uri().path() == LIVENESS {
+        request.headers_mut().remove(AUTHORIZATION);
+        return next.run(request).await;
+    }
+    let guard = logins.broker.guard(LISTENER, client.ends.remote.ip());
+    let claim = Claim::of(request.headers());
+    let permit = match &claim.user {
+        Some(user) => match guard.permit(claim.mechanism, user).await {
+            Some(permit) => Some(permit),
+            None => return ([(RETRY_AFTER, "5")], Failure::throttled(THROTTLED)).into_response(),
+        },
+        None => None,
+    };
+    let user = match logins.log_in(&client, request.headers_mut()).await {
+        Ok(user) => user,
+        Err(LoginRefusal::Credentials(SaslError::InvalidCredentials))
+            if !logins.passwords.knows_users() =>
+        {
+            let message = "this node has just started and does not know its users yet; try again";
+            return Failure::not_ready(message).into_response();
+        }
+        Err(refusal) => {
+            drop(permit);
+            guard.failed(claim.mechanism, claim.user.as_deref(), &refusal);
+            logins.refused.log(client.ends.remote, LISTENER, &refusal);
+            // Measure the delay from the start, so that it does not reveal how long the check took.
+            tokio::time::sleep_until(began_at + logins.pause_after_failure).await;
+            return logins.authentication_challenge(format!("the log-in failed: {refusal}"));
+        }
+    };
+    if let Some(permit) = permit {
+        permit.succeeded();
+    }
+    let is_admitted = user.is_some() || !client.requires_login;
+    if !is_admitted && !READINESS.contains(&request.uri().path()) {
+        let message = "log in with a user and a password, as curl does with -u USER";
+        return logins.authentication_challenge(message.to_owned());
+    }
+    let RequestUser { principal, credential } =
+        user.unwrap_or_else(|| Principal::anonymous().into());
+    request.extensions_mut().insert(Caller { principal, is_admitted });
+    let response = revocation::while_valid(logins.sessions.open(credential), next.run(request));
+    response.await.unwrap_or_else(|end| logins.authentication_challenge(end.to_string()))
+}

@@ -1,0 +1,289 @@
+//! The HTTP listener, with its limits on connections and idle time.
+
+use std::collections::HashMap;
+use std::convert::Infallible;
+use std::io;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::extract::Request;
+use axum::http::StatusCode;
+use axum::response::IntoResponse;
+use hyper::body::Incoming;
+use hyper::server::conn::http1;
+use hyper::service::{Service, service_fn};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::service::TowerToHyperService;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{Notify, watch};
+use tokio::time::timeout;
+
+use crate::context::connection::{ClientConnection, LISTENER, SocketEndpoints};
+use crate::context::error::Failure;
+use crate::monitoring::history::{self, History};
+use crate::monitoring::otlp_metrics;
+use crate::server::authentication::Logins;
+use crate::server::routes;
+use crate::server::tls::{self, HttpStream, OpenError, OpenStream};
+use milena_broker::broker::Broker;
+use milena_broker::config::{HttpListener, ListenerSecurity};
+use milena_broker::limits::connection_quotas::{
+    ConnectionCap, ConnectionLimits, ConnectionPermit, ConnectionPriority, ConnectionQuotas,
+};
+use milena_broker::limits::response_budget::EVICTED;
+use milena_broker::network::admission::is_disconnect;
+use milena_broker::network::refused_clients::RejectedClients;
+use milena_broker::node::Node;
+use milena_broker::security::Sessions;
+use milena_broker::system::descriptors::{self, DescriptorAllocation};
+use milena_broker::system::log_suppressor::LogSuppressor;
+
+/// The timeout for the TLS handshake.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The timeout for receiving a request head, counted from the end of the previous response.
+const HEAD_TIMEOUT: Duration = Duration::from_secs(60);
+/// The size of a connection's read buffer in bytes, which also limits the size of a request head.
+const BUFFER_BYTES: usize = 64 << 10;
+/// The timeout for the last response on a connection that is evicted for a new client.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long to pause after accepting a connection fails.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
+
+/// State shared by all connections of a listener.
+struct ListenerContext {
+    listener: HttpListener,
+    security: ListenerSecurity,
+    sessions: Arc<Sessions>,
+    broker: Arc<Broker>,
+    /// Rejected clients, by address. Each is logged at most once a minute.
+    refused: RejectedClients,
+}
+
+/// Serves HTTP on the node's `http.listeners`, until the current runtime shuts down.
+pub fn serve(node: &mut Node) {
+    let logins = Arc::new(Logins::new(node.broker()));
+    tokio::spawn(otlp_metrics::export(node.broker().clone()));
+    let history = Arc::new(History::default());
+    // This runs even without an HTTP listener, because other nodes and the command line query its
+    // observations.
+    tokio::spawn(history::record(node.broker().clone(), history.clone()));
+    for bound in node.take_http_listeners() {
+        let (broker, logins) = (node.broker().clone(), logins.clone());
+        let history = history.clone();
+        let context = ListenerContext {
+            listener: bound.listener,
+            security: broker.config.http_security.clone(),
+            sessions: broker.users.clone(),
+            broker: broker.clone(),
+            refused: RejectedClients::default(),
+        };
+        tokio::spawn(async move {
+            if let Err(error) = accept(broker, (logins, history), context, bound.socket).await {
+                tracing::error!(%error, "the HTTP listener has stopped");
+            }
+        });
+    }
+}
+
+async fn accept(
+    broker: Arc<Broker>,
+    (logins, history): (Arc<Logins>, Arc<History>),
+    context: ListenerContext,
+    listener: std::net::TcpListener,
+) -> io::Result<()> {
+    // Built for the first connection: it takes milliseconds that would delay the start.
+    let mut router = None;
+    let listener = TcpListener::from_std(listener)?;
+    let name: Arc<str> = LISTENER.into();
+    let quotas = ConnectionQuotas::new(limits());
+    let mut failures = LogSuppressor::default();
+    let context = Arc::new(context);
+    loop {
+        match listener.accept().await {
+            Ok((stream, remote)) => {
+                // At the connection limit, the connection that has been idle longest is evicted for
+                // this one.
+                let Ok(place) = quotas.enter(&name, remote.ip(), false).await else { continue };
+                let router = router
+                    .get_or_insert_with(|| {
+                        routes::router(broker.clone(), logins.clone(), history.clone())
+                    })
+                    .clone();
+                let context = context.clone();
+                tokio::spawn(async move { context.serve(router, stream, place).await });
+            }
+            Err(error) => {
+                if failures.is_news() {
+                    tracing::warn!(%error, "cannot accept HTTP connections");
+                }
+                if descriptors::are_exhausted(&error) {
+                    quotas.close_one();
+                }
+                tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
+            }
+        }
+    }
+}
+
+fn limits() -> ConnectionLimits {
+    let count = DescriptorAllocation::with_logs(0).http;
+    ConnectionLimits {
+        all: ConnectionCap { count, ..ConnectionCap::UNLIMITED },
+        count_is_set_by: "the process's limit of open files (ulimit -n)",
+        by_listener: HashMap::new(),
+        per_address: usize::MAX,
+        by_address: HashMap::new(),
+    }
+}
+
+impl ListenerContext {
+    /// Serves a connection, after the TLS handshake if the listener requires one.
+    async fn serve(&self, router: Router, stream: TcpStream, place: ConnectionPermit) {
+        let (Ok(()), Ok(ends)) = (stream.set_nodelay(true), SocketEndpoints::of(&stream)) else {
+            // The client has already disconnected.
+            return;
+        };
+        let Some(opened) = self.open(stream, &place).await else { return };
+        let (failure, stream) = match opened {
+            Ok(OpenStream { stream, certificate_owner, credential }) => {
+                let evicted = Arc::new(Notify::new());
+                let connection = ClientConnection {
+                    ends,
+                    is_encrypted: self.listener.is_encrypted,
+                    requires_login: self.listener.requires_login,
+                    certificate_owner,
+                    evicted: evicted.clone(),
+                };
+                let session = self.sessions.open(credential);
+                let mut watch = session.as_ref().map(|it| it.watch()).unwrap_or_default();
+                tokio::select! {
+                    biased;
+                    end = watch.ended() => tracing::debug!(%ends, "HTTP connection closed: {end}"),
+                    () = evicted.notified() => self.refused.log(ends.remote, LISTENER, &EVICTED),
+                    () = self.answer(router, stream, connection, place) => {}
+                }
+                return;
+            }
+            Err(OpenError::Closed) => return,
+            Err(error) => {
+                self.refused.log(ends.remote, LISTENER, &error);
+                let guard = self.broker.guard(LISTENER, ends.remote.ip());
+                match &error {
+                    OpenError::NoPrincipal(_, subject) => {
+                        guard.failed("TLS", Some(subject), &error)
+                    }
+                    OpenError::Failed(cause) if !is_disconnect(cause) => {
+                        guard.failed("TLS", None, &error);
+                    }
+                    _ => {}
+                }
+                let message = error.to_string();
+                match error {
+                    OpenError::WithoutTls(stream) => (Failure::bad_request(message), stream),
+                    OpenError::NoPrincipal(stream, _) => {
+                        (Failure::plain(StatusCode::FORBIDDEN, message), stream)
+                    }
+                    OpenError::Closed | OpenError::Failed(_) => return,
+                }
+            }
+        };
+        refuse(stream, failure).await;
+    }
+
+    /// Performs the TLS handshake, if any. Returns `None` if the client took too long or the
+    /// connection was evicted.
+    async fn open(
+        &self,
+        stream: TcpStream,
+        place: &ConnectionPermit,
+    ) -> Option<Result<OpenStream, OpenError>> {
+        let Some(config) = self.security.tls.as_ref().filter(|_| self.listener.is_encrypted) else {
+            return Some(Ok(OpenStream {
+                stream: Box::new(stream),
+                certificate_owner: None,
+                credential: None,
+            }));
+        };
+        let idle = place.mark_idle(ConnectionPriority::Stranger);
+        let opened = tls::open(stream, config, &self.security);
+        tokio::select! {
+            opened = timeout(HANDSHAKE_TIMEOUT, opened) => opened.ok(),
+            () = idle.told() => None,
+        }
+    }
+
+    /// Serves the requests of a connection in order. Between requests the connection is idle and
+    /// may be evicted for a new client.
+    async fn answer(
+        &self,
+        router: Router,
+        stream: Box<dyn HttpStream>,
+        client: ClientConnection,
+        place: ConnectionPermit,
+    ) {
+        let client = Arc::new(client);
+        let (is_answering, mut requests) = watch::channel(false);
+        let (router, is_answering) = (TowerToHyperService::new(router), &is_answering);
+        let service = service_fn(|mut request: Request<Incoming>| {
+            request.extensions_mut().insert(client.clone());
+            let answer = router.call(request);
+            async move {
+                is_answering.send_replace(true);
+                let answer = answer.await;
+                is_answering.send_replace(false);
+                answer
+            }
+        });
+        let connection = http1::Builder::new()
+            .timer(TokioTimer::new())
+            .header_read_timeout(HEAD_TIMEOUT)
+            .max_buf_size(BUFFER_BYTES)
+            .serve_connection(TokioIo::new(stream), service);
+        let mut connection = pin!(connection);
+        let mut priority = ConnectionPriority::Stranger;
+        let served = loop {
+            if *requests.borrow_and_update() {
+                priority = ConnectionPriority::Client;
+                tokio::select! {
+                    served = &mut connection => break served,
+                    _ = requests.changed() => continue,
+                }
+            }
+            let idle = place.mark_idle(priority);
+            tokio::select! {
+                served = &mut connection => break served,
+                _ = requests.changed() => priority = ConnectionPriority::Client,
+                () = idle.told() => {}
+            }
+            // A request that arrived at the same moment still gets its response.
+            if idle.is_told() {
+                connection.as_mut().graceful_shutdown();
+                break timeout(CLOSE_TIMEOUT, connection).await.unwrap_or(Ok(()));
+            }
+        };
+        match served {
+            Err(error) if error.is_parse() && !error.is_parse_too_large() => {
+                let error = format!("{error}; a client with TLS needs an address with https://");
+                self.refused.log(client.ends.remote, LISTENER, &error);
+            }
+            Err(error) => {
+                tracing::debug!(%error, ends = %client.ends, "an HTTP connection ended");
+            }
+            Ok(()) => {}
+        }
+    }
+}
+
+/// Responds to the first request of a connection with a failure, then closes the connection.
+async fn refuse(stream: Box<dyn HttpStream>, failure: Failure) {
+    let service = service_fn(|_: Request<Incoming>| {
+        let answer = failure.clone().into_response();
+        async move { Ok::<_, Infallible>(answer) }
+    });
+    let mut builder = http1::Builder::new();
+    let connection = builder.keep_alive(false).serve_connection(TokioIo::new(stream), service);
+    // The client may have closed the connection.
+    let _ = timeout(CLOSE_TIMEOUT, connection).await;
+}

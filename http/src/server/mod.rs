@@ -1,0 +1,11 @@
+//! The HTTP listener: connections, TLS, authentication and routing.
+
+mod authentication;
+mod claimed_identity;
+mod host;
+pub mod listener;
+mod passwords;
+mod revocation;
+mod routes;
+pub mod startup;
+mod tls;
