@@ -351,6 +351,40 @@ impl Reader {
         }
     }
 
+    /// Reads the length of an array, and charges its elements to the limits of the frame.
+    fn array_length(
+        &mut self,
+        context: Context,
+        min_encoded_bytes: usize,
+        decoded_bytes: usize,
+    ) -> Result<Option<usize>, DecodeError> {
+        let Some(count) = self.length(context.flexible, false)? else {
+            return Ok(None);
+        };
+        if count > self.remaining() / min_encoded_bytes.max(1) {
+            return Err(DecodeError::BadLength);
+        }
+        self.charge(count.saturating_mul(decoded_bytes))?;
+        self.elements.charge_array(count)?;
+        Ok(Some(count))
+    }
+
+    /// Calls `read` for each element of an array.
+    fn array_elements(
+        &mut self,
+        count: usize,
+        context: Context,
+        read: &mut dyn FnMut(&mut Self, Context) -> Result<(), DecodeError>,
+    ) -> Result<(), DecodeError> {
+        let enclosing = self.elements.long_name_bytes;
+        for _ in 0..count {
+            self.elements.long_name_bytes = Some(enclosing.unwrap_or(0));
+            read(self, Context { nullable: false, ..context })?;
+        }
+        self.elements.long_name_bytes = enclosing;
+        Ok(())
+    }
+
     /// Reads the tagged fields of a struct. Passes each to `known`, which returns whether it knows
     /// the field; others are skipped.
     ///
@@ -741,7 +775,9 @@ impl<T: Wire> Wire for Vec<T> {
     fn encode(&self, writer: &mut Writer, context: Context) {
         writer.length(Some(self.len()), context.flexible, false);
         let element = Context { nullable: false, ..context };
-        self.iter().for_each(|item| item.encode(writer, element));
+        for item in self {
+            item.encode(writer, element);
+        }
     }
     fn decode(reader: &mut Reader, context: Context) -> Result<Self, DecodeError> {
         Self::decode_nullable(reader, context)?.ok_or(DecodeError::UnexpectedNull)
@@ -753,22 +789,14 @@ impl<T: Wire> Nullable for Vec<T> {
         writer.length(None, context.flexible, false);
     }
     fn decode_nullable(reader: &mut Reader, context: Context) -> Result<Option<Self>, DecodeError> {
-        let Some(count) = reader.length(context.flexible, false)? else {
+        let Some(count) = reader.array_length(context, T::MIN_BYTES, size_of::<T>())? else {
             return Ok(None);
         };
-        if count > reader.remaining() / T::MIN_BYTES.max(1) {
-            return Err(DecodeError::BadLength);
-        }
-        reader.charge(count.saturating_mul(size_of::<T>()))?;
-        reader.elements.charge_array(count)?;
-        let enclosing = reader.elements.long_name_bytes;
-        let element = Context { nullable: false, ..context };
         let mut items = Vec::with_capacity(count);
-        for _ in 0..count {
-            reader.elements.long_name_bytes = Some(enclosing.unwrap_or(0));
+        reader.array_elements(count, context, &mut |reader, element| {
             items.push(T::decode(reader, element)?);
-        }
-        reader.elements.long_name_bytes = enclosing;
+            Ok(())
+        })?;
         Ok(Some(items))
     }
 }

@@ -19,3 +19,4 @@ pub mod metadata_record;
 pub mod otlp;
 pub mod record;
 mod schema;
+mod struct_codec;

@@ -19,7 +19,9 @@
 //! ```
 //!
 //! A field is encoded in the versions of its first range; in other versions it has its default.
-//! `nullable` is a range too. A tagged field is encoded only if it differs from its default.
+//! `nullable` (a range too), `tag` and `default` follow in this order. A tagged field is encoded
+//! only if it differs from its default.
+//!
 //! Unknown tagged fields are skipped. Each declaration is also available as data, [`Schema`]:
 //! differential tests generate random messages from it, and documentation is built from it.
 
@@ -28,6 +30,11 @@ use bytes::Bytes;
 pub use crate::codec::{Context, DecodeError, EncodeError, Nullable, Reader, Wire, Writer};
 use crate::error_code::ErrorCode;
 pub use crate::schema::{Field, Kind, Schema, Versions};
+#[doc(hidden)]
+pub use crate::struct_codec::{
+    FieldValue, decode_nullable_struct, decode_struct, encode_presence, encode_struct,
+    struct_min_bytes,
+};
 
 /// A top-level message: a request, a response, a record or a header.
 pub trait Message: Wire + Default {
@@ -174,41 +181,22 @@ impl Shape {
     }
 }
 
-/// Converts `0..`, `1..=4` or nothing to [`Versions`].
+/// Expands to the first of its expressions.
 #[doc(hidden)]
 #[macro_export]
-macro_rules! versions {
-    ($min:literal ..= $max:literal) => {
-        $crate::message::Versions { min: $min, max: $max }
-    };
-    ($min:literal ..) => {
-        $crate::message::Versions { min: $min, max: i16::MAX }
-    };
+macro_rules! first_of {
+    ($first:expr $(, $fallback:expr)?) => { $first };
 }
 
-/// Extracts one property from the brackets of a field.
+/// The value of a field for `encode_struct`: `None` for a tagged field that has its default.
 #[doc(hidden)]
 #[macro_export]
-macro_rules! field_property {
-    (versions, $min:literal ..= $max:literal $(, $($rest:tt)*)?) => {
-        $crate::versions!($min ..= $max)
-    };
-    (versions, $min:literal .. $(, $($rest:tt)*)?) => { $crate::versions!($min ..) };
-
-    (nullable, nullable $min:literal ..= $max:literal $(, $($rest:tt)*)?) => {
-        $crate::versions!($min ..= $max)
-    };
-    (nullable, nullable $min:literal .. $(, $($rest:tt)*)?) => { $crate::versions!($min ..) };
-    (nullable, $first:tt $($rest:tt)*) => { $crate::field_property!(nullable, $($rest)*) };
-    (nullable, ) => { $crate::message::Versions::NONE };
-
-    (tag, tag $tag:literal $($rest:tt)*) => { Some($tag) };
-    (tag, $first:tt $($rest:tt)*) => { $crate::field_property!(tag, $($rest)*) };
-    (tag, ) => { None };
-
-    (default, default $value:expr) => { $value };
-    (default, $first:tt $($rest:tt)*) => { $crate::field_property!(default, $($rest)*) };
-    (default, ) => { Default::default() };
+macro_rules! field_to_encode {
+    ($value:expr, $type:ty, [], $default:expr) => { Some(&$value) };
+    ($value:expr, $type:ty, [$tag:literal], $default:expr) => {{
+        let default: $type = $default;
+        if $value == default { None } else { Some(&$value) }
+    }};
 }
 
 /// Reads the field `error_code` of a message, if it is among the fields.
@@ -248,7 +236,8 @@ macro_rules! message {
             $(#[$doc])* $name { $($(#[$field_doc])* $field : $type [$($spec)*]),* }
         }
         impl $crate::message::Message for $name {
-            const VERSIONS: $crate::message::Versions = $crate::versions!($min ..= $max);
+            const VERSIONS: $crate::message::Versions =
+                $crate::message::Versions { min: $min, max: $max };
             const FLEXIBLE_FROM: i16 = $flexible;
             const SCHEMA: &'static $crate::message::Schema = &$name::STRUCT_SCHEMA;
 
@@ -295,7 +284,17 @@ macro_rules! message {
 macro_rules! message_struct {
     (
         $(#[$doc:meta])*
-        $name:ident { $($(#[$field_doc:meta])* $field:ident : $type:ty [$($spec:tt)*]),* }
+        $name:ident {
+            $(
+                $(#[$field_doc:meta])*
+                $field:ident : $type:ty [
+                    $min:literal $(..)? $(..= $max:literal)?
+                    $(, nullable $null_min:literal $(..)? $(..= $null_max:literal)?)?
+                    $(, tag $tag:literal)?
+                    $(, default $default:expr)?
+                ]
+            ),*
+        }
     ) => {
         $(#[$doc])*
         #[derive(Clone, Debug, PartialEq)]
@@ -305,7 +304,7 @@ macro_rules! message_struct {
 
         impl Default for $name {
             fn default() -> Self {
-                Self { $($field: $crate::field_property!(default, $($spec)*),)* }
+                Self { $($field: $crate::first_of!($($default,)? Default::default()),)* }
             }
         }
 
@@ -315,9 +314,18 @@ macro_rules! message_struct {
                 fields: &[$($crate::message::Field {
                     name: stringify!($field),
                     kind: <$type as $crate::message::Wire>::KIND,
-                    versions: $crate::field_property!(versions, $($spec)*),
-                    nullable: $crate::field_property!(nullable, $($spec)*),
-                    tag: $crate::field_property!(tag, $($spec)*),
+                    versions: $crate::message::Versions {
+                        min: $min,
+                        max: $crate::first_of!($($max,)? i16::MAX),
+                    },
+                    nullable: $crate::first_of!(
+                        $($crate::message::Versions {
+                            min: $null_min,
+                            max: $crate::first_of!($($null_max,)? i16::MAX),
+                        },)?
+                        $crate::message::Versions::NONE
+                    ),
+                    tag: $crate::first_of!($(Some($tag),)? None),
                 }),*],
             };
         }
@@ -325,177 +333,70 @@ macro_rules! message_struct {
         impl $crate::message::Wire for $name {
             const KIND: $crate::message::Kind =
                 $crate::message::Kind::Struct(&$name::STRUCT_SCHEMA);
-            const MIN_BYTES: usize = $crate::message::struct_min_bytes(&[$(
-                (
-                    $crate::field_property!(versions, $($spec)*),
-                    $crate::field_property!(tag, $($spec)*),
-                    <$type as $crate::message::Wire>::MIN_BYTES,
-                )
-            ),*]);
+            const MIN_BYTES: usize = $crate::message::struct_min_bytes(
+                $name::STRUCT_SCHEMA.fields,
+                &[$(<$type as $crate::message::Wire>::MIN_BYTES),*],
+            );
 
-            #[allow(unused_variables, unused_mut, reason = "structs without (tagged) fields")]
             fn encode(
                 &self,
                 writer: &mut $crate::message::Writer,
                 context: $crate::message::Context,
             ) {
-                let mut tagged = $crate::message::TaggedWriter::default();
-                $({
-                    const VERSIONS: $crate::message::Versions =
-                        $crate::field_property!(versions, $($spec)*);
-                    const NULLABLE: $crate::message::Versions =
-                        $crate::field_property!(nullable, $($spec)*);
-                    const TAG: Option<u32> = $crate::field_property!(tag, $($spec)*);
-                    if VERSIONS.contains(context.version) {
-                        let field = $crate::message::Context {
-                            nullable: NULLABLE.contains(context.version),
-                            tagged: TAG.is_some(),
-                            field: stringify!($field),
-                            ..context
-                        };
-                        match TAG {
-                            None => self.$field.encode(writer, field),
-                            Some(tag) => {
-                                let absent: $type =
-                                    $crate::field_property!(default, $($spec)*);
-                                if self.$field != absent {
-                                    tagged.field(tag, |writer| self.$field.encode(writer, field));
-                                }
-                            }
-                        }
-                    }
-                })*
-                if context.flexible {
-                    tagged.finish(writer);
-                }
+                $crate::message::encode_struct(writer, context, Self::STRUCT_SCHEMA.fields, &[$(
+                    $crate::field_to_encode!(
+                        self.$field,
+                        $type,
+                        [$($tag)?],
+                        $crate::first_of!($($default,)? Default::default())
+                    )
+                ),*]);
             }
 
-            #[allow(unused_variables, unused_mut, reason = "structs without (tagged) fields")]
+            #[allow(unused_mut, reason = "structs without fields")]
             fn decode(
                 reader: &mut $crate::message::Reader,
                 context: $crate::message::Context,
             ) -> Result<Self, $crate::message::DecodeError> {
                 let mut value = Self::default();
-                $({
-                    const VERSIONS: $crate::message::Versions =
-                        $crate::field_property!(versions, $($spec)*);
-                    const NULLABLE: $crate::message::Versions =
-                        $crate::field_property!(nullable, $($spec)*);
-                    const TAG: Option<u32> = $crate::field_property!(tag, $($spec)*);
-                    if TAG.is_none() && VERSIONS.contains(context.version) {
-                        value.$field = $crate::message::Wire::decode(
-                            reader,
-                            $crate::message::Context {
-                                nullable: NULLABLE.contains(context.version),
-                                tagged: false,
-                                field: stringify!($field),
-                                ..context
-                            },
-                        )?;
-                    }
-                })*
-                if context.flexible {
-                    reader.tagged_fields(|number, reader| {
-                        $({
-                            const VERSIONS: $crate::message::Versions =
-                                $crate::field_property!(versions, $($spec)*);
-                            const NULLABLE: $crate::message::Versions =
-                                $crate::field_property!(nullable, $($spec)*);
-                            const TAG: Option<u32> = $crate::field_property!(tag, $($spec)*);
-                            if TAG == Some(number) && VERSIONS.contains(context.version) {
-                                value.$field = $crate::message::Wire::decode(
-                                    reader,
-                                    $crate::message::Context {
-                                        nullable: NULLABLE.contains(context.version),
-                                        tagged: true,
-                                        field: stringify!($field),
-                                        ..context
-                                    },
-                                )?;
-                                return Ok(true);
-                            }
-                        })*
-                        Ok(false)
-                    })?;
+                let fields = Self::STRUCT_SCHEMA.fields;
+                let result = $crate::message::decode_struct(reader, context, fields, &mut [
+                    $(&mut value.$field),*
+                ]);
+                match result {
+                    Ok(()) => Ok(value),
+                    Err(error) => Err(error),
                 }
-                Ok(value)
             }
         }
 
+        // Inline, so that code is generated only for the few structs that are ever nullable.
         impl $crate::message::Nullable for $name {
+            #[inline]
             fn encode_null(
                 writer: &mut $crate::message::Writer,
                 context: $crate::message::Context,
             ) {
-                // Kafka encodes the presence of a struct as an int8 in a plain field and as a
-                // varint in a tagged one.
-                let absent: i8 = if context.tagged { 0 } else { -1 };
-                $crate::message::Wire::encode(&absent, writer, context);
+                $crate::message::encode_presence(writer, context, false);
             }
+            #[inline]
             fn encode_present(
                 &self,
                 writer: &mut $crate::message::Writer,
                 context: $crate::message::Context,
             ) {
-                $crate::message::Wire::encode(&1i8, writer, context);
+                $crate::message::encode_presence(writer, context, true);
                 $crate::message::Wire::encode(self, writer, context);
             }
+            #[inline]
             fn decode_nullable(
                 reader: &mut $crate::message::Reader,
                 context: $crate::message::Context,
             ) -> Result<Option<Self>, $crate::message::DecodeError> {
-                let present = <i8 as $crate::message::Wire>::decode(reader, context)?;
-                // Earlier versions of Milena wrote −1 in tagged fields too.
-                if present < 0 || (context.tagged && present == 0) {
-                    return Ok(None);
-                }
-                <Self as $crate::message::Wire>::decode(reader, context).map(Some)
+                $crate::message::decode_nullable_struct(reader, context)
             }
         }
     };
-}
-
-/// Returns the smallest encoded size of a struct, counting only the fields that every version has.
-#[doc(hidden)]
-#[must_use]
-pub const fn struct_min_bytes(fields: &[(Versions, Option<u32>, usize)]) -> usize {
-    let mut index = 0;
-    let mut total = 0;
-    while index < fields.len() {
-        let (versions, tag, bytes) = fields[index];
-        if tag.is_none() && versions.min == 0 && versions.max == i16::MAX {
-            total += bytes;
-        }
-        index += 1;
-    }
-    total
-}
-
-/// Collects the tagged fields of a struct, which follow the plain ones, sorted by tag.
-#[doc(hidden)]
-#[derive(Debug, Default)]
-pub struct TaggedWriter {
-    fields: Vec<(u32, Writer)>,
-}
-
-impl TaggedWriter {
-    /// Adds a field, if it differs from its default.
-    pub fn field(&mut self, tag: u32, encode: impl FnOnce(&mut Writer)) {
-        let mut writer = Writer::new();
-        encode(&mut writer);
-        self.fields.push((tag, writer));
-    }
-
-    /// Writes count, tags, sizes and fields.
-    pub fn finish(mut self, writer: &mut Writer) {
-        self.fields.sort_by_key(|(tag, _)| *tag);
-        writer.uvarint(self.fields.len() as u32);
-        for (tag, field) in self.fields {
-            writer.uvarint(tag);
-            writer.uvarint(field.written() as u32);
-            writer.append(field);
-        }
-    }
 }
 
 #[cfg(test)]
