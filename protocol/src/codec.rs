@@ -18,14 +18,18 @@
 //! [`Reader::of_request`] also limits the number of array elements, because each one costs the
 //! broker work and a part of the response, however small its encoding is.
 
+mod error;
+mod text;
+
 use std::fmt;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use crate::schema::Kind;
+pub use error::{DecodeError, EncodeError};
+use text::MAX_SHORT_LENGTH;
+pub use text::Text;
 
-/// The maximum string length, in bytes.
-const MAX_SHORT_LENGTH: usize = i16::MAX as usize;
 /// The memory limit for the decoded arrays of a frame, as a multiple of its size, plus
 /// [`MEMORY_SLACK_BYTES`].
 pub const MEMORY_FACTOR: usize = 8;
@@ -46,145 +50,6 @@ pub const LONGEST_PLAIN_NAME_BYTES: usize = 255;
 pub const MAX_REPEATED_NAME_BYTES: usize = 16 << 20;
 /// Record bytes of at least this size are added to a frame without a copy.
 const SPLICE_MIN_BYTES: usize = 512;
-
-/// An error from decoding a message.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum DecodeError {
-    /// The frame ends inside a value.
-    #[error("the frame ends inside a value")]
-    Truncated,
-    /// A length or count is negative or larger than the remaining bytes.
-    #[error("a length is negative or larger than the bytes left")]
-    BadLength,
-    /// A field is null but is not nullable in this version.
-    #[error("null where this version allows none")]
-    UnexpectedNull,
-    /// A variable-length integer is longer than its type.
-    #[error("a variable-length integer is too long")]
-    BadVarint,
-    /// More tagged fields than allowed, or out of order, or of the wrong size.
-    #[error("a tagged field is out of order, repeated or of a wrong size")]
-    BadTaggedField,
-    /// Decoding would exceed the memory limit for the frame.
-    #[error("the arrays would take too much memory for this frame")]
-    TooMuchMemory,
-    /// The message has no such version.
-    #[error("the message has no such version")]
-    UnsupportedVersion,
-    /// Bytes are left over after the message.
-    #[error("bytes are left over after the message")]
-    TrailingBytes,
-    /// A value is outside what its field allows.
-    #[error("a value is outside what its field allows")]
-    BadValue,
-}
-
-/// An error from encoding a message.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum EncodeError {
-    /// A field is null but is not nullable in this version.
-    #[error("field {0} may not be null in this version")]
-    NullField(&'static str),
-    /// A string is longer than its length prefix can express.
-    #[error("a value is longer than its length prefix can say")]
-    TooLong,
-    /// The message has no such version.
-    #[error("the message has no such version")]
-    UnsupportedVersion,
-}
-
-/// A UTF-8 string that shares the memory of the frame from which it was decoded.
-///
-/// It keeps the whole frame alive. A value that outlives its request should use [`Text::detach`].
-#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Text(Bytes);
-
-impl Text {
-    /// Wraps a static string without copying it.
-    #[must_use]
-    pub const fn from_static(text: &'static str) -> Self {
-        Self(Bytes::from_static(text.as_bytes()))
-    }
-
-    /// Returns a copy that shares no memory with a frame.
-    #[must_use]
-    pub fn detach(&self) -> Self {
-        Self(Bytes::copy_from_slice(&self.0))
-    }
-
-    fn as_bytes(&self) -> &Bytes {
-        &self.0
-    }
-
-    /// Returns the text as a string slice.
-    #[must_use]
-    pub fn as_str(&self) -> &str {
-        // Every constructor takes a str or validates the bytes.
-        std::str::from_utf8(&self.0).unwrap_or_default()
-    }
-
-    /// Converts bytes to a string. Invalid UTF-8 becomes U+FFFD, as in Apache Kafka, so that
-    /// clients that use another encoding still get a response.
-    ///
-    /// # Errors
-    /// [`DecodeError::BadLength`] when the string is too long to be encoded again.
-    pub fn from_bytes(bytes: Bytes) -> Result<Self, DecodeError> {
-        if std::str::from_utf8(&bytes).is_ok() {
-            return Ok(Self(bytes));
-        }
-        let text = String::from_utf8_lossy(&bytes).into_owned();
-        if text.len() > MAX_SHORT_LENGTH { Err(DecodeError::BadLength) } else { Ok(text.into()) }
-    }
-}
-
-impl std::ops::Deref for Text {
-    type Target = str;
-    fn deref(&self) -> &str {
-        self.as_str()
-    }
-}
-
-impl std::borrow::Borrow<str> for Text {
-    fn borrow(&self) -> &str {
-        self.as_str()
-    }
-}
-
-impl fmt::Debug for Text {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Debug::fmt(self.as_str(), f)
-    }
-}
-
-impl fmt::Display for Text {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self.as_str(), f)
-    }
-}
-
-impl From<String> for Text {
-    fn from(text: String) -> Self {
-        Self(Bytes::from(text))
-    }
-}
-
-impl From<&str> for Text {
-    fn from(text: &str) -> Self {
-        Self(Bytes::copy_from_slice(text.as_bytes()))
-    }
-}
-
-impl PartialEq<str> for Text {
-    fn eq(&self, other: &str) -> bool {
-        self.as_str() == other
-    }
-}
-
-impl PartialEq<&str> for Text {
-    fn eq(&self, other: &&str) -> bool {
-        self.as_str() == *other
-    }
-}
 
 /// Reads values from a frame. Every read is bounds-checked.
 #[derive(Debug)]

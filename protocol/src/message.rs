@@ -185,14 +185,18 @@ impl Shape {
 #[doc(hidden)]
 #[macro_export]
 macro_rules! first_of {
-    ($first:expr $(, $fallback:expr)?) => { $first };
+    ($first:expr $(, $fallback:expr)?) => {
+        $first
+    };
 }
 
 /// The value of a field for `encode_struct`: `None` for a tagged field that has its default.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! field_to_encode {
-    ($value:expr, $type:ty, [], $default:expr) => { Some(&$value) };
+    ($value:expr, $type:ty, [], $default:expr) => {
+        Some(&$value)
+    };
     ($value:expr, $type:ty, [$tag:literal], $default:expr) => {{
         let default: $type = $default;
         if $value == default { None } else { Some(&$value) }

@@ -89,9 +89,12 @@ pub fn decode_struct(
         return Ok(());
     }
     reader.tagged_fields(|tag, reader| {
-        let is_match = |field: &Field| field.tag == Some(tag) && field.versions.contains(context.version);
+        let is_match =
+            |field: &Field| field.tag == Some(tag) && field.versions.contains(context.version);
         match fields.iter().zip(values.iter_mut()).find(|(field, _)| is_match(field)) {
-            Some((field, value)) => value.read_value(reader, field_context(field, context)).map(|()| true),
+            Some((field, value)) => {
+                value.read_value(reader, field_context(field, context)).map(|()| true)
+            }
             None => Ok(false),
         }
     })
