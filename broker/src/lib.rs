@@ -17,6 +17,7 @@ pub mod drivers;
 pub mod embedded;
 pub mod fetch_session;
 pub mod handlers;
+pub mod in_process;
 pub mod inter_broker;
 pub mod limits;
 pub mod membership;

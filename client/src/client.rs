@@ -107,11 +107,15 @@ struct ClientInner {
     options: ClientOptions,
     transport: Transport,
     interceptor: Option<SharedInterceptor>,
+    /// The connections of a client without sockets, by broker; `None` for any other client.
+    in_process: Option<Mutex<InProcessConnections>>,
     metadata: Mutex<Arc<Metadata>>,
     connections: Mutex<BTreeMap<String, Arc<ConnectionSlot>>>,
     /// Addresses that could not be reached, with the time of the last failure. Removed on success.
     gone: Mutex<BTreeMap<String, Instant>>,
 }
+
+type InProcessConnections = BTreeMap<Option<NodeId>, Arc<Connection>>;
 
 /// Holds the connection to one address. The first task to find it empty dials; the others wait.
 type ConnectionSlot = tokio::sync::Mutex<Option<Arc<Connection>>>;
@@ -165,6 +169,21 @@ impl Client {
             options,
             transport,
             interceptor: None,
+            in_process: None,
+            metadata: Mutex::default(),
+            connections: Mutex::default(),
+            gone: Mutex::default(),
+        }))
+    }
+
+    /// Creates a client that opens no socket: `interceptor` handles all its requests.
+    #[must_use]
+    pub fn in_process(options: ClientOptions, interceptor: Arc<dyn RequestInterceptor>) -> Self {
+        Self(Arc::new(ClientInner {
+            options,
+            transport: Transport::default(),
+            interceptor: Some(SharedInterceptor(interceptor)),
+            in_process: Some(Mutex::default()),
             metadata: Mutex::default(),
             connections: Mutex::default(),
             gone: Mutex::default(),
@@ -188,6 +207,7 @@ impl Client {
             options: self.0.options.clone(),
             transport: self.0.transport.clone(),
             interceptor,
+            in_process: self.0.in_process.as_ref().map(|_| Mutex::default()),
             metadata: Mutex::new(self.metadata()),
             connections: Mutex::default(),
             gone: Mutex::new(self.gone().clone()),
@@ -353,6 +373,9 @@ impl Client {
     /// # Errors
     /// When the broker is unknown or cannot be reached.
     pub async fn broker(&self, node_id: NodeId) -> Result<Arc<Connection>, ClientError> {
+        if let Some(connection) = self.in_process_connection(Some(node_id)) {
+            return Ok(connection);
+        }
         let known = self.metadata();
         match known.brokers.get(&node_id) {
             Some(broker) => self.checked_connection(&broker.address, &known, Some(node_id)).await,
@@ -382,6 +405,9 @@ impl Client {
     /// # Errors
     /// When no broker can be reached.
     pub async fn any(&self) -> Result<Arc<Connection>, ClientError> {
+        if let Some(connection) = self.in_process_connection(None) {
+            return Ok(connection);
+        }
         if let Some(open) =
             self.addresses().iter().find_map(|address| self.open_connection(address))
         {
@@ -538,6 +564,15 @@ impl Client {
         }
     }
 
+    /// Returns the connection to a broker, or to any, if this client has no sockets.
+    fn in_process_connection(&self, broker: Option<NodeId>) -> Option<Arc<Connection>> {
+        let (known, interceptor) = self.0.in_process.as_ref().zip(self.0.interceptor.as_ref())?;
+        let options = &self.0.options.connection;
+        let create = || Arc::new(Connection::in_process(broker, options.clone(), interceptor));
+        let mut known = known.lock().unwrap_or_else(PoisonError::into_inner);
+        Some(Arc::clone(known.entry(broker).or_insert_with(create)))
+    }
+
     fn slot(&self, address: &str) -> Arc<ConnectionSlot> {
         let mut slots = self.0.connections.lock().unwrap_or_else(PoisonError::into_inner);
         Arc::clone(slots.entry(address.to_owned()).or_default())
@@ -558,6 +593,9 @@ impl Client {
 
     /// Returns a connection to whichever broker of this cluster listens at `address`.
     pub(crate) async fn connect_to(&self, address: &str) -> Result<Arc<Connection>, ClientError> {
+        if let Some(connection) = self.in_process_connection(None) {
+            return Ok(connection);
+        }
         self.checked_connection(address, &self.metadata(), None).await
     }
 

@@ -141,23 +141,43 @@ impl Connection {
             Err(_) => return Err(unreachable("no TLS handshake in time".to_owned())),
         };
         let wire = FramedTransport::new(address.to_owned(), read, write, options.max_answer_bytes);
+        let mut connection = Self { retirement, certificate, ..Self::new(wire, options) };
+        connection.negotiate_versions().await?;
+        let lifetime = connection.log_in(&transport.security).await?;
+        // Replace the connection before the broker closes it on session expiry (KIP-368).
+        connection.renew_at = lifetime.map(|lifetime| Instant::now() + lifetime.mul_f32(0.85));
+        Ok(connection)
+    }
+
+    /// Creates a connection without a socket, whose requests all go to `interceptor`.
+    pub(crate) fn in_process(
+        broker: Option<NodeId>,
+        options: ConnectionOptions,
+        interceptor: &SharedInterceptor,
+    ) -> Self {
+        let address = broker.map_or_else(|| "this node".to_owned(), |id| format!("broker {id}"));
         let mut connection = Self {
+            verified_broker: broker.map(OnceLock::from).unwrap_or_default(),
+            interceptor: Some(interceptor.clone()),
+            ..Self::new(FramedTransport::without_socket(address), options)
+        };
+        connection.learn(&interceptor.0.api_versions());
+        connection
+    }
+
+    fn new(wire: FramedTransport, options: ConnectionOptions) -> Self {
+        Self {
             wire: Arc::new(wire),
             options,
             throttle: Arc::default(),
             versions: BTreeMap::new(),
             features: Vec::new(),
             renew_at: None,
-            retirement,
-            certificate,
+            retirement: None,
+            certificate: None,
             verified_broker: OnceLock::new(),
             interceptor: None,
-        };
-        connection.negotiate_versions().await?;
-        let lifetime = connection.log_in(&transport.security).await?;
-        // Replace the connection before the broker closes it on session expiry (KIP-368).
-        connection.renew_at = lifetime.map(|lifetime| Instant::now() + lifetime.mul_f32(0.85));
-        Ok(connection)
+        }
     }
 
     /// Authenticates, if the security settings have credentials. Returns the session lifetime, or
@@ -316,7 +336,8 @@ impl Connection {
         };
         let outcome = match &self.interceptor {
             Some(SharedInterceptor(interceptor)) if interceptor.intercepts(R::KEY) => {
-                interceptor.submit(Bytes::from(encode(0)?.concat()).slice(4..))
+                let frame = Bytes::from(encode(0)?.concat()).slice(4..);
+                interceptor.submit(self.verified_broker.get().copied(), frame)
             }
             _ => self.wire.submit(answered, encode)?,
         };

@@ -1,4 +1,4 @@
-//! Lets a program handle some requests of a [`Client`](crate::client::Client) itself.
+//! Lets a program handle some or all requests of a [`Client`](crate::client::Client) itself.
 
 use std::fmt::Debug;
 use std::panic::{RefUnwindSafe, UnwindSafe};
@@ -6,6 +6,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use milena_protocol::api::ApiKey;
+use milena_protocol::api::api_versions::ApiVersionsResponse;
+use milena_protocol::ids::NodeId;
 use tokio::sync::oneshot;
 
 use crate::error::ClientError;
@@ -16,8 +18,16 @@ pub trait RequestInterceptor: Debug + Send + Sync {
     /// Whether requests of this API go to [`RequestInterceptor::submit`].
     fn intercepts(&self, api: ApiKey) -> bool;
 
-    /// Starts a request without waiting. Request and response have a header and no length prefix.
-    fn submit(&self, request: Bytes) -> oneshot::Receiver<Result<Bytes, ClientError>>;
+    /// The versions and features that a client without sockets works with.
+    fn api_versions(&self) -> ApiVersionsResponse;
+
+    /// Starts a request without waiting. `broker` is `None` if any broker will do. Request and
+    /// response have a header and no length prefix.
+    fn submit(
+        &self,
+        broker: Option<NodeId>,
+        request: Bytes,
+    ) -> oneshot::Receiver<Result<Bytes, ClientError>>;
 }
 
 #[derive(Clone, Debug)]

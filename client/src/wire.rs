@@ -42,7 +42,7 @@ pub type ResponseReceiver = oneshot::Receiver<Result<Bytes, ClientError>>;
 pub struct FramedTransport {
     shared: Arc<TransportShared>,
     frames: mpsc::UnboundedSender<RequestFrame>,
-    tasks: [AbortHandle; 2],
+    tasks: Vec<AbortHandle>,
 }
 
 #[derive(Debug)]
@@ -73,7 +73,13 @@ impl FramedTransport {
         let (frames, queue) = mpsc::unbounded_channel();
         let reader = tokio::spawn(read_answers(Arc::clone(&shared), read, max_answer_bytes));
         let writer = tokio::spawn(write_frames(Arc::clone(&shared), write, queue));
-        Self { shared, frames, tasks: [reader.abort_handle(), writer.abort_handle()] }
+        Self { shared, frames, tasks: vec![reader.abort_handle(), writer.abort_handle()] }
+    }
+
+    /// Creates a transport that has only a name. Every frame submitted to it fails.
+    pub fn without_socket(address: String) -> Self {
+        let shared = Arc::new(TransportShared { address, state: Mutex::default() });
+        Self { shared, frames: mpsc::unbounded_channel().0, tasks: Vec::new() }
     }
 
     /// Returns the address that was dialled.

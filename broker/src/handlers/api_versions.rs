@@ -65,8 +65,14 @@ pub fn handle(
             let _ = context.peer.named_software.set(software);
         }
     }
+    advertised(broker, context.peer.scope, context.version)
+}
+
+/// The APIs of a listener and the features of the cluster, for a response in this version.
+#[must_use]
+pub fn advertised(broker: &Broker, scope: ListenerScope, version: i16) -> ApiVersionsResponse {
     let api_keys = api_table::served()
-        .filter(|api| api.is_served_on(context.peer.scope))
+        .filter(|api| api.is_served_on(scope))
         .map(|api| ApiVersion {
             api_key: api.key.number(),
             min_version: api.advertised.min,
@@ -81,7 +87,7 @@ pub fn handle(
         supported_features: SUPPORTED
             .iter()
             // A minimum of 0 means "may be switched off", which clients before version 4 misread.
-            .filter(|feature| context.version >= 4 || feature.min_level > 0)
+            .filter(|feature| version >= 4 || feature.min_level > 0)
             .map(|feature| SupportedFeature {
                 name: feature.name.into(),
                 min_version: feature.min_level,

@@ -12,7 +12,7 @@ use milena_protocol::api::delete_records::{
 };
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::Offset;
+use milena_protocol::ids::{Offset, PartitionIndex};
 
 use super::resolve::{self, TopicKey};
 use crate::broker::Broker;
@@ -106,9 +106,19 @@ fn delete(
         DeleteRecordsError::OnlyCompacted => ErrorCode::POLICY_VIOLATION,
         DeleteRecordsError::Storage(error) => storage_code(&error),
     })?;
-    let resource = audit::resource(AclResourceType::Topic, &topic.name);
-    let index = asked.partition_index;
-    let change = format!("records before offset {deleted} deleted in partition {index}");
-    broker.audit.changed(context.origin(), AuditedChange::new(resource, change));
+    audit_deletion(broker, context, &topic.name, asked.partition_index, deleted);
     Ok((partition, deleted))
+}
+
+/// Records a partition's new log start offset in the audit log.
+pub fn audit_deletion(
+    broker: &Broker,
+    context: &RequestContext,
+    topic: &str,
+    index: PartitionIndex,
+    before: Offset,
+) {
+    let resource = audit::resource(AclResourceType::Topic, topic);
+    let change = format!("records before offset {before} deleted in partition {index}");
+    broker.audit.changed(context.origin(), AuditedChange::new(resource, change));
 }

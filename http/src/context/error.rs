@@ -9,6 +9,7 @@ use axum::extract::OriginalUri;
 use axum::extract::rejection::QueryRejection;
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Response};
+use milena_client::ClientError;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use serde::Serialize;
@@ -175,6 +176,30 @@ impl Failure {
     #[must_use]
     pub fn into_body(self) -> ErrorBody {
         self.body
+    }
+}
+
+impl From<ClientError> for Failure {
+    fn from(error: ClientError) -> Self {
+        let (code, message) = match error {
+            ClientError::Refused { refused, .. } => (refused.code, refused.message),
+            ClientError::NoSuchPartition { topic, partition, .. } => {
+                return Self::no_partition(&topic, partition.0);
+            }
+            ClientError::Unreachable { tried } => {
+                let tried: Vec<_> = tried.iter().map(|(to, why)| format!("{to}: {why}")).collect();
+                (ErrorCode::BROKER_NOT_AVAILABLE, Some(tried.join("; ")))
+            }
+            ClientError::Disconnected { .. } | ClientError::GaveUp { last: None, .. } => {
+                (ErrorCode::BROKER_NOT_AVAILABLE, Some(error.to_string()))
+            }
+            ClientError::TimedOut { .. } | ClientError::GaveUp { .. } => {
+                (ErrorCode::REQUEST_TIMED_OUT, Some(error.to_string()))
+            }
+            ClientError::Unwritable { .. } => (ErrorCode::INVALID_REQUEST, Some(error.to_string())),
+            other => (ErrorCode::UNKNOWN_SERVER_ERROR, Some(other.to_string())),
+        };
+        Self::from_error_code(code, message.map(Text::from).as_ref())
     }
 }
 

@@ -8,19 +8,15 @@
 //! - [`query_unfiltered`] only reads, and the route filters the response for its caller.
 //! - [`HttpRequestContext::client`] executes all changes of the metadata as the caller.
 
-use std::fmt;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use milena_broker::broker::Broker;
-use milena_broker::handlers::api_table::{self, RespondingNode};
-use milena_broker::handlers::dispatch;
+use milena_broker::in_process::{self, Reach};
 use milena_broker::inter_broker::BrokerConnectionPool;
 use milena_broker::peers::{BrokerConnector, PeerPurpose};
-use milena_broker::request::{ConnectionPeer, ResponseAction, StartedRequest};
 use milena_client::ClientError;
+use milena_client::admin::Admin;
 use milena_client::client::Client;
-use milena_client::interceptor::RequestInterceptor;
 use milena_client::producer::{Delivery, NewRecord};
 use milena_protocol::api::describe_configs::DescribeConfigsRequest;
 use milena_protocol::api::describe_log_dirs::DescribeLogDirsRequest;
@@ -33,7 +29,6 @@ use milena_protocol::api::metadata::MetadataRequest;
 use milena_protocol::api::{ApiKey, Request};
 use milena_protocol::ids::NodeId;
 use milena_protocol::message::Message;
-use tokio::sync::oneshot;
 
 use crate::context::error::Failure;
 use crate::context::permissions::Right;
@@ -130,54 +125,26 @@ impl HttpRequestContext {
         let broker = self.broker.clone();
         let connector = BrokerConnector::new(purpose, &broker.config, broker.metadata.clone());
         let caller = self.context::<MetadataRequest>().peer;
-        Ok(connector.client().await?.intercepted(Arc::new(AsCaller { broker, caller })))
-    }
-}
-
-/// Executes requests on this node as if the caller had sent them.
-struct AsCaller {
-    broker: Arc<Broker>,
-    caller: Arc<ConnectionPeer>,
-}
-
-impl fmt::Debug for AsCaller {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("AsCaller").field(&self.caller.requester).finish()
-    }
-}
-
-impl RequestInterceptor for AsCaller {
-    fn intercepts(&self, api: ApiKey) -> bool {
-        api_table::find(api).is_some_and(|api| api.answered_by == RespondingNode::ActiveController)
+        Ok(in_process::with_caller(&connector.client().await?, &broker, caller))
     }
 
-    fn submit(&self, request: Bytes) -> oneshot::Receiver<Result<Bytes, ClientError>> {
-        let (sender, receiver) = oneshot::channel();
-        let (broker, caller) = (self.broker.clone(), self.caller.clone());
-        tokio::spawn(async move {
-            // Without a response the client reports a closed connection, as it would over TCP.
-            if let Some(response) = execute(&broker, &caller, request).await {
-                let _ = sender.send(Ok(response));
-            }
-        });
-        receiver
+    /// Returns an admin client for the operations that the command line runs too. Each request is
+    /// authorized, charged and audited as the caller's, whichever node handles it.
+    #[must_use]
+    pub fn admin(&self) -> Admin {
+        self.admin_with(Reach::Caller)
     }
-}
 
-async fn execute(
-    broker: &Arc<Broker>,
-    caller: &Arc<ConnectionPeer>,
-    request: Bytes,
-) -> Option<Bytes> {
-    let request = dispatch::read_header(caller, request).ok()?;
-    let action = match dispatch::start(broker, request).ok()? {
-        StartedRequest::Done(action) => action,
-        StartedRequest::Produce(later) | StartedRequest::Other(later) => later.await,
-    };
-    match action {
-        ResponseAction::Send(chunks) | ResponseAction::SendTraced(chunks, _) => {
-            Some(Bytes::from(chunks.concat()).slice(size_of::<i32>()..))
-        }
-        ResponseAction::Nothing | ResponseAction::Close(_) => None,
+    /// As [`HttpRequestContext::admin`], but other brokers respond to queries as if the caller had
+    /// all permissions. The route must filter the result.
+    #[must_use]
+    pub fn unfiltered_admin(&self) -> Admin {
+        self.admin_with(Reach::Unfiltered)
+    }
+
+    fn admin_with(&self, reach: Reach) -> Admin {
+        let context = self.context::<MetadataRequest>();
+        let caller = self.as_kafka_client().map_or(context.peer, Arc::new);
+        Admin::new(in_process::client(&self.broker, caller, &context.client_id, reach))
     }
 }

@@ -4,6 +4,7 @@ use std::fmt;
 
 use milena_broker::security::audit::{self, AuditedChange};
 use milena_broker::security::{AclOperation, AclResource, RequestOrigin, RequestedApi, Visibility};
+use milena_client::{ClientError, Refused};
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 
@@ -90,6 +91,21 @@ impl HttpRequestContext {
             | ErrorCode::CLUSTER_AUTHORIZATION_FAILED => self.missing_permission(right),
             code => Failure::from_error_code(code, message),
         }
+    }
+
+    /// Returns the failure for an error of an admin operation that requires `right`.
+    #[must_use]
+    pub fn failure(&self, error: ClientError, right: Right<'_>) -> Failure {
+        match error {
+            ClientError::Refused { refused, .. } => self.rejection(refused, right),
+            other => other.into(),
+        }
+    }
+
+    /// As [`HttpRequestContext::failure`], for the result of one item of an operation.
+    #[must_use]
+    pub fn rejection(&self, refused: Refused, right: Right<'_>) -> Failure {
+        self.refusal(refused.code, refused.message.map(Text::from).as_ref(), right)
     }
 
     fn missing_permission(&self, (operation, resource): Right<'_>) -> Failure {

@@ -178,7 +178,8 @@ impl HttpRequestContext {
 
     /// Returns the caller as if it were connected to the broker's first Kafka listener. A
     /// controller-only node uses the first listener of another broker.
-    fn as_kafka_client(&self) -> Option<ConnectionPeer> {
+    #[must_use]
+    pub fn as_kafka_client(&self) -> Option<ConnectionPeer> {
         let image = self.broker.metadata.image_owned();
         let Some(node) = image.broker(self.broker.node_id) else {
             let listener = image.brokers().find_map(|broker| broker.endpoints.first())?;

@@ -1,0 +1,365 @@
+//! Sends a caller's request to another broker.
+//!
+//! Kafka's protocol can forward a principal only to the active controller, so the other broker sees
+//! this node, which may do everything. Each API that is relayed therefore says here which
+//! permissions the caller needs, what to hide in the response, and what to audit. An API without
+//! such a rule is rejected.
+
+use milena_cluster::quota::QuotaKind;
+use milena_protocol::api::alter_share_group_offsets::AlterShareGroupOffsetsRequest;
+use milena_protocol::api::consumer_group_describe::ConsumerGroupDescribeRequest;
+use milena_protocol::api::delete_groups::DeleteGroupsRequest;
+use milena_protocol::api::delete_records::DeleteRecordsRequest;
+use milena_protocol::api::describe_configs::DescribeConfigsRequest;
+use milena_protocol::api::describe_groups::DescribeGroupsRequest;
+use milena_protocol::api::describe_log_dirs::DescribeLogDirsRequest;
+use milena_protocol::api::describe_share_group_offsets::DescribeShareGroupOffsetsRequest;
+use milena_protocol::api::describe_transactions::DescribeTransactionsRequest;
+use milena_protocol::api::fetch::FetchRequest;
+use milena_protocol::api::init_producer_id::InitProducerIdRequest;
+use milena_protocol::api::list_groups::ListGroupsRequest;
+use milena_protocol::api::list_offsets::ListOffsetsRequest;
+use milena_protocol::api::list_transactions::ListTransactionsRequest;
+use milena_protocol::api::offset_commit::OffsetCommitRequest;
+use milena_protocol::api::offset_delete::OffsetDeleteRequest;
+use milena_protocol::api::offset_fetch::OffsetFetchRequest;
+use milena_protocol::api::share_group_describe::ShareGroupDescribeRequest;
+use milena_protocol::api::streams_group_describe::StreamsGroupDescribeRequest;
+use milena_protocol::api::{ApiKey, Request};
+use milena_protocol::ids::{NodeId, Uuid};
+
+use crate::broker::Broker;
+use crate::handlers::described_groups::{DescribedGroup, checked_topics};
+use crate::handlers::{
+    alter_share_group_offsets, delete_groups, delete_records, fetch, offset_delete,
+};
+use crate::request::{IncomingRequest, RequestContext, RequestRejection, ResponseAction};
+use crate::security::AclOperation::{self, Delete, Describe, DescribeConfigs, Read, Write};
+use crate::security::AclResource::{self, Cluster, Group, Topic, TransactionalId};
+use crate::telemetry::observations::is_observation;
+
+/// The resource type of brokers in DescribeConfigs.
+const BROKER: i8 = 4;
+
+/// What became of a request for another broker.
+#[derive(Debug)]
+pub enum RelayOutcome {
+    Response(ResponseAction),
+    /// The broker may still have executed the request.
+    NoResponse,
+    /// The caller lacks a permission, so the request was not sent.
+    Denied,
+}
+
+/// Sends a request to a broker on behalf of its caller. With `is_unfiltered`, queries skip the
+/// rules.
+///
+/// # Errors
+/// If the request is malformed, or its API has no rule.
+pub async fn send(
+    broker: &Broker,
+    to: NodeId,
+    request: IncomingRequest,
+    is_unfiltered: bool,
+) -> Result<RelayOutcome, RequestRejection> {
+    let IncomingRequest { context, key, body } = request;
+    let caller = Caller { broker, context: &context, is_unfiltered };
+    macro_rules! relay_one_of {
+        ($($request:ty),* $(,)?) => {
+            match key {
+                $(<$request as Request>::KEY => {
+                    Ok(caller.relay(to, context.decode::<$request>(body)?).await)
+                })*
+                other => Err(RequestRejection::UnknownApi(other.number())),
+            }
+        };
+    }
+    relay_one_of!(
+        AlterShareGroupOffsetsRequest,
+        ConsumerGroupDescribeRequest,
+        DeleteGroupsRequest,
+        DeleteRecordsRequest,
+        DescribeConfigsRequest,
+        DescribeGroupsRequest,
+        DescribeLogDirsRequest,
+        DescribeShareGroupOffsetsRequest,
+        DescribeTransactionsRequest,
+        FetchRequest,
+        InitProducerIdRequest,
+        ListGroupsRequest,
+        ListOffsetsRequest,
+        ListTransactionsRequest,
+        OffsetCommitRequest,
+        OffsetDeleteRequest,
+        OffsetFetchRequest,
+        ShareGroupDescribeRequest,
+        StreamsGroupDescribeRequest,
+    )
+}
+
+struct Caller<'a> {
+    broker: &'a Broker,
+    context: &'a RequestContext,
+    is_unfiltered: bool,
+}
+
+impl Caller<'_> {
+    async fn relay<R: Rule>(&self, to: NodeId, request: R) -> RelayOutcome {
+        let applies_rule = !(self.is_unfiltered && R::IS_QUERY);
+        if applies_rule && !request.is_authorized(self) {
+            return RelayOutcome::Denied;
+        }
+        let clients = &self.broker.broker_clients;
+        let pool = match R::KEY {
+            // The leader waits for its followers, which must not delay other callers.
+            ApiKey::DeleteRecords => clients.records.apart(),
+            ApiKey::Fetch => clients.records.clone(),
+            _ => clients.questions.clone(),
+        };
+        let Some(mut response) = pool.ask(to, &request, self.context.version).await else {
+            return RelayOutcome::NoResponse;
+        };
+        if applies_rule {
+            request.complete(self, &mut response);
+        }
+        RelayOutcome::Response(self.context.answer::<R>(&response))
+    }
+
+    fn may(&self, operation: AclOperation, resource: AclResource<'_>) -> bool {
+        self.broker.authorizer.sees(&self.context.peer.requester, operation, resource)
+    }
+
+    /// Replaces each group that names a hidden topic with an error.
+    fn hide_groups<G: DescribedGroup>(&self, groups: &mut [G]) {
+        for group in groups {
+            *group = checked_topics(self.broker, self.context, std::mem::take(group));
+        }
+    }
+}
+
+/// What the handler of an API would do for the caller, and cannot on another broker.
+trait Rule: Request {
+    /// Whether the request changes nothing and returns no records.
+    const IS_QUERY: bool = false;
+
+    /// Whether the caller has every permission that the request needs.
+    fn is_authorized(&self, caller: &Caller<'_>) -> bool;
+
+    /// Removes what the caller may not see from the response, and audits or charges the request.
+    fn complete(&self, _caller: &Caller<'_>, _response: &mut Self::Response) {}
+}
+
+impl Rule for AlterShareGroupOffsetsRequest {
+    fn is_authorized(&self, caller: &Caller<'_>) -> bool {
+        caller.may(Read, Group(&self.group_id))
+            && self.topics.iter().all(|topic| caller.may(Read, Topic(&topic.topic_name)))
+    }
+
+    fn complete(&self, caller: &Caller<'_>, response: &mut Self::Response) {
+        alter_share_group_offsets::tell(caller.broker, caller.context, &self.group_id, response);
+    }
+}
+
+impl Rule for ConsumerGroupDescribeRequest {
+    fn is_authorized(&self, caller: &Caller<'_>) -> bool {
+        self.group_ids.iter().all(|id| caller.may(Describe, Group(id)))
+    }
+
+    fn complete(&self, caller: &Caller<'_>, response: &mut Self::Response) {
+        caller.hide_groups(&mut response.groups);
+    }
+}
+
+impl Rule for DeleteGroupsRequest {
+    fn is_authorized(&self, caller: &Caller<'_>) -> bool {
+        self.groups_names.iter().all(|id| caller.may(Delete, Group(id)))
+    }
+
+    fn complete(&self, caller: &Caller<'_>, response: &mut Self::Response) {
+        delete_groups::tell(caller.broker, caller.context, response);
+    }
+}
+
+impl Rule for DeleteRecordsRequest {
+    fn is_authorized(&self, caller: &Caller<'_>) -> bool {
+        self.topics.iter().all(|topic| caller.may(Delete, Topic(&topic.name)))
+    }
+
+    fn complete(&self, caller: &Caller<'_>, response: &mut Self::Response) {
+        let Caller { broker, context, .. } = caller;
+        for topic in &response.topics {
+            for trimmed in topic.partitions.iter().filter(|it| it.error_code.is_none()) {
+                let (index, before) = (trimmed.partition_index, trimmed.low_watermark);
+                delete_records::audit_deletion(broker, context, &topic.name, index, before);
+            }
+        }
+    }
+}
+
+impl Rule for DescribeConfigsRequest {
+    const IS_QUERY: bool = true;
+
+    fn is_authorized(&self, caller: &Caller<'_>) -> bool {
+        // The other broker would report its observations with names that the caller must not see.
+        let mut keys = self.resources.iter().flat_map(|it| it.configuration_keys.iter().flatten());
+        caller.may(DescribeConfigs, Cluster)
+            && self.resources.iter().all(|resource| resource.resource_type == BROKER)
+            && !keys.any(|key| is_observation(key))
+    }
+}
+
+impl Rule for DescribeGroupsRequest {
+    fn is_authorized(&self, caller: &Caller<'_>) -> bool {
+        self.groups.iter().all(|id| caller.may(Describe, Group(id)))
+    }
+}
+
+impl Rule for DescribeLogDirsRequest {
+    const IS_QUERY: bool = true;
+
+    fn is_authorized(&self, caller: &Caller<'_>) -> bool {
+        caller.may(Describe, Cluster)
+    }
+}
+
+impl Rule for DescribeShareGroupOffsetsRequest {
+    fn is_authorized(&self, caller: &Caller<'_>) -> bool {
+        self.groups.iter().all(|group| caller.may(Describe, Group(&group.group_id)))
+    }
+
+    fn complete(&self, caller: &Caller<'_>, response: &mut Self::Response) {
+        for group in &mut response.groups {
+            group.topics.retain(|topic| caller.may(Describe, Topic(&topic.topic_name)));
+        }
+    }
+}
+
+impl Rule for DescribeTransactionsRequest {
+    const IS_QUERY: bool = true;
+
+    fn is_authorized(&self, caller: &Caller<'_>) -> bool {
+        self.transactional_ids.iter().all(|id| caller.may(Describe, TransactionalId(id)))
+    }
+
+    fn complete(&self, caller: &Caller<'_>, response: &mut Self::Response) {
+        for transaction in &mut response.transaction_states {
+            transaction.topics.retain(|topic| caller.may(Describe, Topic(&topic.topic)));
+        }
+    }
+}
+
+impl Rule for FetchRequest {
+    fn is_authorized(&self, caller: &Caller<'_>) -> bool {
+        let image = caller.broker.metadata.image();
+        let may_read = |id: Uuid| {
+            image.topic_by_id(id).is_some_and(|topic| caller.may(Read, Topic(topic.name())))
+        };
+        // A session would belong to this node, and could hold the topics of another caller.
+        self.session_epoch < 0
+            && !fetch::is_for_node(self, caller.context.version)
+            && self.topics.iter().all(|topic| may_read(topic.topic_id))
+    }
+
+    fn complete(&self, caller: &Caller<'_>, response: &mut Self::Response) {
+        if let Some(quota) = caller.broker.limits.quotas().find(QuotaKind::Fetch, caller.context) {
+            let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+            let records = partitions.filter_map(|partition| partition.records.as_ref());
+            quota.charge_ahead(records.map(|records| records.0.len()).sum::<usize>() as f64);
+        }
+    }
+}
+
+impl Rule for InitProducerIdRequest {
+    fn is_authorized(&self, caller: &Caller<'_>) -> bool {
+        self.transactional_id.as_ref().is_some_and(|id| caller.may(Write, TransactionalId(id)))
+    }
+}
+
+impl Rule for ListGroupsRequest {
+    const IS_QUERY: bool = true;
+
+    fn is_authorized(&self, _: &Caller<'_>) -> bool {
+        true
+    }
+
+    fn complete(&self, caller: &Caller<'_>, response: &mut Self::Response) {
+        if !caller.may(Describe, Cluster) {
+            response.groups.retain(|group| caller.may(Describe, Group(&group.group_id)));
+        }
+    }
+}
+
+impl Rule for ListOffsetsRequest {
+    const IS_QUERY: bool = true;
+
+    fn is_authorized(&self, caller: &Caller<'_>) -> bool {
+        self.topics.iter().all(|topic| caller.may(Describe, Topic(&topic.name)))
+    }
+}
+
+impl Rule for ListTransactionsRequest {
+    const IS_QUERY: bool = true;
+
+    fn is_authorized(&self, _: &Caller<'_>) -> bool {
+        true
+    }
+
+    fn complete(&self, caller: &Caller<'_>, response: &mut Self::Response) {
+        let listed = &mut response.transaction_states;
+        listed.retain(|it| caller.may(Describe, TransactionalId(&it.transactional_id)));
+    }
+}
+
+impl Rule for OffsetCommitRequest {
+    fn is_authorized(&self, caller: &Caller<'_>) -> bool {
+        // A topic that is given by id has no name here that could be authorized.
+        let mut topics = self.topics.iter();
+        caller.may(Read, Group(&self.group_id))
+            && topics.all(|it| it.topic_id == Uuid::ZERO && caller.may(Read, Topic(&it.name)))
+    }
+}
+
+impl Rule for OffsetDeleteRequest {
+    fn is_authorized(&self, caller: &Caller<'_>) -> bool {
+        caller.may(Delete, Group(&self.group_id))
+            && self.topics.iter().all(|topic| caller.may(Read, Topic(&topic.name)))
+    }
+
+    fn complete(&self, caller: &Caller<'_>, response: &mut Self::Response) {
+        offset_delete::tell(caller.broker, caller.context, &self.group_id, response);
+    }
+}
+
+impl Rule for OffsetFetchRequest {
+    fn is_authorized(&self, caller: &Caller<'_>) -> bool {
+        // Earlier versions have another layout, and later ones have no topic names to filter by.
+        matches!(caller.context.version, 8..=9)
+            && self.groups.iter().all(|group| caller.may(Describe, Group(&group.group_id)))
+    }
+
+    fn complete(&self, caller: &Caller<'_>, response: &mut Self::Response) {
+        for group in &mut response.groups {
+            group.topics.retain(|topic| caller.may(Describe, Topic(&topic.name)));
+        }
+    }
+}
+
+impl Rule for ShareGroupDescribeRequest {
+    fn is_authorized(&self, caller: &Caller<'_>) -> bool {
+        self.group_ids.iter().all(|id| caller.may(Describe, Group(id)))
+    }
+
+    fn complete(&self, caller: &Caller<'_>, response: &mut Self::Response) {
+        caller.hide_groups(&mut response.groups);
+    }
+}
+
+impl Rule for StreamsGroupDescribeRequest {
+    fn is_authorized(&self, caller: &Caller<'_>) -> bool {
+        self.group_ids.iter().all(|id| caller.may(Describe, Group(id)))
+    }
+
+    fn complete(&self, caller: &Caller<'_>, response: &mut Self::Response) {
+        caller.hide_groups(&mut response.groups);
+    }
+}
