@@ -256,12 +256,10 @@ impl LogState {
         mut work: impl FnMut() -> Result<T, StorageError>,
     ) -> Result<T, StorageError> {
         let environment = &self.environment;
-        let deadline = Instant::now() + RESOURCE_RETRY_TIMEOUT;
+        let mut poller = Poller::new(RESOURCE_RETRY_TIMEOUT);
         loop {
             match environment.with_reserve(&mut work) {
-                Err(StorageError::Exhausted { .. }) if Instant::now() < deadline => {
-                    std::thread::sleep(READER_POLL_INTERVAL);
-                }
+                Err(StorageError::Exhausted { .. }) if poller.pause() => {}
                 Err(error) if error.is_transient() => {
                     let error = io::Error::other(error.to_string());
                     return Err(environment.health.take_offline("truncate a log", &error));
@@ -353,12 +351,11 @@ impl LogState {
     /// Fails if the segment has readers and the disk has no space for a copy of the retained part.
     /// A retry may find space, or no readers.
     fn check_space_for_copy(&self, cut: &Segment) -> Result<(), StorageError> {
-        let deadline = Instant::now() + FULL_DISK_READER_WAIT;
+        let mut poller = Poller::new(FULL_DISK_READER_WAIT);
         while !self.has_room_for(cut.size()) && cut.has_readers() {
-            if Instant::now() >= deadline {
+            if !poller.pause() {
                 return Err(StorageError::Full);
             }
-            std::thread::sleep(READER_POLL_INTERVAL);
         }
         Ok(())
     }
@@ -474,20 +471,42 @@ impl LogState {
 
 /// Waits until there is no other reference to a segment and no view of its bytes; false if that
 /// takes too long. The segment is not in the log any more, so there will be no new ones.
-fn wait_until_released(segment: Arc<Segment>, patience: Duration) -> bool {
-    let deadline = Instant::now() + patience;
-    let Some(segment) = last_of(segment, deadline) else { return false };
-    segment.into_maps().into_iter().all(|map| last_of(map, deadline).is_some())
+fn wait_until_released(segment: Arc<Segment>, timeout: Duration) -> bool {
+    let mut poller = Poller::new(timeout);
+    let Some(segment) = last_of(segment, &mut poller) else { return false };
+    segment.into_maps().into_iter().all(|map| last_of(map, &mut poller).is_some())
 }
 
-fn last_of<T>(mut shared: Arc<T>, deadline: Instant) -> Option<T> {
+fn last_of<T>(mut shared: Arc<T>, poller: &mut Poller) -> Option<T> {
     loop {
         shared = match Arc::try_unwrap(shared) {
             Ok(owned) => return Some(owned),
-            Err(shared) if Instant::now() < deadline => shared,
+            Err(shared) if poller.pause() => shared,
             Err(_) => return None,
         };
+    }
+}
+
+/// Paces the polls of a blocking wait, up to a timeout.
+struct Poller {
+    deadline: Instant,
+    /// Bounds the wait in a simulation, whose clock does not advance while a thread sleeps.
+    sleep_left: Duration,
+}
+
+impl Poller {
+    fn new(timeout: Duration) -> Self {
+        Self { deadline: Instant::now() + timeout, sleep_left: timeout }
+    }
+
+    /// Sleeps until the next poll, or returns false if the timeout has expired.
+    fn pause(&mut self) -> bool {
+        if self.sleep_left.is_zero() || Instant::now() >= self.deadline {
+            return false;
+        }
+        self.sleep_left = self.sleep_left.saturating_sub(READER_POLL_INTERVAL);
         std::thread::sleep(READER_POLL_INTERVAL);
+        true
     }
 }
 

@@ -20,6 +20,7 @@ use tokio::sync::watch;
 use turmoil::Sim;
 
 use crate::clients::PARTITIONS;
+use crate::disk::SimulatedDisk;
 use crate::history::RunHistory;
 use crate::plan::NODES;
 use crate::planted::PlantedBug;
@@ -78,7 +79,7 @@ impl SimulatedHost {
         let (stops, must_stop) = watch::channel(false);
         let ended = Arc::new(AtomicBool::new(false));
         let machine = NodeEnvironment {
-            disk: crate::planted::disk(&disk, bug),
+            disk: Arc::new(SimulatedDisk::new(disk.clone(), bug)),
             threads: ThreadingMode::None,
             end: {
                 let ended = Arc::clone(&ended);

@@ -10,17 +10,17 @@
 //! | [`history`] | what clients observed |
 //! | [`check`] | invariants between the history and the logs |
 //! | [`planted`] | bugs that must be found |
-//! | [`rng`] | the seeded PRNG, as in all simulations |
 //! | [`run`] | the simulation driver |
+//!
+//! A run is reproducible only in the binary `simulate-brokers`, which replaces the clock and the
+//! entropy of its process.
 #![forbid(unsafe_code)]
 
 pub mod check;
 pub mod clients;
+mod disk;
 pub mod history;
 pub mod host;
 pub mod plan;
 pub mod planted;
-#[path = "../../../cluster/tests/machines/simulation/rng.rs"]
-pub mod rng;
 pub mod run;
-pub mod show;

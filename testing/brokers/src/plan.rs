@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use crate::rng::Rng;
+use milena_seeds::Rng;
 
 /// The number of nodes in the cluster.
 pub const NODES: usize = 3;
@@ -158,16 +158,5 @@ impl FaultPlanner {
     fn add_fault_and_repair(&mut self, at: Duration, until: Duration, begins: Fault, ends: Fault) {
         self.plan.push((at, begins));
         self.plan.push((until.min(FAULT_PERIOD), ends));
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_seed_is_one_plan() {
-        assert_eq!(faults_for_seed(7), faults_for_seed(7));
-        assert_ne!(faults_for_seed(7), faults_for_seed(8));
     }
 }

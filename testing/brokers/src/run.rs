@@ -1,6 +1,7 @@
 //! Runs the simulation of one seed.
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Once;
@@ -25,9 +26,6 @@ const LONGEST: Duration = Duration::from_secs(180);
 /// The start time of every simulation, in seconds since the Unix epoch.
 const EPOCH: u64 = 1_800_000_000;
 
-/// If this environment variable is set, the nodes' directories are kept for inspection.
-const KEEP: &str = "BROKERS_KEEP";
-
 thread_local! {
     /// The panics on this thread since the run started.
     static PANICS: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
@@ -41,26 +39,18 @@ pub struct SimulationOutcome {
     pub violation: Option<InvariantViolation>,
 }
 
-/// Runs the simulation for a seed.
+/// Runs the simulation for a seed, with the nodes' files in an empty directory.
 ///
 /// # Errors
 /// Fails if the host machine is out of space.
-pub fn play(seed: u64, bug: Option<PlantedBug>) -> std::io::Result<SimulationOutcome> {
-    run_plan(seed, plan::faults_for_seed(seed), bug)
-}
-
-/// Runs a given fault plan. The seed only drives the network and the brokers' randomness.
-///
-/// # Errors
-/// Fails if the host machine is out of space.
-pub fn run_plan(
+pub fn simulate(
     seed: u64,
-    plan: Vec<ScheduledFault>,
     bug: Option<PlantedBug>,
+    directory: &Path,
 ) -> std::io::Result<SimulationOutcome> {
     catch_panics();
     milena_client::simulation::seed(seed);
-    let below = directory()?;
+    let plan = plan::faults_for_seed(seed);
     let history = RunHistory::default();
     let mut builder = Builder::new();
     builder
@@ -72,17 +62,17 @@ pub fn run_plan(
         .max_message_latency(Duration::from_millis(plan::FAST_MILLIS))
         .tcp_capacity(1 << 14);
     let mut sim = builder.build();
-    let mut world = ClusterSimulation::new(&mut sim, below.path(), (seed, plan), bug, &history)?;
+    let mut world = ClusterSimulation::new(&mut sim, directory, (seed, plan), bug, &history)?;
     let ended = world.run(&mut sim)?;
     let elapsed = sim.elapsed();
     let roots: Vec<PathBuf> = world.hosts.iter().map(|host| host.root().to_owned()).collect();
     drop((sim, world));
     let mut seen = history.into_observations();
     seen.ended_at = elapsed;
-    let violation = check_run(&seen, ended, &roots).err();
-    if std::env::var_os(KEEP).is_some() {
-        println!("the nodes' directories: {}", below.keep().display());
+    for root in &roots {
+        note_segments(directory, root, &mut seen.transcript)?;
     }
+    let violation = check_run(&seen, ended, &roots).err();
     Ok(SimulationOutcome { seen, violation })
 }
 
@@ -104,10 +94,20 @@ fn check_run(
     check::check(seen, &logs)
 }
 
-/// Creates a temporary directory, in memory if possible, since no real disk is needed.
-fn directory() -> std::io::Result<tempfile::TempDir> {
-    let memory = Path::new("/dev/shm");
-    if memory.is_dir() { tempfile::tempdir_in(memory) } else { tempfile::tempdir() }
+/// Adds the checksum of every segment below `path` to the transcript, so that two runs are equal
+/// only if they stored the same bytes, metadata and internal topics included.
+fn note_segments(base: &Path, path: &Path, transcript: &mut Vec<String>) -> std::io::Result<()> {
+    if path.is_dir() {
+        let entries = std::fs::read_dir(path)?.map(|entry| entry.map(|entry| entry.path()));
+        for entry in entries.collect::<Result<BTreeSet<_>, _>>()? {
+            note_segments(base, &entry, transcript)?;
+        }
+    } else if path.extension().is_some_and(|extension| extension == "log") {
+        let checksum = crc32fast::hash(&std::fs::read(path)?);
+        let name = path.strip_prefix(base).unwrap_or(path).display();
+        transcript.push(format!("{name} has the checksum {checksum:08x}"));
+    }
+    Ok(())
 }
 
 /// Records panics. A bug in a broker panics and would terminate a real process, but here it only

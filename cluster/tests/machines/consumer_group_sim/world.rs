@@ -15,6 +15,7 @@ use milena_protocol::api::consumer_group_heartbeat::{
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{PartitionIndex, Timestamp, Uuid};
+use milena_seeds::Rng;
 
 use crate::consumer_group_sim::classic::ClassicStep;
 use crate::consumer_group_sim::consumer::{
@@ -22,7 +23,6 @@ use crate::consumer_group_sim::consumer::{
 };
 use crate::consumer_topics::Topics;
 use crate::simulation::Report;
-use crate::simulation::rng::Rng;
 
 /// The start time of a run.
 const BEGIN: u64 = 1_000;

@@ -5,8 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use milena_cluster::controller::isr::IsrChange;
 use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
 use milena_protocol::ids::{BrokerEpoch, NodeId, PartitionIndex, Uuid};
-
-use crate::simulation::rng::Rng;
+use milena_seeds::Rng;
 
 /// A topic id and partition index.
 pub type PartitionKey = (Uuid, PartitionIndex);

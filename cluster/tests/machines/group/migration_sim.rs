@@ -15,12 +15,12 @@ use milena_protocol::api::consumer_group_heartbeat::{
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::PartitionIndex;
+use milena_seeds::Rng;
 
 use super::bugs::CoordinatorBug;
 use super::migration::{TOPIC, assigned, join, listed, owning, part, partitions, request};
 use super::world::{CoordinatorFixture, JoiningMember, SESSION_MS};
 use crate::consumer_topics::incarnation;
-use crate::simulation::rng::Rng;
 use crate::simulation::{self, Outcome, Report, quietly};
 
 const SEEDS: u64 = 60;

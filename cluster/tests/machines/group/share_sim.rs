@@ -15,11 +15,11 @@ use milena_cluster::group::{
 use milena_protocol::api::share_group_heartbeat::ShareGroupHeartbeatResponse;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{PartitionIndex, Uuid};
+use milena_seeds::Rng;
 
 use super::share::{share_heartbeat, share_join, told};
 use super::world::{CoordinatorFixture, GROUP};
 use crate::consumer_topics::Topics;
-use crate::simulation::rng::Rng;
 use crate::simulation::{self, Outcome, Report, quietly};
 
 const SEEDS: u64 = 100;

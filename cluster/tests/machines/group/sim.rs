@@ -11,10 +11,10 @@ use std::time::Duration;
 use milena_cluster::coordinator::RequestTicket;
 use milena_cluster::group::GroupSettings;
 use milena_protocol::error_code::ErrorCode;
+use milena_seeds::Rng;
 
 use super::bugs::CoordinatorBug;
 use super::world::{CoordinatorFixture, JoiningMember, SESSION_MS};
-use crate::simulation::rng::Rng;
 use crate::simulation::{self, Outcome, Report, quietly};
 
 const SEEDS: u64 = 300;

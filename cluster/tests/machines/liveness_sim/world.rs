@@ -6,10 +6,10 @@ use std::collections::BTreeSet;
 use milena_cluster::liveness::{DetectorInput, DetectorOutput, DetectorRules, FailureDetector};
 use milena_cluster::time::MonotonicTime;
 use milena_protocol::ids::NodeId;
+use milena_seeds::Rng;
 
 use crate::liveness_sim::bugs::DriverBug;
 use crate::simulation::Report;
-use crate::simulation::rng::Rng;
 
 // All times are milliseconds.
 const STEP: u64 = 10;

@@ -6,8 +6,7 @@ use milena_cluster::quorum::{
     EpochStart, QuorumMembership, QuorumState, ReplicatedBatch, RestoredLog, SnapshotId,
 };
 use milena_protocol::ids::Offset;
-
-use crate::simulation::rng::Rng;
+use milena_seeds::Rng;
 
 /// A snapshot on disk.
 #[derive(Clone, Debug)]

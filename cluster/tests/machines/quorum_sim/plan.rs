@@ -1,6 +1,6 @@
 //! The faults and conditions of a run, drawn from its seed.
 
-use crate::simulation::rng::Rng;
+use milena_seeds::Rng;
 
 /// The faults and conditions of a run.
 #[derive(Clone, Debug)]

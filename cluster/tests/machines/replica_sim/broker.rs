@@ -8,9 +8,9 @@ use milena_cluster::replica::incomplete::IncompleteReplica;
 use milena_cluster::replica::{PartitionFollower, PartitionLeader, ReplicaRules};
 use milena_cluster::time::MonotonicTime;
 use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset, Uuid};
+use milena_seeds::Rng;
 
 use crate::replica_sim::log::{SimulatedLog, count};
-use crate::simulation::rng::Rng;
 
 /// State that outlives the process. Everything except unsynced records outlives the operating
 /// system too.

@@ -18,6 +18,7 @@ use milena_cluster::replica::{FollowerFetch, IsrProposal, ProposalId, ReplicaRul
 use milena_cluster::time::MonotonicTime;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset, Uuid};
+use milena_seeds::Rng;
 
 use crate::replica_sim::broker::{PartitionRole, SimulatedBroker};
 use crate::replica_sim::bugs::Bug;
@@ -26,7 +27,6 @@ use crate::replica_sim::log::SimulatedRecord;
 use crate::replica_sim::plan::ReplicaFaultPlan;
 use crate::replica_sim::register::SimulatedController;
 use crate::simulation::Report;
-use crate::simulation::rng::Rng;
 
 /// How long a follower waits for a fetch response, in milliseconds.
 const PATIENCE: u64 = 150;

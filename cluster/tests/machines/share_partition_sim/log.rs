@@ -5,8 +5,7 @@ use std::ops::Range;
 
 use milena_cluster::share::partition::LogBatch;
 use milena_protocol::ids::Offset;
-
-use crate::simulation::rng::Rng;
+use milena_seeds::Rng;
 
 /// The maximum number of records per batch.
 const MAX_RECORDS: u64 = 12;

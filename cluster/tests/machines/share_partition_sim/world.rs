@@ -14,13 +14,13 @@ use milena_cluster::time::MonotonicTime;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Offset;
+use milena_seeds::Rng;
 
 use crate::share_partition_sim::letters::DeadLetterTracker;
 use crate::share_partition_sim::log::SimulatedLog;
 use crate::share_partition_sim::model::{Model, Phase};
 use crate::share_partition_sim::store::StateStore;
 use crate::simulation::Report;
-use crate::simulation::rng::Rng;
 
 /// The number of steps with faults.
 const BAD_STEPS: usize = 300;

@@ -12,9 +12,9 @@ use milena_cluster::share::coordinator::{ShareStateOperation, ShareStateStart};
 use milena_cluster::share::state::{DeliveryState, StateBatch};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset};
+use milena_seeds::Rng;
 
 use crate::simulation;
-use crate::simulation::rng::Rng;
 use crate::simulation::{Outcome, quietly};
 use model::{Model, random_batches};
 use world::{DriverBug, ShareStateSimulation, change, key};

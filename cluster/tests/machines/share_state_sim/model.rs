@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 
 use milena_cluster::share::state::{DeliveryState, StateBatch};
 use milena_protocol::ids::Offset;
-
-use crate::simulation::rng::Rng;
+use milena_seeds::Rng;
 
 /// All offsets are below it.
 const END: u64 = 40;

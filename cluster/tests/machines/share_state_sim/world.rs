@@ -21,10 +21,10 @@ use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex, Timestam
 use milena_protocol::metadata_record::{
     MetadataRecord, PartitionRecord, RemoveTopicRecord, TopicRecord,
 };
+use milena_seeds::Rng;
 
 use crate::share_state_sim::model::{Model, random_batches};
 use crate::simulation::Report;
-use crate::simulation::rng::Rng;
 
 const STEPS: usize = 400;
 const PARTITIONS: u64 = 4;

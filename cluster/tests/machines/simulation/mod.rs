@@ -4,7 +4,6 @@
 //! For a simulation NAME, `NAME_SEEDS=N` runs that many seeds, starting from `NAME_FIRST_SEED`;
 //! `NAME_SEED=S` shows one; and `NAME_BUG_SEEDS=N` counts in how many a planted bug is found.
 
-pub mod rng;
 pub mod script;
 
 use std::cell::Cell;

@@ -2,8 +2,8 @@
 
 use milena_cluster::coordinator::ProducerIdentity;
 use milena_protocol::error_code::ErrorCode;
+use milena_seeds::Rng;
 
-use crate::simulation::rng::Rng;
 use crate::transaction_sim::partition::TransactionUid;
 
 /// The next action of a producer.

@@ -19,9 +19,9 @@ use milena_cluster::transaction::{
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, ProducerEpoch, ProducerId, Timestamp};
+use milena_seeds::Rng;
 
 use crate::simulation::Report;
-use crate::simulation::rng::Rng;
 use crate::transaction_sim::bugs::PartitionBug;
 use crate::transaction_sim::checks::{FateCheck, LogCheck, Violation, ensure};
 use crate::transaction_sim::partition::{TransactionUid, TransactionalPartition};

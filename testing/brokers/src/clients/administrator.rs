@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use milena_client::admin::{Admin, Election, Move};
 use milena_protocol::ids::{NodeId, Offset, PartitionIndex};
+use milena_seeds::Rng;
 
 use tokio::time::sleep;
 
 use super::{CLIENT_TOPICS, COPIES, PARTITIONS, REST, RunPhase, RunProgress, connect};
 use crate::history::{PartitionNumber, RunHistory};
 use crate::plan::NODES;
-use crate::rng::Rng;
 
 /// The maximum interval between two commands, in milliseconds.
 const MAX_INTERVAL: u64 = 3_000;

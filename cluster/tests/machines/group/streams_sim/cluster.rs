@@ -16,6 +16,7 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use milena_protocol::metadata_record::ConfigRecord;
+use milena_seeds::Rng;
 
 use super::application::{ReleasedApplication, SOURCES};
 use super::host::{StreamsHost, StreamsLog};
@@ -23,7 +24,6 @@ use super::thread::{PATIENCE_MS, REBALANCE_MS, StreamsThread, ThreadReaction};
 use crate::consumer_topics::Topics;
 use crate::group::world::GROUP;
 use crate::simulation::Report;
-use crate::simulation::rng::Rng;
 
 /// The start time of a run.
 const BEGIN_MS: u64 = 1_000;

@@ -7,13 +7,13 @@ use milena_cluster::replica::incomplete::{
 use milena_cluster::replica::{FollowerFetch, ReplicaRules};
 use milena_cluster::time::MonotonicTime;
 use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, Uuid};
+use milena_seeds::Rng;
 
 use super::{CONTROLLER, ReplicaMessage, ReplicaSimulation};
 use crate::replica_sim::bugs::Bug;
 use crate::replica_sim::log::SimulatedLog;
 use crate::replica_sim::plan::ReplicaFaultPlan;
 use crate::replica_sim::register::{INDEX, TOPIC, directory_of};
-use crate::simulation::rng::Rng;
 
 fn extent(log: &SimulatedLog) -> LogExtent {
     LogExtent { last_epoch: log.last_epoch(), end_offset: log.end() }

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
 use milena_cluster::replica::ReplicaRules;
 use milena_protocol::ids::{LeaderEpoch, NodeId};
+use milena_seeds::Rng;
 
 use super::ReplicaSimulation;
 use crate::replica_sim::bugs::Bug;
 use crate::replica_sim::checks::{Violation, ensure};
 use crate::replica_sim::log::{SimulatedLog, SimulatedRecord};
 use crate::replica_sim::plan::ReplicaFaultPlan;
-use crate::simulation::rng::Rng;
 
 /// How long a script waits for a condition, in milliseconds.
 const PATIENCE: u64 = 5_000;

@@ -1,0 +1,123 @@
+//! The disk of a simulated node. It hides the size of the real file system and the order of its
+//! directory entries, which differ between machines, and it implements the planted disk bugs.
+
+use std::collections::HashSet;
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+use milena_storage::Disk;
+use milena_storage::disk::{DirectoryEntry, DiskSpace, FaultDisk, OpenMode};
+use parking_lot::Mutex;
+
+use crate::planted::PlantedBug;
+
+const DISK_BYTES: u64 = 4 << 30;
+
+#[derive(Debug)]
+pub struct SimulatedDisk {
+    disk: FaultDisk,
+    /// Whether it only pretends to sync the metadata log.
+    skips_metadata_syncs: bool,
+    /// Whether it only pretends to replace the log start offset checkpoint.
+    forgets_log_start: bool,
+    /// The inodes of the files that are never synced.
+    metadata: Mutex<HashSet<u64>>,
+}
+
+impl SimulatedDisk {
+    pub fn new(disk: FaultDisk, bug: Option<PlantedBug>) -> Self {
+        Self {
+            disk,
+            skips_metadata_syncs: bug == Some(PlantedBug::UnsyncedMetadataCounts),
+            forgets_log_start: bug == Some(PlantedBug::DeletedRecordsComeBack),
+            metadata: Mutex::default(),
+        }
+    }
+}
+
+const LOG_START_FILES: [&str; 2] = ["log-start-offset-checkpoint", "milena-log-start"];
+
+fn is_metadata(path: &Path) -> bool {
+    path.components().any(|part| part.as_os_str() == "__cluster_metadata-0")
+}
+
+impl Disk for SimulatedDisk {
+    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<File> {
+        let file = self.disk.open(path, mode)?;
+        let inode = file.metadata()?.ino();
+        let mut metadata = self.metadata.lock();
+        if self.skips_metadata_syncs && is_metadata(path) {
+            metadata.insert(inode);
+        } else {
+            metadata.remove(&inode);
+        }
+        Ok(file)
+    }
+
+    fn write_at(&self, file: &File, bytes: &[u8], position: u64) -> io::Result<()> {
+        self.disk.write_at(file, bytes, position)
+    }
+
+    fn allocate(&self, file: &File, start: u64, end: u64) -> io::Result<()> {
+        self.disk.allocate(file, start, end)
+    }
+
+    fn set_len(&self, file: &File, len: u64) -> io::Result<()> {
+        self.disk.set_len(file, len)
+    }
+
+    fn sync_data(&self, file: &File) -> io::Result<()> {
+        if self.metadata.lock().contains(&file.metadata()?.ino()) {
+            return Ok(());
+        }
+        self.disk.sync_data(file)
+    }
+
+    fn sync_directory(&self, path: &Path) -> io::Result<()> {
+        if self.skips_metadata_syncs && is_metadata(path) {
+            return Ok(());
+        }
+        self.disk.sync_directory(path)
+    }
+
+    fn sync_all(&self, path: &Path) -> io::Result<()> {
+        self.disk.sync_all(path)
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        if self.forgets_log_start && LOG_START_FILES.iter().any(|name| to.ends_with(name)) {
+            return self.disk.remove_file(from);
+        }
+        self.disk.rename(from, to)
+    }
+
+    fn remove_file(&self, path: &Path) -> io::Result<()> {
+        self.disk.remove_file(path)
+    }
+
+    fn create_directory(&self, path: &Path) -> io::Result<()> {
+        self.disk.create_directory(path)
+    }
+
+    fn remove_directory(&self, path: &Path) -> io::Result<()> {
+        self.disk.remove_directory(path)
+    }
+
+    fn list(&self, path: &Path) -> io::Result<Vec<DirectoryEntry>> {
+        let mut entries = self.disk.list(path)?;
+        entries.sort_by(|one, other| one.name.cmp(&other.name));
+        Ok(entries)
+    }
+
+    fn space(&self, path: &Path) -> io::Result<Option<DiskSpace>> {
+        let is_full = self.disk.space(path)?.is_some_and(|space| space.usable_bytes == 0);
+        let usable_bytes = if is_full { 0 } else { DISK_BYTES };
+        Ok(Some(DiskSpace { total_bytes: DISK_BYTES, usable_bytes }))
+    }
+
+    fn admit_mapped_write(&self, bytes: usize) -> usize {
+        self.disk.admit_mapped_write(bytes)
+    }
+}
