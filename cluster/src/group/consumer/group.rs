@@ -10,9 +10,9 @@ use super::member::ConsumerGroupMember;
 use super::rules::{ConsumerGroupRules, Kip848Rules};
 use super::subscription_counts::SubscriptionCounts;
 use crate::group::assignor::PartitionsByTopic;
-use crate::group::pace::AssignmentPacer;
+use crate::group::membership::AssignmentPacer;
 use crate::group::topic_filter::TopicFilter;
-use crate::group::topic_hash::MetadataHash;
+use crate::group::membership::MetadataHash;
 use crate::pattern::PatternError;
 use crate::time::MonotonicTime;
 

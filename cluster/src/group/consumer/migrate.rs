@@ -30,7 +30,7 @@ use crate::coordinator::CoordinatorRecord;
 use crate::coordinator::record;
 use crate::group::assignor::PartitionsByTopic;
 use crate::group::decision::GroupError;
-use crate::group::topic_hash::MetadataHash;
+use crate::group::membership::MetadataHash;
 use crate::metadata::image::MetadataImage;
 use crate::time::ClockReading;
 

@@ -17,7 +17,7 @@ use super::topics;
 use crate::group::assignor::{
     AssignorKind, GroupAssignment, GroupSpec, MemberSubscription, PartitionsByTopic,
 };
-use crate::group::topic_hash::MetadataHash;
+use crate::group::membership::MetadataHash;
 use crate::metadata::image::MetadataImage;
 use crate::pattern::PatternError;
 use crate::time::{ClockReading, MonotonicTime};

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 pub use crate::configs::GroupMigrationPolicy;
 use crate::group::assignor::AssignorKind;
-use crate::group::pace::PaceSettings;
+use crate::group::membership::PaceSettings;
 
 /// Settings of a consumer group.
 #[derive(Clone, Debug)]

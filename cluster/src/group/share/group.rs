@@ -9,8 +9,8 @@ use super::member::ShareGroupMember;
 use super::pending::{PendingStates, RetryPause, WaitingMember};
 use super::states::PartitionStates;
 use crate::group::assignor::PartitionsByTopic;
-use crate::group::pace::AssignmentPacer;
-use crate::group::topic_hash::MetadataHash;
+use crate::group::membership::AssignmentPacer;
+use crate::group::membership::MetadataHash;
 use crate::time::MonotonicTime;
 
 /// The state of a share group.

@@ -12,7 +12,7 @@ use super::member::ShareGroupMember;
 use super::record::ShareRecordBuilder;
 use super::settings::ShareGroupSettings;
 use crate::group::assignor::{GroupAssignment, PartitionsByTopic};
-use crate::group::topic_hash::MetadataHash;
+use crate::group::membership::MetadataHash;
 use crate::metadata::image::MetadataImage;
 use crate::time::{ClockReading, MonotonicTime};
 

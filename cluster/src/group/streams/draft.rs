@@ -18,7 +18,7 @@ use super::rules::StreamsGroupRules;
 use super::settings::StreamsGroupSettings;
 use super::topology;
 use crate::coordinator::CoordinatorRecord;
-use crate::group::topic_hash::MetadataHash;
+use crate::group::membership::MetadataHash;
 use crate::metadata::image::MetadataImage;
 use crate::time::{ClockReading, MonotonicTime};
 

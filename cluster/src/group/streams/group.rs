@@ -13,8 +13,8 @@ use super::member::StreamsGroupMember;
 use super::partition_counts::ResolvedTopology;
 use super::rules::{Kip1071Rules, StreamsGroupRules};
 use super::task::{TargetTasks, TaskRole};
-use crate::group::pace::AssignmentPacer;
-use crate::group::topic_hash::MetadataHash;
+use crate::group::membership::AssignmentPacer;
+use crate::group::membership::MetadataHash;
 use crate::time::MonotonicTime;
 
 /// The state of a streams group.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::group::pace::PaceSettings;
+use crate::group::membership::PaceSettings;
 
 /// Settings of a streams group.
 #[derive(Clone, Debug)]

@@ -9,7 +9,7 @@ use crate::metadata::image::MetadataImage;
 
 /// A hash over topics, with the metadata that it was computed from.
 #[derive(Clone, Debug)]
-pub(super) struct MetadataHash {
+pub struct MetadataHash {
     version: Offset,
     names: BTreeSet<Text>,
     /// The hash; 0 if none of the topics exists.
@@ -19,7 +19,7 @@ pub(super) struct MetadataHash {
 impl MetadataHash {
     /// The hash over the topics of these names. `known` is returned if it is up to date, because
     /// the cost grows with the number of partitions.
-    pub(super) fn of(
+    pub fn of(
         known: Option<&Self>,
         names: &BTreeSet<&Text>,
         topics: &MetadataImage,

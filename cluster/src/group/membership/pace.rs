@@ -34,7 +34,7 @@ const MIN_SETTLED_INTERVAL: Duration = Duration::from_millis(300);
 
 /// The settings of a group that determine its pace.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct PaceSettings {
+pub struct PaceSettings {
     /// On average at most one assignment in this time.
     pub assignment_interval: Duration,
     /// The longest heartbeat interval sent to members.
@@ -46,7 +46,7 @@ pub(super) struct PaceSettings {
 
 /// Limits the rate of assignments, and sets the heartbeat interval.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct AssignmentPacer {
+pub struct AssignmentPacer {
     /// The earliest time of the next assignment.
     next_at: MonotonicTime,
     /// When the assignments so far would have been made at one per interval.
@@ -57,17 +57,17 @@ pub(super) struct AssignmentPacer {
 
 impl AssignmentPacer {
     /// The earliest time of the next assignment.
-    pub(super) fn next_at(&self) -> MonotonicTime {
+    pub fn next_at(&self) -> MonotonicTime {
         self.next_at
     }
 
     /// Allows the next assignment at once.
-    pub(super) fn hurry(&mut self) {
+    pub fn hurry(&mut self) {
         self.next_at = MonotonicTime(0);
     }
 
     /// Records an assignment with this many members and partitions.
-    pub(super) fn assigned(&mut self, now: MonotonicTime, items: usize, settings: &PaceSettings) {
+    pub fn assigned(&mut self, now: MonotonicTime, items: usize, settings: &PaceSettings) {
         let interval = settings.assignment_interval;
         let items = u32::try_from(items).unwrap_or(u32::MAX);
         let spacing = MIN_SPACING.saturating_add(SPACING_PER_ITEM.saturating_mul(items));
@@ -78,12 +78,12 @@ impl AssignmentPacer {
     }
 
     /// Records a change of the group.
-    pub(super) fn changed(&mut self, now: MonotonicTime) {
+    pub fn changed(&mut self, now: MonotonicTime) {
         self.changed_at = Some(now);
     }
 
     /// The heartbeat interval for a member.
-    pub(super) fn heartbeat_interval(
+    pub fn heartbeat_interval(
         &self,
         now: MonotonicTime,
         members: usize,
