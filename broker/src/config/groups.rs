@@ -33,22 +33,28 @@ impl Config {
                 .get(broker_keys::OFFSETS_RETENTION_CHECK_INTERVAL_MS),
             offset_metadata_max_bytes: self.get(broker_keys::OFFSET_METADATA_MAX_BYTES),
             consumer: group::consumer::ConsumerGroupSettings {
-                max_size: self.get(broker_keys::GROUP_CONSUMER_MAX_SIZE),
-                max_bytes: max_group_bytes,
-                session_timeout: self.get(broker_keys::GROUP_CONSUMER_SESSION_TIMEOUT_MS),
-                heartbeat_interval: self.get(heartbeat_interval),
-                is_heartbeat_interval_set: self.explicit(heartbeat_interval).is_some(),
-                assignment_interval: self.get(broker_keys::GROUP_CONSUMER_ASSIGNMENT_INTERVAL_MS),
+                membership: group::MembershipSettings {
+                    max_size: self.get(broker_keys::GROUP_CONSUMER_MAX_SIZE),
+                    max_bytes: max_group_bytes,
+                    session_timeout: self.get(broker_keys::GROUP_CONSUMER_SESSION_TIMEOUT_MS),
+                    heartbeat_interval: self.get(heartbeat_interval),
+                    is_heartbeat_interval_set: self.explicit(heartbeat_interval).is_some(),
+                    assignment_interval: self
+                        .get(broker_keys::GROUP_CONSUMER_ASSIGNMENT_INTERVAL_MS),
+                },
                 assignors: self.get(broker_keys::GROUP_CONSUMER_ASSIGNORS),
                 migration: self.get(broker_keys::GROUP_CONSUMER_MIGRATION_POLICY),
             },
             streams: group::streams::StreamsGroupSettings {
-                max_size: self.get(broker_keys::GROUP_STREAMS_MAX_SIZE).unsigned_abs() as usize,
-                max_bytes: max_group_bytes,
-                session_timeout: self.get(broker_keys::GROUP_STREAMS_SESSION_TIMEOUT_MS),
-                heartbeat_interval: self.get(streams_heartbeat_interval),
-                is_heartbeat_interval_set: self.explicit(streams_heartbeat_interval).is_some(),
-                assignment_interval: self.get(broker_keys::GROUP_STREAMS_ASSIGNMENT_INTERVAL_MS),
+                membership: group::MembershipSettings {
+                    max_size: self.get(broker_keys::GROUP_STREAMS_MAX_SIZE).unsigned_abs() as usize,
+                    max_bytes: max_group_bytes,
+                    session_timeout: self.get(broker_keys::GROUP_STREAMS_SESSION_TIMEOUT_MS),
+                    heartbeat_interval: self.get(streams_heartbeat_interval),
+                    is_heartbeat_interval_set: self.explicit(streams_heartbeat_interval).is_some(),
+                    assignment_interval: self
+                        .get(broker_keys::GROUP_STREAMS_ASSIGNMENT_INTERVAL_MS),
+                },
                 initial_rebalance_delay: self
                     .get(broker_keys::GROUP_STREAMS_INITIAL_REBALANCE_DELAY_MS),
                 standby_replicas: self
@@ -56,12 +62,14 @@ impl Config {
                     .unsigned_abs() as usize,
             },
             share: group::share::ShareGroupSettings {
-                max_size: self.get(broker_keys::GROUP_SHARE_MAX_SIZE).unsigned_abs() as usize,
-                max_bytes: max_group_bytes,
-                session_timeout: self.get(broker_keys::GROUP_SHARE_SESSION_TIMEOUT_MS),
-                heartbeat_interval: self.get(share_heartbeat_interval),
-                is_heartbeat_interval_set: self.explicit(share_heartbeat_interval).is_some(),
-                assignment_interval: self.get(broker_keys::GROUP_SHARE_ASSIGNMENT_INTERVAL_MS),
+                membership: group::MembershipSettings {
+                    max_size: self.get(broker_keys::GROUP_SHARE_MAX_SIZE).unsigned_abs() as usize,
+                    max_bytes: max_group_bytes,
+                    session_timeout: self.get(broker_keys::GROUP_SHARE_SESSION_TIMEOUT_MS),
+                    heartbeat_interval: self.get(share_heartbeat_interval),
+                    is_heartbeat_interval_set: self.explicit(share_heartbeat_interval).is_some(),
+                    assignment_interval: self.get(broker_keys::GROUP_SHARE_ASSIGNMENT_INTERVAL_MS),
+                },
                 initialize_retry_interval: self
                     .get(broker_keys::GROUP_SHARE_INITIALIZE_RETRY_INTERVAL_MS),
                 retention: u64::try_from(self.get(broker_keys::MILENA_SHARE_GROUP_RETENTION_MS))

@@ -256,11 +256,11 @@ impl GroupCoordinator {
         }
     }
 
-    fn replay_consumer(&mut self, content: &consumer::ConsumerGroupRecord) {
+    fn replay_consumer(&mut self, content: &consumer::ConsumerGroupRecord, is_tombstone: bool) {
         let id = content.group_id();
         let is_consumer = matches!(self.groups.get(id), Some(HostedGroup::Consumer(_)));
         if !is_consumer {
-            if content.is_tombstone() {
+            if is_tombstone {
                 return;
             }
             let id = id.detach();
@@ -278,10 +278,10 @@ impl GroupCoordinator {
         }
     }
 
-    fn replay_share(&mut self, content: &share::ShareGroupRecord) {
+    fn replay_share(&mut self, content: &share::ShareGroupRecord, is_tombstone: bool) {
         let id = content.group_id();
         if !matches!(self.groups.get(id), Some(HostedGroup::Share(_))) {
-            if content.is_tombstone() {
+            if is_tombstone {
                 return;
             }
             let id = id.detach();
@@ -434,11 +434,11 @@ impl CoordinatorMachine for GroupCoordinator {
             None => {
                 let (key, value) = (record.key, record.value);
                 if let Some(content) = consumer::ConsumerGroupRecord::read(key, value) {
-                    self.replay_consumer(&content);
+                    self.replay_consumer(&content, value.is_none());
                 } else if let Some(content) = share::ShareGroupRecord::read(key, value) {
-                    self.replay_share(&content);
+                    self.replay_share(&content, value.is_none());
                 } else if let Some(content) = streams::StreamsGroupRecord::read(key, value) {
-                    self.replay_streams(&content);
+                    self.replay_streams(&content, value.is_none());
                 }
             }
         }

@@ -28,6 +28,7 @@ mod topic_filter;
 
 pub use coordinator::GroupCoordinator;
 pub use decision::{GroupDecision, GroupError};
+pub use membership::{MemberState, MembershipSettings, OffsetCommitter};
 pub use request::{
     Answer, CommittedPosition, GroupProgress, GroupProgressPage, GroupRequest, GroupRequestContext,
     OffsetCommitResults, SharePartitions,

@@ -16,8 +16,8 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Timestamp, Uuid};
 
 use super::classic::ClassicOffsetCommitter;
-use super::consumer;
 use super::coordinator::{GroupCoordinator, GroupOutputs};
+use super::membership::OffsetCommitter;
 use super::offsets::{NamedPartition, StoredOffset};
 use super::record;
 use super::registry::HostedGroup;
@@ -398,8 +398,8 @@ impl GroupCoordinator {
 fn as_of_consumers<'a>(
     committer: &ClassicOffsetCommitter<'a>,
     version: i16,
-) -> consumer::ConsumerOffsetCommitter<'a> {
-    consumer::ConsumerOffsetCommitter {
+) -> OffsetCommitter<'a> {
+    OffsetCommitter {
         member_id: committer.member_id,
         instance_id: committer.instance_id.map(|id| &**id),
         epoch: committer.generation,

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use milena_protocol::ids::NodeId;
 
+use super::membership::MembershipSettings;
 use super::{consumer, share, streams};
-use crate::configs::{ConfigResolver, StaticValues, broker_keys, group_keys};
+use crate::configs::{ConfigKey, ConfigResolver, StaticValues, broker_keys, group_keys};
 use crate::metadata::image::MetadataImage;
 
 /// A quarter of a segment of `__consumer_offsets`.
@@ -49,47 +50,31 @@ impl GroupSettings {
         id: &str,
         image: &MetadataImage,
     ) -> consumer::ConsumerGroupSettings {
-        let basis = &self.consumer;
-        // The only default of consumer groups that can change at runtime.
+        let keys = MembershipKeys {
+            session_timeout: group_keys::CONSUMER_SESSION_TIMEOUT_MS,
+            heartbeat_interval: group_keys::CONSUMER_HEARTBEAT_INTERVAL_MS,
+            assignment_interval: group_keys::CONSUMER_ASSIGNMENT_INTERVAL_MS,
+            default_assignment_interval: broker_keys::GROUP_CONSUMER_ASSIGNMENT_INTERVAL_MS,
+        };
         let resolver =
             ConfigResolver { node: self.node, static_values: &StaticValues::new(), image };
-        let assignment_interval = resolver
-            .group_override(id, group_keys::CONSUMER_ASSIGNMENT_INTERVAL_MS)
-            .or_else(|| resolver.broker_set(broker_keys::GROUP_CONSUMER_ASSIGNMENT_INTERVAL_MS))
-            .unwrap_or(basis.assignment_interval);
-        let session_timeout = resolver.group_override(id, group_keys::CONSUMER_SESSION_TIMEOUT_MS);
-        let heartbeat_interval =
-            resolver.group_override(id, group_keys::CONSUMER_HEARTBEAT_INTERVAL_MS);
-        consumer::ConsumerGroupSettings {
-            session_timeout: session_timeout.unwrap_or(basis.session_timeout),
-            heartbeat_interval: heartbeat_interval.unwrap_or(basis.heartbeat_interval),
-            is_heartbeat_interval_set: basis.is_heartbeat_interval_set
-                || heartbeat_interval.is_some(),
-            assignment_interval,
-            ..basis.clone()
-        }
+        let membership = keys.resolve(&resolver, id, self.consumer.membership);
+        consumer::ConsumerGroupSettings { membership, ..self.consumer.clone() }
     }
 
     /// The effective settings of a share group, with its own overrides.
     #[must_use]
     pub fn of_share_group(&self, id: &str, image: &MetadataImage) -> share::ShareGroupSettings {
-        let basis = &self.share;
+        let keys = MembershipKeys {
+            session_timeout: group_keys::SHARE_SESSION_TIMEOUT_MS,
+            heartbeat_interval: group_keys::SHARE_HEARTBEAT_INTERVAL_MS,
+            assignment_interval: group_keys::SHARE_ASSIGNMENT_INTERVAL_MS,
+            default_assignment_interval: broker_keys::GROUP_SHARE_ASSIGNMENT_INTERVAL_MS,
+        };
         let resolver =
             ConfigResolver { node: self.node, static_values: &StaticValues::new(), image };
-        let assignment_interval = resolver
-            .group_override(id, group_keys::SHARE_ASSIGNMENT_INTERVAL_MS)
-            .or_else(|| resolver.broker_set(broker_keys::GROUP_SHARE_ASSIGNMENT_INTERVAL_MS));
-        let session_timeout = resolver.group_override(id, group_keys::SHARE_SESSION_TIMEOUT_MS);
-        let heartbeat_interval =
-            resolver.group_override(id, group_keys::SHARE_HEARTBEAT_INTERVAL_MS);
-        share::ShareGroupSettings {
-            session_timeout: session_timeout.unwrap_or(basis.session_timeout),
-            heartbeat_interval: heartbeat_interval.unwrap_or(basis.heartbeat_interval),
-            is_heartbeat_interval_set: basis.is_heartbeat_interval_set
-                || heartbeat_interval.is_some(),
-            assignment_interval: assignment_interval.unwrap_or(basis.assignment_interval),
-            ..basis.clone()
-        }
+        let membership = keys.resolve(&resolver, id, self.share.membership);
+        share::ShareGroupSettings { membership, ..self.share.clone() }
     }
 
     /// The effective settings of a streams group, with its own overrides.
@@ -99,29 +84,54 @@ impl GroupSettings {
         id: &str,
         image: &MetadataImage,
     ) -> streams::StreamsGroupSettings {
-        let basis = &self.streams;
+        let keys = MembershipKeys {
+            session_timeout: group_keys::STREAMS_SESSION_TIMEOUT_MS,
+            heartbeat_interval: group_keys::STREAMS_HEARTBEAT_INTERVAL_MS,
+            assignment_interval: group_keys::STREAMS_ASSIGNMENT_INTERVAL_MS,
+            default_assignment_interval: broker_keys::GROUP_STREAMS_ASSIGNMENT_INTERVAL_MS,
+        };
         let resolver =
             ConfigResolver { node: self.node, static_values: &StaticValues::new(), image };
-        let assignment_interval = resolver
-            .group_override(id, group_keys::STREAMS_ASSIGNMENT_INTERVAL_MS)
-            .or_else(|| resolver.broker_set(broker_keys::GROUP_STREAMS_ASSIGNMENT_INTERVAL_MS));
-        let heartbeat_interval =
-            resolver.group_override(id, group_keys::STREAMS_HEARTBEAT_INTERVAL_MS);
+        let membership = keys.resolve(&resolver, id, self.streams.membership);
         let standbys = resolver.group_override(id, group_keys::STREAMS_NUM_STANDBY_REPLICAS);
         let standbys = standbys.and_then(|count| usize::try_from(count).ok());
         streams::StreamsGroupSettings {
-            session_timeout: resolver
-                .group_override(id, group_keys::STREAMS_SESSION_TIMEOUT_MS)
-                .unwrap_or(basis.session_timeout),
-            heartbeat_interval: heartbeat_interval.unwrap_or(basis.heartbeat_interval),
-            is_heartbeat_interval_set: basis.is_heartbeat_interval_set
-                || heartbeat_interval.is_some(),
-            assignment_interval: assignment_interval.unwrap_or(basis.assignment_interval),
+            membership,
             initial_rebalance_delay: resolver
                 .group_override(id, group_keys::STREAMS_INITIAL_REBALANCE_DELAY_MS)
-                .unwrap_or(basis.initial_rebalance_delay),
-            standby_replicas: standbys.unwrap_or(basis.standby_replicas),
-            ..basis.clone()
+                .unwrap_or(self.streams.initial_rebalance_delay),
+            standby_replicas: standbys.unwrap_or(self.streams.standby_replicas),
+        }
+    }
+}
+
+/// The keys that override a protocol's [`MembershipSettings`].
+struct MembershipKeys {
+    session_timeout: ConfigKey<Duration>,
+    heartbeat_interval: ConfigKey<Duration>,
+    assignment_interval: ConfigKey<Duration>,
+    /// The only broker default that can change at runtime.
+    default_assignment_interval: ConfigKey<Duration>,
+}
+
+impl MembershipKeys {
+    fn resolve(
+        self,
+        resolver: &ConfigResolver<'_>,
+        id: &str,
+        defaults: MembershipSettings,
+    ) -> MembershipSettings {
+        let own = |key: ConfigKey<Duration>| resolver.group_override(id, key);
+        let heartbeat_interval = own(self.heartbeat_interval);
+        MembershipSettings {
+            session_timeout: own(self.session_timeout).unwrap_or(defaults.session_timeout),
+            heartbeat_interval: heartbeat_interval.unwrap_or(defaults.heartbeat_interval),
+            is_heartbeat_interval_set: defaults.is_heartbeat_interval_set
+                || heartbeat_interval.is_some(),
+            assignment_interval: own(self.assignment_interval)
+                .or_else(|| resolver.broker_set(self.default_assignment_interval))
+                .unwrap_or(defaults.assignment_interval),
+            ..defaults
         }
     }
 }
@@ -173,7 +183,7 @@ mod tests {
                 value: Some(value.into()),
             };
             image.replay(Offset(offset), LeaderEpoch(1), &record.into()).unwrap();
-            let found = settings.of_consumer_group("g", &image).assignment_interval;
+            let found = settings.of_consumer_group("g", &image).membership.assignment_interval;
             assert_eq!(found, Duration::from_millis(expected_ms), "{resource_name}");
         }
     }

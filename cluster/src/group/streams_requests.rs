@@ -126,10 +126,14 @@ impl GroupCoordinator {
         }
     }
 
-    pub(super) fn replay_streams(&mut self, content: &streams::StreamsGroupRecord) {
+    pub(super) fn replay_streams(
+        &mut self,
+        content: &streams::StreamsGroupRecord,
+        is_tombstone: bool,
+    ) {
         let id = content.group_id();
         if !matches!(self.groups.get(id), Some(HostedGroup::Streams(_))) {
-            if content.is_tombstone() {
+            if is_tombstone {
                 return;
             }
             let id = id.detach();

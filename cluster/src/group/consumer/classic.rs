@@ -19,13 +19,14 @@ use milena_protocol::error_code::ErrorCode;
 
 use super::group::ConsumerGroup;
 use super::heartbeat::{MemberReport, RequestingMember};
-use super::member::{ClassicMember, ClassicProtocol, ConsumerGroupMember, MemberState};
+use super::member::{ClassicMember, ClassicProtocol, ConsumerGroupMember};
 use super::migrate::{subscription, written_assignment};
 use super::plan::GroupContext;
 use super::rules::ConsumerGroupRules;
 use super::settings::{ConsumerGroupSettings, GroupMigrationPolicy};
 use crate::coordinator::CoordinatorRecord;
 use crate::group::decision::{GroupDecision, GroupError, MAX_KEY_TEXT};
+use crate::group::membership::{MemberState, unknown_member, updated_timeout};
 use crate::group::request::GroupRequestContext;
 use crate::metadata::image::MetadataImage;
 use crate::time::ClockReading;
@@ -49,16 +50,13 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         topics: &MetadataImage,
         settings: &ConsumerGroupSettings,
     ) -> GroupDecision<JoinGroupResponse> {
-        let scene = GroupContext { now, topics, settings };
-        match self.try_join(&scene, caller, request) {
-            Ok((records, answer)) => GroupDecision { records, answer: Ok(answer) },
-            Err(refused) => GroupDecision { records: Vec::new(), answer: Err(refused) },
-        }
+        let context = GroupContext { now, topics, settings };
+        GroupDecision::of(self.try_join(&context, caller, request))
     }
 
     fn try_join(
         &mut self,
-        scene: &GroupContext<'_>,
+        context: &GroupContext<'_>,
         caller: &GroupRequestContext,
         request: &JoinGroupRequest,
     ) -> Result<(Vec<CoordinatorRecord>, JoinGroupResponse), GroupError> {
@@ -68,8 +66,8 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         } else {
             request.member_id.detach()
         };
-        self.check_room(&id, scene.settings)?;
-        let said = self.check_protocols(request, scene.settings)?;
+        self.check_capacity(&id, context.settings)?;
+        let said = self.check_protocols(request, context.settings)?;
         if id.len() > MAX_KEY_TEXT {
             let message = "MemberId can't be longer than 32767 bytes.";
             return Err(GroupError::new(ErrorCode::INVALID_REQUEST, message));
@@ -88,23 +86,23 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         let is_unknown = found.replaced.is_none() && !self.members.contains_key(&found.before.id);
         let owns_some = said.owned_partitions.iter().any(|owned| !owned.partitions.is_empty());
         if is_unknown && owns_some {
-            return Err(self.unknown_member(&found.before.id));
+            return Err(unknown_member(&self.id, &found.before.id));
         }
         let updated = told(&found.before, caller, request, &said);
         let reported: Vec<ConsumerGroupHeartbeatTopicPartitions> = said
             .owned_partitions
             .iter()
             .filter_map(|owned| {
-                let topic_id = scene.topics.topic(&owned.topic)?.id();
+                let topic_id = context.topics.topic(&owned.topic)?.id();
                 let partitions = owned.partitions.clone();
                 Some(ConsumerGroupHeartbeatTopicPartitions { topic_id, partitions })
             })
             .collect();
         let asked = MemberReport { epoch: None, reported: Some(&reported) };
-        let admitted = self.admit(scene, &found, &updated, &asked)?;
+        let admitted = self.admit(context, &found, &updated, &asked)?;
         // It has joined, and has to send SyncGroup next.
-        self.note_classic_step(&updated.id);
-        self.await_classic_step(scene.now, &admitted.member);
+        self.volatile_state.timers.cancel_classic_step(&updated.id);
+        self.await_classic_step(context.now, &admitted.member);
         let protocol = request.protocols.first().map(|protocol| protocol.name.clone());
         let answer = JoinGroupResponse {
             generation_id: admitted.member.epoch,
@@ -154,7 +152,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             return Ok(found(known.unwrap_or_else(|| ConsumerGroupMember::new(id))));
         };
         if !is_nameless {
-            return Ok(found(self.static_member(instance_id, &id)?.clone()));
+            return Ok(found(self.known_member(&id, Some(instance_id))?.clone()));
         }
         Ok(match self.member_of_instance(instance_id) {
             None => found(ConsumerGroupMember::new(id)),
@@ -187,7 +185,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         }
         let member = member.clone();
         let is_behind = member.epoch < self.assignment_epoch;
-        if is_behind && member.state != MemberState::UnrevokedPartitions {
+        if is_behind && member.state != MemberState::Unrevoked {
             self.await_classic_step(now, &member);
             return Err(ErrorCode::REBALANCE_IN_PROGRESS);
         }
@@ -197,7 +195,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             assignment: written_assignment(&member, topics),
             ..Default::default()
         };
-        self.note_classic_step(&member.id);
+        self.volatile_state.timers.cancel_classic_step(&member.id);
         self.extend_session(now, &member, settings);
         Ok(answer)
     }
@@ -218,8 +216,8 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         self.extend_session(now, &member, settings);
         let shall_join = member.epoch < self.assignment_epoch
             || match member.state {
-                MemberState::UnrevokedPartitions => true,
-                MemberState::UnreleasedPartitions => self.is_everything_released_for(&member),
+                MemberState::Unrevoked => true,
+                MemberState::Unreleased => self.is_everything_released_for(&member),
                 _ => false,
             };
         if !shall_join {
@@ -244,12 +242,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         instance_id: Option<&Text>,
         generation: i32,
     ) -> Result<&ConsumerGroupMember, ErrorCode> {
-        let member = match instance_id {
-            Some(instance_id) => {
-                self.static_member(instance_id, id).map_err(|refused| refused.code)?
-            }
-            None => self.members.get(id).ok_or(ErrorCode::UNKNOWN_MEMBER_ID)?,
-        };
+        let member = self.known_member(id, instance_id).map_err(|error| error.code)?;
         if member.classic.is_none() {
             return Err(ErrorCode::UNKNOWN_MEMBER_ID);
         }
@@ -287,23 +280,21 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         if gone.is_empty() {
             return (Vec::new(), answers);
         }
-        let scene = GroupContext { now, topics, settings };
-        (self.remove_members(&scene, gone.iter().collect()), answers)
+        let context = GroupContext { now, topics, settings };
+        (self.remove_members(&context, gone.iter().collect()), answers)
     }
 
     /// The member that leaves. An administrator can name a static member by its instance id alone.
     fn leaver(&self, leaver: &LeaveGroupMember) -> Result<Text, ErrorCode> {
-        let member = match &leaver.group_instance_id {
-            None => self.members.get(&leaver.member_id),
+        let member = match leaver.group_instance_id.as_ref() {
             Some(instance_id) if leaver.member_id.is_empty() => {
-                self.member_of_instance(instance_id)
+                self.member_of_instance(instance_id).ok_or(ErrorCode::UNKNOWN_MEMBER_ID)?
             }
-            Some(instance_id) => Some(
-                self.static_member(instance_id, &leaver.member_id)
-                    .map_err(|refused| refused.code)?,
-            ),
+            instance_id => {
+                self.known_member(&leaver.member_id, instance_id).map_err(|error| error.code)?
+            }
         };
-        member.map(|member| member.id.clone()).ok_or(ErrorCode::UNKNOWN_MEMBER_ID)
+        Ok(member.id.clone())
     }
 }
 
@@ -327,10 +318,10 @@ fn told(
         client_host: caller.host.detach(),
         topics: said.topics.iter().map(Text::detach).collect(),
         expression: None,
-        rebalance_timeout_ms: match request.rebalance_timeout_ms {
-            -1 => request.session_timeout_ms,
-            said => said,
-        },
+        rebalance_timeout_ms: updated_timeout(
+            request.rebalance_timeout_ms,
+            request.session_timeout_ms,
+        ),
         assignor: None,
         classic: Some(ClassicMember {
             session_timeout: Duration::from_millis(session_timeout),

@@ -7,24 +7,7 @@ use super::group::ConsumerGroup;
 use super::member::ConsumerGroupMember;
 use super::rules::ConsumerGroupRules;
 use crate::group::decision::GroupError;
-
-/// The first version of OffsetCommit that members of consumer groups may use.
-const KNOWS_MEMBER_EPOCHS: i16 = 9;
-
-/// The sender of an offset commit.
-#[derive(Clone, Copy, Debug)]
-pub struct ConsumerOffsetCommitter<'a> {
-    /// The member id; empty if it is not a member.
-    pub member_id: &'a str,
-    /// The instance id of a static member.
-    pub instance_id: Option<&'a str>,
-    /// The member epoch or generation; −1 if it is not a member.
-    pub epoch: i32,
-    /// Whether the commit is part of a transaction.
-    pub in_transaction: bool,
-    /// The version of OffsetCommit.
-    pub version: i16,
-}
+use crate::group::membership::{OffsetCommitter, unknown_member};
 
 impl<R: ConsumerGroupRules> ConsumerGroup<R> {
     /// Checks that the sender may commit at all. For an older epoch,
@@ -33,17 +16,14 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
     /// # Errors
     /// UNKNOWN_MEMBER_ID (25), UNSUPPORTED_VERSION (35), or STALE_MEMBER_EPOCH (113), which is
     /// ILLEGAL_GENERATION (22) for members of the classic protocol.
-    pub fn check_commit(&self, committer: &ConsumerOffsetCommitter<'_>) -> Result<(), GroupError> {
-        if self.is_outsider(committer) {
+    pub fn check_commit(&self, committer: &OffsetCommitter<'_>) -> Result<(), GroupError> {
+        if committer.is_exempt(self.is_deserted()) {
             return Ok(());
         }
         let Some(member) = self.member(committer.member_id) else {
-            let message =
-                format!("Member {} is not a member of group {}.", committer.member_id, self.id);
-            return Err(GroupError::new(ErrorCode::UNKNOWN_MEMBER_ID, message));
+            return Err(unknown_member(&self.id, committer.member_id));
         };
-        let is_too_old = committer.version < KNOWS_MEMBER_EPOCHS;
-        if is_too_old && !committer.in_transaction && member.classic.is_none() {
+        if committer.predates_member_epochs() && member.classic.is_none() {
             let message = "OffsetCommit version 9 or above must be used by members using the \
                            consumer group protocol";
             return Err(GroupError::new(ErrorCode::UNSUPPORTED_VERSION, message));
@@ -67,11 +47,11 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
     /// protocol.
     pub fn check_commit_of(
         &self,
-        committer: &ConsumerOffsetCommitter<'_>,
+        committer: &OffsetCommitter<'_>,
         topic: Uuid,
         partition: PartitionIndex,
     ) -> Result<(), ErrorCode> {
-        if self.is_outsider(committer) {
+        if committer.is_exempt(self.is_deserted()) {
             return Ok(());
         }
         let member = self.member(committer.member_id).ok_or(ErrorCode::UNKNOWN_MEMBER_ID)?;
@@ -95,15 +75,6 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         let member = member_id.and_then(|id| self.member(id));
         let member = member.ok_or(ErrorCode::UNKNOWN_MEMBER_ID)?;
         if member.epoch == epoch { Ok(()) } else { Err(stale(member)) }
-    }
-
-    /// Whether a sender that is not a member may commit: while the group is empty, as Kafka's tools
-    /// do, and always in a transaction, as older producers do.
-    fn is_outsider(&self, committer: &ConsumerOffsetCommitter<'_>) -> bool {
-        let is_anonymous = committer.epoch == -1
-            && committer.member_id.is_empty()
-            && committer.instance_id.is_none();
-        (committer.epoch < 0 && self.is_deserted()) || (committer.in_transaction && is_anonymous)
     }
 }
 

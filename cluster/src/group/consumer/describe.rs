@@ -1,17 +1,14 @@
 //! Description and deletion of consumer groups.
 
-use std::collections::BTreeSet;
-
 use milena_protocol::api::consumer_group_describe::{
     ConsumerGroupDescribeAssignment, ConsumerGroupDescribeGroup, ConsumerGroupDescribeMember,
     ConsumerGroupDescribeTopicPartitions,
 };
-use milena_protocol::codec::Text;
 use milena_protocol::ids::{PartitionIndex, Uuid};
 
 use super::group::ConsumerGroup;
 use super::member::ConsumerGroupMember;
-use super::record::GroupRecordBuilder;
+use super::record::{EXPRESSION, GROUP, TOPICS, record_builder};
 use super::rules::ConsumerGroupRules;
 use super::settings::ConsumerGroupSettings;
 use crate::coordinator::CoordinatorRecord;
@@ -74,27 +71,17 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             || self.expressions.values().any(|expression| expression.topics.contains(topic))
     }
 
-    /// The topics that the members subscribe to.
-    #[must_use]
-    pub fn subscribed_topics(&self) -> BTreeSet<&Text> {
-        let matched = self.expressions.values().flat_map(|expression| &expression.topics);
-        self.subscription_counts.names().chain(matched).collect()
-    }
-
     /// The tombstones that delete the group. The caller checks first that it is
     /// [deserted](Self::is_deserted).
     #[must_use]
     pub fn tombstones(&self) -> Vec<CoordinatorRecord> {
-        let mut records = GroupRecordBuilder::new(&self.id);
-        self.members.keys().for_each(|id| records.no_current(id));
-        self.targets.keys().for_each(|id| records.target(id, None));
-        records.assignment(None);
-        self.members.keys().for_each(|id| records.no_member(id));
-        self.expressions.keys().for_each(|expression| records.expression(expression, None));
+        let mut records = record_builder(&self.id);
+        records.delete_members(self.members.keys(), self.targets.keys());
+        self.expressions.keys().for_each(|expression| records.delete(EXPRESSION, Some(expression)));
         if self.has_topics_record {
-            records.no_topics();
+            records.delete(TOPICS, None);
         }
-        records.group(None);
+        records.delete(GROUP, None);
         records.list
     }
 }

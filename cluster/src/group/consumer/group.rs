@@ -10,11 +10,9 @@ use super::member::ConsumerGroupMember;
 use super::rules::{ConsumerGroupRules, Kip848Rules};
 use super::subscription_counts::SubscriptionCounts;
 use crate::group::assignor::PartitionsByTopic;
-use crate::group::membership::AssignmentPacer;
+use crate::group::membership::{AssignmentPacer, MemberTimers, MetadataHash, StaticMembers};
 use crate::group::topic_filter::TopicFilter;
-use crate::group::membership::MetadataHash;
 use crate::pattern::PatternError;
-use crate::time::MonotonicTime;
 
 /// The state of a consumer group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,23 +49,10 @@ pub(super) struct ResolvedExpression {
     pub timestamp: Timestamp,
 }
 
-/// The timers of a member, which are not in the log.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct MemberTimers {
-    /// When its session expires.
-    pub session_at: Option<MonotonicTime>,
-    /// The epoch in which it was instructed to revoke partitions, and the deadline for doing so.
-    pub revocation: Option<(i32, MonotonicTime)>,
-    /// When a member of the classic protocol must have sent its next JoinGroup or SyncGroup.
-    pub classic_at: Option<MonotonicTime>,
-}
-
 /// State that is not in the log.
 #[derive(Clone, Debug, Default)]
 pub(super) struct VolatileGroupState {
-    pub timers: BTreeMap<Text, MemberTimers>,
-    /// The group's next timer deadline.
-    pub earliest_at: Option<MonotonicTime>,
+    pub timers: MemberTimers,
     pub pace: AssignmentPacer,
     /// The metadata offset at which the topics were last compared.
     pub compared_with: Option<Offset>,
@@ -91,8 +76,7 @@ pub struct ConsumerGroup<R: ConsumerGroupRules = Kip848Rules> {
     /// The group epoch for which the target assignment was computed.
     pub(super) assignment_epoch: i32,
     pub(super) members: BTreeMap<Text, ConsumerGroupMember>,
-    /// The member ids of static members, by instance id.
-    pub(super) instances: BTreeMap<Text, Text>,
+    pub(super) static_members: StaticMembers,
     /// The subscriptions of all members.
     pub(super) subscription_counts: SubscriptionCounts,
     pub(super) targets: BTreeMap<Text, PartitionsByTopic>,
@@ -115,7 +99,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             metadata_hash: 0,
             assignment_epoch: 0,
             members: BTreeMap::new(),
-            instances: BTreeMap::new(),
+            static_members: StaticMembers::default(),
             subscription_counts: SubscriptionCounts::default(),
             targets: BTreeMap::new(),
             expressions: BTreeMap::new(),
@@ -219,13 +203,6 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
                 assert_eq!(owner, Some(id), "{topic}-{partition} is owned twice");
                 owned += 1;
             }
-            if let Some(instance_id) = &member.instance_id {
-                assert_eq!(
-                    self.instances.get(instance_id),
-                    Some(id),
-                    "an instance id names another member"
-                );
-            }
             let has_nothing_empty = |owned: &super::member::OwnedPartitions| {
                 owned.values().all(|topic| !topic.is_empty())
             };
@@ -252,9 +229,8 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
                 }
             }
         }
-        for id in self.instances.values() {
-            assert!(self.members.contains_key(id), "an instance id names no member");
-        }
+        let pairs = self.members.values().filter_map(|it| Some((it.instance_id.as_ref()?, &it.id)));
+        self.static_members.check_invariants(pairs);
         let mut interest = SubscriptionCounts::default();
         self.members.values().for_each(|member| interest.add(member));
         assert_eq!(

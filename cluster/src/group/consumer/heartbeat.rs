@@ -9,19 +9,21 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{PartitionIndex, Uuid};
 
 use super::group::ConsumerGroup;
-use super::member::{
-    ConsumerGroupMember, LEAVE_GROUP_MEMBER_EPOCH, LEAVE_GROUP_STATIC_MEMBER_EPOCH, MemberState,
-    OwnedPartitions,
-};
+use super::member::{ConsumerGroupMember, OwnedPartitions};
 use super::plan::{GroupContext, MembershipChange, RebalancePlan};
 use super::reconcile::{ReconciliationTarget, ReportedPartitions, owns_only};
-use super::record::GroupRecordBuilder;
+use super::record::{current_value, member_value, record_builder, target_value};
 use super::rules::ConsumerGroupRules;
 use super::settings::ConsumerGroupSettings;
 use super::topics;
 use crate::coordinator::CoordinatorRecord;
 use crate::group::assignor::{AssignorKind, PartitionsByTopic};
 use crate::group::decision::{GroupDecision, GroupError, MAX_KEY_TEXT};
+use crate::group::membership::{
+    GroupProtocol, LEAVE_GROUP_MEMBER_EPOCH, LEAVE_GROUP_STATIC_MEMBER_EPOCH, MemberState,
+    MetadataSize, check_epoch_fields, check_id_lengths, check_not_blank, invalid_request,
+    unknown_member, unreleased_instance, updated_text, updated_timeout,
+};
 use crate::group::request::GroupRequestContext;
 use crate::metadata::image::MetadataImage;
 use crate::pattern::PatternError;
@@ -59,38 +61,35 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         topics: &MetadataImage,
         settings: &ConsumerGroupSettings,
     ) -> GroupDecision<ConsumerGroupHeartbeatResponse> {
-        let scene = GroupContext { now, topics, settings };
+        let context = GroupContext { now, topics, settings };
         let decided = check(caller, request, settings).and_then(|()| match request.member_epoch {
             LEAVE_GROUP_MEMBER_EPOCH | LEAVE_GROUP_STATIC_MEMBER_EPOCH => {
-                self.leave(&scene, request)
+                self.leave(&context, request)
             }
-            _ => self.report(&scene, caller, request),
+            _ => self.report(&context, caller, request),
         });
-        match decided {
-            Ok((records, answer)) => GroupDecision { records, answer: Ok(answer) },
-            Err(refused) => GroupDecision { records: Vec::new(), answer: Err(refused) },
-        }
+        GroupDecision::of(decided)
     }
 
     fn report(
         &mut self,
-        scene: &GroupContext<'_>,
+        context: &GroupContext<'_>,
         caller: &GroupRequestContext,
         request: &ConsumerGroupHeartbeatRequest,
     ) -> Result<(Vec<CoordinatorRecord>, ConsumerGroupHeartbeatResponse), GroupError> {
         let joins = request.member_epoch == 0;
         if !joins && !self.is_recorded() {
-            return Err(self.not_found());
+            return Err(GroupProtocol::Consumer.not_found(&self.id));
         }
         self.restore_visible_topics(caller, request);
         self.check_not_rejected(request)?;
-        if let Some(answer) = self.unchanged_response(scene, caller, request) {
+        if let Some(answer) = self.unchanged_response(context, caller, request) {
             return Ok((Vec::new(), answer));
         }
-        self.check_room(&request.member_id, scene.settings)?;
+        self.check_capacity(&request.member_id, context.settings)?;
         let found = self.find(caller, request)?;
         let updated = updated_member(&found.before, caller, request);
-        self.check_expression(scene, caller, &found.before, &updated)?;
+        self.check_expression(context, caller, &found.before, &updated)?;
         if let (Some(_), Some(expression)) = (&request.subscribed_topic_regex, &updated.expression)
         {
             let visible = caller.visible_topics.clone();
@@ -100,8 +99,8 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             epoch: Some(request.member_epoch),
             reported: request.topic_partitions.as_deref(),
         };
-        let admitted = self.admit(scene, &found, &updated, &asked)?;
-        let answer = self.answer(scene, &found.before, &admitted, request);
+        let admitted = self.admit(context, &found, &updated, &asked)?;
+        let answer = self.answer(context, &found.before, &admitted, request);
         Ok((admitted.records, answer))
     }
 
@@ -125,7 +124,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
     /// case, so it avoids allocating the assignment.
     fn unchanged_response(
         &mut self,
-        scene: &GroupContext<'_>,
+        context: &GroupContext<'_>,
         caller: &GroupRequestContext,
         request: &ConsumerGroupHeartbeatRequest,
     ) -> Option<ConsumerGroupHeartbeatResponse> {
@@ -141,23 +140,24 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             && member.client_host == caller.host;
         let has_everything =
             request.member_epoch == member.epoch && member.is_reconciled_to(self.assignment_epoch);
-        if !(says_nothing && is_same && has_everything) || self.wants_plan(scene) {
+        if !(says_nothing && is_same && has_everything) || self.wants_plan(context) {
             return None;
         }
         let is_settled = member.epoch == self.epoch;
         let member_id = member.id.clone();
-        let (now, count) = (scene.now, self.members.len());
-        let interval = self.volatile_state.pace.heartbeat_interval(
+        let (now, count) = (context.now, self.members.len());
+        let heartbeat_interval_ms = self.volatile_state.pace.heartbeat_interval_ms(
             now.instant,
             count,
             is_settled,
-            &scene.settings.pace(),
+            &context.settings.membership,
         );
-        self.extend_session_of(now, &member_id, scene.settings.session_timeout);
+        let expires_at = now.instant.plus(context.settings.membership.session_timeout);
+        self.volatile_state.timers.extend_session(&member_id, expires_at);
         Some(ConsumerGroupHeartbeatResponse {
             member_id: Some(member_id),
             member_epoch: request.member_epoch,
-            heartbeat_interval_ms: i32::try_from(interval.as_millis()).unwrap_or(i32::MAX),
+            heartbeat_interval_ms,
             ..Default::default()
         })
     }
@@ -165,27 +165,26 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
     /// Adds or updates a member, and moves it one step towards its target assignment.
     pub(super) fn admit(
         &mut self,
-        scene: &GroupContext<'_>,
+        context: &GroupContext<'_>,
         found: &RequestingMember,
         updated: &ConsumerGroupMember,
         asked: &MemberReport<'_>,
     ) -> Result<MemberAdmission, GroupError> {
         let RequestingMember { before, replaced } = found;
-        let group_id = self.id.clone();
         if !updated.has_same_metadata(before) || !self.members.contains_key(&before.id) {
-            self.check_bytes(updated, replaced.as_ref().unwrap_or(&before.id), scene.settings)?;
+            self.check_bytes(updated, replaced.as_ref().unwrap_or(&before.id), context.settings)?;
         }
-        let mut records = GroupRecordBuilder::new(&group_id);
+        let mut records = record_builder(&self.id);
         if let Some(old) = replaced {
             let target = self.targets.get(old).cloned().unwrap_or_default();
-            records.without_member(old);
-            records.member(before);
-            records.target(&before.id, Some(&target));
-            records.current(before);
+            records.delete_member(old);
+            records.member(&before.id, &member_value(before));
+            records.target(&before.id, &target_value(&target));
+            records.current(&before.id, &current_value(before));
         }
         let is_new = replaced.is_none() && !self.members.contains_key(&before.id);
         if is_new || !updated.has_same_metadata(before) {
-            records.member(updated);
+            records.member(&updated.id, &member_value(updated));
         }
         let has_new_subscription = !updated.has_same_subscription(before);
         let change = MembershipChange {
@@ -194,24 +193,24 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             must_grow: has_new_subscription,
             ..MembershipChange::default()
         };
-        let plan = if has_new_subscription || self.epoch == 0 || self.wants_plan(scene) {
-            self.plan(scene, &change, &mut records)
+        let plan = if has_new_subscription || self.epoch == 0 || self.wants_plan(context) {
+            self.plan(context, &change, &mut records)
         } else {
             self.unchanged()
         };
-        let member = self.step(scene, &plan, &change, asked, has_new_subscription)?;
+        let member = self.step(context, &plan, &change, asked, has_new_subscription)?;
         if !member.has_same_assignment(before) {
-            records.current(&member);
+            records.current(&member.id, &current_value(&member));
         }
-        self.note(scene, &plan);
-        self.note_member(scene.now, before, &member, scene.settings);
+        self.note(context, &plan);
+        self.note_member(context.now, before, &member, context.settings);
         Ok(MemberAdmission { records: records.list, plan, member })
     }
 
     /// Moves the member one step towards its target assignment.
     fn step(
         &self,
-        scene: &GroupContext<'_>,
+        context: &GroupContext<'_>,
         plan: &RebalancePlan,
         change: &MembershipChange<'_>,
         asked: &MemberReport<'_>,
@@ -231,7 +230,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         if updated.is_reconciled_to(plan.assignment_epoch) && !has_new_subscription {
             return Ok(updated.clone());
         }
-        let subscribed = topics::subscribed(updated, &plan.expressions, scene.topics);
+        let subscribed = topics::subscribed(updated, &plan.expressions, context.topics);
         let aim = ReconciliationTarget {
             epoch: plan.assignment_epoch,
             target,
@@ -254,7 +253,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
 
     fn answer(
         &self,
-        scene: &GroupContext<'_>,
+        context: &GroupContext<'_>,
         before: &ConsumerGroupMember,
         admitted: &MemberAdmission,
         request: &ConsumerGroupHeartbeatRequest,
@@ -267,142 +266,101 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         let has_changed = !same_partitions(&before.assigned, &member.assigned);
         let is_told = request.member_epoch == 0 || says_all || has_changed;
         let is_settled = member.is_reconciled_to(plan.epoch);
-        let interval = self.volatile_state.pace.heartbeat_interval(
-            scene.now.instant,
+        let heartbeat_interval_ms = self.volatile_state.pace.heartbeat_interval_ms(
+            context.now.instant,
             plan.member_count,
             is_settled,
-            &scene.settings.pace(),
+            &context.settings.membership,
         );
         ConsumerGroupHeartbeatResponse {
             member_id: Some(member.id.clone()),
             member_epoch: member.epoch,
-            heartbeat_interval_ms: i32::try_from(interval.as_millis()).unwrap_or(i32::MAX),
+            heartbeat_interval_ms,
             assignment: is_told.then(|| assignment(&member.assigned)),
             ..Default::default()
         }
     }
 
-    /// Checks that the group has capacity for a new member.
-    pub(super) fn check_room(
+    /// Checks that the group has this member, or capacity for it.
+    pub(super) fn check_capacity(
         &self,
         id: &Text,
         settings: &ConsumerGroupSettings,
     ) -> Result<(), GroupError> {
-        if self.members.len() < settings.max_size || self.members.contains_key(id) {
+        if self.members.contains_key(id) {
             return Ok(());
         }
-        let message = format!(
-            "The consumer group has reached its maximum capacity of {} members.",
-            settings.max_size
-        );
-        Err(GroupError::new(ErrorCode::GROUP_MAX_SIZE_REACHED, message))
+        GroupProtocol::Consumer.check_capacity(self.members.len(), &settings.membership)
     }
 
-    /// Checks that the members' records would still fit with the new metadata of one member.
-    /// Metadata that does not grow is always accepted, because the limit may have been higher
-    /// before.
+    /// Checks that the records still fit if `updated` takes the place of the member `id`.
     fn check_bytes(
         &self,
-        said: &ConsumerGroupMember,
-        place: &Text,
+        updated: &ConsumerGroupMember,
+        id: &Text,
         settings: &ConsumerGroupSettings,
     ) -> Result<(), GroupError> {
-        let before = self.members.get(place).map_or(0, ConsumerGroupMember::metadata_bytes);
-        // Each member has three records, and their keys contain the group id.
-        let ids = 3 * self.id.len() * (self.members.len() + 1);
-        let after = self.subscription_counts.bytes() - before + said.metadata_bytes() + ids;
-        if said.metadata_bytes() <= before || after <= settings.max_bytes {
-            return Ok(());
-        }
-        let message = format!(
-            "The metadata of the consumer group's members would exceed the limit of {} bytes.",
-            settings.max_bytes
-        );
-        Err(GroupError::new(ErrorCode::UNKNOWN_SERVER_ERROR, message))
-    }
-
-    fn not_found(&self) -> GroupError {
-        GroupError::new(
-            ErrorCode::GROUP_ID_NOT_FOUND,
-            format!("Consumer group {} not found.", self.id),
-        )
-    }
-
-    pub(super) fn unknown_member(&self, id: &Text) -> GroupError {
-        let message = format!("Member {id} is not a member of group {}.", self.id);
-        GroupError::new(ErrorCode::UNKNOWN_MEMBER_ID, message)
+        let size = MetadataSize {
+            member_count: self.members.len(),
+            total: self.subscription_counts.bytes(),
+            before: self.members.get(id).map_or(0, ConsumerGroupMember::metadata_bytes),
+            after: updated.metadata_bytes(),
+        };
+        GroupProtocol::Consumer.check_size(&self.id, size, &settings.membership)
     }
 
     fn leave(
         &mut self,
-        scene: &GroupContext<'_>,
+        context: &GroupContext<'_>,
         request: &ConsumerGroupHeartbeatRequest,
     ) -> Result<(Vec<CoordinatorRecord>, ConsumerGroupHeartbeatResponse), GroupError> {
         if !self.is_recorded() {
-            return Err(self.not_found());
+            return Err(GroupProtocol::Consumer.not_found(&self.id));
         }
-        let member = match &request.instance_id {
-            None => self.members.get(&request.member_id),
-            Some(instance_id) => Some(self.static_member(instance_id, &request.member_id)?),
-        };
-        let member = member.ok_or_else(|| self.unknown_member(&request.member_id))?;
+        let member = self.known_member(&request.member_id, request.instance_id.as_ref())?;
         let answer = ConsumerGroupHeartbeatResponse {
             member_id: Some(request.member_id.clone()),
             member_epoch: request.member_epoch,
             ..Default::default()
         };
         if request.member_epoch == LEAVE_GROUP_STATIC_MEMBER_EPOCH {
-            let group_id = self.id.clone();
-            let mut records = GroupRecordBuilder::new(&group_id);
+            let mut records = record_builder(&self.id);
             let pending = OwnedPartitions::new();
-            records.current(&ConsumerGroupMember {
-                epoch: LEAVE_GROUP_STATIC_MEMBER_EPOCH,
-                pending,
-                ..member.clone()
-            });
+            let epoch = LEAVE_GROUP_STATIC_MEMBER_EPOCH;
+            let left = ConsumerGroupMember { epoch, pending, ..member.clone() };
+            records.current(&left.id, &current_value(&left));
             return Ok((records.list, answer));
         }
         let id = member.id.clone();
-        Ok((self.remove_members(scene, [&id].into_iter().collect()), answer))
+        Ok((self.remove_members(context, [&id].into_iter().collect()), answer))
     }
 
     /// Removes members, and reassigns their partitions if an assignment is due.
     pub(super) fn remove_members(
         &mut self,
-        scene: &GroupContext<'_>,
+        context: &GroupContext<'_>,
         gone: std::collections::BTreeSet<&Text>,
     ) -> Vec<CoordinatorRecord> {
-        let group_id = self.id.clone();
-        let mut records = GroupRecordBuilder::new(&group_id);
-        gone.iter().for_each(|id| records.without_member(id));
+        let mut records = record_builder(&self.id);
+        gone.iter().for_each(|id| records.delete_member(id));
         let change = MembershipChange { gone, must_grow: true, ..MembershipChange::default() };
-        let plan = self.plan(scene, &change, &mut records);
-        self.note(scene, &plan);
+        let plan = self.plan(context, &change, &mut records);
+        self.note(context, &plan);
         records.list
     }
 
-    /// The static member with this instance id.
-    pub(super) fn static_member(
+    /// The member with this id and, if there is one, this instance id.
+    pub(super) fn known_member(
         &self,
-        instance_id: &Text,
-        member_id: &Text,
+        id: &Text,
+        instance_id: Option<&Text>,
     ) -> Result<&ConsumerGroupMember, GroupError> {
-        let Some(member) = self.member_of_instance(instance_id) else {
-            let message = format!("Instance id {instance_id} is unknown.");
-            return Err(GroupError::new(ErrorCode::UNKNOWN_MEMBER_ID, message));
-        };
-        if member.id != *member_id {
-            let message = format!(
-                "Static member {member_id} with instance id {instance_id} was fenced by member {}.",
-                member.id
-            );
-            return Err(GroupError::new(ErrorCode::FENCED_INSTANCE_ID, message));
-        }
-        Ok(member)
+        self.static_members.check(id, instance_id)?;
+        self.members.get(id).ok_or_else(|| unknown_member(&self.id, id))
     }
 
     pub(super) fn member_of_instance(&self, instance_id: &str) -> Option<&ConsumerGroupMember> {
-        self.members.get(self.instances.get(instance_id)?)
+        self.members.get(self.static_members.member_id(instance_id)?)
     }
 
     /// Finds the member that sent the request, which can be known, new, or a replacement for a
@@ -418,24 +376,24 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         } else {
             request.member_id.detach()
         };
-        let known = match &request.instance_id {
-            Some(instance_id) if joins => match self.member_of_instance(instance_id) {
-                Some(old) if old.id != id => return Self::take_over(old, id, instance_id),
-                _ => self.members.get(&id),
-            },
-            Some(instance_id) => Some(self.static_member(instance_id, &id)?),
-            None => self.members.get(&id),
-        };
-        match known {
-            Some(member) => {
-                check_epoch::<R>(member, request)?;
-                Ok(RequestingMember { before: member.clone(), replaced: None })
-            }
-            None if joins => {
-                Ok(RequestingMember { before: ConsumerGroupMember::new(id), replaced: None })
-            }
-            None => Err(self.unknown_member(&id)),
+        if let Some(instance_id) = request.instance_id.as_ref().filter(|_| joins)
+            && let Some(old) = self.member_of_instance(instance_id).filter(|old| old.id != id)
+        {
+            return Self::take_over(old, id, instance_id);
         }
+        if joins {
+            let member = self.members.get(&id).cloned();
+            return Ok(RequestingMember {
+                before: member.unwrap_or_else(|| ConsumerGroupMember::new(id)),
+                replaced: None,
+            });
+        }
+        let member = self.known_member(&id, request.instance_id.as_ref())?;
+        GroupProtocol::Consumer.check_epoch(request.member_epoch, member.epoch, || {
+            let owns_only = owns_only(request.topic_partitions.as_deref(), &member.assigned);
+            R::may_catch_up(request.member_epoch, member.previous_epoch, owns_only)
+        })?;
+        Ok(RequestingMember { before: member.clone(), replaced: None })
     }
 
     /// A static member returns with a new member id and inherits the assignment, starting from
@@ -447,12 +405,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
     ) -> Result<RequestingMember, GroupError> {
         // Members of the classic protocol do not leave before a restart.
         if old.epoch != LEAVE_GROUP_STATIC_MEMBER_EPOCH && old.classic.is_none() {
-            let message = format!(
-                "Static member {id} with instance id {instance_id} cannot join the group because \
-                 the instance id is owned by {} member.",
-                old.id
-            );
-            return Err(GroupError::new(ErrorCode::UNRELEASED_INSTANCE_ID, message));
+            return Err(unreleased_instance(&id, instance_id, &old.id));
         }
         let before = ConsumerGroupMember { id, epoch: 0, previous_epoch: 0, ..old.clone() };
         Ok(RequestingMember { before, replaced: Some(old.id.clone()) })
@@ -461,7 +414,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
     /// Checks an expression that no other member uses yet.
     fn check_expression(
         &self,
-        scene: &GroupContext<'_>,
+        context: &GroupContext<'_>,
         caller: &GroupRequestContext,
         before: &ConsumerGroupMember,
         member: &ConsumerGroupMember,
@@ -482,7 +435,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
                 "the members of a group may use {MAX_GROUP_EXPRESSIONS} different ones"
             ));
         }
-        let matching = topics::matching(expression, scene.topics, &caller.visible_topics);
+        let matching = topics::matching(expression, context.topics, &caller.visible_topics);
         matching.map(drop).map_err(|error| invalid_expression(expression, &error))
     }
 
@@ -500,7 +453,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
     }
 
     /// Stores the parts of a plan that are not written to the log.
-    pub(super) fn note(&mut self, scene: &GroupContext<'_>, plan: &RebalancePlan) {
+    pub(super) fn note(&mut self, context: &GroupContext<'_>, plan: &RebalancePlan) {
         if plan.hashed.is_some() {
             self.volatile_state.hashed.clone_from(&plan.hashed);
         }
@@ -508,16 +461,16 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         self.volatile_state.rejected.extend(plan.rejected.clone());
         self.volatile_state.rejected.retain(|it, _| plan.expressions.contains_key(it));
         if !plan.has_news {
-            self.volatile_state.compared_with = Some(scene.topics.offset());
+            self.volatile_state.compared_with = Some(context.topics.offset());
         }
         if plan.epoch != self.epoch {
-            self.volatile_state.pace.changed(scene.now.instant);
+            self.volatile_state.pace.changed(context.now.instant);
         }
         if plan.assignment.is_some() {
             self.volatile_state.pace.assigned(
-                scene.now.instant,
+                context.now.instant,
                 plan.item_count,
-                &scene.settings.pace(),
+                &context.settings.membership,
             );
         }
     }
@@ -553,44 +506,26 @@ fn check(
     request: &ConsumerGroupHeartbeatRequest,
     settings: &ConsumerGroupSettings,
 ) -> Result<(), GroupError> {
-    let invalid = |message: &str| Err(GroupError::new(ErrorCode::INVALID_REQUEST, message));
-    let is_blank = |text: &Text| text.trim().is_empty();
     let epoch = request.member_epoch;
     let needs_id =
         caller.version >= MEMBERS_NAME_THEMSELVES || epoch > 0 || epoch == LEAVE_GROUP_MEMBER_EPOCH;
-    if needs_id && is_blank(&request.member_id) {
-        return invalid("MemberId can't be empty.");
-    }
-    if is_blank(&request.group_id) {
-        return invalid("GroupId can't be empty.");
-    }
-    if request.instance_id.as_ref().is_some_and(is_blank) {
-        return invalid("InstanceId can't be empty.");
-    }
-    if request.rack_id.as_ref().is_some_and(is_blank) {
-        return invalid("RackId can't be empty.");
-    }
-    if request.group_id.len().max(request.member_id.len()) > MAX_KEY_TEXT {
-        return invalid("GroupId and MemberId can't be longer than 32767 bytes.");
-    }
+    check_not_blank("MemberId", needs_id.then_some(&request.member_id))?;
+    check_not_blank("GroupId", Some(&request.group_id))?;
+    check_not_blank("InstanceId", request.instance_id.as_ref())?;
+    check_not_blank("RackId", request.rack_id.as_ref())?;
+    check_id_lengths(&request.group_id, &request.member_id)?;
+    check_epoch_fields(epoch, request.instance_id.as_ref(), request.rebalance_timeout_ms)?;
     if epoch == 0 {
-        if request.rebalance_timeout_ms == -1 {
-            return invalid("RebalanceTimeoutMs must be provided in first request.");
-        }
         if request.topic_partitions.as_ref().is_none_or(|owned| !owned.is_empty()) {
-            return invalid("TopicPartitions must be empty when (re-)joining.");
+            return invalid_request("TopicPartitions must be empty when (re-)joining.");
         }
         let regex = &request.subscribed_topic_regex;
         if request.subscribed_topic_names.is_none() && regex.is_none() {
-            return invalid(
+            return invalid_request(
                 "Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when \
                  (re-)joining.",
             );
         }
-    } else if epoch == LEAVE_GROUP_STATIC_MEMBER_EPOCH && request.instance_id.is_none() {
-        return invalid("InstanceId can't be null.");
-    } else if epoch < LEAVE_GROUP_STATIC_MEMBER_EPOCH {
-        return invalid("MemberEpoch is invalid.");
     }
     match &request.server_assignor {
         Some(name) if !is_supported(name, settings) => {
@@ -617,63 +552,33 @@ fn is_supported(name: &str, settings: &ConsumerGroupSettings) -> bool {
     AssignorKind::of_name(name).is_some_and(|kind| settings.assignors.contains(&kind))
 }
 
-fn check_epoch<R: ConsumerGroupRules>(
-    member: &ConsumerGroupMember,
-    request: &ConsumerGroupHeartbeatRequest,
-) -> Result<(), GroupError> {
-    let received = request.member_epoch;
-    let fenced = |compared: &str| {
-        let message = format!(
-            "The consumer group member has a {compared} member epoch ({received}) than the one \
-             known by the group coordinator ({}). The member must abandon all its partitions and \
-             rejoin.",
-            member.epoch
-        );
-        Err(GroupError::new(ErrorCode::FENCED_MEMBER_EPOCH, message))
-    };
-    // A joining member owns no partitions, whatever its epoch was before.
-    if received == 0 || received == member.epoch {
-        return Ok(());
-    }
-    if received > member.epoch {
-        return fenced("greater");
-    }
-    let owns_only = owns_only(request.topic_partitions.as_deref(), &member.assigned);
-    if R::may_catch_up(received, member.previous_epoch, owns_only) {
-        Ok(())
-    } else {
-        fenced("smaller")
-    }
-}
-
 /// The member with the metadata of this request; omitted fields stay as they are.
 fn updated_member(
     before: &ConsumerGroupMember,
     caller: &GroupRequestContext,
     request: &ConsumerGroupHeartbeatRequest,
 ) -> ConsumerGroupMember {
-    let or_before = |said: &Option<Text>, before: &Option<Text>| {
-        said.as_ref().map(Text::detach).or_else(|| before.clone())
-    };
     let names = request.subscribed_topic_names.as_ref();
     let topics = match names {
         Some(names) => names.iter().map(Text::detach).collect(),
         None => before.topics.clone(),
     };
-    let rebalance_timeout_ms = match request.rebalance_timeout_ms {
-        -1 => before.rebalance_timeout_ms,
-        said => said,
-    };
     ConsumerGroupMember {
-        instance_id: or_before(&request.instance_id, &before.instance_id),
-        rack_id: or_before(&request.rack_id, &before.rack_id),
+        instance_id: updated_text(request.instance_id.as_ref(), before.instance_id.as_ref()),
+        rack_id: updated_text(request.rack_id.as_ref(), before.rack_id.as_ref()),
         client_id: caller.client_id.detach(),
         client_host: caller.host.detach(),
         topics,
-        expression: or_before(&request.subscribed_topic_regex, &before.expression)
-            .filter(|expression| !expression.is_empty()),
-        rebalance_timeout_ms,
-        assignor: or_before(&request.server_assignor, &before.assignor),
+        expression: updated_text(
+            request.subscribed_topic_regex.as_ref(),
+            before.expression.as_ref(),
+        )
+        .filter(|expression| !expression.is_empty()),
+        rebalance_timeout_ms: updated_timeout(
+            request.rebalance_timeout_ms,
+            before.rebalance_timeout_ms,
+        ),
+        assignor: updated_text(request.server_assignor.as_ref(), before.assignor.as_ref()),
         classic: None,
         ..before.clone()
     }

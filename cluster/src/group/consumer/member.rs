@@ -7,52 +7,11 @@ use bytes::Bytes;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{PartitionIndex, Uuid};
 
+use crate::group::membership::{LENGTH_BYTES, MemberState};
+
 /// Partitions by topic id, each with the epoch in which it was assigned; topics without partitions
 /// are omitted.
 pub type OwnedPartitions = BTreeMap<Uuid, BTreeMap<PartitionIndex, i32>>;
-
-/// The epoch of a static member that has left temporarily.
-pub const LEAVE_GROUP_STATIC_MEMBER_EPOCH: i32 = -2;
-/// The epoch that a leaving member sends.
-pub const LEAVE_GROUP_MEMBER_EPOCH: i32 = -1;
-
-/// The progress of a member towards its target assignment.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum MemberState {
-    /// It has its assignment for its epoch.
-    #[default]
-    Stable,
-    /// It still has to revoke partitions.
-    UnrevokedPartitions,
-    /// It waits for partitions that other members still have to revoke.
-    UnreleasedPartitions,
-    /// A state written by a later release.
-    Unknown(i8),
-}
-
-impl MemberState {
-    /// The state with this number.
-    #[must_use]
-    pub const fn of_code(code: i8) -> Self {
-        match code {
-            0 => Self::Stable,
-            1 => Self::UnrevokedPartitions,
-            2 => Self::UnreleasedPartitions,
-            other => Self::Unknown(other),
-        }
-    }
-
-    /// The number in records.
-    #[must_use]
-    pub const fn code(self) -> i8 {
-        match self {
-            Self::Stable => 0,
-            Self::UnrevokedPartitions => 1,
-            Self::UnreleasedPartitions => 2,
-            Self::Unknown(code) => code,
-        }
-    }
-}
 
 /// The additional state of a member that uses the classic protocol.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -73,8 +32,6 @@ pub struct ClassicProtocol {
 
 /// The size of a member in its records, excluding strings: epochs, timeouts and length prefixes.
 const MEMBER_BYTES: usize = 200;
-/// The size of a string's length prefix.
-const LENGTH_BYTES: usize = 5;
 
 /// A member of a consumer group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -20,17 +20,17 @@ use milena_protocol::ids::{PartitionIndex, Uuid};
 use milena_protocol::message::Message;
 
 use super::group::ConsumerGroup;
-use super::member::{
-    ClassicMember, ClassicProtocol, ConsumerGroupMember, MemberState, OwnedPartitions,
+use super::member::{ClassicMember, ClassicProtocol, ConsumerGroupMember, OwnedPartitions};
+use super::record::{
+    ConsumerGroupRecord, current_value, member_value, record_builder, target_value,
 };
-use super::record::{ConsumerGroupRecord, GroupRecordBuilder};
 use super::rules::ConsumerGroupRules;
 use super::settings::ConsumerGroupSettings;
 use crate::coordinator::CoordinatorRecord;
 use crate::coordinator::record;
 use crate::group::assignor::PartitionsByTopic;
 use crate::group::decision::GroupError;
-use crate::group::membership::MetadataHash;
+use crate::group::membership::{MemberState, MetadataHash, to_millis};
 use crate::metadata::image::MetadataImage;
 use crate::time::ClockReading;
 
@@ -87,7 +87,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
                 "group.consumer.migration.policy does not let classic groups become one",
             ));
         }
-        if classic.members.len() > settings.max_size {
+        if classic.members.len() > settings.membership.max_size {
             return Err(refuse("it has too many members"));
         }
         // Epoch 0 means none; a group without a generation starts with 1.
@@ -101,24 +101,24 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             })?);
         }
         if members.iter().map(ConsumerGroupMember::metadata_bytes).sum::<usize>()
-            > settings.max_bytes
+            > settings.membership.max_bytes
         {
             return Err(refuse("the metadata of its members is too large"));
         }
         let names: BTreeSet<&Text> = members.iter().flat_map(|member| &member.topics).collect();
         let metadata_hash = MetadataHash::of(None, &names, topics).hash;
-        let mut records = GroupRecordBuilder::new(id);
-        members.iter().for_each(|member| records.member(member));
-        records.group(Some(&ConsumerGroupMetadataValue { epoch, metadata_hash }));
+        let mut records = record_builder(id);
+        members.iter().for_each(|member| records.member(&member.id, &member_value(member)));
+        records.group(&ConsumerGroupMetadataValue { epoch, metadata_hash });
         for member in &members {
             let each = |(topic, owned): (&Uuid, &BTreeMap<PartitionIndex, i32>)| {
                 (*topic, owned.keys().copied().collect())
             };
             let target: PartitionsByTopic = member.assigned.iter().map(each).collect();
-            records.target(&member.id, Some(&target));
+            records.target(&member.id, &target_value(&target));
         }
-        records.assignment(Some((epoch, now.wall)));
-        members.iter().for_each(|member| records.current(member));
+        records.assignment(epoch, now.wall);
+        members.iter().for_each(|member| records.current(&member.id, &current_value(member)));
         Ok(records.list)
     }
 
@@ -212,8 +212,7 @@ fn upgraded(
         client_id: member.client_id.clone(),
         client_host: member.client_host.clone(),
         topics: subscription.topics.into_iter().collect(),
-        rebalance_timeout_ms: i32::try_from(member.rebalance_timeout.as_millis())
-            .unwrap_or(i32::MAX),
+        rebalance_timeout_ms: to_millis(member.rebalance_timeout),
         classic: Some(ClassicMember {
             session_timeout: member.session_timeout,
             protocols: member.protocols.clone(),

@@ -29,11 +29,8 @@ mod subscription_counts;
 mod timers;
 mod topics;
 
-pub use commit::ConsumerOffsetCommitter;
 pub use group::{ConsumerGroup, ConsumerGroupState};
-pub use member::{
-    ClassicMember, ClassicProtocol, ConsumerGroupMember, MemberState, OwnedPartitions,
-};
+pub use member::{ClassicMember, ClassicProtocol, ConsumerGroupMember, OwnedPartitions};
 pub use migrate::{NeutralGroup, NeutralMember};
 pub use record::ConsumerGroupRecord;
 pub use rules::{ConsumerGroupRules, Kip848Rules};

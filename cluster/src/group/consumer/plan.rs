@@ -10,20 +10,17 @@ use milena_protocol::ids::Uuid;
 
 use super::group::{ConsumerGroup, ResolvedExpression};
 use super::member::ConsumerGroupMember;
-use super::record::GroupRecordBuilder;
+use super::record::{EXPRESSION, TOPICS, target_value};
 use super::rules::ConsumerGroupRules;
 use super::settings::ConsumerGroupSettings;
 use super::topics;
 use crate::group::assignor::{
     AssignorKind, GroupAssignment, GroupSpec, MemberSubscription, PartitionsByTopic,
 };
-use crate::group::membership::MetadataHash;
+use crate::group::membership::{MetadataHash, RecordBuilder, next_group_epoch};
 use crate::metadata::image::MetadataImage;
 use crate::pattern::PatternError;
 use crate::time::{ClockReading, MonotonicTime};
-
-/// The epoch before the first member joins; as in Kafka, the first group epoch is 2.
-const UNUSED_EPOCH: i32 = 1;
 
 /// The context of a decision.
 #[derive(Clone, Copy, Debug)]
@@ -85,35 +82,24 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
     }
 
     /// Whether the topics may have changed, or a new assignment is due.
-    pub(super) fn wants_plan(&self, scene: &GroupContext<'_>) -> bool {
-        self.volatile_state.compared_with != Some(scene.topics.offset())
-            || self.wants_assignment(scene)
+    pub(super) fn wants_plan(&self, context: &GroupContext<'_>) -> bool {
+        self.volatile_state.compared_with != Some(context.topics.offset())
+            || self.assigns_at().is_some_and(|at| at <= context.now.instant)
     }
 
-    fn wants_assignment(&self, scene: &GroupContext<'_>) -> bool {
-        self.epoch > self.assignment_epoch
-            && !self.members.is_empty()
-            && self.assigns_at() <= scene.now.instant
-    }
-
-    /// Returns the earliest time of the next assignment. The first one is always due, even if a
-    /// previous attempt could not be appended: with epoch 0, a member's heartbeat would look like a
-    /// join without the required fields and fail with a fatal error.
-    pub(super) fn assigns_at(&self) -> MonotonicTime {
-        if self.assignment_epoch == 0 {
-            MonotonicTime(0)
-        } else {
-            self.volatile_state.pace.next_at()
-        }
+    /// When the next assignment is due; none if the target assignment is up to date.
+    pub(super) fn assigns_at(&self) -> Option<MonotonicTime> {
+        let is_outdated = self.epoch > self.assignment_epoch && !self.members.is_empty();
+        is_outdated.then(|| self.volatile_state.pace.next_at(self.assignment_epoch))
     }
 
     /// Resolves expressions and topics, increases the group epoch if anything has changed, and
     /// computes an assignment if one is due.
     pub(super) fn plan(
         &self,
-        scene: &GroupContext<'_>,
+        context: &GroupContext<'_>,
         change: &MembershipChange<'_>,
-        records: &mut GroupRecordBuilder<'_>,
+        records: &mut RecordBuilder,
     ) -> RebalancePlan {
         let changed = change.updated.into_iter().map(|member| &member.id).chain(change.replaced);
         let before: Vec<&ConsumerGroupMember> = changed
@@ -124,17 +110,17 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             self.members.len() + usize::from(change.updated.is_some()) - before.len();
         let (mut names, wanted) = self.subscription_counts.after(&before, change.updated);
         let record_count = records.list.len();
-        let (expressions, rejected) = self.look_up(scene, wanted, records);
+        let (expressions, rejected) = self.look_up(context, wanted, records);
         names.extend(expressions.values().flat_map(|expression| &expression.topics));
         let known = self.volatile_state.hashed.as_ref();
-        let hashed = MetadataHash::of(known, &names, scene.topics);
+        let hashed = MetadataHash::of(known, &names, context.topics);
         let metadata_hash = hashed.hash;
         let grows = change.must_grow || self.epoch == 0 || metadata_hash != self.metadata_hash;
-        let epoch = if grows { self.epoch.max(UNUSED_EPOCH).saturating_add(1) } else { self.epoch };
+        let epoch = if grows { next_group_epoch(self.epoch) } else { self.epoch };
         if grows {
-            records.group(Some(&ConsumerGroupMetadataValue { epoch, metadata_hash }));
+            records.group(&ConsumerGroupMetadataValue { epoch, metadata_hash });
             if self.has_topics_record {
-                records.no_topics();
+                records.delete(TOPICS, None);
             }
         }
         let has_news = records.list.len() > record_count;
@@ -151,10 +137,10 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             item_count: 0,
             member_count,
         };
-        let is_due = self.assigns_at() <= scene.now.instant;
+        let is_due = self.volatile_state.pace.next_at(self.assignment_epoch) <= context.now.instant;
         if epoch > assignment_epoch && member_count > 0 && is_due {
             let members = self.members_after(change);
-            self.assign(scene, change, &members, &mut plan, records);
+            self.assign(context, change, &members, &mut plan, records);
         }
         plan
     }
@@ -171,14 +157,14 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
     /// that failed.
     fn look_up(
         &self,
-        scene: &GroupContext<'_>,
+        context: &GroupContext<'_>,
         wanted: BTreeSet<&Text>,
-        records: &mut GroupRecordBuilder<'_>,
+        records: &mut RecordBuilder,
     ) -> (BTreeMap<Text, ResolvedExpression>, BTreeMap<Text, PatternError>) {
         for expression in self.expressions.keys().filter(|it| !wanted.contains(it)) {
-            records.expression(expression, None);
+            records.delete(EXPRESSION, Some(expression));
         }
-        let version = scene.topics.offset();
+        let version = context.topics.offset();
         let is_old = self.volatile_state.compared_with != Some(version);
         let (mut found, mut rejected) = (BTreeMap::new(), BTreeMap::new());
         for text in wanted {
@@ -191,7 +177,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
                 found.insert(text.clone(), known.clone());
                 continue;
             }
-            let topics = match visible.map(|it| topics::matching(text, scene.topics, it)) {
+            let topics = match visible.map(|it| topics::matching(text, context.topics, it)) {
                 Some(Ok(topics)) => topics,
                 None => BTreeSet::new(),
                 Some(Err(error)) => {
@@ -200,14 +186,14 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
                 }
             };
             let expression =
-                ResolvedExpression { topics, version: version.0, timestamp: scene.now.wall };
+                ResolvedExpression { topics, version: version.0, timestamp: context.now.wall };
             if known.is_none_or(|known| known.topics != expression.topics) {
                 let value = ConsumerGroupRegularExpressionValue {
                     topics: expression.topics.iter().cloned().collect(),
                     version: expression.version,
                     timestamp: expression.timestamp,
                 };
-                records.expression(text, Some(&value));
+                records.put(EXPRESSION, Some(text), &value);
             }
             found.insert(text.clone(), expression);
         }
@@ -216,11 +202,11 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
 
     fn assign(
         &self,
-        scene: &GroupContext<'_>,
+        context: &GroupContext<'_>,
         change: &MembershipChange<'_>,
         members: &MembersById<'_>,
         plan: &mut RebalancePlan,
-        records: &mut GroupRecordBuilder<'_>,
+        records: &mut RecordBuilder,
     ) {
         // Many members have the same subscription, and resolving it is most of the work.
         type SubscriptionKey<'a> = (&'a BTreeSet<Text>, Option<&'a Text>);
@@ -228,7 +214,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         for member in members.values() {
             subscribed
                 .entry((&member.topics, member.expression.as_ref()))
-                .or_insert_with(|| topics::subscribed(member, &plan.expressions, scene.topics));
+                .or_insert_with(|| topics::subscribed(member, &plan.expressions, context.topics));
         }
         let nothing = BTreeSet::new();
         let mut spec = GroupSpec::default();
@@ -244,16 +230,16 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             );
         }
         for topic in subscribed.values().flatten() {
-            let count = scene.topics.topic_by_id(*topic).map_or(0, |it| it.partition_count());
+            let count = context.topics.topic_by_id(*topic).map_or(0, |it| it.partition_count());
             spec.partition_counts.insert(*topic, count);
         }
-        let assignment = preferred(members, scene.settings).assign(&spec);
+        let assignment = preferred(members, context.settings).assign(&spec);
         for (id, partitions) in &assignment {
             if self.targets.get(id) != Some(partitions) {
-                records.target(id, Some(partitions));
+                records.target(id, &target_value(partitions));
             }
         }
-        records.assignment(Some((plan.epoch, scene.now.wall)));
+        records.assignment(plan.epoch, context.now.wall);
         let partition_count: i64 = spec.partition_counts.values().copied().map(i64::from).sum();
         plan.item_count = members.len() + usize::try_from(partition_count).unwrap_or(0);
         plan.assignment_epoch = plan.epoch;

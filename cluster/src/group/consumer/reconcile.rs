@@ -13,9 +13,10 @@ use milena_protocol::api::consumer_group_heartbeat::ConsumerGroupHeartbeatTopicP
 use milena_protocol::ids::{PartitionIndex, Uuid};
 
 use super::group::ConsumerGroup;
-use super::member::{ConsumerGroupMember, MemberState, OwnedPartitions};
+use super::member::{ConsumerGroupMember, OwnedPartitions};
 use super::rules::ConsumerGroupRules;
 use crate::group::assignor::PartitionsByTopic;
+use crate::group::membership::MemberState;
 
 /// The partitions that a member reports as owned; none if it reports nothing.
 pub(super) type ReportedPartitions<'a> = Option<&'a [ConsumerGroupHeartbeatTopicPartitions]>;
@@ -48,12 +49,12 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             MemberState::Stable if member.epoch != aim.epoch => step.advance(is_own),
             MemberState::Stable if aim.has_new_subscription => step.narrow(),
             MemberState::Stable => member.clone(),
-            MemberState::UnrevokedPartitions if step.holds_on(&member.pending) => {
+            MemberState::Unrevoked if step.holds_on(&member.pending) => {
                 if aim.has_new_subscription { step.narrow() } else { member.clone() }
             }
-            MemberState::UnrevokedPartitions
-            | MemberState::UnreleasedPartitions
-            | MemberState::Unknown(_) => step.advance(is_own),
+            MemberState::Unrevoked | MemberState::Unreleased | MemberState::Unknown(_) => {
+                step.advance(is_own)
+            }
         }
     }
 }
@@ -121,7 +122,7 @@ impl<R: ConsumerGroupRules> ReconciliationStep<'_, R> {
             return self.member.clone();
         }
         if self.holds_on(&pending) {
-            self.moved(MemberState::UnrevokedPartitions, self.member.epoch, assigned, pending)
+            self.moved(MemberState::Unrevoked, self.member.epoch, assigned, pending)
         } else {
             self.moved(self.member.state, self.member.epoch, assigned, OwnedPartitions::new())
         }
@@ -148,7 +149,7 @@ impl<R: ConsumerGroupRules> ReconciliationStep<'_, R> {
         }
         if !pending.is_empty() && self.holds_on(&pending) {
             let epoch = self.member.epoch;
-            return self.moved(MemberState::UnrevokedPartitions, epoch, assigned, pending);
+            return self.moved(MemberState::Unrevoked, epoch, assigned, pending);
         }
         let mut state = MemberState::Stable;
         for (topic, target) in self.aim.target {
@@ -163,7 +164,7 @@ impl<R: ConsumerGroupRules> ReconciliationStep<'_, R> {
                 if is_own(*topic, *partition) || R::is_free(owner, &self.member.id) {
                     assigned.entry(*topic).or_default().insert(*partition, self.aim.epoch);
                 } else {
-                    state = MemberState::UnreleasedPartitions;
+                    state = MemberState::Unreleased;
                 }
             }
         }

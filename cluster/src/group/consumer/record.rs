@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_protocol::codec::{EncodeError, Text};
+use milena_protocol::codec::Text;
 use milena_protocol::coordinator_record::consumer_group::{
     ConsumerGroupCurrentMemberAssignmentKey, ConsumerGroupCurrentMemberAssignmentTopicPartitions,
     ConsumerGroupCurrentMemberAssignmentValue, ConsumerGroupMemberMetadataClassic,
@@ -15,25 +15,22 @@ use milena_protocol::coordinator_record::consumer_group::{
     ConsumerGroupTargetAssignmentMemberTopicPartition, ConsumerGroupTargetAssignmentMemberValue,
     ConsumerGroupTargetAssignmentMetadataKey, ConsumerGroupTargetAssignmentMetadataValue,
 };
-use milena_protocol::ids::Timestamp;
-use milena_protocol::message::Message;
 
-use super::member::{
-    ClassicMember, ClassicProtocol, ConsumerGroupMember, MemberState, OwnedPartitions,
-};
-use crate::coordinator::CoordinatorRecord;
-use crate::coordinator::record::{self, read_key, read_optional, split};
+use super::member::{ClassicMember, ClassicProtocol, ConsumerGroupMember, OwnedPartitions};
+use crate::coordinator::record::{read_key, read_optional, split};
 use crate::group::assignor::PartitionsByTopic;
+use crate::group::membership::{MemberState, RecordBuilder, RecordTypes, to_millis};
 
-const GROUP: i16 = 3;
-const TOPICS: i16 = 4;
+pub(super) const GROUP: i16 = 3;
+pub(super) const TOPICS: i16 = 4;
 const MEMBER: i16 = 5;
 const ASSIGNMENT: i16 = 6;
 const TARGET: i16 = 7;
 const CURRENT: i16 = 8;
-const EXPRESSION: i16 = 16;
+pub(super) const EXPRESSION: i16 = 16;
 
-const VERSION: i16 = 0;
+/// The number of the first member state.
+const STABLE: i8 = 0;
 
 /// A record of a consumer group; without a value it is a tombstone.
 #[derive(Clone, Debug, PartialEq)]
@@ -92,135 +89,50 @@ impl ConsumerGroupRecord {
             Self::Expression(key, _) => &key.group_id,
         }
     }
+}
 
-    #[must_use]
-    pub fn is_tombstone(&self) -> bool {
-        match self {
-            Self::Group(_, value) => value.is_none(),
-            Self::Topics(_, stands) => !stands,
-            Self::Member(_, value) => value.is_none(),
-            Self::Assignment(_, value) => value.is_none(),
-            Self::Target(_, value) => value.is_none(),
-            Self::Current(_, value) => value.is_none(),
-            Self::Expression(_, value) => value.is_none(),
-        }
+pub(super) fn record_builder(group_id: &Text) -> RecordBuilder {
+    let types = RecordTypes {
+        group: GROUP,
+        member: MEMBER,
+        assignment: ASSIGNMENT,
+        target: TARGET,
+        current: CURRENT,
+    };
+    RecordBuilder::new(types, group_id)
+}
+
+pub(super) fn target_value(
+    partitions: &PartitionsByTopic,
+) -> ConsumerGroupTargetAssignmentMemberValue {
+    let each = |(topic, partitions): (&_, &BTreeSet<_>)| {
+        let partitions = partitions.iter().copied().collect();
+        ConsumerGroupTargetAssignmentMemberTopicPartition { topic_id: *topic, partitions }
+    };
+    ConsumerGroupTargetAssignmentMemberValue {
+        topic_partitions: partitions.iter().map(each).collect(),
     }
 }
 
-/// Builds the records of one group.
-///
-/// The lengths of ids and expressions are checked before a decision, so that encoding a record
-/// cannot fail and leave a gap in a batch.
-#[derive(Debug)]
-pub(super) struct GroupRecordBuilder<'a> {
-    group_id: &'a Text,
-    pub(super) list: Vec<CoordinatorRecord>,
-}
-
-impl<'a> GroupRecordBuilder<'a> {
-    pub(super) fn new(group_id: &'a Text) -> Self {
-        Self { group_id, list: Vec::new() }
-    }
-
-    fn push<K: Message, V: Message>(&mut self, kind: i16, key: &K, value: Option<&V>) {
-        let encode = || -> Result<CoordinatorRecord, EncodeError> {
-            let value = value.map(|value| record::value(VERSION, value)).transpose()?;
-            Ok(CoordinatorRecord { key: record::key(kind, key)?, value })
-        };
-        self.list.push(encode().expect("ids are checked to fit into a key"));
-    }
-
-    pub(super) fn group(&mut self, value: Option<&ConsumerGroupMetadataValue>) {
-        let key = ConsumerGroupMetadataKey { group_id: self.group_id.clone() };
-        self.push(GROUP, &key, value);
-    }
-
-    /// Deletes the record of subscribed topics that earlier releases wrote.
-    pub(super) fn no_topics(&mut self) {
-        let key = ConsumerGroupPartitionMetadataKey { group_id: self.group_id.clone() };
-        self.push::<_, ConsumerGroupMetadataValue>(TOPICS, &key, None);
-    }
-
-    fn member_key(&self, member_id: &Text) -> ConsumerGroupMemberMetadataKey {
-        let (group_id, member_id) = (self.group_id.clone(), member_id.clone());
-        ConsumerGroupMemberMetadataKey { group_id, member_id }
-    }
-
-    pub(super) fn member(&mut self, member: &ConsumerGroupMember) {
-        let key = self.member_key(&member.id);
-        self.push(MEMBER, &key, Some(&member_value(member)));
-    }
-
-    pub(super) fn no_member(&mut self, member_id: &Text) {
-        let key = self.member_key(member_id);
-        self.push::<_, ConsumerGroupMemberMetadataValue>(MEMBER, &key, None);
-    }
-
-    pub(super) fn assignment(&mut self, of: Option<(i32, Timestamp)>) {
-        let key = ConsumerGroupTargetAssignmentMetadataKey { group_id: self.group_id.clone() };
-        let value = of.map(|(assignment_epoch, assignment_timestamp)| {
-            ConsumerGroupTargetAssignmentMetadataValue { assignment_epoch, assignment_timestamp }
-        });
-        self.push(ASSIGNMENT, &key, value.as_ref());
-    }
-
-    pub(super) fn target(&mut self, member_id: &Text, partitions: Option<&PartitionsByTopic>) {
-        let (group_id, member_id) = (self.group_id.clone(), member_id.clone());
-        let key = ConsumerGroupTargetAssignmentMemberKey { group_id, member_id };
-        let each = |(topic, partitions): (&_, &BTreeSet<_>)| {
-            let partitions = partitions.iter().copied().collect();
-            ConsumerGroupTargetAssignmentMemberTopicPartition { topic_id: *topic, partitions }
-        };
-        let value = partitions.map(|partitions| ConsumerGroupTargetAssignmentMemberValue {
-            topic_partitions: partitions.iter().map(each).collect(),
-        });
-        self.push(TARGET, &key, value.as_ref());
-    }
-
-    pub(super) fn current(&mut self, member: &ConsumerGroupMember) {
-        let (group_id, member_id) = (self.group_id.clone(), member.id.clone());
-        let key = ConsumerGroupCurrentMemberAssignmentKey { group_id, member_id };
-        let value = ConsumerGroupCurrentMemberAssignmentValue {
-            member_epoch: member.epoch,
-            previous_member_epoch: member.previous_epoch,
-            state: member.state.code(),
-            assigned_partitions: owned_value(&member.assigned),
-            partitions_pending_revocation: owned_value(&member.pending),
-        };
-        self.push(CURRENT, &key, Some(&value));
-    }
-
-    pub(super) fn no_current(&mut self, member_id: &Text) {
-        let (group_id, member_id) = (self.group_id.clone(), member_id.clone());
-        let key = ConsumerGroupCurrentMemberAssignmentKey { group_id, member_id };
-        self.push::<_, ConsumerGroupCurrentMemberAssignmentValue>(CURRENT, &key, None);
-    }
-
-    pub(super) fn expression(
-        &mut self,
-        expression: &Text,
-        value: Option<&ConsumerGroupRegularExpressionValue>,
-    ) {
-        let (group_id, regular_expression) = (self.group_id.clone(), expression.clone());
-        let key = ConsumerGroupRegularExpressionKey { group_id, regular_expression };
-        self.push(EXPRESSION, &key, value);
-    }
-
-    /// Deletes all records of a member.
-    pub(super) fn without_member(&mut self, member_id: &Text) {
-        self.no_current(member_id);
-        self.target(member_id, None);
-        self.no_member(member_id);
+pub(super) fn current_value(
+    member: &ConsumerGroupMember,
+) -> ConsumerGroupCurrentMemberAssignmentValue {
+    ConsumerGroupCurrentMemberAssignmentValue {
+        member_epoch: member.epoch,
+        previous_member_epoch: member.previous_epoch,
+        state: member.state.code(STABLE),
+        assigned_partitions: owned_value(&member.assigned),
+        partitions_pending_revocation: owned_value(&member.pending),
     }
 }
 
-fn member_value(member: &ConsumerGroupMember) -> ConsumerGroupMemberMetadataValue {
+pub(super) fn member_value(member: &ConsumerGroupMember) -> ConsumerGroupMemberMetadataValue {
     let protocol = |protocol: &ClassicProtocol| ConsumerGroupMemberMetadataClassicProtocol {
         name: protocol.name.clone(),
         metadata: protocol.metadata.clone(),
     };
     let classic = member.classic.as_ref().map(|classic| ConsumerGroupMemberMetadataClassic {
-        session_timeout_ms: i32::try_from(classic.session_timeout.as_millis()).unwrap_or(i32::MAX),
+        session_timeout_ms: to_millis(classic.session_timeout),
         supported_protocols: classic.protocols.iter().map(protocol).collect(),
     });
     ConsumerGroupMemberMetadataValue {
@@ -293,7 +205,7 @@ pub(super) fn place_member(
     let epoch = value.member_epoch;
     member.epoch = epoch;
     member.previous_epoch = value.previous_member_epoch;
-    member.state = MemberState::of_code(value.state);
+    member.state = MemberState::of_code(value.state, STABLE);
     member.assigned = read_owned(&value.assigned_partitions, epoch);
     member.pending = read_owned(&value.partitions_pending_revocation, epoch);
 }

@@ -6,6 +6,7 @@ use super::group::{ConsumerGroup, ResolvedExpression};
 use super::member::ConsumerGroupMember;
 use super::record::{ConsumerGroupRecord, describe_member, place_member};
 use super::rules::ConsumerGroupRules;
+use crate::group::membership::{LEAVE_GROUP_MEMBER_EPOCH, partitions_by_topic};
 
 impl<R: ConsumerGroupRules> ConsumerGroup<R> {
     /// Applies a record of this group. The coordinator creates the group with its first record that
@@ -24,21 +25,15 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
                 let before = member.instance_id.take();
                 describe_member(member, value);
                 self.subscription_counts.add(member);
-                let instance_id = member.instance_id.clone();
-                self.forget_instance(before, &id);
-                self.instances.extend(instance_id.map(|instance_id| (instance_id, id)));
+                self.static_members.update(&id, before, member.instance_id.clone());
             }
             ConsumerGroupRecord::Member(key, None) => self.remove(&key.member_id),
             ConsumerGroupRecord::Assignment(_, value) => {
                 self.assignment_epoch = value.as_ref().map_or(0, |value| value.assignment_epoch);
             }
             ConsumerGroupRecord::Target(key, Some(value)) => {
-                let mut partitions = crate::group::assignor::PartitionsByTopic::new();
-                for topic in &value.topic_partitions {
-                    let owned = topic.partitions.iter().copied();
-                    partitions.entry(topic.topic_id).or_default().extend(owned);
-                }
-                partitions.retain(|_, owned| !owned.is_empty());
+                let each = value.topic_partitions.iter();
+                let partitions = partitions_by_topic(each.map(|it| (it.topic_id, &*it.partitions)));
                 self.targets.insert(key.member_id.detach(), partitions);
             }
             ConsumerGroupRecord::Target(key, None) => {
@@ -54,7 +49,8 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             ConsumerGroupRecord::Current(key, None) => {
                 self.release(&key.member_id);
                 if let Some(member) = self.members.get_mut(&key.member_id) {
-                    (member.epoch, member.previous_epoch) = (LEFT, LEFT);
+                    member.epoch = LEAVE_GROUP_MEMBER_EPOCH;
+                    member.previous_epoch = LEAVE_GROUP_MEMBER_EPOCH;
                     member.assigned.clear();
                     member.pending.clear();
                 }
@@ -86,21 +82,9 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
     fn remove(&mut self, id: &Text) {
         self.release(id);
         self.volatile_state.timers.remove(id);
-        if self.volatile_state.timers.is_empty() {
-            self.volatile_state.earliest_at = None;
-        }
         if let Some(member) = self.members.remove(id) {
             self.subscription_counts.remove(&member);
-            self.forget_instance(member.instance_id, id);
-        }
-    }
-
-    fn forget_instance(&mut self, instance_id: Option<Text>, member_id: &Text) {
-        // Another member may have taken over the instance id.
-        if let Some(instance_id) = instance_id
-            && self.instances.get(&instance_id) == Some(member_id)
-        {
-            self.instances.remove(&instance_id);
+            self.static_members.update(id, member.instance_id, None);
         }
     }
 
@@ -124,6 +108,3 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         }
     }
 }
-
-/// The epoch of a member that owns no partitions and is about to be removed.
-const LEFT: i32 = super::member::LEAVE_GROUP_MEMBER_EPOCH;

@@ -64,10 +64,6 @@ impl SubscriptionCounts {
         self.bytes
     }
 
-    pub(super) fn names(&self) -> impl Iterator<Item = &Text> {
-        self.names.keys()
-    }
-
     pub(super) fn has_expression(&self, expression: &str) -> bool {
         self.expressions.contains_key(expression)
     }

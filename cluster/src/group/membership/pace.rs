@@ -9,6 +9,7 @@
 
 use std::time::Duration;
 
+use super::settings::MembershipSettings;
 use crate::time::MonotonicTime;
 
 /// The number of assignments that can follow each other before the interval applies.
@@ -23,7 +24,7 @@ const UNSETTLED_INTERVAL_PER_MEMBER: Duration = Duration::from_millis(1);
 /// Lower bound on the heartbeat interval of a member in such a group.
 const MIN_UNSETTLED_INTERVAL: Duration = Duration::from_millis(20);
 /// The interval grows to the time since the last change divided by this.
-const PATIENCE: u32 = 8;
+const BACKOFF_DIVISOR: u32 = 8;
 
 /// In a stable group without a configured interval, all members together send at most one heartbeat
 /// in this time, which costs less than half a percent of a core.
@@ -31,18 +32,6 @@ const SETTLED_INTERVAL_PER_MEMBER: Duration = Duration::from_millis(5);
 /// Lower bound on the heartbeat interval of a member in such a group. A joining member waits this
 /// long for partitions of others.
 const MIN_SETTLED_INTERVAL: Duration = Duration::from_millis(300);
-
-/// The settings of a group that determine its pace.
-#[derive(Clone, Copy, Debug)]
-pub struct PaceSettings {
-    /// On average at most one assignment in this time.
-    pub assignment_interval: Duration,
-    /// The longest heartbeat interval sent to members.
-    pub heartbeat_interval: Duration,
-    /// Whether that interval was set explicitly. If so, members of a stable group get exactly this
-    /// interval; otherwise they get a shorter one while the group is small.
-    pub is_heartbeat_interval_set: bool,
-}
 
 /// Limits the rate of assignments, and sets the heartbeat interval.
 #[derive(Clone, Copy, Debug, Default)]
@@ -56,9 +45,11 @@ pub struct AssignmentPacer {
 }
 
 impl AssignmentPacer {
-    /// The earliest time of the next assignment.
-    pub fn next_at(&self) -> MonotonicTime {
-        self.next_at
+    /// The earliest time of the next assignment. The first one is always due, even if an earlier
+    /// attempt could not be written: with epoch 0, a member's heartbeat would look like a join
+    /// without the required fields, which is a fatal error.
+    pub fn next_at(&self, assignment_epoch: i32) -> MonotonicTime {
+        if assignment_epoch == 0 { MonotonicTime(0) } else { self.next_at }
     }
 
     /// Allows the next assignment at once.
@@ -67,7 +58,7 @@ impl AssignmentPacer {
     }
 
     /// Records an assignment with this many members and partitions.
-    pub fn assigned(&mut self, now: MonotonicTime, items: usize, settings: &PaceSettings) {
+    pub fn assigned(&mut self, now: MonotonicTime, items: usize, settings: &MembershipSettings) {
         let interval = settings.assignment_interval;
         let items = u32::try_from(items).unwrap_or(u32::MAX);
         let spacing = MIN_SPACING.saturating_add(SPACING_PER_ITEM.saturating_mul(items));
@@ -83,48 +74,45 @@ impl AssignmentPacer {
     }
 
     /// The heartbeat interval for a member.
-    pub fn heartbeat_interval(
+    pub fn heartbeat_interval_ms(
         &self,
         now: MonotonicTime,
         members: usize,
         is_settled: bool,
-        settings: &PaceSettings,
-    ) -> Duration {
-        let configured = settings.heartbeat_interval;
+        settings: &MembershipSettings,
+    ) -> i32 {
         let members = u32::try_from(members).unwrap_or(u32::MAX);
-        if is_settled {
-            let few = SETTLED_INTERVAL_PER_MEMBER.saturating_mul(members).max(MIN_SETTLED_INTERVAL);
-            return if settings.is_heartbeat_interval_set {
-                configured
-            } else {
-                few.min(configured)
-            };
-        }
-        let soon =
-            UNSETTLED_INTERVAL_PER_MEMBER.saturating_mul(members).max(MIN_UNSETTLED_INTERVAL);
-        let waited = self.changed_at.map_or(Duration::ZERO, |at| now.since(at));
-        soon.max(waited / PATIENCE).min(configured)
+        let interval = if !is_settled {
+            let soon =
+                UNSETTLED_INTERVAL_PER_MEMBER.saturating_mul(members).max(MIN_UNSETTLED_INTERVAL);
+            let waited = self.changed_at.map_or(Duration::ZERO, |at| now.since(at));
+            soon.max(waited / BACKOFF_DIVISOR)
+        } else if settings.is_heartbeat_interval_set {
+            settings.heartbeat_interval
+        } else {
+            SETTLED_INTERVAL_PER_MEMBER.saturating_mul(members).max(MIN_SETTLED_INTERVAL)
+        };
+        to_millis(interval.min(settings.heartbeat_interval))
     }
+}
+
+/// A duration as the milliseconds of a wire field.
+pub fn to_millis(duration: Duration) -> i32 {
+    i32::try_from(duration.as_millis()).unwrap_or(i32::MAX)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const DEFAULT: PaceSettings = PaceSettings {
-        assignment_interval: Duration::from_secs(1),
-        heartbeat_interval: Duration::from_secs(5),
-        is_heartbeat_interval_set: false,
-    };
-
     #[test]
     fn assignments_are_quick_at_first_and_limited_later() {
-        let settings = DEFAULT;
+        let settings = MembershipSettings::default();
         let mut pace = AssignmentPacer::default();
         let mut at = MonotonicTime(1_000_000);
         let mut times = Vec::new();
         for _ in 0..40 {
-            at = at.max(pace.next_at());
+            at = at.max(pace.next_at(1));
             times.push(at);
             pace.assigned(at, 150, &settings);
         }
@@ -135,22 +123,22 @@ mod tests {
 
     #[test]
     fn an_interval_of_zero_does_not_delay() {
-        let settings = PaceSettings { assignment_interval: Duration::ZERO, ..DEFAULT };
+        let settings =
+            MembershipSettings { assignment_interval: Duration::ZERO, ..Default::default() };
         let mut pace = AssignmentPacer::default();
         pace.assigned(MonotonicTime(5), 1_000_000, &settings);
-        assert_eq!(pace.next_at(), MonotonicTime(5));
+        assert_eq!(pace.next_at(1), MonotonicTime(5));
     }
 
     /// Otherwise a group would take at least one full heartbeat interval to converge.
     #[test]
     fn heartbeats_are_frequent_while_the_group_converges() {
-        let mut settings = DEFAULT;
+        let mut settings = MembershipSettings::default();
         let mut pace = AssignmentPacer::default();
         pace.changed(MonotonicTime(1000));
         let interval =
-            |pace: &AssignmentPacer, at, members, is_settled, settings: &PaceSettings| {
-                pace.heartbeat_interval(MonotonicTime(at), members, is_settled, settings)
-                    .as_millis()
+            |pace: &AssignmentPacer, at, members, is_settled, settings: &MembershipSettings| {
+                pace.heartbeat_interval_ms(MonotonicTime(at), members, is_settled, settings)
             };
         assert_eq!(interval(&pace, 1000, 50, false, &settings), 50);
         assert_eq!(interval(&pace, 1000, 2, false, &settings), 20);

@@ -8,7 +8,7 @@ use milena_protocol::codec::Text;
 
 use super::group::ShareGroup;
 use super::member::ShareGroupMember;
-use super::record::ShareRecordBuilder;
+use super::record::{GROUP, STATES, record_builder};
 use crate::coordinator::CoordinatorRecord;
 use crate::metadata::image::MetadataImage;
 
@@ -42,13 +42,10 @@ impl ShareGroup {
     /// The tombstones that delete the group.
     #[must_use]
     pub fn tombstones(&self) -> Vec<CoordinatorRecord> {
-        let mut records = ShareRecordBuilder::new(&self.id);
-        self.members.keys().for_each(|id| records.no_current(id));
-        self.targets.keys().for_each(|id| records.target(id, None));
-        records.assignment(None);
-        self.members.keys().for_each(|id| records.no_member(id));
-        records.states(None);
-        records.group(None);
+        let mut records = record_builder(&self.id);
+        records.delete_members(self.members.keys(), self.targets.keys());
+        records.delete(STATES, None);
+        records.delete(GROUP, None);
         records.list
     }
 }

@@ -9,9 +9,7 @@ use super::member::ShareGroupMember;
 use super::pending::{PendingStates, RetryPause, WaitingMember};
 use super::states::PartitionStates;
 use crate::group::assignor::PartitionsByTopic;
-use crate::group::membership::AssignmentPacer;
-use crate::group::membership::MetadataHash;
-use crate::time::MonotonicTime;
+use crate::group::membership::{AssignmentPacer, MemberTimers, MetadataHash};
 
 /// The state of a share group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,10 +34,7 @@ impl ShareGroupState {
 /// State that is not in the log.
 #[derive(Clone, Debug, Default)]
 pub(super) struct VolatileShareState {
-    /// When each member's session expires.
-    pub sessions: BTreeMap<Text, MonotonicTime>,
-    /// When the first session expires.
-    pub earliest_at: Option<MonotonicTime>,
+    pub timers: MemberTimers,
     pub pace: AssignmentPacer,
     /// The metadata offset at which the topics were last compared.
     pub compared_with: Option<Offset>,

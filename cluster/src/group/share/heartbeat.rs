@@ -7,16 +7,19 @@ use milena_protocol::api::share_group_heartbeat::{
     ShareGroupHeartbeatTopicPartitions,
 };
 use milena_protocol::codec::Text;
-use milena_protocol::error_code::ErrorCode;
 
 use super::group::ShareGroup;
-use super::member::{LEAVE_GROUP_MEMBER_EPOCH, ShareGroupMember};
+use super::member::ShareGroupMember;
 use super::plan::{GroupContext, MembershipChange, RebalancePlan, subscribed_ids};
-use super::record::ShareRecordBuilder;
+use super::record::{current_value, member_value, record_builder};
 use super::settings::ShareGroupSettings;
 use crate::coordinator::CoordinatorRecord;
 use crate::group::assignor::PartitionsByTopic;
 use crate::group::decision::{GroupDecision, GroupError, MAX_KEY_TEXT};
+use crate::group::membership::{
+    GroupProtocol, LEAVE_GROUP_MEMBER_EPOCH, MetadataSize, check_not_blank, invalid_request,
+    unknown_member, updated_text,
+};
 use crate::group::request::GroupRequestContext;
 
 /// The longest member id: a UUID with hyphens.
@@ -46,23 +49,20 @@ impl ShareGroup {
     /// Decides on a heartbeat. Until the records are replayed, only timers change.
     pub(super) fn decide(
         &mut self,
-        scene: &GroupContext<'_>,
+        context: &GroupContext<'_>,
         caller: &GroupRequestContext,
         request: &ShareGroupHeartbeatRequest,
     ) -> GroupDecision<ShareGroupHeartbeatResponse> {
-        let decided = self.check(request, scene.settings).and_then(|()| {
+        let decided = self.check(request, context.settings).and_then(|()| {
             if request.member_epoch == LEAVE_GROUP_MEMBER_EPOCH {
-                Ok(self.leave(scene, request))
-            } else if let Some(answer) = self.unchanged_response(scene, caller, request) {
+                Ok(self.leave(context, request))
+            } else if let Some(answer) = self.unchanged_response(context, caller, request) {
                 Ok((Vec::new(), answer))
             } else {
-                self.admit(scene, caller, request)
+                self.admit(context, caller, request)
             }
         });
-        match decided {
-            Ok((records, answer)) => GroupDecision { records, answer: Ok(answer) },
-            Err(refused) => GroupDecision { records: Vec::new(), answer: Err(refused) },
-        }
+        GroupDecision::of(decided)
     }
 
     /// Checks that the group has this member in this epoch, or capacity for it.
@@ -78,48 +78,27 @@ impl ShareGroup {
         let received = request.member_epoch;
         let joins = received == 0;
         if !joins && !self.is_recorded() {
-            let message = format!("Share group {} not found.", self.id);
-            return Err(GroupError::new(ErrorCode::GROUP_ID_NOT_FOUND, message));
+            return Err(GroupProtocol::Share.not_found(&self.id));
         }
-        let member = self.members.get(&request.member_id);
-        if member.is_none()
-            && received != LEAVE_GROUP_MEMBER_EPOCH
-            && self.members.len() >= settings.max_size
-        {
-            let message = format!(
-                "The share group has reached its maximum capacity of {} members.",
-                settings.max_size
-            );
-            return Err(GroupError::new(ErrorCode::GROUP_MAX_SIZE_REACHED, message));
-        }
-        let member = match member {
-            Some(member) => member,
-            None if joins => return Ok(()),
-            None => {
-                let (member, group) = (&request.member_id, &self.id);
-                let message = format!("Member {member} is not a member of group {group}.");
-                return Err(GroupError::new(ErrorCode::UNKNOWN_MEMBER_ID, message));
+        let leaves = received == LEAVE_GROUP_MEMBER_EPOCH;
+        let Some(member) = self.members.get(&request.member_id) else {
+            if !leaves {
+                GroupProtocol::Share.check_capacity(self.members.len(), &settings.membership)?;
             }
+            return if joins { Ok(()) } else { Err(unknown_member(&self.id, &request.member_id)) };
         };
         // A member that sends the previous epoch has missed the last response.
-        let is_known = received == member.epoch || received == member.previous_epoch;
-        if joins || is_known || received == LEAVE_GROUP_MEMBER_EPOCH {
+        if leaves || received == member.previous_epoch {
             return Ok(());
         }
-        let compared = if received > member.epoch { "greater" } else { "smaller" };
-        let message = format!(
-            "The share group member has a {compared} member epoch ({received}) than the one known \
-             by the group coordinator ({}). The member must abandon all its partitions and rejoin.",
-            member.epoch
-        );
-        Err(GroupError::new(ErrorCode::FENCED_MEMBER_EPOCH, message))
+        GroupProtocol::Share.check_epoch(received, member.epoch, || false)
     }
 
     /// Returns the response if neither the member nor the group has changed, which is the common
     /// case.
     fn unchanged_response(
         &mut self,
-        scene: &GroupContext<'_>,
+        context: &GroupContext<'_>,
         caller: &GroupRequestContext,
         request: &ShareGroupHeartbeatRequest,
     ) -> Option<ShareGroupHeartbeatResponse> {
@@ -128,37 +107,36 @@ impl ShareGroup {
         let is_same = member.client_id == caller.client_id && member.client_host == caller.host;
         let has_everything =
             request.member_epoch == member.epoch && member.epoch == self.assignment_epoch;
-        if !(says_nothing && is_same && has_everything) || self.wants_plan(scene) {
+        if !(says_nothing && is_same && has_everything) || self.wants_plan(context) {
             return None;
         }
         let is_settled = member.epoch == self.epoch;
         let answer = ShareGroupHeartbeatResponse {
             member_id: Some(member.id.clone()),
             member_epoch: member.epoch,
-            heartbeat_interval_ms: self.heartbeat_interval(scene, self.members.len(), is_settled),
+            heartbeat_interval_ms: self.heartbeat_interval(context, self.members.len(), is_settled),
             ..Default::default()
         };
-        self.extend_session(scene.now, &request.member_id, scene.settings);
+        self.extend_session(context.now, &request.member_id, context.settings);
         Some(answer)
     }
 
     /// Adds or updates a member, and moves it to the newest assignment.
     fn admit(
         &mut self,
-        scene: &GroupContext<'_>,
+        context: &GroupContext<'_>,
         caller: &GroupRequestContext,
         request: &ShareGroupHeartbeatRequest,
     ) -> Result<Decided, GroupError> {
-        let group_id = self.id.clone();
         let known = self.members.get(&request.member_id);
         let is_new = known.is_none();
         let before =
             known.cloned().unwrap_or_else(|| ShareGroupMember::new(request.member_id.detach()));
         let updated = updated_member(&before, caller, request);
-        let mut records = ShareRecordBuilder::new(&group_id);
+        let mut records = record_builder(&self.id);
         if is_new || !updated.has_same_metadata(&before) {
-            self.check_bytes(&updated, scene.settings)?;
-            records.member(&updated);
+            self.check_bytes(&updated, context.settings)?;
+            records.member(&updated.id, &member_value(&updated));
         }
         let has_new_subscription = is_new || updated.topics != before.topics;
         let change = MembershipChange {
@@ -166,17 +144,18 @@ impl ShareGroup {
             must_grow: has_new_subscription,
             ..MembershipChange::default()
         };
-        let plan = if has_new_subscription || self.wants_plan(scene) {
-            self.plan(scene, &change, &mut records)
+        let plan = if has_new_subscription || self.wants_plan(context) {
+            self.plan(context, &change, &mut records)
         } else {
             self.unchanged()
         };
-        let member = self.step(scene, &plan, &updated, has_new_subscription, request.member_epoch);
+        let member =
+            self.step(context, &plan, &updated, has_new_subscription, request.member_epoch);
         if !member.has_same_assignment(&before) {
-            records.current(&member);
+            records.current(&member.id, &current_value(&member));
         }
-        self.note(scene, &plan);
-        self.extend_session(scene.now, &member.id, scene.settings);
+        self.note(context, &plan);
+        self.extend_session(context.now, &member.id, context.settings);
         let is_settled = member.epoch == plan.epoch;
         let is_told = request.member_epoch == 0
             || request.subscribed_topic_names.is_some()
@@ -184,7 +163,7 @@ impl ShareGroup {
         let answer = ShareGroupHeartbeatResponse {
             member_id: Some(member.id.clone()),
             member_epoch: member.epoch,
-            heartbeat_interval_ms: self.heartbeat_interval(scene, plan.member_count, is_settled),
+            heartbeat_interval_ms: self.heartbeat_interval(context, plan.member_count, is_settled),
             assignment: is_told.then(|| assignment(&member.assigned)),
             ..Default::default()
         };
@@ -194,7 +173,7 @@ impl ShareGroup {
     /// Moves the member to the newest assignment. There is nothing to wait for.
     fn step(
         &self,
-        scene: &GroupContext<'_>,
+        context: &GroupContext<'_>,
         plan: &RebalancePlan,
         updated: &ShareGroupMember,
         has_new_subscription: bool,
@@ -206,7 +185,7 @@ impl ShareGroup {
         let planned = plan.assignment.as_ref().and_then(|it| it.get(&updated.id));
         let target = planned.or_else(|| self.targets.get(&updated.id));
         // The assignment may be older than the subscription.
-        let subscribed: BTreeSet<_> = subscribed_ids(updated, scene.topics).collect();
+        let subscribed: BTreeSet<_> = subscribed_ids(updated, context.topics).collect();
         let target = target.into_iter().flatten().filter(|(topic, _)| subscribed.contains(*topic));
         let assigned = target.map(|(topic, partitions)| (*topic, partitions.clone())).collect();
         let mut member = ShareGroupMember { assigned, ..updated.clone() };
@@ -222,50 +201,44 @@ impl ShareGroup {
     /// expected.
     fn heartbeat_interval(
         &self,
-        scene: &GroupContext<'_>,
+        context: &GroupContext<'_>,
         members: usize,
         is_settled: bool,
     ) -> i32 {
-        let has_all_states = self.volatile_state.complete_at == Some(scene.topics.offset());
-        let interval = self.volatile_state.pace.heartbeat_interval(
-            scene.now.instant,
+        let has_all_states = self.volatile_state.complete_at == Some(context.topics.offset());
+        self.volatile_state.pace.heartbeat_interval_ms(
+            context.now.instant,
             members,
             is_settled && has_all_states,
-            &scene.settings.pace(),
-        );
-        i32::try_from(interval.as_millis()).unwrap_or(i32::MAX)
+            &context.settings.membership,
+        )
     }
 
-    /// Checks that the members' records would still fit into a batch with the new metadata of one
-    /// member. Metadata that does not grow is always accepted, because the limit may have been
-    /// higher before.
     fn check_bytes(
         &self,
         updated: &ShareGroupMember,
         settings: &ShareGroupSettings,
     ) -> Result<(), GroupError> {
-        let before = self.members.get(&updated.id).map_or(0, ShareGroupMember::metadata_bytes);
-        let all: usize = self.members.values().map(ShareGroupMember::metadata_bytes).sum();
-        // Each member has three records, and their keys contain the group id.
-        let ids = 3 * self.id.len() * (self.members.len() + 1);
-        let after = all - before + updated.metadata_bytes() + ids;
-        if updated.metadata_bytes() <= before || after <= settings.max_bytes {
-            return Ok(());
-        }
-        let message = format!(
-            "The metadata of the share group's members would exceed the limit of {} bytes.",
-            settings.max_bytes
-        );
-        Err(GroupError::new(ErrorCode::UNKNOWN_SERVER_ERROR, message))
+        let size = MetadataSize {
+            member_count: self.members.len(),
+            total: self.members.values().map(ShareGroupMember::metadata_bytes).sum(),
+            before: self.members.get(&updated.id).map_or(0, ShareGroupMember::metadata_bytes),
+            after: updated.metadata_bytes(),
+        };
+        GroupProtocol::Share.check_size(&self.id, size, &settings.membership)
     }
 
-    fn leave(&mut self, scene: &GroupContext<'_>, request: &ShareGroupHeartbeatRequest) -> Decided {
+    fn leave(
+        &mut self,
+        context: &GroupContext<'_>,
+        request: &ShareGroupHeartbeatRequest,
+    ) -> Decided {
         let answer = ShareGroupHeartbeatResponse {
             member_id: Some(request.member_id.clone()),
             member_epoch: request.member_epoch,
             ..Default::default()
         };
-        (self.remove_members(scene, [&request.member_id].into_iter().collect()), answer)
+        (self.remove_members(context, [&request.member_id].into_iter().collect()), answer)
     }
 
     /// Removes members that leave or whose session has expired, and reassigns their partitions if
@@ -275,15 +248,14 @@ impl ShareGroup {
     /// released when its connection closes or its locks expire.
     pub(super) fn remove_members(
         &mut self,
-        scene: &GroupContext<'_>,
+        context: &GroupContext<'_>,
         gone: BTreeSet<&Text>,
     ) -> Vec<CoordinatorRecord> {
-        let group_id = self.id.clone();
-        let mut records = ShareRecordBuilder::new(&group_id);
-        gone.iter().for_each(|id| records.without_member(id));
+        let mut records = record_builder(&self.id);
+        gone.iter().for_each(|id| records.delete_member(id));
         let change = MembershipChange { gone, must_grow: true, ..MembershipChange::default() };
-        let plan = self.plan(scene, &change, &mut records);
-        self.note(scene, &plan);
+        let plan = self.plan(context, &change, &mut records);
+        self.note(context, &plan);
         records.list
     }
 }
@@ -293,29 +265,21 @@ impl ShareGroup {
 /// # Errors
 /// INVALID_REQUEST (42).
 pub(crate) fn check_form(request: &ShareGroupHeartbeatRequest) -> Result<(), GroupError> {
-    let invalid = |message: &str| Err(GroupError::new(ErrorCode::INVALID_REQUEST, message));
-    let is_blank = |text: &Text| text.trim().is_empty();
-    if is_blank(&request.member_id) {
-        return invalid("MemberId can't be empty.");
-    }
+    check_not_blank("MemberId", Some(&request.member_id))?;
     if !is_member_id(&request.member_id) {
-        return invalid("Invalid member id in the request.");
+        return invalid_request("Invalid member id in the request.");
     }
-    if is_blank(&request.group_id) {
-        return invalid("GroupId can't be empty.");
-    }
-    if request.rack_id.as_ref().is_some_and(is_blank) {
-        return invalid("RackId can't be empty.");
-    }
+    check_not_blank("GroupId", Some(&request.group_id))?;
+    check_not_blank("RackId", request.rack_id.as_ref())?;
     if request.group_id.len() > MAX_KEY_TEXT {
-        return invalid("GroupId can't be longer than 32767 bytes.");
+        return invalid_request("GroupId can't be longer than 32767 bytes.");
     }
     let names = request.subscribed_topic_names.as_ref();
     if request.member_epoch == 0 && names.is_none_or(Vec::is_empty) {
-        return invalid("SubscribedTopicNames must be set in first request.");
+        return invalid_request("SubscribedTopicNames must be set in first request.");
     }
     if request.member_epoch < LEAVE_GROUP_MEMBER_EPOCH {
-        return invalid("MemberEpoch is invalid.");
+        return invalid_request("MemberEpoch is invalid.");
     }
     Ok(())
 }
@@ -331,7 +295,7 @@ fn updated_member(
         None => before.topics.clone(),
     };
     ShareGroupMember {
-        rack_id: request.rack_id.as_ref().map(Text::detach).or_else(|| before.rack_id.clone()),
+        rack_id: updated_text(request.rack_id.as_ref(), before.rack_id.as_ref()),
         client_id: caller.client_id.detach(),
         client_host: caller.host.detach(),
         topics,

@@ -5,14 +5,10 @@ use std::collections::BTreeSet;
 use milena_protocol::codec::Text;
 
 use crate::group::assignor::PartitionsByTopic;
-
-/// The epoch that a leaving member sends.
-pub const LEAVE_GROUP_MEMBER_EPOCH: i32 = -1;
+use crate::group::membership::LENGTH_BYTES;
 
 /// The size of a member in its records, excluding strings: epochs and length prefixes.
 const MEMBER_BYTES: usize = 100;
-/// The size of a string's length prefix.
-const LENGTH_BYTES: usize = 5;
 
 /// A member of a share group: its metadata and its partitions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

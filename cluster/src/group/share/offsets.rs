@@ -25,7 +25,7 @@ use milena_protocol::ids::{Offset, PartitionIndex, Timestamp, Uuid};
 use super::group::ShareGroup;
 use super::pending::StatesPurpose;
 use super::plan::{GroupContext, MembershipChange};
-use super::record::ShareRecordBuilder;
+use super::record::{STATES, record_builder};
 use super::settings::ShareGroupSettings;
 use super::states::{PartitionStates, StatesByTopic, TopicStates};
 use super::step::ShareGroupStep;
@@ -99,12 +99,11 @@ impl ShareGroup {
             return ShareGroupStep::answer(ticket, Answer::AlterShareOffsets(response));
         }
         self.add_other_partitions(&mut altered, &mut starts, topics);
-        let scene = GroupContext { now, topics, settings };
-        let group_id = self.id.clone();
-        let mut records = ShareRecordBuilder::new(&group_id);
+        let context = GroupContext { now, topics, settings };
+        let mut records = record_builder(&self.id);
         let change = MembershipChange { must_grow: true, ..MembershipChange::default() };
-        let plan = self.plan(&scene, &change, &mut records);
-        self.note(&scene, &plan);
+        let plan = self.plan(&context, &change, &mut records);
+        self.note(&context, &plan);
         let mut states = self.states.clone().unwrap_or_default();
         // A partition that has a state keeps it if it cannot be reset.
         let mut new = altered.clone();
@@ -117,7 +116,7 @@ impl ShareGroup {
         }
         new.retain(|_, new| !new.partitions.is_empty());
         states.begin(&new);
-        records.states(Some(&states));
+        records.put(STATES, None, &states.to_value());
         let mut step = ShareGroupStep { records: records.list, ..ShareGroupStep::default() };
         let change = ShareStatesChange::Create { state_epoch: plan.epoch, starts };
         let purpose = StatesPurpose::OffsetAlteration(ticket, altered, response);

@@ -9,15 +9,12 @@ use milena_protocol::ids::Uuid;
 use super::assignor::{self, ShareGroupSpec, ShareSubscription};
 use super::group::ShareGroup;
 use super::member::ShareGroupMember;
-use super::record::ShareRecordBuilder;
+use super::record::target_value;
 use super::settings::ShareGroupSettings;
 use crate::group::assignor::{GroupAssignment, PartitionsByTopic};
-use crate::group::membership::MetadataHash;
+use crate::group::membership::{MetadataHash, RecordBuilder, next_group_epoch};
 use crate::metadata::image::MetadataImage;
 use crate::time::{ClockReading, MonotonicTime};
-
-/// The epoch before the first member joins; as in Kafka, the first group epoch is 2.
-pub(super) const UNUSED_EPOCH: i32 = 1;
 
 /// The context of a decision.
 #[derive(Clone, Copy, Debug)]
@@ -67,46 +64,40 @@ impl ShareGroup {
     }
 
     /// Whether the topics may have changed, or a new assignment is due.
-    pub(super) fn wants_plan(&self, scene: &GroupContext<'_>) -> bool {
-        let is_assignment_due = self.epoch > self.assignment_epoch
-            && !self.members.is_empty()
-            && self.assigns_at() <= scene.now.instant;
-        self.volatile_state.compared_with != Some(scene.topics.offset()) || is_assignment_due
+    pub(super) fn wants_plan(&self, context: &GroupContext<'_>) -> bool {
+        self.volatile_state.compared_with != Some(context.topics.offset())
+            || self.assigns_at().is_some_and(|at| at <= context.now.instant)
     }
 
-    /// The earliest time of the next assignment. The first one is always due, because with epoch 0
-    /// a member's heartbeat would look like a join.
-    pub(super) fn assigns_at(&self) -> MonotonicTime {
-        if self.assignment_epoch == 0 {
-            MonotonicTime(0)
-        } else {
-            self.volatile_state.pace.next_at()
-        }
+    /// When the next assignment is due; none if the target assignment is up to date.
+    pub(super) fn assigns_at(&self) -> Option<MonotonicTime> {
+        let is_outdated = self.epoch > self.assignment_epoch && !self.members.is_empty();
+        is_outdated.then(|| self.volatile_state.pace.next_at(self.assignment_epoch))
     }
 
     /// Compares the topics and their states, increases the group epoch if anything has changed, and
     /// computes an assignment if one is due.
     pub(super) fn plan(
         &self,
-        scene: &GroupContext<'_>,
+        context: &GroupContext<'_>,
         change: &MembershipChange<'_>,
-        records: &mut ShareRecordBuilder<'_>,
+        records: &mut RecordBuilder,
     ) -> RebalancePlan {
         let mut members: MembersById<'_> =
             self.members.iter().filter(|(id, _)| !change.gone.contains(id)).collect();
         members.extend(change.updated.map(|member| (&member.id, member)));
         let names: BTreeSet<&Text> = members.values().flat_map(|member| &member.topics).collect();
         let known = self.volatile_state.hashed.as_ref();
-        let hashed = MetadataHash::of(known, &names, scene.topics);
+        let hashed = MetadataHash::of(known, &names, context.topics);
         let metadata_hash = hashed.hash;
-        let partitions = self.assignable(&names, scene.topics);
+        let partitions = self.assignable(&names, context.topics);
         let grows = change.must_grow
             || self.epoch == 0
             || metadata_hash != self.metadata_hash
             || self.lacks_readers(&members, &partitions);
-        let epoch = if grows { self.epoch.max(UNUSED_EPOCH).saturating_add(1) } else { self.epoch };
+        let epoch = if grows { next_group_epoch(self.epoch) } else { self.epoch };
         if grows {
-            records.group(Some(&ShareGroupMetadataValue { epoch, metadata_hash }));
+            records.group(&ShareGroupMetadataValue { epoch, metadata_hash });
         }
         let mut plan = RebalancePlan {
             epoch,
@@ -116,14 +107,15 @@ impl ShareGroup {
             item_count: 0,
             hashed: Some(hashed),
         };
+        let is_due = self.volatile_state.pace.next_at(self.assignment_epoch) <= context.now.instant;
         if members.is_empty() {
             // Nothing is left to assign. The record also stores when the group became empty.
             if epoch > self.assignment_epoch {
-                records.assignment(Some((epoch, scene.now.wall)));
+                records.assignment(epoch, context.now.wall);
                 plan.assignment_epoch = epoch;
             }
-        } else if epoch > self.assignment_epoch && self.assigns_at() <= scene.now.instant {
-            self.assign(scene, &members, partitions, &mut plan, records);
+        } else if epoch > self.assignment_epoch && is_due {
+            self.assign(context, &members, partitions, &mut plan, records);
         }
         plan
     }
@@ -152,18 +144,18 @@ impl ShareGroup {
 
     fn assign(
         &self,
-        scene: &GroupContext<'_>,
+        context: &GroupContext<'_>,
         members: &MembersById<'_>,
         partitions: PartitionsByTopic,
         plan: &mut RebalancePlan,
-        records: &mut ShareRecordBuilder<'_>,
+        records: &mut RecordBuilder,
     ) {
         // Many members have the same subscription, and resolving it is most of the work.
         let mut subscribed: BTreeMap<&BTreeSet<Text>, BTreeSet<Uuid>> = BTreeMap::new();
         for member in members.values() {
             subscribed
                 .entry(&member.topics)
-                .or_insert_with(|| subscribed_ids(member, scene.topics).collect());
+                .or_insert_with(|| subscribed_ids(member, context.topics).collect());
         }
         let nothing = BTreeSet::new();
         let mut spec = ShareGroupSpec { members: BTreeMap::new(), partitions };
@@ -175,10 +167,10 @@ impl ShareGroup {
         let assignment = assignor::assign(&spec);
         for (id, partitions) in &assignment {
             if self.targets.get(id) != Some(partitions) {
-                records.target(id, Some(partitions));
+                records.target(id, &target_value(partitions));
             }
         }
-        records.assignment(Some((plan.epoch, scene.now.wall)));
+        records.assignment(plan.epoch, context.now.wall);
         plan.item_count =
             members.len() + spec.partitions.values().map(BTreeSet::len).sum::<usize>();
         plan.assignment_epoch = plan.epoch;
@@ -186,19 +178,22 @@ impl ShareGroup {
     }
 
     /// Stores the parts of a plan that are not written to the log.
-    pub(super) fn note(&mut self, scene: &GroupContext<'_>, plan: &RebalancePlan) {
+    pub(super) fn note(&mut self, context: &GroupContext<'_>, plan: &RebalancePlan) {
         if plan.hashed.is_some() {
             self.volatile_state.hashed.clone_from(&plan.hashed);
             // Only replayed changes count as known, so the topics are compared again after one.
             let is_known = plan.epoch == self.epoch;
-            self.volatile_state.compared_with = is_known.then(|| scene.topics.offset());
+            self.volatile_state.compared_with = is_known.then(|| context.topics.offset());
         }
         if plan.epoch != self.epoch {
-            self.volatile_state.pace.changed(scene.now.instant);
+            self.volatile_state.pace.changed(context.now.instant);
         }
         if plan.assignment.is_some() {
-            let pace = scene.settings.pace();
-            self.volatile_state.pace.assigned(scene.now.instant, plan.item_count, &pace);
+            self.volatile_state.pace.assigned(
+                context.now.instant,
+                plan.item_count,
+                &context.settings.membership,
+            );
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use milena_protocol::codec::{EncodeError, Text};
+use milena_protocol::codec::Text;
 use milena_protocol::coordinator_record::share_group::{
     ShareGroupCurrentMemberAssignmentKey, ShareGroupCurrentMemberAssignmentTopicPartitions,
     ShareGroupCurrentMemberAssignmentValue, ShareGroupMemberMetadataKey,
@@ -12,23 +12,18 @@ use milena_protocol::coordinator_record::share_group::{
     ShareGroupTargetAssignmentMemberValue, ShareGroupTargetAssignmentMetadataKey,
     ShareGroupTargetAssignmentMetadataValue,
 };
-use milena_protocol::ids::Timestamp;
-use milena_protocol::message::Message;
 
 use super::member::ShareGroupMember;
-use super::states::PartitionStates;
-use crate::coordinator::CoordinatorRecord;
-use crate::coordinator::record::{self, read_key, read_optional, split};
+use crate::coordinator::record::{read_key, read_optional, split};
 use crate::group::assignor::PartitionsByTopic;
+use crate::group::membership::{RecordBuilder, RecordTypes};
 
 const MEMBER: i16 = 10;
-const GROUP: i16 = 11;
+pub(super) const GROUP: i16 = 11;
 const ASSIGNMENT: i16 = 12;
 const TARGET: i16 = 13;
 const CURRENT: i16 = 14;
-const STATES: i16 = 15;
-
-const VERSION: i16 = 0;
+pub(super) const STATES: i16 = 15;
 
 /// The member state in every record. Share groups have no other.
 const STABLE: i8 = 0;
@@ -80,117 +75,49 @@ impl ShareGroupRecord {
             Self::States(key, _) => &key.group_id,
         }
     }
+}
 
-    #[must_use]
-    pub fn is_tombstone(&self) -> bool {
-        match self {
-            Self::Member(_, value) => value.is_none(),
-            Self::Group(_, value) => value.is_none(),
-            Self::Assignment(_, value) => value.is_none(),
-            Self::Target(_, value) => value.is_none(),
-            Self::Current(_, value) => value.is_none(),
-            Self::States(_, value) => value.is_none(),
-        }
+pub(super) fn record_builder(group_id: &Text) -> RecordBuilder {
+    let types = RecordTypes {
+        group: GROUP,
+        member: MEMBER,
+        assignment: ASSIGNMENT,
+        target: TARGET,
+        current: CURRENT,
+    };
+    RecordBuilder::new(types, group_id)
+}
+
+pub(super) fn member_value(member: &ShareGroupMember) -> ShareGroupMemberMetadataValue {
+    ShareGroupMemberMetadataValue {
+        rack_id: member.rack_id.clone(),
+        client_id: member.client_id.clone(),
+        client_host: member.client_host.clone(),
+        subscribed_topic_names: member.topics.iter().cloned().collect(),
     }
 }
 
-/// Builds the records of one group.
-///
-/// The lengths of ids are checked before a decision, so that encoding a record cannot fail and
-/// leave a gap in a batch.
-#[derive(Debug)]
-pub(super) struct ShareRecordBuilder<'a> {
-    group_id: &'a Text,
-    pub(super) list: Vec<CoordinatorRecord>,
+pub(super) fn target_value(
+    partitions: &PartitionsByTopic,
+) -> ShareGroupTargetAssignmentMemberValue {
+    let each = |(topic, partitions): (&_, &BTreeSet<_>)| {
+        let partitions = partitions.iter().copied().collect();
+        ShareGroupTargetAssignmentMemberTopicPartition { topic_id: *topic, partitions }
+    };
+    ShareGroupTargetAssignmentMemberValue {
+        topic_partitions: partitions.iter().map(each).collect(),
+    }
 }
 
-impl<'a> ShareRecordBuilder<'a> {
-    pub(super) fn new(group_id: &'a Text) -> Self {
-        Self { group_id, list: Vec::new() }
-    }
-
-    fn push<K: Message, V: Message>(&mut self, kind: i16, key: &K, value: Option<&V>) {
-        let encode = || -> Result<CoordinatorRecord, EncodeError> {
-            let value = value.map(|value| record::value(VERSION, value)).transpose()?;
-            Ok(CoordinatorRecord { key: record::key(kind, key)?, value })
-        };
-        self.list.push(encode().expect("ids are checked to fit into a key"));
-    }
-
-    pub(super) fn member(&mut self, member: &ShareGroupMember) {
-        let value = ShareGroupMemberMetadataValue {
-            rack_id: member.rack_id.clone(),
-            client_id: member.client_id.clone(),
-            client_host: member.client_host.clone(),
-            subscribed_topic_names: member.topics.iter().cloned().collect(),
-        };
-        let (group_id, member_id) = (self.group_id.clone(), member.id.clone());
-        self.push(MEMBER, &ShareGroupMemberMetadataKey { group_id, member_id }, Some(&value));
-    }
-
-    pub(super) fn group(&mut self, value: Option<&ShareGroupMetadataValue>) {
-        let key = ShareGroupMetadataKey { group_id: self.group_id.clone() };
-        self.push(GROUP, &key, value);
-    }
-
-    pub(super) fn assignment(&mut self, of: Option<(i32, Timestamp)>) {
-        let key = ShareGroupTargetAssignmentMetadataKey { group_id: self.group_id.clone() };
-        let value = of.map(|(assignment_epoch, assignment_timestamp)| {
-            ShareGroupTargetAssignmentMetadataValue { assignment_epoch, assignment_timestamp }
-        });
-        self.push(ASSIGNMENT, &key, value.as_ref());
-    }
-
-    pub(super) fn target(&mut self, member_id: &Text, partitions: Option<&PartitionsByTopic>) {
-        let (group_id, member_id) = (self.group_id.clone(), member_id.clone());
-        let each = |(topic, partitions): (&_, &BTreeSet<_>)| {
-            let partitions = partitions.iter().copied().collect();
-            ShareGroupTargetAssignmentMemberTopicPartition { topic_id: *topic, partitions }
-        };
-        let value = partitions.map(|partitions| ShareGroupTargetAssignmentMemberValue {
-            topic_partitions: partitions.iter().map(each).collect(),
-        });
-        let key = ShareGroupTargetAssignmentMemberKey { group_id, member_id };
-        self.push(TARGET, &key, value.as_ref());
-    }
-
-    pub(super) fn current(&mut self, member: &ShareGroupMember) {
-        let each = |(topic, partitions): (&_, &BTreeSet<_>)| {
-            let partitions = partitions.iter().copied().collect();
-            ShareGroupCurrentMemberAssignmentTopicPartitions { topic_id: *topic, partitions }
-        };
-        let value = ShareGroupCurrentMemberAssignmentValue {
-            member_epoch: member.epoch,
-            previous_member_epoch: member.previous_epoch,
-            state: STABLE,
-            assigned_partitions: member.assigned.iter().map(each).collect(),
-        };
-        let (group_id, member_id) = (self.group_id.clone(), member.id.clone());
-        let key = ShareGroupCurrentMemberAssignmentKey { group_id, member_id };
-        self.push(CURRENT, &key, Some(&value));
-    }
-
-    pub(super) fn states(&mut self, states: Option<&PartitionStates>) {
-        let key = ShareGroupStatePartitionMetadataKey { group_id: self.group_id.clone() };
-        self.push(STATES, &key, states.map(PartitionStates::to_value).as_ref());
-    }
-
-    pub(super) fn no_current(&mut self, member_id: &Text) {
-        let (group_id, member_id) = (self.group_id.clone(), member_id.clone());
-        let key = ShareGroupCurrentMemberAssignmentKey { group_id, member_id };
-        self.push::<_, ShareGroupCurrentMemberAssignmentValue>(CURRENT, &key, None);
-    }
-
-    pub(super) fn no_member(&mut self, member_id: &Text) {
-        let (group_id, member_id) = (self.group_id.clone(), member_id.clone());
-        let key = ShareGroupMemberMetadataKey { group_id, member_id };
-        self.push::<_, ShareGroupMemberMetadataValue>(MEMBER, &key, None);
-    }
-
-    /// Deletes all records of a member.
-    pub(super) fn without_member(&mut self, member_id: &Text) {
-        self.no_current(member_id);
-        self.target(member_id, None);
-        self.no_member(member_id);
+pub(super) fn current_value(member: &ShareGroupMember) -> ShareGroupCurrentMemberAssignmentValue {
+    let each = |(topic, partitions): (&_, &BTreeSet<_>)| {
+        let partitions = partitions.iter().copied().collect();
+        ShareGroupCurrentMemberAssignmentTopicPartitions { topic_id: *topic, partitions }
+    };
+    ShareGroupCurrentMemberAssignmentValue {
+        member_epoch: member.epoch,
+        previous_member_epoch: member.previous_epoch,
+        state: STABLE,
+        assigned_partitions: member.assigned.iter().map(each).collect(),
     }
 }

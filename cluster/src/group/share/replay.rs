@@ -1,14 +1,14 @@
 //! Applies records to a group. Its logged state changes nowhere else.
 
 use milena_protocol::codec::Text;
-use milena_protocol::ids::{PartitionIndex, Timestamp, Uuid};
+use milena_protocol::ids::Timestamp;
 
 use super::group::ShareGroup;
-use super::member::{LEAVE_GROUP_MEMBER_EPOCH, ShareGroupMember};
+use super::member::ShareGroupMember;
 use super::record::ShareGroupRecord;
 use super::states::PartitionStates;
 use crate::coordinator::CoordinatorRecord;
-use crate::group::assignor::PartitionsByTopic;
+use crate::group::membership::{LEAVE_GROUP_MEMBER_EPOCH, partitions_by_topic};
 
 impl ShareGroup {
     /// Applies a record of this group. The coordinator creates the group with its first record that
@@ -28,10 +28,7 @@ impl ShareGroup {
             }
             ShareGroupRecord::Member(key, None) => {
                 self.members.remove(&key.member_id);
-                self.volatile_state.sessions.remove(&key.member_id);
-                if self.volatile_state.sessions.is_empty() {
-                    self.volatile_state.earliest_at = None;
-                }
+                self.volatile_state.timers.remove(&key.member_id);
             }
             ShareGroupRecord::Assignment(_, value) => {
                 self.assignment_epoch = value.as_ref().map_or(0, |value| value.assignment_epoch);
@@ -40,7 +37,7 @@ impl ShareGroup {
             }
             ShareGroupRecord::Target(key, Some(value)) => {
                 let each = value.topic_partitions.iter();
-                let partitions = by_topic(each.map(|it| (it.topic_id, &*it.partitions)));
+                let partitions = partitions_by_topic(each.map(|it| (it.topic_id, &*it.partitions)));
                 self.targets.insert(key.member_id.detach(), partitions);
             }
             ShareGroupRecord::Target(key, None) => {
@@ -51,7 +48,8 @@ impl ShareGroup {
                 member.epoch = value.member_epoch;
                 member.previous_epoch = value.previous_member_epoch;
                 let each = value.assigned_partitions.iter();
-                member.assigned = by_topic(each.map(|it| (it.topic_id, &*it.partitions)));
+                member.assigned =
+                    partitions_by_topic(each.map(|it| (it.topic_id, &*it.partitions)));
             }
             ShareGroupRecord::Current(key, None) => {
                 if let Some(member) = self.members.get_mut(&key.member_id) {
@@ -83,12 +81,4 @@ impl ShareGroup {
         let id = id.detach();
         self.members.entry(id.clone()).or_insert_with(|| ShareGroupMember::new(id))
     }
-}
-
-fn by_topic<'a>(topics: impl Iterator<Item = (Uuid, &'a [PartitionIndex])>) -> PartitionsByTopic {
-    let mut partitions = PartitionsByTopic::new();
-    for (topic, indexes) in topics.filter(|(_, indexes)| !indexes.is_empty()) {
-        partitions.entry(topic).or_default().extend(indexes);
-    }
-    partitions
 }

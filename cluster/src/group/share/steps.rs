@@ -8,15 +8,15 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, Uuid};
 
 use super::group::ShareGroup;
-use super::member::LEAVE_GROUP_MEMBER_EPOCH;
 use super::pending::{MAX_WAIT, PendingStates, RetryPause, StatesPurpose, WaitingMember};
-use super::plan::{GroupContext, MembershipChange, UNUSED_EPOCH};
-use super::record::ShareRecordBuilder;
+use super::plan::{GroupContext, MembershipChange};
+use super::record::{STATES, record_builder};
 use super::settings::ShareGroupSettings;
 use super::states::{PartitionStates, StatesByTopic};
 use super::step::ShareGroupStep;
 use crate::coordinator::{CoordinatorRecord, RequestTicket};
 use crate::group::decision::GroupError;
+use crate::group::membership::{LEAVE_GROUP_MEMBER_EPOCH, UNUSED_EPOCH};
 use crate::group::request::{Answer, GroupRequestContext};
 use crate::group::states_change::{
     ShareStatesChange, ShareStatesEffect, ShareStatesReport, StatePartition,
@@ -36,7 +36,7 @@ impl ShareGroup {
         topics: &MetadataImage,
         settings: &ShareGroupSettings,
     ) -> ShareGroupStep {
-        let scene = GroupContext { now, topics, settings };
+        let context = GroupContext { now, topics, settings };
         self.discard_unrecorded_change();
         let refused = self.check(&request, settings).err().or_else(|| self.is_administered());
         if let Some(refused) = refused {
@@ -54,7 +54,7 @@ impl ShareGroup {
             let until = now.instant.plus(MAX_WAIT);
             self.volatile_state.waiting.push(WaitingMember { ticket, caller, request, until });
         } else {
-            let decision = self.decide(&scene, &caller, &request);
+            let decision = self.decide(&context, &caller, &request);
             let answer = decision.answer.unwrap_or_else(|refused| refused.to_share_response());
             step.records = decision.records;
             step.answers.push((ticket, Answer::ShareHeartbeat(answer)));
@@ -73,12 +73,12 @@ impl ShareGroup {
         topics: &MetadataImage,
         settings: &ShareGroupSettings,
     ) -> ShareGroupStep {
-        let scene = GroupContext { now, topics, settings };
+        let context = GroupContext { now, topics, settings };
         let Some(pending) = self.volatile_state.pending.take() else {
             return ShareGroupStep::default();
         };
         match pending.purpose {
-            StatesPurpose::Membership(created) => self.admit_waiting(&scene, created, report),
+            StatesPurpose::Membership(created) => self.admit_waiting(&context, created, report),
             StatesPurpose::GroupDeletion(ticket) => self.finish_deletion(ticket, report),
             StatesPurpose::OffsetAlteration(ticket, created, response) => {
                 self.finish_alteration(ticket, created, response, report)
@@ -93,7 +93,7 @@ impl ShareGroup {
     /// other, so they are made on a copy of the group and all records form one batch.
     fn admit_waiting(
         &mut self,
-        scene: &GroupContext<'_>,
+        context: &GroupContext<'_>,
         mut created: StatesByTopic,
         report: &ShareStatesReport,
     ) -> ShareGroupStep {
@@ -102,9 +102,10 @@ impl ShareGroup {
         // A topic is complete only when all its partitions are, so that its initial partitions are
         // not mistaken for ones added later.
         let has_failed = |topic: &Uuid| report.failed.keys().any(|(failed, _)| failed == topic);
-        created.retain(|topic, _| !has_failed(topic) && scene.topics.topic_by_id(*topic).is_some());
+        created
+            .retain(|topic, _| !has_failed(topic) && context.topics.topic_by_id(*topic).is_some());
         next.volatile_state.pause = (!report.failed.is_empty()).then(|| {
-            RetryPause::after(self.volatile_state.pause, scene.now.instant, scene.settings)
+            RetryPause::after(self.volatile_state.pause, context.now.instant, context.settings)
         });
         if !created.is_empty() {
             let mut states = next.states.clone().unwrap_or_default();
@@ -115,16 +116,16 @@ impl ShareGroup {
         let mut missing = StatesByTopic::new();
         for member in waiting {
             let names = member.request.subscribed_topic_names.as_deref();
-            let lacking = next.missing_states(names, scene.topics);
+            let lacking = next.missing_states(names, context.topics);
             if lacking.is_empty() || !report.failed.is_empty() {
-                next.respond_to_waiting(scene, member, &mut step);
+                next.respond_to_waiting(context, member, &mut step);
             } else {
                 // It subscribes to different topics than the members that waited before it.
                 missing.extend(lacking);
                 next.volatile_state.waiting.push(member);
             }
         }
-        let others = next.metadata_changed(scene.now, scene.topics, scene.settings);
+        let others = next.metadata_changed(context.now, context.topics, context.settings);
         next.decided(others, &mut step);
         if !missing.is_empty() {
             next.create_states(missing, &mut step);
@@ -135,22 +136,22 @@ impl ShareGroup {
 
     /// Responds to members that have waited too long, without the partitions that they were waiting
     /// for.
-    pub(super) fn admit_late(&mut self, scene: &GroupContext<'_>, step: &mut ShareGroupStep) {
-        let is_late = |member: &mut WaitingMember| member.until <= scene.now.instant;
+    pub(super) fn admit_late(&mut self, context: &GroupContext<'_>, step: &mut ShareGroupStep) {
+        let is_late = |member: &mut WaitingMember| member.until <= context.now.instant;
         let late: Vec<WaitingMember> =
             self.volatile_state.waiting.extract_if(.., is_late).collect();
         for member in late {
-            self.respond_to_waiting(scene, member, step);
+            self.respond_to_waiting(context, member, step);
         }
     }
 
     fn respond_to_waiting(
         &mut self,
-        scene: &GroupContext<'_>,
+        context: &GroupContext<'_>,
         member: WaitingMember,
         step: &mut ShareGroupStep,
     ) {
-        let decision = self.decide(scene, &member.caller, &member.request);
+        let decision = self.decide(context, &member.caller, &member.request);
         self.decided(decision.records, step);
         let answer = decision.answer.unwrap_or_else(|refused| refused.to_share_response());
         step.answers.push((member.ticket, Answer::ShareHeartbeat(answer)));
@@ -198,8 +199,8 @@ impl ShareGroup {
     }
 
     pub(super) fn states_record(&self, states: &PartitionStates) -> Vec<CoordinatorRecord> {
-        let mut records = ShareRecordBuilder::new(&self.id);
-        records.states(Some(states));
+        let mut records = record_builder(&self.id);
+        records.put(STATES, None, &states.to_value());
         records.list
     }
 
@@ -252,14 +253,13 @@ impl ShareGroup {
         topics: &MetadataImage,
         settings: &ShareGroupSettings,
     ) -> Vec<CoordinatorRecord> {
-        let scene = GroupContext { now, topics, settings };
-        if self.members.is_empty() || !self.wants_plan(&scene) {
+        let context = GroupContext { now, topics, settings };
+        if self.members.is_empty() || !self.wants_plan(&context) {
             return Vec::new();
         }
-        let group_id = self.id.clone();
-        let mut records = ShareRecordBuilder::new(&group_id);
-        let plan = self.plan(&scene, &MembershipChange::default(), &mut records);
-        self.note(&scene, &plan);
+        let mut records = record_builder(&self.id);
+        let plan = self.plan(&context, &MembershipChange::default(), &mut records);
+        self.note(&context, &plan);
         records.list
     }
 }

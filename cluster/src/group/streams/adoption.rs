@@ -6,11 +6,13 @@ use milena_protocol::error_code::ErrorCode;
 
 use super::draft::{GroupContext, GroupDraft};
 use super::group::StreamsGroup;
-use super::member::{LEAVE_GROUP_STATIC_MEMBER_EPOCH, StreamsGroupMember};
+use super::member::StreamsGroupMember;
 use super::partition_counts;
+use super::record::TOPOLOGY;
 use super::rules::StreamsGroupRules;
 use super::topology;
 use crate::group::decision::GroupError;
+use crate::group::membership::LEAVE_GROUP_STATIC_MEMBER_EPOCH;
 
 impl<R: StreamsGroupRules> StreamsGroup<R> {
     /// Whether a member runs the group's topology, and not an older one.
@@ -56,7 +58,7 @@ impl<R: StreamsGroupRules> GroupDraft<R> {
     /// group's. Returns whether it was adopted.
     pub(super) fn adopt_topology(
         &mut self,
-        scene: &GroupContext<'_>,
+        context: &GroupContext<'_>,
         said: &StreamsGroupHeartbeatTopology,
         member_id: &Text,
     ) -> Result<bool, GroupError> {
@@ -77,15 +79,15 @@ impl<R: StreamsGroupRules> GroupDraft<R> {
             }
         }
         topology::check_size(&topology)?;
-        partition_counts::resolve(&topology, scene.topics)?;
+        partition_counts::resolve(&topology, context.topics)?;
         // Other members with an older topology might not run this one either, so they must rejoin.
         let others = self.group.members.values().filter(|member| member.id != *member_id);
         let present = others.filter(|member| member.epoch != LEAVE_GROUP_STATIC_MEMBER_EPOCH);
         let present: Vec<Text> = present.map(|member| member.id.clone()).collect();
         for id in present {
-            self.build.without_member(&id).into_iter().for_each(|record| self.write(record));
+            self.write(|records| records.delete_member(&id));
         }
-        self.write(self.build.topology(Some(&topology)));
+        self.write(|records| records.put(TOPOLOGY, None, &topology));
         // Static members that return must not get their tasks in the old topology.
         self.group.volatile_state.pace.hurry();
         Ok(true)

@@ -7,10 +7,7 @@ use super::group::StreamsGroup;
 use super::rules::StreamsGroupRules;
 use super::task::TaskRole;
 use super::topology;
-use crate::group::consumer::ConsumerOffsetCommitter;
-
-/// The first version of OffsetCommit that members of streams groups may use.
-const KNOWS_MEMBER_EPOCHS: i16 = 9;
+use crate::group::membership::OffsetCommitter;
 
 impl<R: StreamsGroupRules> StreamsGroup<R> {
     /// Checks that the sender may commit at all. For an older epoch,
@@ -18,12 +15,12 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
     ///
     /// # Errors
     /// UNKNOWN_MEMBER_ID (25), UNSUPPORTED_VERSION (35), STALE_MEMBER_EPOCH (113).
-    pub fn check_commit(&self, committer: &ConsumerOffsetCommitter<'_>) -> Result<(), ErrorCode> {
-        if self.is_outsider(committer) {
+    pub fn check_commit(&self, committer: &OffsetCommitter<'_>) -> Result<(), ErrorCode> {
+        if committer.is_exempt(self.is_deserted()) {
             return Ok(());
         }
         let member = self.member(committer.member_id).ok_or(ErrorCode::UNKNOWN_MEMBER_ID)?;
-        if committer.version < KNOWS_MEMBER_EPOCHS && !committer.in_transaction {
+        if committer.predates_member_epochs() {
             return Err(ErrorCode::UNSUPPORTED_VERSION);
         }
         if committer.epoch > member.epoch {
@@ -40,11 +37,11 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
     /// STALE_MEMBER_EPOCH (113).
     pub fn check_commit_of(
         &self,
-        committer: &ConsumerOffsetCommitter<'_>,
+        committer: &OffsetCommitter<'_>,
         topic: &str,
         partition: PartitionIndex,
     ) -> Result<(), ErrorCode> {
-        if self.is_outsider(committer) {
+        if committer.is_exempt(self.is_deserted()) {
             return Ok(());
         }
         let member = self.member(committer.member_id).ok_or(ErrorCode::UNKNOWN_MEMBER_ID)?;
@@ -77,14 +74,5 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
         let member = member_id.and_then(|id| self.member(id));
         let member = member.ok_or(ErrorCode::UNKNOWN_MEMBER_ID)?;
         if member.epoch == epoch { Ok(()) } else { Err(ErrorCode::STALE_MEMBER_EPOCH) }
-    }
-
-    /// Whether a sender that is not a member may commit: while the group is empty, as Kafka's tools
-    /// do, and always in a transaction, as older producers do.
-    fn is_outsider(&self, committer: &ConsumerOffsetCommitter<'_>) -> bool {
-        let is_anonymous = committer.epoch == -1
-            && committer.member_id.is_empty()
-            && committer.instance_id.is_none();
-        (committer.epoch < 0 && self.is_deserted()) || (committer.in_transaction && is_anonymous)
     }
 }

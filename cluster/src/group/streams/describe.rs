@@ -14,7 +14,7 @@ use milena_protocol::ids::PartitionIndex;
 use super::group::StreamsGroup;
 use super::member::StreamsGroupMember;
 use super::partition_counts::{self, ResolvedTopology};
-use super::record::StreamsRecordBuilder;
+use super::record::{ASSIGNMENT, GROUP, TOPOLOGY, record_builder};
 use super::rules::StreamsGroupRules;
 use super::task::{TaskId, TaskRole, by_subtopology};
 use crate::coordinator::CoordinatorRecord;
@@ -80,10 +80,10 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
     /// [deserted](Self::is_deserted).
     #[must_use]
     pub fn tombstones(&self) -> Vec<CoordinatorRecord> {
-        let build = StreamsRecordBuilder { group_id: self.id.clone() };
-        let members = self.members.keys().flat_map(|id| build.without_member(id));
-        let rest = [build.assignment(None), build.group(None), build.topology(None)];
-        members.chain(rest).collect()
+        let mut records = record_builder(&self.id);
+        self.members.keys().for_each(|id| records.delete_member(id));
+        [ASSIGNMENT, GROUP, TOPOLOGY].into_iter().for_each(|kind| records.delete(kind, None));
+        records.list
     }
 }
 

@@ -19,6 +19,7 @@ use milena_protocol::error_code::ErrorCode;
 use super::group::{DescribedTopology, StreamsGroup};
 use super::rules::StreamsGroupRules;
 use crate::group::decision::GroupError;
+use crate::group::membership::unknown_member;
 use crate::time::MonotonicTime;
 
 /// The largest description that is kept, counted as the bytes of its names and [`NODE_BYTES`] for
@@ -58,7 +59,7 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
         request: &StreamsGroupTopologyDescriptionUpdateRequest,
     ) -> Result<(), GroupError> {
         if !self.members.contains_key(&request.member_id) {
-            return Err(self.unknown_member(&request.member_id));
+            return Err(unknown_member(&self.id, &request.member_id));
         }
         let epoch = self.topology.as_ref().map(|topology| topology.epoch);
         if epoch != Some(request.topology_epoch) {

@@ -12,18 +12,16 @@ use milena_protocol::ids::Offset;
 use super::assignor::{self, TaskSpec};
 use super::group::StreamsGroup;
 use super::partition_counts::{self, ResolvedTopology, TopologyProblem};
-use super::record::StreamsRecordBuilder;
+use super::record::{record_builder, target_value};
 use super::replay::STANDBYS;
 use super::rules::StreamsGroupRules;
 use super::settings::StreamsGroupSettings;
 use super::topology;
 use crate::coordinator::CoordinatorRecord;
-use crate::group::membership::MetadataHash;
+use crate::group::membership::{MetadataHash, RecordBuilder, next_group_epoch};
 use crate::metadata::image::MetadataImage;
 use crate::time::{ClockReading, MonotonicTime};
 
-/// The epoch before the first member joins; as in Kafka, the first group epoch is 2.
-const UNUSED_EPOCH: i32 = 1;
 /// A decision about this many tasks takes milliseconds.
 const MANY_TASKS: i64 = 2_000;
 
@@ -42,8 +40,7 @@ pub(super) struct GroupContext<'a> {
 /// A copy of the group in which the records so far are applied.
 pub(super) struct GroupDraft<R: StreamsGroupRules> {
     pub group: StreamsGroup<R>,
-    pub records: Vec<CoordinatorRecord>,
-    pub build: StreamsRecordBuilder,
+    records: RecordBuilder,
 }
 
 impl<R: StreamsGroupRules> StreamsGroup<R> {
@@ -53,37 +50,33 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
             id: self.id.clone(),
             topology: self.topology.clone(),
             members: self.members.clone(),
-            instances: self.instances.clone(),
+            static_members: self.static_members.clone(),
             targets: self.targets.clone(),
             volatile_state: self.volatile_state.clone(),
             ..*self
         };
-        let build = StreamsRecordBuilder { group_id: self.id.clone() };
-        GroupDraft { group, records: Vec::new(), build }
+        GroupDraft { group, records: record_builder(&self.id) }
     }
 
     /// Keeps the draft's volatile state and returns its records.
     pub(super) fn conclude(&mut self, draft: GroupDraft<R>) -> Vec<CoordinatorRecord> {
         let before = std::mem::replace(&mut self.volatile_state, draft.group.volatile_state);
-        if !draft.records.is_empty() {
+        if !draft.records.list.is_empty() {
             // If a removal cannot be written, the member's session must still expire eventually.
-            for (id, timers) in before.timers {
-                self.volatile_state.timers.entry(id).or_insert(timers);
-            }
+            self.volatile_state.timers.restore_removed(before.timers);
             // Only replayed changes count as known, so the topics are compared again.
             self.volatile_state.compared_with = None;
             self.volatile_state.resolved = None;
             self.volatile_state.endpoint_epoch = None;
         }
-        draft.records
+        draft.records.list
     }
 
     /// Whether the topics may have changed, or a new assignment is due.
-    pub(super) fn wants_plan(&self, scene: &GroupContext<'_>) -> bool {
-        let is_behind = self.epoch > self.assignment_epoch && !self.members.is_empty();
-        self.volatile_state.compared_with != Some(scene.topics.offset())
-            || (is_behind && self.assigns_at() <= scene.now.instant)
-            || self.has_gathered(scene.now.instant)
+    pub(super) fn wants_plan(&self, context: &GroupContext<'_>) -> bool {
+        self.volatile_state.compared_with != Some(context.topics.offset())
+            || self.assigns_at().is_some_and(|at| at <= context.now.instant)
+            || self.has_gathered(context.now.instant)
             || self.volatile_state.resolved.is_none()
     }
 
@@ -102,14 +95,10 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
         self.volatile_state.gathers_until.is_some_and(|(at, _)| at <= now)
     }
 
-    /// The earliest time of the next assignment. The first one is always due, because with epoch 0
-    /// a member's heartbeat would look like a join.
-    pub(super) fn assigns_at(&self) -> MonotonicTime {
-        if self.assignment_epoch == 0 {
-            MonotonicTime(0)
-        } else {
-            self.volatile_state.pace.next_at()
-        }
+    /// When the next assignment is due; none if the target assignment is up to date.
+    pub(super) fn assigns_at(&self) -> Option<MonotonicTime> {
+        let is_outdated = self.epoch > self.assignment_epoch && !self.members.is_empty();
+        is_outdated.then(|| self.volatile_state.pace.next_at(self.assignment_epoch))
     }
 
     fn has_problem(&self) -> bool {
@@ -118,18 +107,20 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
 }
 
 impl<R: StreamsGroupRules> GroupDraft<R> {
-    pub(super) fn write(&mut self, record: CoordinatorRecord) {
-        self.group.apply(&record);
-        self.records.push(record);
+    /// Adds records and applies them to the copy.
+    pub(super) fn write(&mut self, build: impl FnOnce(&mut RecordBuilder)) {
+        let start = self.records.list.len();
+        build(&mut self.records);
+        self.records.list.iter().skip(start).for_each(|record| self.group.apply(record));
     }
 
     /// Records that a member joins. If it is the first one, the group waits for others.
-    pub(super) fn gather(&mut self, scene: &GroupContext<'_>, is_first: bool) {
-        let now = scene.now.instant;
-        let patience = scene.settings.initial_rebalance_delay;
+    pub(super) fn gather(&mut self, context: &GroupContext<'_>, is_first: bool) {
+        let now = context.now.instant;
+        let delay = context.settings.initial_rebalance_delay;
         let latest = match self.group.volatile_state.gathers_until {
             Some((_, latest)) => latest,
-            None if is_first && !patience.is_zero() => now.plus(patience),
+            None if is_first && !delay.is_zero() => now.plus(delay),
             None => return,
         };
         let until = now.plus(GATHERING_PAUSE).min(latest);
@@ -138,27 +129,27 @@ impl<R: StreamsGroupRules> GroupDraft<R> {
 
     /// Compares the topics, increases the group epoch if anything has changed, and computes target
     /// tasks if that is due.
-    pub(super) fn plan(&mut self, scene: &GroupContext<'_>, must_grow: bool) {
+    pub(super) fn plan(&mut self, context: &GroupContext<'_>, must_grow: bool) {
         let Some(topology) = &self.group.topology else { return };
         let names = topology::topics(topology);
         let known = self.group.volatile_state.hashed.as_ref();
-        let hashed = MetadataHash::of(known, &names, scene.topics);
+        let hashed = MetadataHash::of(known, &names, context.topics);
         let resolved =
-            partition_counts::resolve(topology, scene.topics).unwrap_or_else(|refused| {
+            partition_counts::resolve(topology, context.topics).unwrap_or_else(|refused| {
                 let problem = Some(TopologyProblem::IncorrectlyPartitioned(refused.message));
                 ResolvedTopology { problem, ..Default::default() }
             });
         let validated_topology_epoch = if resolved.problem.is_none() { topology.epoch } else { -1 };
         let metadata_hash = hashed.hash;
         let state = &mut self.group.volatile_state;
-        let has_gathered = state.gathers_until.is_some_and(|(at, _)| at <= scene.now.instant);
+        let has_gathered = state.gathers_until.is_some_and(|(at, _)| at <= context.now.instant);
         if has_gathered {
             state.gathers_until = None;
         }
         state.hashed = Some(hashed);
         state.resolved = Some(resolved);
-        state.compared_with = Some(scene.topics.offset());
-        let standbys = scene.settings.standby_replicas;
+        state.compared_with = Some(context.topics.offset());
+        let standbys = context.settings.standby_replicas;
         let grows = must_grow
             || has_gathered
             || self.group.epoch == 0
@@ -167,7 +158,7 @@ impl<R: StreamsGroupRules> GroupDraft<R> {
             || self.group.assigned_standbys.is_some_and(|before| before != standbys)
             || self.lacks_tasks();
         if grows {
-            let epoch = self.group.epoch.max(UNUSED_EPOCH).saturating_add(1);
+            let epoch = next_group_epoch(self.group.epoch);
             let config = StreamsGroupMetadataLastAssignmentConfig {
                 key: Text::from_static(STANDBYS),
                 value: standbys.to_string().into(),
@@ -179,14 +170,15 @@ impl<R: StreamsGroupRules> GroupDraft<R> {
                 last_assignment_configs: Some(vec![config]),
                 ..Default::default()
             };
-            self.write(self.build.group(Some(&value)));
-            self.group.volatile_state.pace.changed(scene.now.instant);
+            self.write(|records| records.group(&value));
+            self.group.volatile_state.pace.changed(context.now.instant);
         }
-        let is_due = self.group.assigns_at() <= scene.now.instant;
+        let is_due = self.group.volatile_state.pace.next_at(self.group.assignment_epoch)
+            <= context.now.instant;
         if self.group.epoch > self.group.assignment_epoch
             && (is_due || self.group.members.is_empty())
         {
-            self.assign(scene);
+            self.assign(context);
         }
     }
 
@@ -202,8 +194,8 @@ impl<R: StreamsGroupRules> GroupDraft<R> {
             && self.group.targets.values().all(|tasks| tasks.is_empty())
     }
 
-    fn assign(&mut self, scene: &GroupContext<'_>) {
-        let (epoch, now) = (self.group.epoch, scene.now);
+    fn assign(&mut self, context: &GroupContext<'_>) {
+        let (epoch, now) = (self.group.epoch, context.now);
         let state = &self.group.volatile_state;
         let resolved = state.resolved.as_ref().filter(|_| state.gathers_until.is_none());
         let tasks = resolved.map(ResolvedTopology::each_task).unwrap_or_default();
@@ -213,33 +205,36 @@ impl<R: StreamsGroupRules> GroupDraft<R> {
         let members: BTreeMap<_, _> = members
             .map(|(id, member)| (id, (member.process(), self.group.targets.get(id))))
             .collect();
-        let spec = TaskSpec { members, tasks, standbys: scene.settings.standby_replicas };
+        let spec = TaskSpec { members, tasks, standbys: context.settings.standby_replicas };
         let mut assignment = assignor::assign(&spec);
         let everyone: Vec<Text> = self.group.members.keys().cloned().collect();
         for id in everyone {
             let tasks = assignment.remove(&id).unwrap_or_default();
             if self.group.targets.get(&id) != Some(&tasks) {
-                self.write(self.build.target(&id, Some(&tasks)));
+                self.write(|records| records.target(&id, &target_value(&tasks)));
             }
         }
-        self.write(self.build.assignment(Some((epoch, now.wall))));
-        let pace = scene.settings.pace();
-        self.group.volatile_state.pace.assigned(now.instant, item_count, &pace);
+        self.write(|records| records.assignment(epoch, now.wall));
+        self.group.volatile_state.pace.assigned(
+            now.instant,
+            item_count,
+            &context.settings.membership,
+        );
     }
 
     /// Removes members, and reassigns their tasks if an assignment is due.
     pub(super) fn remove<'a>(
         &mut self,
-        scene: &GroupContext<'_>,
+        context: &GroupContext<'_>,
         gone: impl IntoIterator<Item = &'a Text>,
     ) {
         for id in gone {
-            self.build.without_member(id).into_iter().for_each(|record| self.write(record));
+            self.write(|records| records.delete_member(id));
         }
         if self.group.members.is_empty() {
             self.group.volatile_state.gathers_until = None;
         }
-        self.plan(scene, true);
+        self.plan(context, true);
     }
 
     /// Returns whether the initial delay is over and the topology has no problem, so that members

@@ -13,8 +13,7 @@ use super::member::StreamsGroupMember;
 use super::partition_counts::ResolvedTopology;
 use super::rules::{Kip1071Rules, StreamsGroupRules};
 use super::task::{TargetTasks, TaskRole};
-use crate::group::membership::AssignmentPacer;
-use crate::group::membership::MetadataHash;
+use crate::group::membership::{AssignmentPacer, MemberTimers, MetadataHash, StaticMembers};
 use crate::time::MonotonicTime;
 
 /// The state of a streams group.
@@ -46,15 +45,6 @@ impl StreamsGroupState {
     }
 }
 
-/// The timers of a member.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct MemberTimers {
-    /// When its session expires.
-    pub session_at: Option<MonotonicTime>,
-    /// The epoch in which it was instructed to revoke tasks, and the deadline for doing so.
-    pub revocation: Option<(i32, MonotonicTime)>,
-}
-
 /// The description of a group's topology, if a member has sent it.
 #[derive(Clone, Debug, Default)]
 pub(super) enum DescribedTopology {
@@ -72,9 +62,7 @@ pub(super) enum DescribedTopology {
 /// State that is not in the log.
 #[derive(Clone, Debug, Default)]
 pub(super) struct VolatileStreamsState {
-    pub timers: BTreeMap<Text, MemberTimers>,
-    /// When the first timer expires.
-    pub earliest_at: Option<MonotonicTime>,
+    pub timers: MemberTimers,
     pub pace: AssignmentPacer,
     /// The metadata offset at which the topics were last compared.
     pub compared_with: Option<Offset>,
@@ -108,8 +96,7 @@ pub struct StreamsGroup<R: StreamsGroupRules = Kip1071Rules> {
     pub(super) assignment_epoch: i32,
     pub(super) topology: Option<StreamsGroupTopologyValue>,
     pub(super) members: BTreeMap<Text, StreamsGroupMember>,
-    /// The member ids of static members, by instance id.
-    pub(super) instances: BTreeMap<Text, Text>,
+    pub(super) static_members: StaticMembers,
     pub(super) targets: BTreeMap<Text, TargetTasks>,
     pub(super) volatile_state: VolatileStreamsState,
     pub(super) rules: PhantomData<R>,
@@ -128,7 +115,7 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
             assignment_epoch: 0,
             topology: None,
             members: BTreeMap::new(),
-            instances: BTreeMap::new(),
+            static_members: StaticMembers::default(),
             targets: BTreeMap::new(),
             volatile_state: VolatileStreamsState::default(),
             rules: PhantomData,
@@ -221,10 +208,6 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
                     "a process has {task:?} twice"
                 );
             }
-            if let Some(instance_id) = &member.instance_id {
-                let known = self.instances.get(instance_id);
-                assert_eq!(known, Some(id), "an instance id names another member");
-            }
         }
         assert!(
             self.assignment_epoch <= self.epoch,
@@ -238,8 +221,7 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
                 assert!(targeted.insert(task), "two members shall process {task:?}");
             }
         }
-        for id in self.instances.values() {
-            assert!(self.members.contains_key(id), "an instance id names no member");
-        }
+        let pairs = self.members.values().filter_map(|it| Some((it.instance_id.as_ref()?, &it.id)));
+        self.static_members.check_invariants(pairs);
     }
 }

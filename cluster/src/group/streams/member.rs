@@ -6,54 +6,10 @@ use std::time::Duration;
 use milena_protocol::codec::Text;
 
 use super::task::{HeldTasks, TaskId, TaskRole};
-
-/// The epoch of a static member that has left temporarily.
-pub const LEAVE_GROUP_STATIC_MEMBER_EPOCH: i32 = -2;
-/// The epoch that a leaving member sends.
-pub const LEAVE_GROUP_MEMBER_EPOCH: i32 = -1;
+use crate::group::membership::{LENGTH_BYTES, MemberState};
 
 /// The size of a member in its records, excluding strings: epochs, timeouts and length prefixes.
 const MEMBER_BYTES: usize = 200;
-/// The size of a string's length prefix.
-const LENGTH_BYTES: usize = 5;
-
-/// The progress of a member towards its target tasks.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum MemberState {
-    /// It has its tasks for its epoch.
-    #[default]
-    Stable,
-    /// It still has to revoke tasks.
-    UnrevokedTasks,
-    /// It waits for tasks that other members still have to revoke.
-    UnreleasedTasks,
-    /// A state written by a later release.
-    Unknown(i8),
-}
-
-impl MemberState {
-    /// The state with this number.
-    #[must_use]
-    pub const fn of_code(code: i8) -> Self {
-        match code {
-            1 => Self::Stable,
-            2 => Self::UnrevokedTasks,
-            3 => Self::UnreleasedTasks,
-            other => Self::Unknown(other),
-        }
-    }
-
-    /// The number in records.
-    #[must_use]
-    pub const fn code(self) -> i8 {
-        match self {
-            Self::Stable => 1,
-            Self::UnrevokedTasks => 2,
-            Self::UnreleasedTasks => 3,
-            Self::Unknown(code) => code,
-        }
-    }
-}
 
 /// The endpoint at which a member serves interactive queries.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -32,7 +32,7 @@ mod topology;
 
 pub use group::{StreamsGroup, StreamsGroupState};
 pub use heartbeat::StreamsHeartbeatResult;
-pub use member::{MemberState, StreamsGroupMember, UserEndpoint};
+pub use member::{StreamsGroupMember, UserEndpoint};
 pub use partition_counts::InternalTopicSpec;
 pub use record::StreamsGroupRecord;
 pub(in crate::group) use request::check_form;

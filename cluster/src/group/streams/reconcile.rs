@@ -10,9 +10,10 @@
 use std::collections::BTreeSet;
 
 use super::group::StreamsGroup;
-use super::member::{MemberState, StreamsGroupMember};
+use super::member::StreamsGroupMember;
 use super::rules::StreamsGroupRules;
 use super::task::{HeldTasks, TargetTasks, TaskId, TaskRole};
+use crate::group::membership::MemberState;
 
 /// The tasks that a member reports; none if it reports nothing.
 pub(super) type ReportedTasks<'a> = Option<&'a TargetTasks>;
@@ -41,7 +42,7 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
         };
         match member.state {
             MemberState::Stable if member.epoch == self.assignment_epoch => return member.clone(),
-            MemberState::UnrevokedTasks if holds_on(&member.pending) => return member.clone(),
+            MemberState::Unrevoked if holds_on(&member.pending) => return member.clone(),
             _ => {}
         }
         let nothing = TargetTasks::new();
@@ -50,7 +51,7 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
         let (mut assigned, pending): (HeldTasks, HeldTasks) =
             member.assigned.clone().into_iter().partition(|(task, _)| target.contains(task));
         if !pending.is_empty() && holds_on(&pending) {
-            return moved(member, MemberState::UnrevokedTasks, member.epoch, (assigned, pending));
+            return moved(member, MemberState::Unrevoked, member.epoch, (assigned, pending));
         }
         let wanted: Vec<&(TaskRole, TaskId)> =
             target.iter().filter(|task| !assigned.contains_key(task)).collect();
@@ -63,7 +64,7 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
                 if R::is_free(is_active_elsewhere, in_process.contains(task)) {
                     assigned.insert(wanted.clone(), self.assignment_epoch);
                 } else {
-                    state = MemberState::UnreleasedTasks;
+                    state = MemberState::Unreleased;
                 }
             }
         }

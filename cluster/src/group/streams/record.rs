@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use milena_protocol::codec::{EncodeError, Text};
+use milena_protocol::codec::Text;
 use milena_protocol::coordinator_record::streams_group::{
     StreamsGroupCurrentMemberAssignmentKey, StreamsGroupCurrentMemberAssignmentTaskIds,
     StreamsGroupCurrentMemberAssignmentValue, StreamsGroupMemberMetadataEndpoint,
@@ -12,22 +12,22 @@ use milena_protocol::coordinator_record::streams_group::{
     StreamsGroupTargetAssignmentMemberValue, StreamsGroupTargetAssignmentMetadataKey,
     StreamsGroupTargetAssignmentMetadataValue, StreamsGroupTopologyKey, StreamsGroupTopologyValue,
 };
-use milena_protocol::ids::{PartitionIndex, Timestamp};
-use milena_protocol::message::Message;
+use milena_protocol::ids::PartitionIndex;
 
-use super::member::{MemberState, StreamsGroupMember, UserEndpoint};
+use super::member::{StreamsGroupMember, UserEndpoint};
 use super::task::{HeldTasks, TargetTasks, TaskId, TaskRole, by_subtopology};
-use crate::coordinator::CoordinatorRecord;
-use crate::coordinator::record::{self, read_key, read_optional, split};
+use crate::coordinator::record::{read_key, read_optional, split};
+use crate::group::membership::{MemberState, RecordBuilder, RecordTypes};
 
-const GROUP: i16 = 17;
+pub(super) const GROUP: i16 = 17;
 const MEMBER: i16 = 19;
-const ASSIGNMENT: i16 = 20;
+pub(super) const ASSIGNMENT: i16 = 20;
 const TARGET: i16 = 21;
 const CURRENT: i16 = 22;
-const TOPOLOGY: i16 = 23;
+pub(super) const TOPOLOGY: i16 = 23;
 
-const VERSION: i16 = 0;
+/// The number of the first member state.
+const STABLE: i8 = 1;
 
 /// A record of a streams group; without a value it is a tombstone.
 #[derive(Clone, Debug, PartialEq)]
@@ -78,145 +78,70 @@ impl StreamsGroupRecord {
             Self::Topology(key, _) => &key.group_id,
         }
     }
+}
 
-    #[must_use]
-    pub fn is_tombstone(&self) -> bool {
-        match self {
-            Self::Group(_, value) => value.is_none(),
-            Self::Member(_, value) => value.is_none(),
-            Self::Assignment(_, value) => value.is_none(),
-            Self::Target(_, value) => value.is_none(),
-            Self::Current(_, value) => value.is_none(),
-            Self::Topology(_, value) => value.is_none(),
-        }
+pub(super) fn record_builder(group_id: &Text) -> RecordBuilder {
+    let types = RecordTypes {
+        group: GROUP,
+        member: MEMBER,
+        assignment: ASSIGNMENT,
+        target: TARGET,
+        current: CURRENT,
+    };
+    RecordBuilder::new(types, group_id)
+}
+
+pub(super) fn member_value(member: &StreamsGroupMember) -> StreamsGroupMemberMetadataValue {
+    let endpoint = member.user_endpoint.as_ref();
+    let tag = |(key, value): (&Text, &Text)| StreamsGroupMemberMetadataKeyValue {
+        key: key.clone(),
+        value: value.clone(),
+    };
+    StreamsGroupMemberMetadataValue {
+        instance_id: member.instance_id.clone(),
+        rack_id: member.rack_id.clone(),
+        client_id: member.client_id.clone(),
+        client_host: member.client_host.clone(),
+        rebalance_timeout_ms: member.rebalance_timeout_ms,
+        topology_epoch: member.topology_epoch,
+        process_id: member.process_id.clone(),
+        user_endpoint: endpoint.map(|endpoint| StreamsGroupMemberMetadataEndpoint {
+            host: endpoint.host.clone(),
+            port: endpoint.port,
+        }),
+        client_tags: member.client_tags.iter().map(tag).collect(),
     }
 }
 
-/// Builds the records of one group.
-///
-/// The lengths of ids are checked before a decision, so that encoding a record cannot fail and
-/// leave a gap in a batch.
-#[derive(Clone, Debug)]
-pub(super) struct StreamsRecordBuilder {
-    pub group_id: Text,
+pub(super) fn target_value(tasks: &TargetTasks) -> StreamsGroupTargetAssignmentMemberValue {
+    let ids = |role| {
+        let grouped = by_subtopology(tasks.iter(), role).into_iter();
+        let each = grouped.map(|(id, partitions)| StreamsGroupTargetAssignmentMemberTaskIds {
+            subtopology_id: id.clone(),
+            partitions,
+        });
+        each.collect()
+    };
+    StreamsGroupTargetAssignmentMemberValue {
+        active_tasks: ids(TaskRole::Active),
+        standby_tasks: ids(TaskRole::Standby),
+        warmup_tasks: Vec::new(),
+    }
 }
 
-impl StreamsRecordBuilder {
-    fn make<K: Message, V: Message>(
-        &self,
-        kind: i16,
-        key: &K,
-        value: Option<&V>,
-    ) -> CoordinatorRecord {
-        let encode = || -> Result<CoordinatorRecord, EncodeError> {
-            let value = value.map(|value| record::value(VERSION, value)).transpose()?;
-            Ok(CoordinatorRecord { key: record::key(kind, key)?, value })
-        };
-        encode().expect("ids are checked to fit into a key")
-    }
-
-    pub(super) fn group(&self, value: Option<&StreamsGroupMetadataValue>) -> CoordinatorRecord {
-        let key = StreamsGroupMetadataKey { group_id: self.group_id.clone() };
-        self.make(GROUP, &key, value)
-    }
-
-    pub(super) fn topology(&self, value: Option<&StreamsGroupTopologyValue>) -> CoordinatorRecord {
-        let key = StreamsGroupTopologyKey { group_id: self.group_id.clone() };
-        self.make(TOPOLOGY, &key, value)
-    }
-
-    pub(super) fn member(&self, member: &StreamsGroupMember) -> CoordinatorRecord {
-        let endpoint = member.user_endpoint.as_ref();
-        let tag = |(key, value): (&Text, &Text)| StreamsGroupMemberMetadataKeyValue {
-            key: key.clone(),
-            value: value.clone(),
-        };
-        let value = StreamsGroupMemberMetadataValue {
-            instance_id: member.instance_id.clone(),
-            rack_id: member.rack_id.clone(),
-            client_id: member.client_id.clone(),
-            client_host: member.client_host.clone(),
-            rebalance_timeout_ms: member.rebalance_timeout_ms,
-            topology_epoch: member.topology_epoch,
-            process_id: member.process_id.clone(),
-            user_endpoint: endpoint.map(|endpoint| StreamsGroupMemberMetadataEndpoint {
-                host: endpoint.host.clone(),
-                port: endpoint.port,
-            }),
-            client_tags: member.client_tags.iter().map(tag).collect(),
-        };
-        self.make(MEMBER, &self.member_key(&member.id), Some(&value))
-    }
-
-    fn member_key(&self, member_id: &Text) -> StreamsGroupMemberMetadataKey {
-        let (group_id, member_id) = (self.group_id.clone(), member_id.clone());
-        StreamsGroupMemberMetadataKey { group_id, member_id }
-    }
-
-    pub(super) fn assignment(&self, of: Option<(i32, Timestamp)>) -> CoordinatorRecord {
-        let key = StreamsGroupTargetAssignmentMetadataKey { group_id: self.group_id.clone() };
-        let value = of.map(|(assignment_epoch, assignment_timestamp)| {
-            StreamsGroupTargetAssignmentMetadataValue { assignment_epoch, assignment_timestamp }
-        });
-        self.make(ASSIGNMENT, &key, value.as_ref())
-    }
-
-    pub(super) fn target(
-        &self,
-        member_id: &Text,
-        tasks: Option<&TargetTasks>,
-    ) -> CoordinatorRecord {
-        let ids = |tasks: &TargetTasks, role| {
-            let grouped = by_subtopology(tasks.iter(), role).into_iter();
-            let each = grouped.map(|(id, partitions)| StreamsGroupTargetAssignmentMemberTaskIds {
-                subtopology_id: id.clone(),
-                partitions,
-            });
-            each.collect()
-        };
-        let value = tasks.map(|tasks| StreamsGroupTargetAssignmentMemberValue {
-            active_tasks: ids(tasks, TaskRole::Active),
-            standby_tasks: ids(tasks, TaskRole::Standby),
-            warmup_tasks: Vec::new(),
-        });
-        let (group_id, member_id) = (self.group_id.clone(), member_id.clone());
-        let key = StreamsGroupTargetAssignmentMemberKey { group_id, member_id };
-        self.make(TARGET, &key, value.as_ref())
-    }
-
-    pub(super) fn current(&self, member: &StreamsGroupMember) -> CoordinatorRecord {
-        let value = StreamsGroupCurrentMemberAssignmentValue {
-            member_epoch: member.epoch,
-            previous_member_epoch: member.previous_epoch,
-            state: member.state.code(),
-            active_tasks: held_ids(&member.assigned, TaskRole::Active),
-            standby_tasks: held_ids(&member.assigned, TaskRole::Standby),
-            warmup_tasks: Vec::new(),
-            active_tasks_pending_revocation: held_ids(&member.pending, TaskRole::Active),
-            standby_tasks_pending_revocation: held_ids(&member.pending, TaskRole::Standby),
-            warmup_tasks_pending_revocation: Vec::new(),
-        };
-        self.make(CURRENT, &self.current_key(&member.id), Some(&value))
-    }
-
-    fn current_key(&self, member_id: &Text) -> StreamsGroupCurrentMemberAssignmentKey {
-        let (group_id, member_id) = (self.group_id.clone(), member_id.clone());
-        StreamsGroupCurrentMemberAssignmentKey { group_id, member_id }
-    }
-
-    /// Deletes all records of a member.
-    pub(super) fn without_member(&self, member_id: &Text) -> [CoordinatorRecord; 3] {
-        let current = self.make::<_, StreamsGroupCurrentMemberAssignmentValue>(
-            CURRENT,
-            &self.current_key(member_id),
-            None,
-        );
-        let member = self.make::<_, StreamsGroupMemberMetadataValue>(
-            MEMBER,
-            &self.member_key(member_id),
-            None,
-        );
-        [current, self.target(member_id, None), member]
+pub(super) fn current_value(
+    member: &StreamsGroupMember,
+) -> StreamsGroupCurrentMemberAssignmentValue {
+    StreamsGroupCurrentMemberAssignmentValue {
+        member_epoch: member.epoch,
+        previous_member_epoch: member.previous_epoch,
+        state: member.state.code(STABLE),
+        active_tasks: held_ids(&member.assigned, TaskRole::Active),
+        standby_tasks: held_ids(&member.assigned, TaskRole::Standby),
+        warmup_tasks: Vec::new(),
+        active_tasks_pending_revocation: held_ids(&member.pending, TaskRole::Active),
+        standby_tasks_pending_revocation: held_ids(&member.pending, TaskRole::Standby),
+        warmup_tasks_pending_revocation: Vec::new(),
     }
 }
 
@@ -277,7 +202,7 @@ pub(super) fn place_member(
     };
     member.epoch = value.member_epoch;
     member.previous_epoch = value.previous_member_epoch;
-    member.state = MemberState::of_code(value.state);
+    member.state = MemberState::of_code(value.state, STABLE);
     member.assigned = read(&value.active_tasks, &value.standby_tasks);
     member.pending =
         read(&value.active_tasks_pending_revocation, &value.standby_tasks_pending_revocation);

@@ -3,10 +3,11 @@
 use milena_protocol::codec::Text;
 
 use super::group::{DescribedTopology, StreamsGroup};
-use super::member::{LEAVE_GROUP_MEMBER_EPOCH, StreamsGroupMember};
+use super::member::StreamsGroupMember;
 use super::record::{StreamsGroupRecord, describe_member, place_member, read_target};
 use super::rules::StreamsGroupRules;
 use crate::coordinator::CoordinatorRecord;
+use crate::group::membership::LEAVE_GROUP_MEMBER_EPOCH;
 
 /// The config name under which the log stores an assignment's number of standby replicas.
 pub(super) const STANDBYS: &str = "num.standby.replicas";
@@ -38,13 +39,12 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
                 let (id, before) = (member.id.clone(), member.instance_id.take());
                 describe_member(member, value);
                 let instance_id = member.instance_id.clone();
-                self.forget_instance(before, &id);
-                self.instances.extend(instance_id.map(|instance_id| (instance_id, id)));
+                self.static_members.update(&id, before, instance_id);
             }
             StreamsGroupRecord::Member(key, None) => {
                 self.volatile_state.timers.remove(&key.member_id);
                 if let Some(member) = self.members.remove(&key.member_id) {
-                    self.forget_instance(member.instance_id, &key.member_id);
+                    self.static_members.update(&key.member_id, member.instance_id, None);
                 }
                 if self.members.is_empty() {
                     self.volatile_state.stopped_by = None;
@@ -83,14 +83,5 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
     fn member_to_change(&mut self, id: &Text) -> &mut StreamsGroupMember {
         let id = id.detach();
         self.members.entry(id.clone()).or_insert_with(|| StreamsGroupMember::new(id))
-    }
-
-    fn forget_instance(&mut self, instance_id: Option<Text>, member_id: &Text) {
-        // Another member may have taken over the instance id.
-        if let Some(instance_id) = instance_id
-            && self.instances.get(&instance_id) == Some(member_id)
-        {
-            self.instances.remove(&instance_id);
-        }
     }
 }

@@ -3,12 +3,12 @@
 use milena_protocol::api::streams_group_heartbeat::{
     StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatTaskIds,
 };
-use milena_protocol::codec::Text;
-use milena_protocol::error_code::ErrorCode;
 
-use super::member::{LEAVE_GROUP_MEMBER_EPOCH, LEAVE_GROUP_STATIC_MEMBER_EPOCH};
 use super::task::{TargetTasks, TaskId, TaskRole};
-use crate::group::decision::{GroupError, MAX_KEY_TEXT};
+use crate::group::decision::GroupError;
+use crate::group::membership::{
+    check_epoch_fields, check_id_lengths, check_not_blank, invalid_request,
+};
 
 /// Validates the parts of a heartbeat that do not depend on the group.
 ///
@@ -17,53 +17,34 @@ use crate::group::decision::{GroupError, MAX_KEY_TEXT};
 pub(in crate::group) fn check_form(
     request: &StreamsGroupHeartbeatRequest,
 ) -> Result<(), GroupError> {
-    let invalid = |message: &str| Err(GroupError::new(ErrorCode::INVALID_REQUEST, message));
-    let is_blank = |text: &Text| text.trim().is_empty();
-    let epoch = request.member_epoch;
-    if is_blank(&request.member_id) {
-        return invalid("MemberId can't be empty.");
-    }
-    if is_blank(&request.group_id) {
-        return invalid("GroupId can't be empty.");
-    }
-    if request.instance_id.as_ref().is_some_and(is_blank) {
-        return invalid("InstanceId can't be empty.");
-    }
-    if request.rack_id.as_ref().is_some_and(is_blank) {
-        return invalid("RackId can't be empty.");
-    }
-    if request.group_id.len().max(request.member_id.len()) > MAX_KEY_TEXT {
-        return invalid("GroupId and MemberId can't be longer than 32767 bytes.");
-    }
+    check_not_blank("MemberId", Some(&request.member_id))?;
+    check_not_blank("GroupId", Some(&request.group_id))?;
+    check_not_blank("InstanceId", request.instance_id.as_ref())?;
+    check_not_blank("RackId", request.rack_id.as_ref())?;
+    check_id_lengths(&request.group_id, &request.member_id)?;
     let tasks = [&request.active_tasks, &request.standby_tasks, &request.warmup_tasks];
     let said = tasks.iter().filter(|tasks| tasks.is_some()).count();
     if said != 0 && said != tasks.len() {
-        return invalid("If one task-type is non-null, all must be non-null.");
+        return invalid_request("If one task-type is non-null, all must be non-null.");
     }
     if request.warmup_tasks.as_ref().is_some_and(|tasks| !tasks.is_empty()) {
-        return invalid("WarmupTasks are not assigned, so no member can have them.");
+        return invalid_request("WarmupTasks are not assigned, so no member can have them.");
     }
+    let epoch = request.member_epoch;
+    if epoch != 0 && request.topology.is_some() {
+        return invalid_request("Topology can only be provided when (re-)joining.");
+    }
+    check_epoch_fields(epoch, request.instance_id.as_ref(), request.rebalance_timeout_ms)?;
     if epoch == 0 {
-        if request.rebalance_timeout_ms == -1 {
-            return invalid("RebalanceTimeoutMs must be provided in first request.");
-        }
         if request.topology.is_none() {
-            return invalid("Topology must be non-null when (re-)joining.");
+            return invalid_request("Topology must be non-null when (re-)joining.");
         }
         if tasks.iter().any(|tasks| tasks.as_ref().is_none_or(|tasks| !tasks.is_empty())) {
-            return invalid(
-                "ActiveTasks, StandbyTasks and WarmupTasks must be empty when \
-                            (re-)joining.",
+            return invalid_request(
+                "ActiveTasks, StandbyTasks and WarmupTasks must be empty when (re-)joining.",
             );
         }
-    } else if request.topology.is_some() {
-        return invalid("Topology can only be provided when (re-)joining.");
-    } else if epoch == LEAVE_GROUP_STATIC_MEMBER_EPOCH && request.instance_id.is_none() {
-        return invalid("InstanceId can't be null.");
-    } else if epoch < LEAVE_GROUP_STATIC_MEMBER_EPOCH {
-        return invalid("MemberEpoch is invalid.");
     }
-    debug_assert!(epoch >= LEAVE_GROUP_STATIC_MEMBER_EPOCH || epoch == LEAVE_GROUP_MEMBER_EPOCH);
     Ok(())
 }
 

@@ -201,7 +201,7 @@ fn a_group_is_converted_back_after_its_last_consumer_member_has_left() {
     assert!(!world.group.wants_downgrade(&settings));
     for record in world.group.tombstones() {
         let content = ConsumerGroupRecord::read(&record.key, record.value.as_deref()).unwrap();
-        assert!(content.is_tombstone());
+        assert!(record.value.is_none());
         world.group.replay(&content);
     }
     assert!(!world.group.is_recorded());
@@ -218,7 +218,7 @@ fn not_every_classic_group_is_converted() {
     let mut classic = NeutralGroup { members: vec![member("a", &[])], ..Default::default() };
     assert!(upgrade(&classic, &world.settings).is_ok());
     let mut settings = world.settings.clone();
-    settings.max_size = 0;
+    settings.membership.max_size = 0;
     assert_eq!(code(upgrade(&classic, &settings)), ErrorCode::GROUP_ID_NOT_FOUND);
     settings = world.settings.clone();
     settings.migration = GroupMigrationPolicy::Downgrade;

@@ -5,7 +5,7 @@ mod world;
 
 use std::time::Duration;
 
-use milena_cluster::group::consumer::{ConsumerOffsetCommitter, MemberState};
+use milena_cluster::group::{MemberState, OffsetCommitter};
 use milena_protocol::api::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::PartitionIndex;
@@ -55,7 +55,7 @@ fn the_first_member_gets_all_partitions_at_once() {
 #[test]
 fn members_with_too_much_metadata_are_refused() {
     let mut world = ConsumerGroupFixture::new(&[("t", 1)]);
-    world.settings.max_bytes = 2_000;
+    world.settings.membership.max_bytes = 2_000;
     let topics: Vec<String> = (0..200).map(|number| format!("topic-{number}")).collect();
     let topics: Vec<&str> = topics.iter().map(String::as_str).collect();
     assert_eq!(code(world.send(&join("a", &topics))), ErrorCode::UNKNOWN_SERVER_ERROR);
@@ -90,13 +90,13 @@ fn a_partition_moves_after_it_is_revoked() {
     let joined = world.send(&join("b", &["t"])).unwrap();
     assert_eq!(joined.member_epoch, 3, "a new member is in the new epoch at once");
     assert_eq!(assigned(&joined), Some(Vec::new()), "and owns nothing yet");
-    assert_eq!(world.group.member("b").unwrap().state, MemberState::UnreleasedPartitions);
+    assert_eq!(world.group.member("b").unwrap().state, MemberState::Unreleased);
     assert_eq!(world.state(), "Reconciling");
 
     let told = world.send(&heartbeat("a", 2)).unwrap();
     assert_eq!(told.member_epoch, 2, "it stays in its epoch until it has revoked");
     assert_eq!(assigned(&told), of("t", &[0, 1]));
-    assert_eq!(world.group.member("a").unwrap().state, MemberState::UnrevokedPartitions);
+    assert_eq!(world.group.member("a").unwrap().state, MemberState::Unrevoked);
     // A heartbeat without a report does not revoke the partitions, nor does a report that still
     // contains them.
     assert_eq!(world.send(&heartbeat("a", 2)).unwrap().member_epoch, 2);
@@ -183,7 +183,7 @@ fn a_member_may_join_again_with_its_id() {
     world.wait(SECOND);
     world.send(&join("c", &["t"])).unwrap();
     world.send(&heartbeat("b", epoch)).unwrap();
-    assert_eq!(world.group.member("b").unwrap().state, MemberState::UnrevokedPartitions);
+    assert_eq!(world.group.member("b").unwrap().state, MemberState::Unrevoked);
     let answer = world.send(&join("b", &["t"])).unwrap();
     assert_eq!(answer.member_epoch, epoch + 1, "a joining member owns nothing");
 }
@@ -381,7 +381,7 @@ fn a_static_member_gets_its_partitions_back() {
 #[test]
 fn a_full_group_refuses_new_members() {
     let (mut world, epoch) = pair();
-    world.settings.max_size = 2;
+    world.settings.membership.max_size = 2;
     assert_eq!(code(world.send(&join("c", &["t"]))), ErrorCode::GROUP_MAX_SIZE_REACHED);
     world.send(&heartbeat("a", epoch)).unwrap();
     world.send(&join("a", &["t"])).unwrap();
@@ -391,14 +391,14 @@ fn a_full_group_refuses_new_members() {
 #[test]
 fn commits_with_an_older_epoch_need_continuous_ownership() {
     let (mut world, _) = pair();
-    let by = |member_id, epoch| ConsumerOffsetCommitter {
+    let by = |member_id, epoch| OffsetCommitter {
         member_id,
         instance_id: None,
         epoch,
         in_transaction: false,
         version: 9,
     };
-    let of_t = |world: &ConsumerGroupFixture, committer: &ConsumerOffsetCommitter<'_>, index| {
+    let of_t = |world: &ConsumerGroupFixture, committer: &OffsetCommitter<'_>, index| {
         world.group.check_commit_of(committer, topic_id("t"), PartitionIndex(index))
     };
     let stale = Err(ErrorCode::STALE_MEMBER_EPOCH);
@@ -417,9 +417,9 @@ fn commits_with_an_older_epoch_need_continuous_ownership() {
     assert_eq!(code(world.group.check_commit(&by("a", 4))), ErrorCode::STALE_MEMBER_EPOCH);
     assert_eq!(code(world.group.check_commit(&by("x", 3))), ErrorCode::UNKNOWN_MEMBER_ID);
     assert_eq!(code(world.group.check_commit(&by("", -1))), ErrorCode::UNKNOWN_MEMBER_ID);
-    let old_client = ConsumerOffsetCommitter { version: 8, ..by("a", 3) };
+    let old_client = OffsetCommitter { version: 8, ..by("a", 3) };
     assert_eq!(code(world.group.check_commit(&old_client)), ErrorCode::UNSUPPORTED_VERSION);
-    let in_transaction = ConsumerOffsetCommitter { in_transaction: true, version: 3, ..by("", -1) };
+    let in_transaction = OffsetCommitter { in_transaction: true, version: 3, ..by("", -1) };
     assert_eq!(world.group.check_commit(&in_transaction), Ok(()));
     assert_eq!(of_t(&world, &in_transaction, 0), Ok(()));
 
@@ -507,7 +507,7 @@ fn a_member_that_leaves_temporarily_has_nothing_to_revoke() {
     world.wait(SECOND);
     world.send(&join("c", &["t"])).unwrap();
     world.send(&named(heartbeat("b", 2))).unwrap();
-    assert_eq!(world.group.member("b").unwrap().state, MemberState::UnrevokedPartitions);
+    assert_eq!(world.group.member("b").unwrap().state, MemberState::Unrevoked);
     world.send(&named(heartbeat("b", -2))).unwrap();
     assert_eq!(assigned(&world.send(&heartbeat("c", 3)).unwrap()), of("t", &[1]));
     world.wait(20 * SECOND);

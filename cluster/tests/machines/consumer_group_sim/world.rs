@@ -7,8 +7,9 @@ use milena_cluster::group::GroupRequestContext;
 use milena_cluster::group::assignor::AssignorKind;
 use milena_cluster::group::consumer::{
     ConsumerGroup, ConsumerGroupRecord, ConsumerGroupRules, ConsumerGroupSettings,
-    ConsumerGroupState, ConsumerOffsetCommitter, GroupDecision, GroupError,
+    ConsumerGroupState, GroupDecision, GroupError,
 };
+use milena_cluster::group::{MembershipSettings, OffsetCommitter};
 use milena_cluster::time::{ClockReading, MonotonicTime};
 use milena_protocol::api::consumer_group_heartbeat::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
@@ -75,7 +76,7 @@ impl<R: ConsumerGroupRules> ConsumerGroupSimulation<R> {
             topics,
             settings: ConsumerGroupSettings {
                 assignors,
-                is_heartbeat_interval_set,
+                membership: MembershipSettings { is_heartbeat_interval_set, ..Default::default() },
                 ..ConsumerGroupSettings::default()
             },
             consumers: Vec::new(),
@@ -374,7 +375,7 @@ impl<R: ConsumerGroupRules> ConsumerGroupSimulation<R> {
         if epoch <= 0 || epoch == member.epoch {
             return Ok(());
         }
-        let committer = ConsumerOffsetCommitter {
+        let committer = OffsetCommitter {
             member_id: &consumer.id,
             instance_id: None,
             epoch,

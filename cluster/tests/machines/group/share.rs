@@ -246,7 +246,7 @@ fn heartbeats_are_checked_in_kafkas_order() {
 #[test]
 fn a_full_group_takes_no_more_members() {
     let mut settings = GroupSettings::default();
-    settings.share.max_size = 1;
+    settings.share.membership.max_size = 1;
     let mut world = CoordinatorFixture::with_topics(settings, &[("t", 1)]);
     world.share_joined("a", &["t"]);
     let refused = world.share(share_join("b", &["t"]));

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_cluster::coordinator::CoordinatorRecord;
-use milena_cluster::group::GroupSettings;
 use milena_cluster::group::streams::{InternalTopicSpec, StreamsGroupSettings, TaskId};
+use milena_cluster::group::{GroupSettings, MembershipSettings};
 use milena_cluster::metadata::image::{ConfigResource, MetadataImage};
 use milena_cluster::time::{ClockReading, MonotonicTime};
 use milena_protocol::api::streams_group_heartbeat::{
@@ -74,12 +74,14 @@ impl<H: StreamsHost> StreamsSimulation<H> {
         let standbys = rng.below(3) as usize;
         let settings = Arc::new(GroupSettings {
             streams: StreamsGroupSettings {
-                session_timeout: Duration::from_millis(SESSION_MS),
-                heartbeat_interval: Duration::from_millis(HEARTBEAT_MS),
-                is_heartbeat_interval_set: true,
+                membership: MembershipSettings {
+                    session_timeout: Duration::from_millis(SESSION_MS),
+                    heartbeat_interval: Duration::from_millis(HEARTBEAT_MS),
+                    is_heartbeat_interval_set: true,
+                    ..Default::default()
+                },
                 initial_rebalance_delay: Duration::from_millis(rng.below(2) * 3_000),
                 standby_replicas: standbys,
-                ..Default::default()
             },
             ..Default::default()
         });

@@ -8,7 +8,7 @@ use milena_cluster::coordinator::{
     CoordinatorMachine, CoordinatorOutput, CoordinatorOutputs, CoordinatorRecord, ReplayedRecord,
     RequestTicket,
 };
-use milena_cluster::group::consumer::ConsumerOffsetCommitter;
+use milena_cluster::group::OffsetCommitter;
 use milena_cluster::group::streams::{
     StreamsGroup, StreamsGroupRecord, StreamsGroupRules, StreamsHeartbeatResult,
 };
@@ -226,7 +226,7 @@ impl<R: StreamsGroupRules> StreamsHost for PlantedGroup<R> {
         topic: &str,
         partition: PartitionIndex,
     ) -> bool {
-        let committer = ConsumerOffsetCommitter {
+        let committer = OffsetCommitter {
             member_id,
             instance_id: None,
             epoch,
