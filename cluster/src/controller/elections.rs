@@ -83,20 +83,7 @@ impl Controller {
         ControllerDecision { records, answer }
     }
 
-    /// Checks whether an election is needed and possible for a partition.
-    ///
-    /// # Errors
-    /// UNKNOWN_TOPIC_OR_PARTITION, ELECTION_NOT_NEEDED, PREFERRED_LEADER_NOT_AVAILABLE or
-    /// ELIGIBLE_LEADERS_NOT_AVAILABLE.
-    pub fn elect_leader(
-        &self,
-        topic: &str,
-        index: PartitionIndex,
-        unclean: bool,
-    ) -> Result<(), ControllerError> {
-        self.election(topic, index, unclean).map(drop)
-    }
-
+    /// Decides on an election for one partition, if it is needed and possible.
     fn election(
         &self,
         topic: &str,

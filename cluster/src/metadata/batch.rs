@@ -67,14 +67,6 @@ pub fn record_version(record: &MetadataRecord, level: i16) -> i16 {
     steps.iter().filter(|step| level >= **step).count() as i16
 }
 
-/// Encodes records for the newest level of `metadata.version`.
-///
-/// # Errors
-/// If a field does not exist in the version written, or is too long.
-pub fn encode_records(records: &[MetadataRecord]) -> Result<Vec<Bytes>, EncodeError> {
-    records.iter().map(|record| record.encode(record.versions().max)).collect()
-}
-
 /// Encodes records for a level of `metadata.version`.
 ///
 /// # Errors

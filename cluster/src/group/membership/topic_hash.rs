@@ -19,11 +19,7 @@ pub struct MetadataHash {
 impl MetadataHash {
     /// The hash over the topics of these names. `known` is returned if it is up to date, because
     /// the cost grows with the number of partitions.
-    pub fn of(
-        known: Option<&Self>,
-        names: &BTreeSet<&Text>,
-        topics: &MetadataImage,
-    ) -> Self {
+    pub fn of(known: Option<&Self>, names: &BTreeSet<&Text>, topics: &MetadataImage) -> Self {
         let version = topics.offset();
         let is_current = |known: &&Self| {
             known.version == version && known.names.iter().eq(names.iter().copied())
