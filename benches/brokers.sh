@@ -1,65 +1,79 @@
-# Starts and stops the brokers for the other scripts, which source this file and set `port` and
-# `data`. `pid` is the process id of the running broker.
+# shellcheck shell=bash
+# Starts and stops brokers on loopback for the other scripts, which source this file.
+#   MILENA      the binary (default: target/release/milena)
+#   KAFKA_JARS  the directory of Apache Kafka's jars; Maven fills it if it does not exist
+#   NODES       the number of nodes in each cluster (default: 1)
+#   PORT        the first of 40 free ports (default: 29000)
+#   TMPDIR      where the data goes; it is deleted afterwards
 
-now_ms() { date +%s%N | cut -c 1-13; }
+root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
+milena=${MILENA:-$root/target/release/milena}
+jars=${KAFKA_JARS:-$root/target/interop/kafka}
+nodes=${NODES:-1}
+declare -A first_port=([milena]=${PORT:-29000} [kafka]=$((${PORT:-29000} + 20)))
+data=$(mktemp -d)
+pids=()
+trap 'stop; rm -rf "$data"' EXIT
 
-# start milena|kafka: starts a broker on $data, which may be empty
-start() {
-    if [ "$1" = kafka ]; then
-        format_kafka
-        java -Xms1g -Xmx1g -XX:+UseG1GC -cp "target/kafka/*" kafka.Kafka "$data/server.properties" \
-            >"$data/out" 2>&1 &
-    else
-        target/release/milena --set "log.dirs=$data/logs" --log-level error \
-            --set http.listeners= --set "listeners=PLAINTEXT://127.0.0.1:$port" \
-            --set log.retention.check.interval.ms=500 \
-            >"$data/out" 2>&1 &
-    fi
-    pid=$!
-}
+address() { echo "127.0.0.1:$((first_port[$1] + 1))"; }
 
-format_kafka() {
-    [ ! -f "$data/server.properties" ] || return 0
-    cat >"$data/server.properties" <<P
+# configure milena|kafka: writes the settings of each node, which are the same for both brokers
+configure() {
+    local port=${first_port[$1]} node voters=
+    for node in $(seq "$nodes"); do voters+=,$node@127.0.0.1:$((port + 10 + node)); done
+    [[ $1 != kafka || -d $jars ]] || mvn --quiet --batch-mode dependency:copy-dependencies \
+        --file "$root/testing/interop/kafka/pom.xml" "-DoutputDirectory=$jars"
+    for node in $(seq "$nodes"); do
+        local file=$data/$1-$node.properties
+        cat >"$file" <<SETTINGS
 process.roles=broker,controller
-node.id=1
-controller.quorum.voters=1@127.0.0.1:$((port + 1))
-listeners=PLAINTEXT://127.0.0.1:$port,CONTROLLER://127.0.0.1:$((port + 1))
+node.id=$node
+controller.quorum.voters=${voters#,}
+listeners=PLAINTEXT://127.0.0.1:$((port + node)),CONTROLLER://127.0.0.1:$((port + 10 + node))
 controller.listener.names=CONTROLLER
-listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT
-log.dirs=$data/logs
-log.retention.check.interval.ms=500
-offsets.topic.replication.factor=1
-transaction.state.log.replication.factor=1
+log.dirs=$data/$1-$node
+min.insync.replicas=$((nodes / 2 + 1))
+offsets.topic.replication.factor=$nodes
+transaction.state.log.replication.factor=$nodes
 transaction.state.log.min.isr=1
-P
-    java -cp "target/kafka/*" kafka.tools.StorageTool format -t 4L6g3nShT-eMCtK--X86sw \
-        -c "$data/server.properties" >/dev/null 2>&1
-}
-
-# until_it_works SECONDS COMMAND…: repeats a command with this pause until it succeeds. Fails if the
-# broker has ended.
-until_it_works() {
-    local pause=$1
-    shift
-    until "$@" >/dev/null 2>&1; do
-        kill -0 "$pid" || { tail -n 5 "$data/out" >&2; exit 1; }
-        sleep "$pause"
+share.coordinator.state.topic.replication.factor=$nodes
+share.coordinator.state.topic.min.isr=1
+# Delete the topics of earlier runs at once.
+log.initial.task.delay.ms=1000
+log.segment.delete.delay.ms=1
+SETTINGS
+        [[ $1 != kafka ]] || java -cp "$jars/*" kafka.tools.StorageTool format \
+            --cluster-id 4L6g3nShT-eMCtK--X86sw --config "$file" >/dev/null
     done
 }
 
+# start milena|kafka: starts the nodes, and waits until they have acknowledged a record
+start() {
+    local file
+    for file in "$data/$1"-*.properties; do
+        if [[ $1 == kafka ]]; then
+            # The options of kafka-server-start.sh.
+            java -Xms1g -Xmx1g -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -XX:MaxInlineLevel=15 \
+                -XX:InitiatingHeapOccupancyPercent=35 -XX:+ExplicitGCInvokesConcurrent \
+                -cp "$jars/*" kafka.Kafka "$file" >"$file.log" 2>&1 &
+        else
+            "$milena" serve --config "$file" --set http.listeners= >"$file.log" 2>&1 &
+        fi
+        pids+=($!)
+    done
+    local deadline=$((SECONDS + 120))
+    until echo | "$milena" topic produce first --bootstrap "$(address "$1")" &>"$data/probe"; do
+        if ((SECONDS > deadline)) || ! kill -0 "${pids[-1]}"; then
+            tail -n 5 "$data/probe" "$data/$1"-*.log >&2
+            exit 1
+        fi
+        sleep 0.005
+    done
+}
+
+# Kills all nodes without a shutdown.
 stop() {
-    kill -9 "$pid"
-    wait "$pid" 2>/dev/null || true
+    kill -9 "${pids[@]}" 2>/dev/null || true
+    wait "${pids[@]}" 2>/dev/null || true
+    pids=()
 }
-
-# AWAKE=1: processes of the lowest priority keep the processors busy, so that the figures do not
-# include the time that a virtual machine needs to wake them up.
-awake=()
-if [ -n "${AWAKE:-}" ]; then
-    for _ in $(seq "$(nproc)"); do
-        nice -n 19 bash -c 'while :; do :; done' &
-        awake+=($!)
-    done
-fi
-trap 'kill -9 ${pid:-} "${awake[@]}" 2>/dev/null || true' EXIT

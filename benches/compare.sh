@@ -1,52 +1,36 @@
 #!/usr/bin/env bash
-# Measures one broker, Milena or Apache Kafka 4.3.1, with the same load generator.
-#   benches/compare.sh milena|kafka DATA_DIRECTORY
-# Kafka's jars are expected in target/kafka (see CONTRIBUTING.md); everything stays on loopback.
+# Starts Milena and Apache Kafka, and compares them with `milena bench compare` in about ten minutes.
+#   benches/compare.sh [OUTPUT_DIRECTORY]
+# It writes comparison.md, comparison.svg and comparison.json, by default to target/bench.
+#   LOADS, ROUNDS, RUN_SECONDS, TIME_LIMIT  as --only, --rounds, --seconds and --time-limit
+# See brokers.sh for more variables. It needs Java, Maven, a C compiler and librdkafka-dev.
 set -euo pipefail
-cd "$(dirname "$0")/.."
-kind=$1
-data=$2
-port=${PORT:-29092}
-load="target/release/load -b 127.0.0.1:$port"
-seconds=${SECONDS_EACH:-4}
-mkdir -p "$data"
-. benches/brokers.sh
+# shellcheck source=benches/brokers.sh
+. "$(dirname "$0")/brokers.sh"
+out=${1:-$root/target/bench}
+all=large,medium,small,single,single-16,synced-16,synced-100,fetch,librdkafka,java,java-lz4,java-1000
+mkdir -p "$out"
 
-# Creates the first topic as soon as the broker answers.
-began=$(now_ms)
-start "$kind"
-until_it_works 0.002 $load create first -p 1
-until_it_works 0.002 $load touch first -p 1
-echo "empty directory: exec to first acknowledged record: $(($(now_ms) - began)) ms"
-sleep 8
-before=$(awk '{print $14 + $15}' "/proc/$pid/stat")
-sleep 5
-after=$(awk '{print $14 + $15}' "/proc/$pid/stat")
-echo "idle: $(($(awk '/VmRSS/ {print $2}' "/proc/$pid/status") / 1024)) MiB resident," \
-    "$((after - before)) ticks of 10 ms in 5 s"
-load="$load --pid $pid"
-$load create one -p 16 >/dev/null
-echo "one record, 1 connection:   $($load produce one --seconds "$seconds")"
-echo "one record, 1 connection:   $($load produce one --seconds "$seconds")"
-echo "one record, 16 connections: $($load produce one -c 16 -p 16 --seconds "$seconds")"
-echo "16 kB batches:              $($load produce one -r 150 --seconds "$seconds")"
-echo "900 kB batches:             $($load produce one -r 8000 --seconds "$seconds")"
-# Old segments are deleted at once, so that their pages of memory are used again.
-recycled="-c segment.bytes=33554432 -c retention.bytes=67108864 -c file.delete.delay.ms=0"
-$load create small -p 1 $recycled >/dev/null
-$load create large -p 1 $recycled >/dev/null
-echo "16 kB, pages used again:    $($load produce small -r 150 --seconds "$seconds")"
-echo "900 kB, pages used again:   $($load produce large -r 8000 --seconds "$seconds")"
-echo "fetch, 1 connection:        $($load fetch one --seconds "$seconds")"
-$load create durable -p 1 -c flush.messages=1 >/dev/null
-echo "durable, 16 connections:    $($load produce durable -c 16 --seconds "$seconds")"
-echo "1,000 partitions:           $($load create thousand -p 1000)"
-echo "  one record to each:       $($load touch thousand -p 1000)"
-stop
-load="target/release/load -b 127.0.0.1:$port"
-began=$(now_ms)
-start "$kind"
-until_it_works 0.002 $load touch first -p 1
-echo "kill -9, $(du -sm "$data/logs" | cut -f 1) MiB in 1,020 partitions:" \
-    "exec to first acknowledged record: $(($(now_ms) - began)) ms"
-stop
+# If this fails, only the librdkafka workload is lost.
+cc -O2 -o "$data/librdkafka" "$root/benches/librdkafka.c" -lrdkafka || true
+cat >"$data/kafka-producer-perf-test.sh" <<SCRIPT
+#!/usr/bin/env bash
+exec java -Xmx512m -XX:+UseG1GC -cp $(printf %q "$jars/*") \
+    org.apache.kafka.tools.ProducerPerformance "\$@"
+SCRIPT
+chmod +x "$data/kafka-producer-perf-test.sh"
+
+for broker in milena kafka; do
+    echo "starting $broker" >&2
+    configure "$broker"
+    start "$broker"
+done
+status=0
+"$milena" bench compare "$(address milena)" "$(address kafka)" --names "Milena,Apache Kafka" \
+    --only "${LOADS:-$all}" --rounds "${ROUNDS:-3}" --seconds "${RUN_SECONDS:-2}" \
+    --time-limit "${TIME_LIMIT:-630}" --replicas "$nodes" \
+    --java-producer "$data/kafka-producer-perf-test.sh" --librdkafka "$data/librdkafka" \
+    --progress --markdown "$out/comparison.md" --chart "$out/comparison.svg" \
+    --json >"$out/comparison.json" || status=$?
+cat "$out/comparison.md"
+exit "$status"

@@ -1,66 +1,40 @@
 #!/usr/bin/env bash
-# Measures how soon a broker serves again after kill -9 under load, and the cost of many partitions.
-#   benches/restart.sh milena|kafka DATA_DIRECTORY PARTITIONS GIB
-#   benches/restart.sh many DATA_DIRECTORY PARTITIONS
-# Kafka's jars are expected in target/kafka (see CONTRIBUTING.md); everything stays on loopback.
+# Measures start time and idle memory, and the time to serve again after kill -9 under load.
+#   benches/restart.sh milena|kafka PARTITIONS GIB
+# See brokers.sh for the variables.
 set -euo pipefail
-cd "$(dirname "$0")/.."
-kind=$1
-data=$2
-partitions=$3
-port=${PORT:-29292}
-milena=target/release/milena
-load="target/release/load -b 127.0.0.1:$port"
-export MILENA_BOOTSTRAP=127.0.0.1:$port
-mkdir -p "$data"
-. benches/brokers.sh
+broker=$1 partitions=$2 gib=$3
+# shellcheck source=benches/brokers.sh
+. "$(dirname "$0")/brokers.sh"
 
-of_process() { awk -v key="$1:" '$1 == key {print $2}' "/proc/$pid/status"; }
+timed_start() {
+    local began=${EPOCHREALTIME/[.,]/}
+    start "$broker"
+    echo "$1: $(((${EPOCHREALTIME/[.,]/} - began) / 1000)) ms to the first acknowledged record"
+}
 
-if [ "$kind" = many ]; then
-    ulimit -n 4096
-    start milena
-    until_it_works 0.01 $milena topic create first --if-not-exists --timeout 1
-    until_it_works 0.01 $load touch first -p 1
-    before=$(of_process RssAnon)
-    echo "create: $($load create many -p "$partitions")"
-    echo "one record to each: $($load touch many -p "$partitions")"
-    echo "descriptors: $(find "/proc/$pid/fd" -mindepth 1 | wc -l) of $(ulimit -n)"
-    sleep 15
-    after=$(of_process RssAnon)
-    echo "anonymous memory of an idle partition: $(((after - before) * 1024 / partitions)) bytes"
-    echo "resident: $(($(of_process VmRSS) / 1024)) MiB"
-    stop
-    began=$(now_ms)
-    start milena
-    until_it_works 0.002 $load touch first -p 1
-    echo "kill -9, exec to first acknowledged record: $(($(now_ms) - began)) ms"
-    stop
-    exit
-fi
+print_memory() {
+    sleep 10
+    for pid in "${pids[@]}"; do cat "/proc/$pid/status"; done | awk -v title="$1" '
+        { kib[$1] += $2 }
+        END { print title ":", kib["VmRSS:"], "KiB resident,", kib["RssAnon:"], "KiB anonymous" }'
+}
 
-gib=$4
-start "$kind"
-until_it_works 0.1 $milena topic create first --if-not-exists --timeout 2
-until_it_works 0.1 $load touch first -p 1
-$load create filled -p "$partitions" >/dev/null
-while [ "$(du -sm "$data/logs" | cut -f 1)" -lt $((gib * 1024)) ]; do
-    # Writes to all partitions in turn, as fast as possible.
-    $milena bench produce --topic filled -p "$partitions" --rate 1000000 --size 1000 --seconds 4 \
-        --json >/dev/null
+data_mib() { du -smc "$data/$broker"-*/ | awk 'END { print $1 }'; }
+
+# With a rate, it writes to all partitions in turn.
+produce=("$milena" bench produce --bootstrap "$(address "$broker")" --partitions "$partitions" --json)
+
+configure "$broker"
+timed_start "empty directory"
+print_memory "idle"
+"${produce[@]}" --rate "$partitions" --seconds 1 >/dev/null
+print_memory "idle with $partitions partitions"
+while (($(data_mib) < gib * 1024)); do
+    "${produce[@]}" --rate 1000000 --size 1000 --seconds 4 >/dev/null
 done
-$milena bench produce --topic filled -p "$partitions" --rate 50000 --seconds 60 --timeout 2 --json \
-    >/dev/null 2>&1 &
-loading=$!
+"${produce[@]}" --rate 50000 --seconds 60 &>/dev/null &
+pids+=($!)
 sleep 3
 stop
-kill -9 "$loading" 2>/dev/null || true
-wait "$loading" 2>/dev/null || true
-began=$(now_ms)
-start "$kind"
-until_it_works 0.002 $load touch first -p 1
-first=$(($(now_ms) - began))
-$load touch filled -p "$partitions" >/dev/null
-echo "$kind: kill -9 under load, $(du -sm "$data/logs" | cut -f 1) MiB in $partitions partitions:" \
-    "exec to first acknowledged record $first ms, to one in each partition $(($(now_ms) - began)) ms"
-stop
+timed_start "after kill -9 with $(data_mib) MiB"

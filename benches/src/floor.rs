@@ -5,22 +5,23 @@ use std::fs::File;
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::os::unix::fs::FileExt;
-use std::path::Path;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use milena_protocol::record::Batch;
+use clap::Parser;
+use milena_protocol::ids::Timestamp;
+use milena_protocol::record::{Batch, BatchBuilder, BatchOptions};
 use rustix::fs::{FallocateFlags, fallocate, sendfile};
+use rustix::time::{ClockId, clock_gettime};
 
-use crate::BenchError;
-use crate::connection;
-use crate::process::ProcessUsage;
+type BenchError = Box<dyn std::error::Error>;
 
 /// The records per batch and the name of each load.
 const PRODUCES: [(usize, &str); 4] = [
     (8000, "batches of 900 kB"),
     (590, "batches of 64 kB"),
     (147, "batches of 16 kB"),
-    (1, "one record a request"),
+    (1, "one record per request"),
 ];
 /// The size of a fetch request and of a produce response.
 const SMALL_BYTES: usize = 60;
@@ -31,12 +32,26 @@ const FETCHED_BYTES: usize = 512 << 20;
 /// The preallocated size of the file that is written.
 const FILE_BYTES: u64 = 8 << 30;
 
-/// Runs each load on a file in a directory, and prints a line for each.
-pub fn run(directory: &Path, seconds: f64) -> Result<(), BenchError> {
-    let path = directory.join("milena-bench-floor");
-    let span = Duration::from_secs_f64(seconds);
+/// Measures the kernel's cost alone for a broker's work.
+#[derive(Debug, Parser)]
+struct Arguments {
+    /// A directory on the disk to write to.
+    directory: PathBuf,
+    /// The duration of each workload in seconds.
+    #[arg(long, default_value_t = 3.0)]
+    seconds: f64,
+}
+
+fn main() -> Result<(), BenchError> {
+    let arguments = Arguments::parse();
+    let path = arguments.directory.join("milena-bench-floor");
+    let span = Duration::try_from_secs_f64(arguments.seconds)?;
     for (records, name) in PRODUCES {
-        let batch = connection::batch(records, 100);
+        let mut builder = BatchBuilder::new(BatchOptions::default());
+        for _ in 0..records {
+            builder.append(Timestamp::NONE, None, Some(&[b'x'; 100]), &[]);
+        }
+        let batch = builder.build()?;
         let file =
             File::options().read(true).write(true).create(true).truncate(true).open(&path)?;
         fallocate(&file, FallocateFlags::empty(), 0, FILE_BYTES)?;
@@ -81,29 +96,30 @@ fn measure(
     name: &str,
     bytes: usize,
     span: Duration,
-    (request, answer_bytes): (&[u8], usize),
-    mut answer: impl FnMut(&mut TcpStream) -> Result<(), BenchError>,
+    (request, response_bytes): (&[u8], usize),
+    mut respond: impl FnMut(&mut TcpStream) -> Result<(), BenchError>,
 ) -> Result<(), BenchError> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
     let address = listener.local_addr()?;
     std::thread::scope(|scope| {
         scope.spawn(move || {
             let Ok(mut server) = TcpStream::connect(address) else { return };
-            let mut answer = vec![0; answer_bytes];
+            let mut response = vec![0; response_bytes];
             // Ends when the other side closes.
-            while server.write_all(request).and_then(|()| server.read_exact(&mut answer)).is_ok() {}
+            while server.write_all(request).and_then(|()| server.read_exact(&mut response)).is_ok()
+            {
+            }
         });
         let (mut client, _) = listener.accept()?;
         client.set_nodelay(true)?;
-        let (before, began_at) = (ProcessUsage::of_this_thread(), Instant::now());
+        let (before, began_at) = (thread_cpu_seconds(), Instant::now());
         let mut count = 0_u32;
         while began_at.elapsed() < span {
-            answer(&mut client)?;
+            respond(&mut client)?;
             count += 1;
         }
         let seconds = began_at.elapsed().as_secs_f64();
-        let cpu = ProcessUsage::of_this_thread().zip(before);
-        let cpu = cpu.map_or(f64::NAN, |(after, before)| after.cpu_seconds - before.cpu_seconds);
+        let cpu = thread_cpu_seconds() - before;
         let total = f64::from(count) * bytes as f64;
         println!(
             "{name}: {:.0} MB/s, {:.0}/s, {:.2} CPU-s/GiB, {:.1} µs of CPU each",
@@ -114,4 +130,9 @@ fn measure(
         );
         Ok(())
     })
+}
+
+fn thread_cpu_seconds() -> f64 {
+    let time = clock_gettime(ClockId::ThreadCPUTime);
+    time.tv_sec as f64 + time.tv_nsec as f64 / 1e9
 }

@@ -34,15 +34,14 @@ struct LatencyHistograms {
 impl BenchMeter {
     /// Creates a meter with all counters at zero.
     pub fn new() -> Arc<Self> {
-        let empty = || {
-            Histogram::new_with_bounds(1, MAX_LATENCY_US, SIGNIFICANT_DIGITS)
-                .expect("the bounds are in order and the digits at most five")
-        };
         Arc::new(Self {
             count: AtomicU64::new(0),
             bytes: AtomicU64::new(0),
             failed: AtomicU64::new(0),
-            waits: Mutex::new(LatencyHistograms { all: empty(), recent: empty() }),
+            waits: Mutex::new(LatencyHistograms {
+                all: latency_histogram(),
+                recent: latency_histogram(),
+            }),
         })
     }
 
@@ -91,6 +90,12 @@ impl BenchMeter {
         waits.recent.reset();
         recent
     }
+}
+
+/// Returns an empty histogram of latencies in microseconds.
+pub fn latency_histogram() -> Histogram<u64> {
+    Histogram::new_with_bounds(1, MAX_LATENCY_US, SIGNIFICANT_DIGITS)
+        .expect("the bounds are in order and the digits at most five")
 }
 
 /// Sleeps until `due`, with a precision of tens of microseconds; the runtime's timers are a hundred

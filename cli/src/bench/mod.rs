@@ -10,6 +10,7 @@ mod compare;
 mod consume;
 mod latency;
 mod meter;
+mod prepared;
 mod produce;
 mod report;
 mod target;

@@ -8,15 +8,14 @@ use clap::Args;
 use milena_client::ClientError;
 use milena_client::client::Client;
 use milena_client::producer::{Acks, Delivery, NewRecord, Producer, ProducerOptions};
-use milena_protocol::api::produce::{ProducePartitionData, ProduceRequest, ProduceTopicData};
-use milena_protocol::codec::Records;
-use milena_protocol::ids::{PartitionIndex, Timestamp};
-use milena_protocol::record::{BatchBuilder, BatchOptions, Compression};
+use milena_protocol::ids::PartitionIndex;
+use milena_protocol::record::Compression;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::meter::{BenchMeter, ProgressLine, on_own_thread, wait_until};
+use super::prepared::{BatchShape, PreparedProduce};
 use super::report::BenchReport;
 use super::target::{Target, codec, count, rate};
 use super::usage::ProcessUsage;
@@ -192,49 +191,21 @@ async fn prepared(
     let client = client.apart();
     let topic = client.topic(&arguments.target.topic, true).await?;
     let partition = PartitionIndex((index % topic.partitions.len().max(1)) as i32);
-    let leader = client.leader(&topic.name, partition).await?;
-    let bytes = batch(arguments, records)?;
-    let data = ProducePartitionData { index: partition, records: Some(Records(bytes.clone())) };
-    let request = ProduceRequest {
-        acks: arguments.acks,
-        timeout_ms: 30_000,
-        topic_data: vec![ProduceTopicData {
-            name: (*topic.name).into(),
-            topic_id: topic.id,
-            partition_data: vec![data],
-        }],
-        ..Default::default()
-    };
-    let version = leader.connection.version_of::<ProduceRequest>()?;
+    let shape =
+        BatchShape { records, value_bytes: arguments.size, compression: arguments.compression };
+    let produce =
+        PreparedProduce::new(&client, (&topic.name, partition), shape, arguments.acks).await?;
     let began = Instant::now();
     while began.elapsed() < span {
         let since = Instant::now();
-        if arguments.acks == 0 {
-            leader.connection.submit_unanswered(&request, version)?.wait().await?;
-        } else {
-            let response = leader.connection.submit(&request, version)?.wait().await?;
-            let answer = response.responses.first();
-            let code = answer.and_then(|topic| topic.partition_responses.first());
-            if code.is_none_or(|partition| !partition.error_code.is_none()) {
-                meter.failed(1);
-                continue;
+        match produce.send().await {
+            Ok(()) => {
+                meter.record_latency(since.elapsed());
+                meter.add(1, produce.bytes as u64);
             }
+            Err(error) if error.code().is_some() => meter.failed(1),
+            Err(error) => return Err(error.into()),
         }
-        meter.record_latency(since.elapsed());
-        meter.add(1, bytes.len() as u64);
     }
     Ok(())
-}
-
-fn batch(arguments: &Produce, records: usize) -> Result<Bytes, CliError> {
-    let value = vec![b'x'; arguments.size];
-    // Use the current time, or retention would delete the records during the benchmark.
-    let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-    let now = Timestamp(now.map_or(0, |since| since.as_millis() as i64));
-    let options = BatchOptions { compression: arguments.compression, ..Default::default() };
-    let mut builder = BatchBuilder::new(options);
-    for _ in 0..records.max(1) {
-        builder.append(now, None, Some(&value), &[]);
-    }
-    builder.build().map_err(|error| CliError::Cannot(error.to_string()))
 }

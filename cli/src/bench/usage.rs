@@ -1,6 +1,11 @@
-//! CPU time and memory of another process, from `/proc`.
+//! CPU time and memory of other processes.
 
-/// The resources that a process has used so far.
+use std::time::Duration;
+
+use nix::time::clock_getcpuclockid;
+use nix::unistd::Pid;
+
+/// The resources that one or more processes have used so far.
 #[derive(Clone, Copy, Debug)]
 pub struct ProcessUsage {
     /// User and system time in seconds.
@@ -9,21 +14,32 @@ pub struct ProcessUsage {
     pub rss_bytes: u64,
 }
 
-/// Clock ticks per second, the unit of times in `/proc/PID/stat`. It is 100 on all common Linux
-/// systems.
-const TICKS: f64 = 100.0;
-const PAGE_BYTES: u64 = 4096;
-
 impl ProcessUsage {
     /// Reads the resource usage of a process; `None` if it has exited.
     pub fn read(pid: u32) -> Option<Self> {
-        let text = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-        // The name in parentheses may contain spaces.
-        let fields: Vec<&str> = text.rsplit_once(')')?.1.split_whitespace().collect();
-        let number = |index: usize| fields.get(index)?.parse::<u64>().ok();
+        // The times in `/proc/PID/stat` have a resolution of 10 ms, too coarse for short runs.
+        let clock = clock_getcpuclockid(Pid::from_raw(i32::try_from(pid).ok()?)).ok()?;
+        let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
         Some(Self {
-            cpu_seconds: (number(11)? + number(12)?) as f64 / TICKS,
-            rss_bytes: number(21)? * PAGE_BYTES,
+            cpu_seconds: Duration::from(clock.now().ok()?).as_secs_f64(),
+            rss_bytes: bytes_field(&status, "VmRSS:")?,
         })
     }
+
+    /// Sums the usage of several processes; `None` if there are none or one has exited.
+    pub fn total(pids: &[u32]) -> Option<Self> {
+        pids.iter().map(|pid| Self::read(*pid)).reduce(|total, one| {
+            let (total, one) = (total?, one?);
+            Some(Self {
+                cpu_seconds: total.cpu_seconds + one.cpu_seconds,
+                rss_bytes: total.rss_bytes + one.rss_bytes,
+            })
+        })?
+    }
+}
+
+/// Parses a line such as `VmRSS: 12 kB` of a file in `/proc`.
+pub fn bytes_field(text: &str, name: &str) -> Option<u64> {
+    let value = text.lines().find_map(|line| line.strip_prefix(name))?;
+    Some(value.split_whitespace().next()?.parse::<u64>().ok()? * 1024)
 }

@@ -540,7 +540,8 @@ fn files_of_logs_are_shown() {
 fn two_brokers_are_compared() {
     let (shell, other) = (CliFixture::start(), CliFixture::start());
     let (one, two) = (&shell.broker.address, &other.broker.address);
-    let options = "--only single,steady-100,records-1k,transactions --rounds 1 --seconds 0.2";
+    let options =
+        "--only single,steady-100,records-1k,transactions --rounds 1 --seconds 0.2 --warm-up 0";
     let told = shell.json(&format!("bench compare {one} {two} {options} --json"));
     let loads = told.as_array().unwrap();
     let names: Vec<_> = loads.iter().map(|load| load["load"].as_str().unwrap()).collect();
@@ -553,11 +554,36 @@ fn two_brokers_are_compared() {
         assert!(has_cpu_time, "{broker}");
     }
     assert!(!shell.out("topic list").contains("milena-bench"));
-    let brief = "--only single --rounds 1 --seconds 0.1";
+    let brief = "--only single --rounds 1 --seconds 0.1 --warm-up 0";
     let table = shell.out(&format!("bench compare {one} {two} {brief}"));
     assert!(table.contains("×") && table.contains("BETTER"), "{table}");
     let refused = shell.error(&format!("bench compare {one} {one}"));
     assert!(refused.contains("belong to one cluster"), "{refused}");
+}
+
+#[test]
+fn a_failing_workload_does_not_lose_the_results_of_a_comparison() {
+    let (shell, other) = (CliFixture::start(), CliFixture::start());
+    let (one, two) = (&shell.broker.address, &other.broker.address);
+    let (table, chart) = (shell.file("table.md"), shell.file("chart.svg"));
+    let output = shell.run(&format!(
+        "bench compare {one} {two} --names a|b,<c> --only single,java --java-producer /bin/false \
+         --rounds 2 --warm-up 1 --seconds 0.05 --markdown {table} --chart {chart} --json"
+    ));
+    assert_eq!(output.status.code(), Some(1));
+    let loads: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let (single, java) = (&loads[0]["brokers"][1], &loads[1]["brokers"][1]);
+    assert_eq!(single["warm_up"].as_array().unwrap().len(), 1, "{single}");
+    assert_eq!(single["rounds"].as_array().unwrap().len(), 2, "{single}");
+    assert!(single["summary"]["1/s"]["max"].is_number(), "{single}");
+    assert!(java["error"].as_str().unwrap().contains("/bin/false has ended"), "{java}");
+    let table = std::fs::read_to_string(table).unwrap();
+    assert!(table.starts_with(r"| Workload | Metric | a\|b | \<c\> | Ratio |"), "{table}");
+    assert!(table.contains("| one record per request | 1/s |") && table.contains("java failed"));
+    let chart = std::fs::read_to_string(chart).unwrap();
+    assert!(chart.contains(">&lt;c&gt;<") && chart.contains(">one record per request<"), "{chart}");
+    let error = shell.error(&format!("bench compare {one} {two} --only java"));
+    assert!(error.contains("need --java-producer"), "{error}");
 }
 
 #[test]

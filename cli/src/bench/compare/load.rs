@@ -7,19 +7,48 @@ pub struct Load {
     pub name: &'static str,
     /// A short description for the report.
     pub title: &'static str,
-    /// The kind of traffic to generate.
-    pub kind: LoadKind,
+    pub source: LoadSource,
+    pub partitions: i32,
     /// The number of connections, each with its own thread.
     pub connections: usize,
     /// Whether records are flushed to disk before they are acknowledged.
     pub is_synced: bool,
     /// The unit in which results are reported.
     pub unit: LoadUnit,
+    /// Whether the chart shows throughput instead of CPU time.
+    pub charts_throughput: bool,
 }
 
-/// The kind of traffic that a workload generates.
+impl Load {
+    /// Whether all runs use one topic. Workloads that write much data, or expect an empty topic,
+    /// get a new one for each run.
+    pub fn keeps_topic(&self) -> bool {
+        use TrafficKind::{Batches, Fetch};
+        matches!(self.source, LoadSource::Tool(_) | LoadSource::Own(Fetch | Batches { records: 1 }))
+    }
+}
+
+/// What generates a workload.
 #[derive(Clone, Copy, Debug)]
-pub enum LoadKind {
+pub enum LoadSource {
+    /// This process.
+    Own(TrafficKind),
+    /// Another client's benchmark program.
+    Tool(ToolKind),
+}
+
+/// The benchmark program of another client.
+#[derive(Clone, Copy, Debug)]
+pub enum ToolKind {
+    /// `kafka-producer-perf-test` with JSON records, this codec and otherwise default settings.
+    Java { compression: &'static str },
+    /// `rdkafka_performance` with records of [`RECORD_BYTES`].
+    Librdkafka,
+}
+
+/// The kind of traffic that this process generates.
+#[derive(Clone, Copy, Debug)]
+pub enum TrafficKind {
     /// Sends prebuilt batches, one at a time on each connection.
     Batches {
         /// Records per batch.
@@ -56,66 +85,81 @@ pub enum LoadKind {
 pub enum LoadUnit {
     /// MB per second, CPU seconds per GiB.
     Bytes,
-    /// Requests per second, CPU microseconds per request.
+    /// Requests or records per second, CPU microseconds for each.
     Requests,
 }
 
 /// The size of a record's value in prebuilt batches, in bytes.
 pub const RECORD_BYTES: usize = 100;
 
-const fn produce(name: &'static str, title: &'static str, records: usize) -> Load {
-    let kind = LoadKind::Batches { records };
-    Load { name, title, kind, connections: 1, is_synced: false, unit: LoadUnit::Bytes }
+const fn load(name: &'static str, title: &'static str, source: LoadSource, unit: LoadUnit) -> Load {
+    let (partitions, connections) = (1, 1);
+    let (is_synced, charts_throughput) = (false, false);
+    Load { name, title, source, partitions, connections, is_synced, unit, charts_throughput }
+}
+
+const fn bytes(name: &'static str, title: &'static str, kind: TrafficKind) -> Load {
+    load(name, title, LoadSource::Own(kind), LoadUnit::Bytes)
+}
+
+const fn requests(name: &'static str, title: &'static str, kind: TrafficKind) -> Load {
+    load(name, title, LoadSource::Own(kind), LoadUnit::Requests)
 }
 
 const fn steady(name: &'static str, title: &'static str, rate: f64) -> Load {
-    let kind = LoadKind::Steady { records: 460, rate };
-    Load { name, title, kind, connections: 1, is_synced: false, unit: LoadUnit::Bytes }
+    bytes(name, title, TrafficKind::Steady { records: 460, rate })
 }
 
 const fn single(name: &'static str, title: &'static str, connections: usize) -> Load {
-    let kind = LoadKind::Batches { records: 1 };
-    Load { name, title, kind, connections, is_synced: false, unit: LoadUnit::Requests }
+    Load { connections, ..requests(name, title, TrafficKind::Batches { records: 1 }) }
 }
 
-const fn records(name: &'static str, title: &'static str, size: usize) -> Load {
-    let kind = LoadKind::Records { size };
-    Load { name, title, kind, connections: 1, is_synced: false, unit: LoadUnit::Bytes }
+const fn synced(name: &'static str, title: &'static str, partitions: i32) -> Load {
+    Load { partitions, is_synced: true, charts_throughput: true, ..single(name, title, 16) }
 }
 
-const fn shared(name: &'static str, title: &'static str, kind: LoadKind) -> Load {
-    Load { name, title, kind, connections: 1, is_synced: false, unit: LoadUnit::Requests }
+const fn java(
+    name: &'static str,
+    title: &'static str,
+    partitions: i32,
+    compression: &'static str,
+) -> Load {
+    let source = LoadSource::Tool(ToolKind::Java { compression });
+    Load { partitions, ..load(name, title, source, LoadUnit::Requests) }
 }
+
+/// Runs before all other workloads. A JIT compiler optimizes code after a number of calls, which
+/// workloads with few, large requests would take minutes to reach.
+pub const FIRST_WARM_UP: Load = single("small-requests", "small requests", 16);
 
 /// All workloads, in the order in which they run.
-pub const LOADS: [Load; 15] = [
-    produce("large", "batches of 900 kB", 8000),
-    produce("medium", "batches of 64 kB", 590),
-    produce("small", "batches of 16 kB", 147),
+pub const LOADS: [Load; 20] = [
+    bytes("large", "batches of 900 kB", TrafficKind::Batches { records: 8000 }),
+    bytes("medium", "batches of 64 kB", TrafficKind::Batches { records: 590 }),
+    bytes("small", "batches of 16 kB", TrafficKind::Batches { records: 147 }),
     steady("steady-100", "100 MB/s, end to end", 2000.0),
     steady("steady-200", "200 MB/s, end to end", 4000.0),
-    single("single", "one record a request", 1),
-    single("single-16", "one record a request, 16 connections", 16),
-    Load { is_synced: true, ..single("synced-16", "synced before the answer, 16 connections", 16) },
+    single("single", "one record per request", 1),
+    single("single-16", "one record per request, 16 connections", 16),
+    synced("synced-16", "synced, 16 connections", 1),
+    synced("synced-100", "synced, 16 connections, 100 partitions", 100),
+    bytes("fetch", "fetch from memory", TrafficKind::Fetch),
+    bytes("records-1k", "producer, records of 1 KiB", TrafficKind::Records { size: 1024 }),
+    bytes("records-100", "producer, records of 100 B", TrafficKind::Records { size: 100 }),
+    requests("transactions", "transactions of one record", TrafficKind::Transactions),
+    requests("queue", "share group, records of 1 KiB", TrafficKind::Queue),
+    requests("releases", "share group, released records", TrafficKind::Releases),
+    requests("share-groups", "share group, first record", TrafficKind::ShareGroups),
     Load {
-        name: "fetch",
-        title: "fetch from memory",
-        kind: LoadKind::Fetch,
-        connections: 1,
-        is_synced: false,
-        unit: LoadUnit::Bytes,
+        charts_throughput: true,
+        ..load(
+            "librdkafka",
+            "librdkafka, records of 100 B",
+            LoadSource::Tool(ToolKind::Librdkafka),
+            LoadUnit::Bytes,
+        )
     },
-    records("records-1k", "producer, records of 1 KiB", 1024),
-    records("records-100", "producer, records of 100 B", 100),
-    Load {
-        name: "transactions",
-        title: "transactions of one record",
-        kind: LoadKind::Transactions,
-        connections: 1,
-        is_synced: false,
-        unit: LoadUnit::Requests,
-    },
-    shared("queue", "share group, records of 1 KiB", LoadKind::Queue),
-    shared("releases", "share group, released records", LoadKind::Releases),
-    shared("share-groups", "share group, first record", LoadKind::ShareGroups),
+    java("java", "Java producer, 12 partitions", 12, "none"),
+    java("java-lz4", "Java producer, 12 partitions, lz4", 12, "lz4"),
+    java("java-1000", "Java producer, 1,000 partitions", 1000, "none"),
 ];

@@ -4,9 +4,13 @@ use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// The amount of unwritten data that is too small to affect the next workload, in KiB.
-const FEW_KIB: u64 = 16 << 10;
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
+use crate::bench::usage::{ProcessUsage, bytes_field};
+
+/// The amount of unwritten data that is too small to affect the next run.
+const FEW_BYTES: u64 = 64 << 20;
+/// The share of a core below which brokers count as idle.
+const IDLE_LOAD: f64 = 0.15;
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Returns the process that listens on an address, if it is local and can be inspected.
 pub fn listening_at(address: &str) -> Option<u32> {
@@ -44,22 +48,30 @@ fn owner_of(socket: &str) -> Option<u32> {
     })
 }
 
-/// Waits until this machine has flushed its dirty pages, but at most `limit`, since some programs
-/// write continuously.
-pub fn wait_for_disks(limit: Duration) {
+/// Waits until local brokers have finished their background work, such as deleting a topic or
+/// compiling code, and their data is on disk. Waits at most `limit`, since some programs never
+/// stop writing.
+pub fn wait_until_idle(brokers: &[u32], limit: Duration) {
     let deadline = Instant::now() + limit;
-    while Instant::now() < deadline && unwritten_kib().is_some_and(|kib| kib > FEW_KIB) {
+    let cpu_seconds = || ProcessUsage::total(brokers).map(|usage| usage.cpu_seconds);
+    let mut sync = None;
+    while let Some(before) = cpu_seconds().filter(|_| Instant::now() < deadline) {
         std::thread::sleep(POLL_INTERVAL);
+        let idle_seconds = IDLE_LOAD * POLL_INTERVAL.as_secs_f64();
+        if cpu_seconds().is_some_and(|after| after - before > idle_seconds) {
+            continue;
+        }
+        if unwritten_bytes().is_none_or(|bytes| bytes <= FEW_BYTES) {
+            return;
+        }
+        // The kernel alone would start to write only after half a minute.
+        sync.get_or_insert_with(|| std::thread::Builder::new().spawn(rustix::fs::sync));
     }
 }
 
-fn unwritten_kib() -> Option<u64> {
+fn unwritten_bytes() -> Option<u64> {
     let text = std::fs::read_to_string("/proc/meminfo").ok()?;
-    let of = |name: &str| {
-        let line = text.lines().find(|line| line.starts_with(name))?;
-        line.split_whitespace().nth(1)?.parse::<u64>().ok()
-    };
-    Some(of("Dirty:")? + of("Writeback:")?)
+    Some(bytes_field(&text, "Dirty:")? + bytes_field(&text, "Writeback:")?)
 }
 
 #[cfg(test)]

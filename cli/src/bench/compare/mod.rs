@@ -1,32 +1,33 @@
 //! `milena bench compare`: runs the same workloads against several brokers in turn.
-//!
-//! Each round runs every workload once against each broker. The order is reversed in every other
-//! round, so that drift in the machine's speed favours no broker. A workload starts only after the
-//! data of earlier ones has been flushed to disk.
 
+mod chart;
 mod load;
 mod local_process;
 mod queue;
 mod report;
+mod results;
+mod runner;
 mod stage;
 mod timeline;
+mod tool;
 mod worker;
 
 use std::io::{IsTerminal, Write};
-use std::time::Duration;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
 
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 
-use self::load::{LOADS, Load};
+use self::load::{FIRST_WARM_UP, LOADS, Load, LoadSource};
 use self::report::Comparison;
+use self::runner::{Runner, Schedule};
 use self::stage::Stage;
+use self::tool::ToolPrograms;
+use super::target::seconds;
 use crate::address::bootstrap;
 use crate::connect::Connect;
-use crate::output::{CliError, print_stderr};
-
-/// The longest wait for the disks before a workload, as a multiple of the workload's duration.
-const DISK_WAIT_FACTOR: u32 = 6;
+use crate::output::{CliError, print_failure};
 
 /// The arguments of `milena bench compare`.
 #[derive(Args, Clone, Debug)]
@@ -34,42 +35,134 @@ pub struct Compare {
     /// The brokers to compare, one address per cluster. Ratios are relative to the last one.
     #[arg(required = true, num_args = 1.., value_name = "HOST:PORT", value_parser = bootstrap)]
     brokers: Vec<String>,
-    /// The workloads to run, separated by commas. By default, all of them.
+    /// The names of the brokers in reports, separated by commas. By default, their addresses.
+    #[arg(long, value_delimiter = ',')]
+    names: Vec<String>,
+    /// The workloads to run, separated by commas. By default, all whose program is available.
     #[arg(long, value_name = "LOADS", value_delimiter = ',',
         value_parser = PossibleValuesParser::new(LOADS.iter().map(|load| load.name)))]
     only: Vec<String>,
-    /// How many times each workload runs against each broker. The table shows the medians.
+    /// How many times each workload runs against each broker. The table shows the median and the
+    /// range.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=1000))]
     rounds: u32,
-    /// The duration of each workload, in seconds.
-    #[arg(short, long, default_value_t = 5.0, value_parser = super::target::seconds)]
+    /// The duration of each run, in seconds.
+    #[arg(short, long, default_value_t = 5.0, value_parser = seconds)]
     seconds: f64,
+    /// The maximum warm-up of each broker for each workload, in runs. It ends
+    /// earlier once the cost per operation is steady. 0 disables the warm-up.
+    #[arg(long, value_name = "RUNS", default_value_t = 15,
+        value_parser = clap::value_parser!(u32).range(..=1000))]
+    warm_up: u32,
+    /// Shortens warm-ups and drops rounds to finish in about this many seconds. Each workload
+    /// runs at least once.
+    #[arg(long, value_name = "SECONDS", value_parser = seconds)]
+    time_limit: Option<f64>,
     /// The replication factor.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(i16).range(1..=100))]
     replicas: i16,
     /// Prints the results of every round as JSON, without progress output.
     #[arg(long)]
     json: bool,
+    /// Prints progress even with --json, or if standard error is not a terminal.
+    #[arg(long)]
+    progress: bool,
+    /// Writes the results to this file as a Markdown table, after each workload.
+    #[arg(long, value_name = "FILE")]
+    markdown: Option<PathBuf>,
+    /// Writes the results to this file as an SVG chart, after each workload.
+    #[arg(long, value_name = "FILE")]
+    chart: Option<PathBuf>,
+    #[command(flatten)]
+    programs: ToolPrograms,
     #[command(flatten)]
     connect: Connect,
 }
 
 impl Compare {
-    fn loads(&self) -> Vec<&'static Load> {
-        let is_chosen =
-            |load: &&Load| self.only.is_empty() || self.only.iter().any(|name| name == load.name);
-        LOADS.iter().filter(is_chosen).collect()
+    fn loads(&self) -> Result<Vec<&'static Load>, CliError> {
+        let mut loads = Vec::new();
+        for load in &LOADS {
+            let is_named = self.only.iter().any(|name| name == load.name);
+            let missing = match load.source {
+                LoadSource::Tool(kind) => self.programs.find(kind).err(),
+                LoadSource::Own(_) => None,
+            };
+            match missing {
+                Some(error) if is_named => return Err(error),
+                None if is_named || self.only.is_empty() => loads.push(load),
+                _ => {}
+            }
+        }
+        Ok(loads)
+    }
+
+    fn names(&self) -> Result<&[String], CliError> {
+        match self.names.len() {
+            0 => Ok(&self.brokers),
+            count if count == self.brokers.len() => Ok(&self.names),
+            _ => Err(CliError::Usage("--names needs one name for each broker".to_owned())),
+        }
+    }
+
+    fn write_files(&self, comparison: &Comparison<'_>) -> Result<(), CliError> {
+        let files =
+            [(&self.markdown, comparison.markdown()), (&self.chart, chart::draw(comparison))];
+        for (path, contents) in files {
+            let Some(path) = path else { continue };
+            std::fs::write(path, contents).map_err(|error| {
+                CliError::Cannot(format!("cannot write {}: {error}", path.display()))
+            })?;
+        }
+        Ok(())
     }
 }
 
-/// Runs the comparison and prints its table.
+/// Runs the comparison and prints its results.
 ///
 /// # Errors
-/// When a broker is unreachable or rejects a request.
+/// When a broker is unreachable at the start, or a file cannot be written. A workload that fails
+/// is reported with the results of the others, as [`CliError::PartialFailure`].
 pub fn run(arguments: &Compare, out: &mut impl Write) -> Result<(), CliError> {
+    let (loads, names) = (arguments.loads()?, arguments.names()?);
+    let began_at = Instant::now();
+    let mut runner = connect(arguments, names)?;
+    let mut comparison = Comparison { addresses: &arguments.brokers, names, loads: Vec::new() };
+    // A wrong path should fail now, not after the first workload.
+    arguments.write_files(&comparison)?;
+    let end = arguments.time_limit.map(|limit| began_at + Duration::from_secs_f64(limit));
+    // Each workload gets an equal share of the remaining time.
+    let schedule = |loads_left: usize| {
+        let now = Instant::now();
+        Schedule {
+            span: Duration::from_secs_f64(arguments.seconds),
+            warm_up_runs: arguments.warm_up as usize,
+            rounds: arguments.rounds,
+            deadline: end.map(|end| now + end.saturating_duration_since(now) / loads_left as u32),
+        }
+    };
+    // Longer runs, because a JIT compiler makes little visible progress in its first seconds.
+    let first = schedule(loads.len() + 1);
+    runner.run(&FIRST_WARM_UP, Schedule { span: 2 * first.span, rounds: 0, ..first });
+    for (index, load) in loads.iter().copied().enumerate() {
+        comparison.loads.push(runner.run(load, schedule(loads.len() - index)));
+        // The results are printed below in any case.
+        arguments.write_files(&comparison).unwrap_or_else(print_failure);
+    }
+    if arguments.json {
+        comparison.write_json(out)?;
+    } else {
+        comparison.write(out)?;
+    }
+    comparison.failures().for_each(print_failure);
+    if comparison.failures().next().is_some() {
+        return Err(CliError::PartialFailure);
+    }
+    arguments.write_files(&comparison)
+}
+
+fn connect<'a>(arguments: &'a Compare, names: &'a [String]) -> Result<Runner<'a>, CliError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let has_progress = !arguments.json && std::io::stderr().is_terminal();
-    let loads = arguments.loads();
     let connecting = async {
         let mut stages = Vec::new();
         for address in &arguments.brokers {
@@ -85,32 +178,9 @@ pub fn run(arguments: &Compare, out: &mut impl Write) -> Result<(), CliError> {
             one.address, other.address
         )));
     }
-    let span = Duration::from_secs_f64(arguments.seconds);
-    let mut comparison = Comparison::new(&arguments.brokers, &loads);
-    for round in 0..arguments.rounds {
-        let mut order: Vec<usize> = (0..stages.len()).collect();
-        if round % 2 == 1 {
-            order.reverse();
-        }
-        for (row, load) in loads.iter().enumerate() {
-            for &broker in &order {
-                let Some(stage) = stages.get(broker) else { continue };
-                if has_progress {
-                    let (round, rounds) = (round + 1, arguments.rounds);
-                    let address = &stage.address;
-                    print_stderr(format_args!(
-                        "round {round}/{rounds}: {} on {address}",
-                        load.name
-                    ));
-                }
-                local_process::wait_for_disks(DISK_WAIT_FACTOR * span);
-                let outcome = stage.run(&runtime, load, span)?;
-                comparison.add(row, broker, outcome);
-            }
-        }
-        stages.iter().try_for_each(|stage| stage.clear(&runtime))?;
-    }
-    if arguments.json { comparison.write_json(out) } else { comparison.write(out) }
+    let has_progress = arguments.progress || (!arguments.json && std::io::stderr().is_terminal());
+    let progress_since = has_progress.then(Instant::now);
+    Ok(Runner { runtime, stages, names, programs: &arguments.programs, progress_since })
 }
 
 /// Returns two stages whose addresses belong to the same cluster, if there are any.

@@ -1,166 +1,170 @@
-//! The results of a comparison: a table of medians, and latency over time.
+//! Formats the results of a comparison as text, JSON and Markdown.
 
-use std::io::Write;
+use std::io::{self, Write};
 
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
-use super::load::{Load, LoadUnit};
+use super::results::{BrokerRuns, LoadResults, Measure, P99, Summary};
 use super::stage::Outcome;
 use super::timeline::LEGEND;
-use crate::output::{CliError, write_json};
-use crate::table::Table;
+use crate::output::{format_count, write_json};
+use crate::table::{Table, printable};
 
-/// A metric reported for a workload, and how to compute it.
-struct Measure {
-    name: &'static str,
-    /// Whether higher values are better.
-    is_speed: bool,
-    of: fn(&Outcome) -> Option<f64>,
-}
-
-const BYTES: [Measure; 2] = [
-    Measure { name: "MB/s", is_speed: true, of: |run| Some(run.bytes as f64 / run.seconds / 1e6) },
-    Measure {
-        name: "CPU s/GiB",
-        is_speed: false,
-        of: |run| Some(run.cpu_seconds? * f64::from(1 << 30) / run.bytes.max(1) as f64),
-    },
-];
-const REQUESTS: [Measure; 2] = [
-    Measure { name: "1/s", is_speed: true, of: |run| Some(run.count as f64 / run.seconds) },
-    Measure {
-        name: "CPU µs each",
-        is_speed: false,
-        of: |run| Some(run.cpu_seconds? * 1e6 / run.count.max(1) as f64),
-    },
-];
-const LATENCIES: [Measure; 4] = [
-    Measure { name: "p50 ms", is_speed: false, of: |run| quantile_ms(run, 0.5) },
-    Measure { name: "p99 ms", is_speed: false, of: |run| quantile_ms(run, 0.99) },
-    Measure { name: "p99.9 ms", is_speed: false, of: |run| quantile_ms(run, 0.999) },
-    Measure { name: "max ms", is_speed: false, of: |run| quantile_ms(run, 1.0) },
-];
-
-fn quantile_ms(run: &Outcome, quantile: f64) -> Option<f64> {
-    let is_known = !run.latencies.is_empty();
-    is_known.then(|| run.latencies.value_at_quantile(quantile) as f64 / 1e3)
-}
-
-fn measures(unit: LoadUnit) -> impl Iterator<Item = &'static Measure> {
-    let first = match unit {
-        LoadUnit::Bytes => &BYTES,
-        LoadUnit::Requests => &REQUESTS,
-    };
-    first.iter().chain(&LATENCIES)
-}
-
-/// The outcomes of all rounds.
+/// The results of the workloads that have finished.
 pub struct Comparison<'a> {
-    brokers: &'a [String],
-    loads: &'a [&'static Load],
-    /// Indexed by workload, then by broker.
-    runs: Vec<Vec<Vec<Outcome>>>,
+    pub addresses: &'a [String],
+    /// The brokers' names in reports.
+    pub names: &'a [String],
+    pub loads: Vec<LoadResults>,
 }
 
-impl<'a> Comparison<'a> {
-    pub fn new(brokers: &'a [String], loads: &'a [&'static Load]) -> Self {
-        Self { brokers, loads, runs: vec![vec![Vec::new(); brokers.len()]; loads.len()] }
-    }
-
-    /// Adds the outcome of one round.
-    pub fn add(&mut self, load: usize, broker: usize, outcome: Outcome) {
-        if let Some(runs) = self.runs.get_mut(load).and_then(|runs| runs.get_mut(broker)) {
-            runs.push(outcome);
-        }
-    }
-
-    fn rows(&self) -> impl Iterator<Item = (&'static Load, &[Vec<Outcome>])> {
-        self.loads.iter().copied().zip(self.runs.iter().map(Vec::as_slice))
-    }
-
+impl Comparison<'_> {
     /// Prints the table and the latency charts.
-    pub fn write(&self, out: &mut impl Write) -> Result<(), CliError> {
+    pub fn write(&self, out: &mut impl Write) -> io::Result<()> {
         let mut titles = vec!["LOAD".to_owned(), String::new()];
-        titles.extend(self.brokers.iter().map(|address| format!(">{address}")));
-        if self.brokers.len() > 1 {
-            titles.push(">BETTER".to_owned());
-        }
-        let titles: Vec<&str> = titles.iter().map(String::as_str).collect();
-        let mut table = Table::new(&titles);
-        for (load, brokers) in self.rows() {
-            for (line, measure) in measures(load.unit).enumerate() {
-                let medians: Vec<Option<f64>> =
-                    brokers.iter().map(|runs| median(runs, measure.of)).collect();
-                let title = if line == 0 { load.title } else { "" };
-                let mut row = vec![title.to_owned(), measure.name.to_owned()];
-                row.extend(medians.iter().map(|value| value.map_or_else(String::new, shown)));
-                row.extend(better(&medians, measure.is_speed).map(|times| format!("{times:.1}×")));
-                table.row(row);
+        titles.extend(self.names.iter().map(|name| format!(">{name}")));
+        titles.extend((self.names.len() > 1).then(|| ">BETTER".to_owned()));
+        let mut table = Table::new(&titles.iter().map(String::as_str).collect::<Vec<_>>());
+        let mut pictures = Table::new(&["LOAD", "BROKER", ""]);
+        for results in &self.loads {
+            rows(results, results.measures()).into_iter().for_each(|row| table.row(row));
+            let mut title = results.load.title;
+            for (name, runs) in self.names.iter().zip(&results.brokers) {
+                let traffic = runs.rounds.iter().map(|run| &run.traffic);
+                let worst = traffic.max_by_key(|traffic| traffic.latencies.max());
+                if let Some(worst) = worst.filter(|worst| !worst.latencies.is_empty()) {
+                    let title = std::mem::take(&mut title).to_owned();
+                    pictures.row([title, name.clone(), worst.timeline.picture()]);
+                }
             }
         }
         table.write("", out)?;
         writeln!(out, "\nThe longest latencies over time, in the round with the longest of all")?;
         writeln!(out, "{LEGEND}\n")?;
-        let mut pictures = Table::new(&["LOAD", "BROKER", ""]);
-        for (load, brokers) in self.rows() {
-            for (broker, (address, runs)) in self.brokers.iter().zip(brokers).enumerate() {
-                let Some(worst) = runs.iter().max_by_key(|run| run.latencies.max()) else {
-                    continue;
-                };
-                let title = if broker == 0 { load.title } else { "" };
-                pictures.row([title.to_owned(), address.clone(), worst.timeline.picture()]);
-            }
+        pictures.write("", out)
+    }
+
+    /// Returns throughput, CPU time and p99 latency as a Markdown table.
+    pub fn markdown(&self) -> String {
+        let mut titles = vec!["Workload".to_owned(), "Metric".to_owned()];
+        titles.extend(self.names.iter().map(|name| escape_markdown(name)));
+        titles.extend((self.names.len() > 1).then(|| "Ratio".to_owned()));
+        let columns = titles.len();
+        let mut table = vec![titles, vec!["---".to_owned(); columns]];
+        for results in &self.loads {
+            table.extend(rows(results, results.main_measures().iter().chain([&P99])));
         }
-        pictures.write("", out)?;
-        Ok(())
-    }
-
-    /// Prints every round as JSON.
-    pub fn write_json(&self, out: &mut impl Write) -> Result<(), CliError> {
-        let run = |load: &Load, run: &Outcome| {
-            let values = measures(load.unit).map(|one| (one.name.to_owned(), json!((one.of)(run))));
-            let mut told: serde_json::Map<String, Value> = values.collect();
-            told.insert("longest_us_over_time".to_owned(), json!(run.timeline.longest_us()));
-            Value::Object(told)
-        };
-        let loads = self.rows().map(|(load, brokers)| {
-            let each = self.brokers.iter().zip(brokers).map(|(address, runs)| {
-                json!({ "broker": address,
-                    "rounds": runs.iter().map(|one| run(load, one)).collect::<Vec<_>>() })
-            });
-            json!({ "load": load.name, "title": load.title, "brokers": each.collect::<Vec<_>>() })
+        let lines = table.into_iter().map(|mut row| {
+            row.resize(columns, String::new());
+            format!("| {} |\n", row.join(" | "))
         });
-        Ok(write_json(&loads.collect::<Vec<_>>(), out)?)
+        let failures = self.failures().map(|failure| format!("\n{}\n", escape_markdown(&failure)));
+        lines.chain(failures).collect()
+    }
+
+    /// Prints every run as JSON.
+    pub fn write_json(&self, out: &mut impl Write) -> io::Result<()> {
+        let loads = self.loads.iter().map(|results| {
+            let brokers = self.addresses.iter().zip(&results.brokers).enumerate();
+            let brokers: Vec<Value> = brokers
+                .map(|(index, (address, runs))| broker_json(results, index, address, runs))
+                .collect();
+            let ratios: Map<String, Value> = results
+                .measures()
+                .map(|measure| (measure.name.to_owned(), json!(results.ratio(measure))))
+                .collect();
+            let (name, title) = (results.load.name, results.load.title);
+            json!({ "load": name, "title": title, "brokers": brokers, "ratios": ratios })
+        });
+        write_json(&loads.collect::<Vec<_>>(), out)
+    }
+
+    /// Describes each workload that failed on a broker.
+    pub fn failures(&self) -> impl Iterator<Item = String> {
+        self.loads.iter().flat_map(|results| {
+            self.names.iter().zip(&results.brokers).filter_map(|(name, runs)| {
+                let error = runs.error.as_ref()?.lines().next()?;
+                Some(printable(format!("{} failed on {name}: {error}", results.load.name)))
+            })
+        })
     }
 }
 
-/// Returns how many times better the first broker is than the last one.
-fn better(medians: &[Option<f64>], is_speed: bool) -> Option<f64> {
-    let [first, .., last] = medians else { return None };
-    let (first, last) = ((*first)?, (*last)?);
-    let (more, less) = if is_speed { (first, last) } else { (last, first) };
-    (less > 0.0).then(|| more / less)
+/// Returns a row for each known metric of a workload, and one for its warm-up.
+fn rows(
+    results: &LoadResults,
+    measures: impl Iterator<Item = &'static Measure>,
+) -> Vec<Vec<String>> {
+    let mut title = results.load.title;
+    let mut rows = Vec::new();
+    for measure in measures {
+        let summaries = results.summaries(measure);
+        if summaries.iter().any(Option::is_some) {
+            let mut row = vec![std::mem::take(&mut title).to_owned(), measure.name.to_owned()];
+            row.extend(
+                summaries.into_iter().map(|one| one.map(format_summary).unwrap_or_default()),
+            );
+            row.extend(results.ratio(measure).map(|ratio| format!("{ratio:.1}×")));
+            rows.push(row);
+        }
+    }
+    let mut row = vec![title.to_owned(), "warm-up s".to_owned()];
+    row.extend(results.brokers.iter().map(|runs| {
+        let remark = if runs.is_warm() { "" } else { ", not steady" };
+        format!("{:.0}{remark}", runs.warm_up_seconds())
+    }));
+    rows.push(row);
+    rows
 }
 
-fn median(runs: &[Outcome], of: fn(&Outcome) -> Option<f64>) -> Option<f64> {
-    middle(runs.iter().filter_map(of).collect())
+fn broker_json(results: &LoadResults, index: usize, address: &str, runs: &BrokerRuns) -> Value {
+    let values = |run: &Outcome| -> Map<String, Value> {
+        results.measures().map(|one| (one.name.to_owned(), json!((one.of)(run)))).collect()
+    };
+    let rounds = runs.rounds.iter().map(|run| {
+        let mut round = values(run);
+        round.insert("longest_us_over_time".to_owned(), json!(run.traffic.timeline.longest_us()));
+        round
+    });
+    let summary = results.measures().filter_map(|measure| {
+        let Summary { median, min, max } = (*results.summaries(measure).get(index)?)?;
+        Some((measure.name.to_owned(), json!({ "median": median, "min": min, "max": max })))
+    });
+    json!({
+        "broker": address,
+        "rounds": rounds.collect::<Vec<_>>(),
+        "summary": summary.collect::<Map<_, _>>(),
+        "warm_up": runs.warm_up.iter().map(values).collect::<Vec<_>>(),
+        "is_warm": runs.is_warm(),
+        "error": runs.error,
+    })
 }
 
-/// Returns the median: the middle value, or the mean of the two middle values.
-fn middle(mut values: Vec<f64>) -> Option<f64> {
-    values.sort_by(f64::total_cmp);
-    let upper = *values.get(values.len() / 2)?;
-    let lower = *values.get((values.len() - 1) / 2)?;
-    Some(f64::midpoint(lower, upper))
+fn format_summary(Summary { median, min, max }: Summary) -> String {
+    match min < max {
+        true => format!("{} ({}–{})", format_value(median), format_value(min), format_value(max)),
+        false => format_value(median),
+    }
 }
 
 /// Formats a value with about three significant digits, which is enough for a comparison.
-fn shown(value: f64) -> String {
+pub fn format_value(value: f64) -> String {
     match value {
-        value if value >= 100.0 => crate::output::format_count(value.round() as i64),
+        value if value >= 100.0 => format_count(value.round() as i64),
         value if value >= 10.0 => format!("{value:.1}"),
         value => format!("{value:.2}"),
     }
+}
+
+fn escape_markdown(text: &str) -> String {
+    let mut escaped = String::new();
+    for character in printable(text.to_owned()).chars() {
+        if "\\`*_[]<>|&~".contains(character) {
+            escaped.push('\\');
+        }
+        escaped.push(character);
+    }
+    escaped
 }
 
 #[cfg(test)]
@@ -168,14 +172,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_ratio_says_how_many_times_better_the_first_is() {
-        assert_eq!(better(&[Some(600.0), Some(300.0)], true), Some(2.0));
-        assert_eq!(better(&[Some(5.0), Some(50.0)], false), Some(10.0));
-        assert_eq!(better(&[Some(5.0), None], false), None);
-        assert_eq!(better(&[Some(5.0)], false), None);
-        assert_eq!([1234.6, 12.34, 1.234].map(shown), ["1,235", "12.3", "1.23"]);
-        assert_eq!(middle(vec![9.0, 1.0, 2.0]), Some(2.0));
-        assert_eq!(middle(vec![9.0, 1.0, 2.0, 4.0]), Some(3.0));
-        assert_eq!(middle(Vec::new()), None);
+    fn a_cell_has_the_median_and_the_range() {
+        let summary = Summary { median: 12.34, min: 1.234, max: 1234.6 };
+        assert_eq!(format_summary(summary), "12.3 (1.23–1,235)");
     }
 }

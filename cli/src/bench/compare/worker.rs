@@ -5,27 +5,25 @@ use std::collections::VecDeque;
 use std::sync::{Barrier, OnceLock};
 use std::time::Duration;
 
-use bytes::Bytes;
 use hdrhistogram::Histogram;
 use milena_client::ClientError;
 use milena_client::client::{Client, Leader};
 use milena_client::connection::Answer;
 use milena_client::producer::{NewRecord, Producer, ProducerOptions};
 use milena_protocol::api::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
-use milena_protocol::api::produce::{
-    ProducePartitionData, ProduceRequest, ProduceResponse, ProduceTopicData,
-};
+use milena_protocol::api::produce::ProduceRequest;
 use milena_protocol::codec::Records;
-use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{Offset, PartitionIndex, Timestamp};
+use milena_protocol::ids::{Offset, PartitionIndex};
+use milena_protocol::record::Compression;
 use milena_protocol::record::run::Batches;
-use milena_protocol::record::{BatchBuilder, BatchOptions};
 use tokio::time::Instant;
 
-use super::load::{LoadKind, RECORD_BYTES};
+use super::load::{RECORD_BYTES, TrafficKind};
 use super::queue::{PreparedQueue, QUEUED_RECORD_BYTES};
 use super::timeline::Timeline;
-use crate::bench::meter::wait_until;
+use crate::bench::meter::{latency_histogram, wait_until};
+use crate::bench::prepared::{BatchShape, PreparedProduce, check_partition, check_produced};
+use crate::output::CliError;
 
 const PARTITION: PartitionIndex = PartitionIndex(0);
 /// The amount of data that the fetch workload writes and then reads repeatedly, in bytes.
@@ -38,8 +36,12 @@ const FETCH_BYTES: i32 = 1 << 20;
 /// The maximum number of in-flight requests in a fixed-rate workload. Beyond this the broker is not
 /// keeping up, and the delay counts as latency.
 const MAX_PENDING: usize = 5;
-/// The highest latency that the histogram distinguishes, in microseconds.
-const MAX_LATENCY_US: u64 = 120_000_000;
+/// The timeout for preparing a workload, and for finishing it after its duration.
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+/// The distance between the partitions at which two connections start.
+const FIRST_PARTITION_STRIDE: usize = 7;
+/// The transactional id, which every run reuses.
+const TRANSACTIONAL_ID: &str = "milena-bench-transactions";
 /// The maximum number of unacknowledged records per producer.
 const MAX_UNACKNOWLEDGED: usize = 100_000;
 /// How long to wait for a new partition to become ready, and the retry interval.
@@ -74,7 +76,8 @@ pub struct LoadWorker {
     /// A client that no other connection uses.
     pub client: Client,
     pub topic: String,
-    pub kind: LoadKind,
+    pub partitions: i32,
+    pub kind: TrafficKind,
     /// The index of the connection. In a fixed-rate workload, the last one is the consumer.
     pub index: usize,
     pub span: Duration,
@@ -91,9 +94,7 @@ pub struct WorkerResult {
 
 impl WorkerResult {
     pub fn new(span: Duration) -> Self {
-        let latencies = Histogram::new_with_bounds(1, MAX_LATENCY_US, 3)
-            .expect("the bounds are in order and the digits at most five");
-        Self { count: 0, bytes: 0, latencies, timeline: Timeline::new(span) }
+        Self { count: 0, bytes: 0, latencies: latency_histogram(), timeline: Timeline::new(span) }
     }
 
     /// Merges in another connection's measurements.
@@ -106,7 +107,7 @@ impl WorkerResult {
     }
 
     fn note(&mut self, began_at: Instant, since: Instant) {
-        let us = u64::try_from(since.elapsed().as_micros()).unwrap_or(MAX_LATENCY_US);
+        let us = u64::try_from(since.elapsed().as_micros()).unwrap_or(u64::MAX);
         self.latencies.saturating_record(us);
         self.timeline.note(since.saturating_duration_since(began_at), us);
     }
@@ -117,26 +118,39 @@ impl WorkerResult {
 /// # Errors
 /// When the broker does not respond or rejects a request. The other connections are not left
 /// waiting.
-pub fn run(worker: LoadWorker, start: &StartingLine) -> Result<WorkerResult, ClientError> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let prepared = match &runtime {
-        Ok(runtime) => runtime.block_on(PreparedLoad::new(&worker)),
-        Err(_) => Err(ClientError::Closed),
+pub fn run(worker: &LoadWorker, start: &StartingLine) -> Result<WorkerResult, CliError> {
+    let prepare = || {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let load = runtime.block_on(within(STALL_TIMEOUT, PreparedLoad::new(worker)))?;
+        Ok::<_, CliError>((runtime, load))
     };
-    let began_at = start.wait();
+    let prepared = prepare();
     let mut result = WorkerResult::new(worker.span);
-    let load = prepared?;
-    if let Ok(runtime) = runtime {
-        runtime.block_on(load.run(&worker, began_at, &mut result))?;
-    }
+    let began_at = start.wait();
+    let (runtime, load) = prepared?;
+    runtime
+        .block_on(within(worker.span + STALL_TIMEOUT, load.run(worker, began_at, &mut result)))?;
     Ok(result)
+}
+
+async fn within<T>(
+    timeout: Duration,
+    work: impl Future<Output = Result<T, ClientError>>,
+) -> Result<T, CliError> {
+    let stalled = |_| CliError::Cannot(format!("the workload stalled for {} s", timeout.as_secs()));
+    Ok(tokio::time::timeout(timeout, work).await.map_err(stalled)??)
 }
 
 /// A workload whose connections are open.
 enum PreparedLoad {
-    Produce(PreparedProduce),
+    /// One request for each partition.
+    Produce(Vec<PreparedProduce>),
     SteadyProduce(PreparedProduce, f64),
-    SteadyConsume { fetch: PreparedFetch, records: usize, rate: f64 },
+    SteadyConsume {
+        fetch: PreparedFetch,
+        records: usize,
+        rate: f64,
+    },
     Fetch(PreparedFetch),
     Records(Producer, usize),
     Transactions(Producer),
@@ -149,46 +163,59 @@ impl PreparedLoad {
     async fn new(worker: &LoadWorker) -> Result<Self, ClientError> {
         let LoadWorker { client, topic, .. } = worker;
         Ok(match worker.kind {
-            LoadKind::Batches { records } => {
-                let produce = PreparedProduce::new(client, topic, records).await?;
-                // Warm up: the first request on a connection is slower than later ones.
-                until_ready(async || produce.send().await).await?;
-                Self::Produce(produce)
+            TrafficKind::Batches { records } => {
+                let mut requests = Vec::new();
+                for partition in (0..worker.partitions).map(PartitionIndex) {
+                    requests.push(prepare_produce(worker, partition, records).await?);
+                }
+                let first = worker.index * FIRST_PARTITION_STRIDE % requests.len();
+                requests.rotate_left(first);
+                for produce in &requests {
+                    until_ready(async || produce.send().await).await?;
+                }
+                Self::Produce(requests)
             }
-            LoadKind::Steady { records, rate } if worker.index == 0 => {
-                Self::SteadyProduce(PreparedProduce::new(client, topic, records).await?, rate)
+            TrafficKind::Steady { records, rate } if worker.index == 0 => {
+                Self::SteadyProduce(prepare_produce(worker, PARTITION, records).await?, rate)
             }
-            LoadKind::Steady { records, rate } => {
+            TrafficKind::Steady { records, rate } => {
                 let fetch = PreparedFetch::new(client, topic).await?;
                 until_ready(async || fetch.from(Offset(0), 0).await).await?;
                 Self::SteadyConsume { fetch, records, rate }
             }
-            LoadKind::Fetch => {
-                let produce = PreparedProduce::new(client, topic, FETCHED_RECORDS).await?;
-                until_ready(async || produce.send().await).await?;
-                for _ in 0..FETCHED_BYTES / produce.bytes {
-                    produce.send().await?;
-                }
+            TrafficKind::Fetch => {
                 let fetch = PreparedFetch::new(client, topic).await?;
+                // An earlier run may have filled the topic.
+                if until_ready(async || fetch.from(Offset(0), 0).await).await?.0 == 0 {
+                    let produce = prepare_produce(worker, PARTITION, FETCHED_RECORDS).await?;
+                    for _ in 0..FETCHED_BYTES / produce.bytes {
+                        produce.send().await?;
+                    }
+                }
                 Self::Fetch(fetch)
             }
-            LoadKind::Records { size } => {
+            TrafficKind::Records { size } => {
                 let producer = Producer::new(client.clone(), ProducerOptions::default());
                 producer.send(record(topic, size)).await?.wait().await?;
                 Self::Records(producer, size)
             }
-            LoadKind::Transactions => {
+            TrafficKind::Transactions => {
                 let producer = Producer::new(
                     client.clone(),
-                    ProducerOptions { transactional_id: Some(topic.clone()), ..Default::default() },
+                    ProducerOptions {
+                        transactional_id: Some(TRANSACTIONAL_ID.to_owned()),
+                        ..Default::default()
+                    },
                 );
                 producer.init_transactions().await?;
                 transaction(&producer, topic).await?;
                 Self::Transactions(producer)
             }
-            LoadKind::Queue => Self::Queue(PreparedQueue::filled(client, topic).await?),
-            LoadKind::Releases => Self::Releases(PreparedQueue::shared(client, topic).await?),
-            LoadKind::ShareGroups => Self::ShareGroups(PreparedQueue::new(client, topic, 1).await?),
+            TrafficKind::Queue => Self::Queue(PreparedQueue::filled(client, topic).await?),
+            TrafficKind::Releases => Self::Releases(PreparedQueue::shared(client, topic).await?),
+            TrafficKind::ShareGroups => {
+                Self::ShareGroups(PreparedQueue::new(client, topic, 1).await?)
+            }
         })
     }
 
@@ -200,8 +227,8 @@ impl PreparedLoad {
     ) -> Result<(), ClientError> {
         let end = began_at + worker.span;
         match self {
-            Self::Produce(produce) => {
-                while Instant::now() < end {
+            Self::Produce(requests) => {
+                for produce in requests.iter().cycle().take_while(|_| Instant::now() < end) {
                     let since = Instant::now();
                     produce.send().await?;
                     result.note(began_at, since);
@@ -210,7 +237,7 @@ impl PreparedLoad {
                 }
             }
             Self::SteadyProduce(produce, rate) => {
-                produce.send_steadily(began_at, end, rate).await?;
+                send_steadily(&produce, began_at, end, rate).await?;
             }
             Self::SteadyConsume { fetch, records, rate } => {
                 let batches = (worker.span.as_secs_f64() * rate) as u64;
@@ -279,85 +306,44 @@ async fn until_ready<T>(
     }
 }
 
-/// A produce request that is sent repeatedly.
-struct PreparedProduce {
-    leader: Leader,
-    request: ProduceRequest,
-    version: i16,
-    /// The size of the batch, in bytes.
-    bytes: usize,
+async fn prepare_produce(
+    worker: &LoadWorker,
+    partition: PartitionIndex,
+    records: usize,
+) -> Result<PreparedProduce, ClientError> {
+    let shape = BatchShape { records, value_bytes: RECORD_BYTES, compression: Compression::None };
+    PreparedProduce::new(&worker.client, (&worker.topic, partition), shape, -1).await
 }
 
-impl PreparedProduce {
-    async fn new(client: &Client, topic: &str, records: usize) -> Result<Self, ClientError> {
-        let leader = client.leader(topic, PARTITION).await?;
-        let version = leader.connection.version_of::<ProduceRequest>()?;
-        let id = client.topic(topic, false).await?.id;
-        let batch = batch(records);
-        let bytes = batch.len();
-        let data = ProducePartitionData { index: PARTITION, records: Some(Records(batch)) };
-        let request = ProduceRequest {
-            acks: -1,
-            timeout_ms: 30_000,
-            topic_data: vec![ProduceTopicData {
-                name: topic.into(),
-                topic_id: id,
-                partition_data: vec![data],
-            }],
-            ..Default::default()
-        };
-        Ok(Self { leader, request, version, bytes })
-    }
-
-    fn submit(&self) -> Result<Answer<ProduceRequest>, ClientError> {
-        self.leader.connection.submit(&self.request, self.version)
-    }
-
-    async fn send(&self) -> Result<(), ClientError> {
-        check_produced(&self.submit()?.wait().await?)
-    }
-
-    /// Sends batches on schedule. If the broker does not keep up, overdue batches are sent back to
-    /// back.
-    async fn send_steadily(
-        &self,
-        began_at: Instant,
-        end: Instant,
-        rate: f64,
-    ) -> Result<(), ClientError> {
-        let mut pending: VecDeque<Answer<ProduceRequest>> = VecDeque::new();
-        for index in 0_u64.. {
-            let due = began_at + Duration::from_secs_f64(index as f64 / rate);
-            if due >= end || Instant::now() >= end + DRAIN_TIMEOUT {
-                break;
-            }
-            // Let the request be written before this thread sleeps.
-            tokio::task::yield_now().await;
-            wait_until(due);
-            pending.push_back(self.submit()?);
-            tokio::task::yield_now().await;
-            while pending.len() >= MAX_PENDING
-                && let Some(oldest) = pending.pop_front()
-            {
-                check_produced(&oldest.wait().await?)?;
-            }
+/// Sends batches on schedule. If the broker does not keep up, overdue batches are sent back to
+/// back.
+async fn send_steadily(
+    produce: &PreparedProduce,
+    began_at: Instant,
+    end: Instant,
+    rate: f64,
+) -> Result<(), ClientError> {
+    let mut pending: VecDeque<Answer<ProduceRequest>> = VecDeque::new();
+    for index in 0_u64.. {
+        let due = began_at + Duration::from_secs_f64(index as f64 / rate);
+        if due >= end || Instant::now() >= end + DRAIN_TIMEOUT {
+            break;
         }
-        for answer in pending {
-            check_produced(&answer.wait().await?)?;
+        // Let the request be written before this thread sleeps.
+        tokio::task::yield_now().await;
+        wait_until(due);
+        pending.push_back(produce.submit()?);
+        tokio::task::yield_now().await;
+        while pending.len() >= MAX_PENDING
+            && let Some(oldest) = pending.pop_front()
+        {
+            check_produced(&oldest.wait().await?)?;
         }
-        Ok(())
     }
-}
-
-fn check_produced(response: &ProduceResponse) -> Result<(), ClientError> {
-    let topic = response.responses.first();
-    let partition = topic.and_then(|topic| topic.partition_responses.first());
-    check(partition.map(|partition| partition.error_code), "a produce")
-}
-
-fn check(code: Option<ErrorCode>, what: &str) -> Result<(), ClientError> {
-    let code = code.unwrap_or(ErrorCode::UNKNOWN_SERVER_ERROR);
-    milena_client::Refused::check(code, None).map_err(|refused| refused.of(what.to_owned()))
+    for response in pending {
+        check_produced(&response.wait().await?)?;
+    }
+    Ok(())
 }
 
 /// A connection that reads one partition.
@@ -395,7 +381,7 @@ impl PreparedFetch {
             self.leader.connection.submit(&request, self.version)?.wait().await?;
         let topic = response.responses.into_iter().next();
         let partition = topic.and_then(|topic| topic.partitions.into_iter().next());
-        check(partition.as_ref().map(|partition| partition.error_code), "a fetch")?;
+        check_partition(partition.as_ref().map(|partition| partition.error_code), "a fetch")?;
         let records = partition.and_then(|partition| partition.records);
         let Some(Records(records)) = records else { return Ok((0, offset)) };
         let last = Batches::new(&records).last();
@@ -463,16 +449,4 @@ async fn transaction(producer: &Producer, topic: &str) -> Result<(), ClientError
 
 fn record(topic: &str, size: usize) -> NewRecord {
     NewRecord::new(topic).partition(PARTITION).value(vec![b'x'; size])
-}
-
-fn batch(records: usize) -> Bytes {
-    let value = [b'x'; RECORD_BYTES];
-    // Use the current time, or retention would delete the records during the benchmark.
-    let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-    let now = Timestamp(now.map_or(0, |since| since.as_millis() as i64));
-    let mut builder = BatchBuilder::new(BatchOptions::default());
-    for _ in 0..records {
-        builder.append(now, None, Some(&value), &[]);
-    }
-    builder.build().expect("nothing is compressed")
 }
