@@ -20,9 +20,9 @@ use milena_protocol::api::describe_user_scram_credentials::DescribeUserScramCred
 use milena_protocol::error_code::ErrorCode;
 use serde::Deserialize;
 
-use super::command;
 use super::fields::ConsoleQuery;
 use super::frame::{PageFrame, PageResult, cell, choice, number, text_field};
+use super::ui::command;
 use crate::context::request_context::HttpRequestContext;
 use milena_broker::security::{self, AclResource};
 

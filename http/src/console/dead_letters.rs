@@ -17,11 +17,11 @@ use serde::Deserialize;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use super::command;
 use super::fields::{ConsoleQuery, NameInPath};
 use super::form::ConsoleForm;
 use super::frame::{PageFrame, PageResult, cell, number, path_of, text_field};
 use super::reassignments::failed;
+use super::ui::command;
 use crate::context::error::Failure;
 use crate::context::request_context::HttpRequestContext;
 use crate::context::request_limits;

@@ -6,7 +6,7 @@ use milena_broker::text::timestamp;
 use milena_protocol::ids::Timestamp;
 use serde::de::DeserializeOwned;
 
-use super::frame::{PageFailure, is_folder};
+use super::ui::{PageFailure, is_folder};
 use crate::context::error::Failure;
 
 /// The query string of a page. Parse errors are rendered as an error page.
@@ -22,7 +22,7 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequestParts<S> for ConsoleQuery<T
     }
 }
 
-/// The name at the end of a path built by [`path_of`](super::frame::path_of).
+/// The name at the end of a path built by [`path_of`](super::ui::path_of).
 pub struct NameInPath(pub String);
 
 impl<S: Send + Sync> FromRequestParts<S> for NameInPath {
@@ -81,7 +81,7 @@ pub fn read_count(text: &str, most: i32) -> Result<Option<i32>, Failure> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::frame::path_of;
+    use super::super::ui::path_of;
     use super::*;
 
     /// Even names such as `..` need a page.

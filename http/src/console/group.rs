@@ -12,10 +12,10 @@ use serde::Deserialize;
 use serde_json::json;
 use tokio::time::timeout;
 
-use super::command;
 use super::fields::{NameInPath, read_offset, read_time};
 use super::form::ConsoleForm;
 use super::frame::{PageFrame, PageResult, cell, chart, choice, number, path_of, text_field};
+use super::ui::command;
 use crate::context::body;
 use crate::context::error::Failure;
 use crate::context::request_context::HttpRequestContext;

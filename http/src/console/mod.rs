@@ -4,7 +4,6 @@
 mod access;
 mod assets;
 mod clients;
-mod command;
 mod dead_letters;
 mod fields;
 mod form;
@@ -19,7 +18,9 @@ mod reassignments;
 mod record_browser;
 mod topic;
 mod topic_list;
+mod topics;
 mod transactions;
+mod ui;
 
 use std::sync::Arc;
 
@@ -29,7 +30,7 @@ use axum::response::Redirect;
 use axum::routing::{get, post};
 use milena_broker::broker::Broker;
 
-use self::form::MAX_FORM_BYTES;
+use self::ui::MAX_FORM_BYTES;
 use crate::context::erased_handler::erased;
 
 /// Returns the routes under `/console`. `/` redirects there.

@@ -16,12 +16,12 @@ use milena_protocol::api::ApiKey;
 use milena_protocol::ids::NodeId;
 use serde::Deserialize;
 
-use super::command;
 use super::fields::ConsoleQuery;
 use super::form::ConsoleForm;
 use super::frame::{PageFrame, PageResult, number, path_of, text_field};
 use super::nodes::{ALTER, DESCRIBE, disks, leadership, loads, node_path, silent, state};
 use super::reassignments::{migration_box, read_limit};
+use super::ui::command;
 use crate::context::error::Failure;
 use crate::context::request_context::HttpRequestContext;
 use crate::context::response_cache::PATIENCE;

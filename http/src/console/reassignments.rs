@@ -16,11 +16,11 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, PartitionIndex};
 use serde::Deserialize;
 
-use super::command;
 use super::fields::{ConsoleQuery, read_count};
 use super::form::ConsoleForm;
 use super::frame::{PageFrame, PageResult, last_page, number, pages, path_of, size, text_field};
 use super::nodes::{ALTER, ALTER_CONFIGS, DESCRIBE};
+use super::ui::command;
 use crate::context::error::Failure;
 use crate::context::request_context::HttpRequestContext;
 use crate::monitoring::history::History;

@@ -12,11 +12,11 @@ use milena_protocol::ids::{Offset, PartitionIndex};
 use serde::Deserialize;
 use serde_json::json;
 
-use super::command::{self, quoted};
 use super::fields::{ConsoleQuery, NameInPath, read_offset, read_time};
 use super::form::ConsoleForm;
 use super::frame::{PageFrame, PageResult, cell, choice, field, number, path_of, text_field};
 use super::newest;
+use super::ui::command::{self, quoted};
 use crate::context::body;
 use crate::context::error::Failure;
 use crate::context::request_context::HttpRequestContext;

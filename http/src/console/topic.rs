@@ -9,13 +9,13 @@ use milena_protocol::api::metadata::{MetadataPartition, MetadataTopic};
 use milena_protocol::ids::NodeId;
 use serde::Deserialize;
 
-use super::command::{self, quoted};
 use super::fields::{ConsoleQuery, NameInPath, read_count};
 use super::form::ConsoleForm;
 use super::frame::{
     PageFrame, PageResult, cell, chart, last_page, number, pages, path_of, size, text_field,
 };
 use super::topic_list::lacks_replicas;
+use super::ui::command::{self, quoted};
 use crate::context::error::Failure;
 use crate::context::request_context::HttpRequestContext;
 use crate::context::resource::encode_path_segment;

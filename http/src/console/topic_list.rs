@@ -14,12 +14,12 @@ use milena_protocol::ids::Uuid;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::command;
 use super::fields::{ConsoleQuery, read_count};
 use super::form::ConsoleForm;
 use super::frame::{
     PageFrame, PageResult, choice, last_page, number, pages, path_of, size, text_field,
 };
+use super::ui::command;
 use crate::context::body;
 use crate::context::request_context::HttpRequestContext;
 use crate::monitoring::topic_throughput::ClusterRates;

@@ -20,10 +20,10 @@ use milena_protocol::ids::{NodeId, Timestamp};
 
 use serde::Deserialize;
 
-use super::command;
 use super::form::ConsoleForm;
 use super::frame::{PageFrame, PageResult, cell, number};
 use super::group::age;
+use super::ui::command;
 use crate::context::forwarding::VersionedRequest;
 use crate::context::known_nodes::CoordinatedTransactions;
 use crate::context::request_context::HttpRequestContext;

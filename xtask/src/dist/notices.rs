@@ -82,7 +82,12 @@ pub fn of(root: &Path, target: &str) -> TaskResult<String> {
         let version = package.version.rsplit('+').next().unwrap_or_default();
         texts.entry(text).or_default().push(format!("OpenSSL {version} (Apache-2.0)"));
     }
-    let mut notices = "Milena contains these crates, under their licences:\n".to_owned();
+    // The console's chart library is vendored.
+    let path = root.join("http/src/console/assets/vendor/uplot.LICENSE");
+    let text = fs::read_to_string(&path)
+        .map_err(TaskError::context(format!("cannot read {}", path.display())))?;
+    texts.entry(text).or_default().push("uPlot 1.6.32 (MIT)".to_owned());
+    let mut notices = "Milena contains these libraries, under their licences:\n".to_owned();
     for (text, titles) in &texts {
         let _ = write!(notices, "\n{}\n{}\n\n{text}\n", "=".repeat(80), titles.join("\n"));
     }

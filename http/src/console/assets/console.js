@@ -1,118 +1,272 @@
-// Pages work without this script. It keeps live pages current and shows new records.
+// Enhances the server-rendered pages: live refresh, filtering as you type, dialogs, and forms that
+// show errors in place. After it changes the page, it dispatches `console:updated` on the document.
 "use strict";
 
-const REFRESH_MS = 5000;
-const MAX_ROWS = 500;
-const MAX_HEADERS = 1000;
+(() => {
+  const REFRESH_MS = 5000;
+  const RESPONSE_TIMEOUT_MS = 4000;
+  const TYPING_PAUSE_MS = 200;
+  const TOAST_MS = 4000;
 
-// Buttons that only this script can serve are hidden without it.
-document.documentElement.classList.add("scripted");
+  const main = document.querySelector("main");
+  const parse = (html) => new DOMParser().parseFromString(html, "text/html");
+  const notifyUpdated = () => document.dispatchEvent(new Event("console:updated"));
 
-const copy = async (code) => {
-  try {
-    await navigator.clipboard.writeText(code.textContent);
-  } catch {
-    // Browsers have no clipboard for pages that came without encryption.
-    getSelection().selectAllChildren(code);
-    document.execCommand("copy");
-  }
-};
+  let toastTimer;
+  const toast = (message) => {
+    const box = document.getElementById("toast");
+    box.textContent = message;
+    clearTimeout(toastTimer);
+    toastTimer = setTimeout(() => box.replaceChildren(), TOAST_MS);
+  };
 
-document.addEventListener("click", async ({ target }) => {
-  const command = target.closest("button.copy")?.closest(".command");
-  if (!command) return;
-  await copy(command.querySelector("code"));
-  const status = command.querySelector("[role=status]");
-  status.textContent = "Copied";
-  setTimeout(() => { status.textContent = ""; }, 3000);
-});
+  // Commands
 
-const quoted = (word) => (/^[\w.,:=@/-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`);
+  const INVISIBLE = /(?![\n\t])[\p{Cc}\u061c\u200b\u200e\u200f\u2028-\u202e\u2060\u2066-\u2069\ufeff]/gu;
 
-// Shows the command of a form with what its fields hold.
-const fillTemplate = (form) => {
-  const command = form?.querySelector("[data-template]");
-  if (!command) return;
-  const fields = new FormData(form);
-  const parts = command.dataset.template.split("\n").map((part, place) => {
-    const names = [...part.matchAll(/\{(\w+)\}/g)].map(([, name]) => name);
-    // What is no option has to be there.
-    const isNeeded = place === 0 || !part.startsWith("--");
-    if (!isNeeded && names.some((name) => !fields.get(name))) return "";
-    return part.replace(/\{(\w+)\}/g, (_, name) => quoted(fields.get(name) || name.toUpperCase()));
-  });
-  command.querySelector("code").textContent = parts.filter(Boolean).join(" ");
-};
+  const quote = (word) => {
+    if (/^[\w.,:=@/-]+$/.test(word)) return word;
+    const octal = (byte) => `\\${byte.toString(8).padStart(3, "0")}`;
+    const spell = (text) => `'"$(printf '${[...new TextEncoder().encode(text)].map(octal).join("")}')"'`;
+    return `'${word.replaceAll("'", "'\\''").replace(INVISIBLE, spell)}'`;
+  };
 
-document.addEventListener("input", ({ target }) => fillTemplate(target.form));
-document.querySelectorAll("form").forEach(fillTemplate);
+  const fillCommand = (form) => {
+    const command = form?.querySelector("[data-template]");
+    if (!command) return;
+    const fields = new FormData(form);
+    const placeholder = /\{([\w.]+)\}/g;
+    const parts = command.dataset.template.split("\n").map((part, index) => {
+      const isOption = index > 0 && part.startsWith("--");
+      const names = [...part.matchAll(placeholder)].map(([, name]) => name);
+      if (isOption && names.some((name) => !fields.get(name))) return "";
+      return part.replace(placeholder, (text, name) =>
+        fields.has(name) ? quote(fields.get(name) || name.toUpperCase()) : text);
+    });
+    command.querySelector("code").textContent = parts.filter(Boolean).join(" ");
+  };
 
-const live = document.querySelector("main[data-live]");
-if (live) {
-  const refresh = async () => {
-    const isTyped = [...live.querySelectorAll("input")].some((field) => field.value !== field.defaultValue);
-    const isUsed = isTyped || live.contains(document.activeElement) || live.querySelector("details[open]");
-    if (!document.hidden && !isUsed) {
-      try {
-        const answer = await fetch(location.href);
-        const page = new DOMParser().parseFromString(await answer.text(), "text/html");
-        live.replaceChildren(...page.querySelector("main").childNodes);
-      } catch {
-        live.querySelector("h1").textContent = "This node does not answer";
-      }
+  const copy = async (element) => {
+    try {
+      await navigator.clipboard.writeText(element.textContent);
+    } catch {
+      // The clipboard API is not available over plain HTTP.
+      getSelection().selectAllChildren(element);
+      document.execCommand("copy");
     }
-    setTimeout(refresh, REFRESH_MS);
+    toast("Copied to the clipboard.");
   };
-  setTimeout(refresh, REFRESH_MS);
-}
 
-const bytesOf = (base64) => Uint8Array.from(atob(base64 ?? ""), (letter) => letter.charCodeAt(0));
+  // Updating the page in place, which keeps focus, selection and scroll positions
 
-const shownHeader = ({ name, value }) => `${name}=${new TextDecoder().decode(bytesOf(value))}`;
+  const isKept = (element) =>
+    element.matches("[data-keep], dialog[open], form[data-edited]");
 
-const shownSchema = ({ subject, version, type, problem }) => {
-  const note = document.createElement("small");
-  note.className = problem ? "schema problem" : "schema";
-  note.textContent = problem ?? `${subject}, version ${version}, ${type}`;
-  return note;
-};
+  // A form field named "id" would shadow the property.
+  const idOf = (node) => node.getAttribute?.("id");
 
-const addRecord = (rows, record) => {
-  const row = rows.insertRow(0);
-  const headers = record.headers.map(shownHeader).join("\n").slice(0, MAX_HEADERS);
-  const offset = record.offset.toLocaleString("en");
-  const cells = [record.partition_id, offset, record.timestamp ?? "–", record.key?.data ?? "none", record.value?.data ?? "none", headers];
-  cells.forEach((text, place) => {
-    const cell = row.insertCell();
-    cell.className = place < 2 ? "number" : "text";
-    cell.textContent = text;
-    const schema = [record.key, record.value][place - 3]?.schema;
-    if (schema) cell.append(shownSchema(schema));
-  });
-  while (rows.rows.length > MAX_ROWS) rows.deleteRow(-1);
-};
-
-const watch = document.querySelector("button[data-stream]");
-if (watch) {
-  let source;
-  const stop = (label) => {
-    source?.close();
-    source = undefined;
-    watch.setAttribute("aria-pressed", "false");
-    watch.textContent = label;
+  const morph = (current, next) => {
+    if (current.nodeName !== next.nodeName || idOf(current) !== idOf(next)) {
+      current.replaceWith(next);
+    } else if (current.nodeType !== Node.ELEMENT_NODE) {
+      if (current.nodeValue !== next.nodeValue) current.nodeValue = next.nodeValue;
+    } else if (!isKept(current)) {
+      if (current.matches("details")) next.open = current.open;
+      for (const name of current.getAttributeNames()) {
+        if (!next.hasAttribute(name)) current.removeAttribute(name);
+      }
+      for (const { name, value } of next.attributes) {
+        if (current.getAttribute(name) !== value) current.setAttribute(name, value);
+      }
+      if (!current.matches("[data-chart]")) morphChildren(current, next);
+    }
   };
-  watch.addEventListener("click", () => {
-    if (source) {
-      stop("Watch new records");
+
+  const morphChildren = (current, next) => {
+    const [before, after] = [[...current.childNodes], [...next.childNodes]];
+    after.forEach((node, index) => (before[index] ? morph(before[index], node) : current.append(node)));
+    before.slice(after.length).forEach((node) => node.remove());
+  };
+
+  // Live refresh, and noticing that the node stopped responding
+
+  let loadedAt = new Date();
+  let isStale = false;
+  let latestRequest = 0;
+
+  const markStale = (reason) => {
+    const time = loadedAt.toLocaleTimeString();
+    document.getElementById("connection").textContent =
+      `${reason} This page shows data from ${time}, which may be out of date. Retrying…`;
+    main.querySelectorAll(".alert.good").forEach((alert) => { alert.hidden = true; });
+    for (const badge of main.querySelectorAll(".badge.good")) {
+      badge.className = "badge neutral";
+      badge.textContent = "Unknown";
+    }
+    main.classList.add("stale");
+    isStale = true;
+  };
+
+  const markFresh = () => {
+    document.getElementById("connection").replaceChildren();
+    main.classList.remove("stale");
+    isStale = false;
+  };
+
+  const NOT_RESPONDING = "The node that serves this console is not responding.";
+
+  const load = async (url) => {
+    const request = ++latestRequest;
+    try {
+      const response = await fetch(url, { signal: AbortSignal.timeout(RESPONSE_TIMEOUT_MS) });
+      const page = parse(await response.text());
+      if (request !== latestRequest) return;
+      if (!response.ok) {
+        const failure = page.getElementById("failure")?.textContent;
+        markStale(failure ?? `The node responded with status ${response.status}.`);
+        return;
+      }
+      loadedAt = new Date();
+      markFresh();
+      if (isBusy()) return;
+      morphChildren(main, page.querySelector("main"));
+      notifyUpdated();
+    } catch {
+      if (request === latestRequest) markStale(NOT_RESPONDING);
+    }
+  };
+
+  // Rows may shift in an update, which must not happen under a form that is in use.
+  const isBusy = () => main.querySelector("dialog[open]") !== null;
+
+  const probe = async () => {
+    try {
+      await fetch("/healthz", { signal: AbortSignal.timeout(RESPONSE_TIMEOUT_MS) });
+      if (isStale) markFresh();
+    } catch {
+      markStale(NOT_RESPONDING);
+    }
+  };
+
+  const check = () => (main.hasAttribute("data-live") ? load(location.href) : probe());
+
+  const poll = async () => {
+    if (!document.hidden) await check();
+    setTimeout(poll, REFRESH_MS);
+  };
+
+  let typingTimer;
+  const filter = (form) => {
+    const url = `?${new URLSearchParams(new FormData(form))}`;
+    history.replaceState(null, "", url);
+    load(url);
+  };
+
+  // Forms
+
+  const showFormError = (form, message) => {
+    const box = form.querySelector(".form-error");
+    box.textContent = message;
+    box.scrollIntoView({ block: "nearest" });
+  };
+
+  const submit = async (form, submitter) => {
+    const body = new URLSearchParams(new FormData(form, submitter));
+    const response = await fetch(form.getAttribute("action"), { method: "POST", body });
+    if (response.redirected) {
+      if (form.dataset.done) sessionStorage.setItem("done", form.dataset.done);
+      if (response.url === location.href.split("#")[0]) location.reload();
+      else location.assign(response.url);
       return;
     }
-    const rows = document.getElementById("records");
-    source = new EventSource(watch.dataset.stream);
-    source.addEventListener("record", (event) => addRecord(rows, JSON.parse(event.data)));
-    source.addEventListener("error", (event) => {
-      if (event.data) stop(JSON.parse(event.data).message);
-    });
-    watch.setAttribute("aria-pressed", "true");
-    watch.textContent = "Stop";
+    const page = parse(await response.text());
+    const next = page.getElementById(form.getAttribute("id"));
+    if (next) {
+      // The server never sends a password back.
+      for (const field of form.querySelectorAll("[type=password]")) {
+        const again = page.getElementById(field.id);
+        if (again) again.value = field.value;
+      }
+      next.toggleAttribute("data-edited", true);
+      form.replaceWith(next);
+      (next.querySelector("[aria-invalid]") ?? next.querySelector(".actions button")).focus();
+    } else if (response.ok) {
+      main.removeAttribute("data-live");
+      main.replaceChildren(...page.querySelector("main").childNodes);
+      scrollTo(0, 0);
+    } else {
+      const failure = page.querySelector("#failure, .form-error:not(:empty), .error")?.textContent;
+      showFormError(form, failure ?? `The request failed with status ${response.status}.`);
+    }
+    notifyUpdated();
+  };
+
+  document.addEventListener("submit", async (event) => {
+    const form = event.target;
+    if (!form.matches("form.form[method=post]")) return;
+    event.preventDefault();
+    if (form.ariaBusy) return;
+    form.ariaBusy = "true";
+    try {
+      await submit(form, event.submitter);
+    } catch {
+      showFormError(form, "The node did not respond. Check whether the change was applied before you retry.");
+    }
+    form.ariaBusy = null;
   });
-}
+
+  document.addEventListener("input", ({ target: { form } }) => {
+    if (form?.matches("[data-filter]")) {
+      clearTimeout(typingTimer);
+      typingTimer = setTimeout(filter, TYPING_PAUSE_MS, form);
+    } else if (form) {
+      form.toggleAttribute("data-edited", true);
+      fillCommand(form);
+    }
+  });
+
+  const switchTheme = () => {
+    const root = document.documentElement;
+    const system = matchMedia("(prefers-color-scheme: dark)").matches ? "dark" : "light";
+    root.dataset.theme = (root.dataset.theme ?? system) === "dark" ? "light" : "dark";
+    if (root.dataset.theme === system) localStorage.removeItem("theme");
+    else localStorage.setItem("theme", root.dataset.theme);
+    document.dispatchEvent(new Event("console:theme"));
+  };
+
+  document.addEventListener("click", ({ target }) => {
+    const button = target.closest("button");
+    if (!button) return;
+    if (button.matches(".copy")) {
+      copy(button.parentElement.querySelector("code, pre"));
+    } else if (button.matches(".theme")) {
+      switchTheme();
+    } else if (button.dataset.fill) {
+      const field = document.getElementById(button.dataset.fill);
+      field.value = button.value;
+      field.dispatchEvent(new Event("input", { bubbles: true }));
+    } else if (button.hasAttribute("commandfor") && !("commandForElement" in button)) {
+      const dialog = document.getElementById(button.getAttribute("commandfor"));
+      if (button.getAttribute("command") === "close") dialog.close();
+      else dialog.showModal();
+    }
+  });
+
+  document.addEventListener("keydown", (event) => {
+    const search = main.querySelector("[type=search]");
+    if (event.key === "/" && search && !event.target.matches("input, textarea, select")) {
+      event.preventDefault();
+      search.focus();
+    }
+  });
+
+  const fillCommands = () => document.querySelectorAll("form").forEach(fillCommand);
+  document.addEventListener("console:updated", fillCommands);
+  document.addEventListener("visibilitychange", () => document.hidden || check());
+  fillCommands();
+  if (sessionStorage.getItem("done")) {
+    toast(sessionStorage.getItem("done"));
+    sessionStorage.removeItem("done");
+  }
+  setTimeout(poll, REFRESH_MS);
+})();

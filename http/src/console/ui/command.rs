@@ -2,13 +2,30 @@
 
 use maud::{Markup, html};
 
-/// Quotes a word for the shell, if necessary.
+use super::text::is_invisible;
+
+/// Quotes a word for a POSIX shell, if necessary. Invisible characters are spelled out, so that the
+/// command does what it appears to do.
 pub fn quoted(word: &str) -> String {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.,:=@/".contains(&byte);
     if !word.is_empty() && word.bytes().all(is_plain) {
         return word.to_owned();
     }
-    format!("'{}'", word.replace('\'', r"'\''"))
+    let mut quoted = "'".to_owned();
+    for character in word.chars() {
+        if character == '\'' {
+            quoted.push_str(r"'\''");
+        } else if is_invisible(character) {
+            quoted.push_str("'\"$(printf '");
+            for byte in character.encode_utf8(&mut [0; 4]).bytes() {
+                quoted.push_str(&format!("\\{byte:03o}"));
+            }
+            quoted.push_str("')\"'");
+        } else {
+            quoted.push(character);
+        }
+    }
+    quoted + "'"
 }
 
 /// Builds a command line. Options with an empty value are omitted.
@@ -27,8 +44,7 @@ pub fn shown(command: &str) -> Markup {
     html! {
         span.command {
             code { (command) }
-            " " button.copy type="button" aria-label="Copy the command" { "Copy" }
-            " " span role="status" {}
+            button.copy.needs-script type="button" aria-label="Copy the command" { "Copy" }
         }
     }
 }
@@ -39,8 +55,8 @@ pub fn shown(command: &str) -> Markup {
 pub fn of_form(parts: &[&str]) -> Markup {
     let template = parts.join("\n");
     html! {
-        div.template data-template=(template) {
-            "The same on the command line: " (shown(&parts.join(" ")))
+        div.equivalent data-template=(template) {
+            span { "Command line" } (shown(&parts.join(" ")))
         }
     }
 }
@@ -56,6 +72,7 @@ mod tests {
         assert_eq!(quoted("a b;rm"), "'a b;rm'");
         assert_eq!(quoted("it's"), r"'it'\''s'");
         assert_eq!(quoted(""), "''");
+        assert_eq!(quoted("a\u{202e}b"), r#"'a'"$(printf '\342\200\256')"'b'"#);
         let options = [("--key", ""), ("--search", "-a $b")];
         assert_eq!(line("milena do", "x", &options), "milena do --search='-a $b' x");
         assert_eq!(line("milena do", "-x", &[]), "milena do -- -x");

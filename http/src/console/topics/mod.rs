@@ -1,0 +1,3 @@
+//! The pages about topics.
+
+pub mod header;

@@ -1,0 +1,31 @@
+//! Button styles, and links that look like buttons.
+
+use maud::{Markup, html};
+
+/// How prominent a button is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ButtonStyle {
+    /// The main action of a page or form.
+    Primary,
+    Secondary,
+    /// An action that deletes data or interrupts clients.
+    Danger,
+    /// An action in a table row.
+    Small,
+}
+
+impl ButtonStyle {
+    pub(super) fn class(self) -> &'static str {
+        match self {
+            Self::Primary => "button primary",
+            Self::Secondary => "button",
+            Self::Danger => "button danger",
+            Self::Small => "button small",
+        }
+    }
+}
+
+/// Renders a link that looks like a button.
+pub fn link_button(label: &str, path: &str, style: ButtonStyle) -> Markup {
+    html! { a class=(style.class()) href=(path) { (label) } }
+}

@@ -1,0 +1,199 @@
+//! The submitted values of a form, and why they were rejected. Only the console's own pages may
+//! submit forms.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::{FromRequest, Request};
+use axum::http::header::{HOST, ORIGIN};
+use axum::http::{HeaderMap, Method, StatusCode};
+use milena_broker::broker::Broker;
+use milena_broker::limits::memory_budget::MemoryReservation;
+
+use super::page::PageFailure;
+use crate::context::body;
+use crate::context::error::Failure;
+
+/// The maximum size of a form, in bytes.
+pub const MAX_FORM_BYTES: usize = 2 << 20;
+/// The maximum number of fields in a form.
+const MAX_FIELDS: usize = 20_000;
+
+/// Why a form was rejected. `?` converts a [`Failure`] to an error of the whole form.
+#[derive(Clone, Debug)]
+pub struct FormError {
+    pub(super) field: Option<String>,
+    pub(super) message: String,
+    /// Whether the user may submit the same value again after confirming it.
+    pub(super) is_warning: bool,
+    status: StatusCode,
+}
+
+impl FormError {
+    /// Creates an error that is shown beside a field.
+    pub fn invalid(field: &str, message: impl Into<String>) -> Self {
+        Self::at(field, Failure::bad_request(message))
+    }
+
+    /// Shows a failure beside a field, unless the input is not its cause: a denial or a server
+    /// error is shown above the form.
+    pub fn at(field: &str, failure: Failure) -> Self {
+        let status = failure.status();
+        let is_about_input = status.is_client_error() && status != StatusCode::FORBIDDEN;
+        Self { field: is_about_input.then(|| field.to_owned()), ..failure.into() }
+    }
+}
+
+impl From<Failure> for FormError {
+    fn from(failure: Failure) -> Self {
+        let status = failure.status();
+        Self { field: None, message: failure.into_body().message, is_warning: false, status }
+    }
+}
+
+/// The values of a form: the body of a POST request, or the query string of a GET request. The
+/// default is a form that has not been submitted. See [`Form`](super::Form) for an example.
+#[derive(Clone, Debug, Default)]
+pub struct FormInput {
+    values: Vec<(String, String)>,
+    pub(super) error: Option<FormError>,
+}
+
+impl FormInput {
+    /// Returns a field's value without surrounding whitespace; empty if the field is missing.
+    pub fn text(&self, field: &str) -> &str {
+        self.raw(field).unwrap_or_default().trim()
+    }
+
+    /// Returns a field's value as it was submitted. Browsers submit line breaks as CRLF.
+    pub fn raw(&self, field: &str) -> Option<&str> {
+        self.pairs().find(|(name, _)| *name == field).map(|(_, value)| value)
+    }
+
+    /// Returns whether a checkbox was checked, or a named button pressed.
+    pub fn has(&self, field: &str) -> bool {
+        self.raw(field).is_some()
+    }
+
+    /// Returns all names and values in the order of the form.
+    pub fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.values.iter().map(|(name, value)| (name.as_str(), value.as_str()))
+    }
+
+    /// Parses a field's [`text`](Self::text).
+    ///
+    /// # Errors
+    /// The parser's error, attached to the field.
+    pub fn parse<T>(
+        &self,
+        field: &str,
+        parser: impl FnOnce(&str) -> Result<T, Failure>,
+    ) -> Result<T, FormError> {
+        parser(self.text(field)).map_err(|failure| FormError::at(field, failure))
+    }
+
+    /// Warns about a value that is valid but probably a mistake.
+    ///
+    /// # Errors
+    /// Until the user has confirmed this value with the checkbox that the warning shows.
+    pub fn warn(&self, field: &str, message: impl Into<String>) -> Result<(), FormError> {
+        if self.is_confirmed(field) {
+            return Ok(());
+        }
+        Err(FormError { is_warning: true, ..FormError::invalid(field, message) })
+    }
+
+    pub(super) fn is_confirmed(&self, field: &str) -> bool {
+        self.raw(&format!("confirm.{field}")) == Some(self.text(field))
+    }
+
+    /// Attaches the error to show when the form is rendered again.
+    pub fn rejected(self, error: FormError) -> Self {
+        Self { error: Some(error), ..self }
+    }
+
+    /// Returns the HTTP status for the page that shows this input.
+    pub fn status(&self) -> StatusCode {
+        self.error.as_ref().map_or(StatusCode::OK, |error| error.status)
+    }
+
+    pub(super) fn is_submitted(&self) -> bool {
+        !self.values.is_empty()
+    }
+}
+
+impl From<Vec<(String, String)>> for FormInput {
+    fn from(values: Vec<(String, String)>) -> Self {
+        Self { values, error: None }
+    }
+}
+
+impl FromRequest<Arc<Broker>> for FormInput {
+    type Rejection = PageFailure;
+
+    async fn from_request(request: Request, broker: &Arc<Broker>) -> Result<Self, PageFailure> {
+        let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
+        if !is_read && !is_from_own_page(request.headers()) {
+            let message = "only the console's own pages may submit its forms; programs use the \
+                           REST API, which GET /openapi.json describes";
+            return Err(Failure::forbidden(message).into());
+        }
+        let (parts, content) = request.into_parts();
+        let mut reservation = MemoryReservation::new(&broker.request_budget);
+        let bytes = body::collect(content, MAX_FORM_BYTES, &mut reservation).await?.freeze();
+        if bytes.split(|byte| *byte == b'&').nth(MAX_FIELDS).is_some() {
+            let message = format!("a form may have at most {MAX_FIELDS} fields");
+            return Err(Failure::bad_request(message).into());
+        }
+        let request = Request::from_parts(parts, Body::from(bytes));
+        let axum::Form(values) = axum::Form::<Vec<(String, String)>>::from_request(request, broker)
+            .await
+            .map_err(|rejection| Failure::bad_request(rejection.body_text()))?;
+        Ok(values.into())
+    }
+}
+
+/// Returns whether a request comes from one of the console's own pages. This prevents cross-site
+/// request forgery with the password that the browser has cached.
+pub fn is_from_own_page(headers: &HeaderMap) -> bool {
+    let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
+    if let Some(site) = text("sec-fetch-site") {
+        return site == "same-origin";
+    }
+    let origin = text(ORIGIN.as_str()).and_then(|origin| origin.split_once("://"));
+    origin.is_some_and(|(_, host)| Some(host) == text(HOST.as_str()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_own_pages_may_submit_forms() {
+        for (expected, headers) in [
+            (true, vec![("sec-fetch-site", "same-origin")]),
+            (false, vec![("sec-fetch-site", "cross-site"), ("host", "a"), ("origin", "http://a")]),
+            (false, vec![("sec-fetch-site", "same-site")]),
+            (true, vec![("host", "a:9644"), ("origin", "http://a:9644")]),
+            (false, vec![("host", "a:9644"), ("origin", "http://b:9644")]),
+            (false, vec![("host", "a:9644"), ("origin", "null")]),
+            (false, vec![("host", "a:9644")]),
+        ] {
+            let mut map = HeaderMap::new();
+            for (name, value) in &headers {
+                map.insert(*name, value.parse().unwrap());
+            }
+            assert_eq!(is_from_own_page(&map), expected, "{headers:?}");
+        }
+    }
+
+    #[test]
+    fn a_confirmation_covers_only_the_value_that_was_warned_about() {
+        let input = |value: &str| {
+            let pairs = [("size", value), ("confirm.size", "7")];
+            FormInput::from(pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).to_vec())
+        };
+        assert!(input("7").warn("size", "small").is_ok());
+        assert!(input("8").warn("size", "small").is_err());
+    }
+}

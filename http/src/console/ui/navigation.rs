@@ -1,0 +1,100 @@
+//! The sections of the console, the sidebar, and the paths of pages.
+
+use maud::{Markup, html};
+
+use super::icon::{self, icon};
+use super::text::user_text;
+use crate::context::request_context::HttpRequestContext;
+use crate::context::resource::encode_path_segment;
+
+/// An entry of the sidebar.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Section {
+    Overview,
+    Topics,
+    Groups,
+    Transactions,
+    Clients,
+    Cluster,
+    Nodes,
+    Access,
+}
+
+impl Section {
+    /// All sections, in the sidebar's order.
+    pub const ALL: [Self; 8] = [
+        Self::Overview,
+        Self::Topics,
+        Self::Groups,
+        Self::Transactions,
+        Self::Clients,
+        Self::Cluster,
+        Self::Nodes,
+        Self::Access,
+    ];
+
+    /// Returns the path of the section's first page.
+    pub fn path(self) -> &'static str {
+        self.entry().0
+    }
+
+    /// Returns the name in the sidebar.
+    pub fn name(self) -> &'static str {
+        self.entry().1
+    }
+
+    fn entry(self) -> (&'static str, &'static str, &'static str) {
+        match self {
+            Self::Overview => ("/console", "Overview", icon::OVERVIEW),
+            Self::Topics => ("/console/topics", "Topics", icon::TOPICS),
+            Self::Groups => ("/console/groups", "Groups", icon::GROUPS),
+            Self::Transactions => ("/console/transactions", "Transactions", icon::TRANSACTIONS),
+            Self::Clients => ("/console/clients", "Clients", icon::CLIENTS),
+            Self::Cluster => ("/console/cluster", "Cluster", icon::CLUSTER),
+            Self::Nodes => ("/console/nodes", "Nodes", icon::NODES),
+            Self::Access => ("/console/access", "Access", icon::ACCESS),
+        }
+    }
+}
+
+/// Renders the sidebar. Error pages have neither a section nor a context.
+pub fn sidebar(current: Option<Section>, context: Option<&HttpRequestContext>) -> Markup {
+    html! {
+        header.sidebar {
+            a.brand href="/console" { (icon(icon::LOGO)) "Milena" }
+            nav aria-label="Sections" {
+                @for section in Section::ALL {
+                    @let (path, name, symbol) = section.entry();
+                    a href=(path) aria-current=[(current == Some(section)).then_some("page")] {
+                        (icon(symbol)) (name)
+                    }
+                }
+            }
+            div.session {
+                @if let Some(context) = context {
+                    p {
+                        strong { (user_text(&context.requester().principal.name)) }
+                        span { "on node " (context.broker.node_id) }
+                    }
+                }
+                button.theme.needs-script type="button" aria-label="Switch between light and dark"
+                    title="Switch between light and dark" { (icon(icon::THEME)) }
+            }
+        }
+    }
+}
+
+/// Returns the path of a topic's or group's page, which `NameInPath` parses.
+///
+/// Browsers treat `.` and `..` in a path as directories even when they are encoded, and an empty
+/// name is not a path segment. Such names are prefixed with a tilde, as are names that already look
+/// prefixed that way.
+pub fn path_of(section: &str, name: &str) -> String {
+    let tilde = if is_folder(name.trim_start_matches('~')) { "~" } else { "" };
+    format!("{section}/{tilde}{}", encode_path_segment(name))
+}
+
+/// Returns whether a browser would drop this segment from a path.
+pub fn is_folder(segment: &str) -> bool {
+    matches!(segment, "" | "." | "..")
+}
