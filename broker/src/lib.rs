@@ -5,20 +5,18 @@
 
 #![forbid(unsafe_code)]
 
-pub mod authority;
 pub mod background;
 pub mod broker;
 pub mod ca;
 pub mod config;
-pub mod debug;
+pub mod controller;
+pub mod coordinators;
 pub mod diagnosis;
-pub mod drivers;
+pub mod diagnostics;
 #[warn(missing_docs)]
 pub mod embedded;
-pub mod fetch_session;
 pub mod handlers;
 pub mod in_process;
-pub mod inter_broker;
 pub mod limits;
 pub mod membership;
 pub mod metadata;
@@ -27,8 +25,6 @@ pub mod network;
 pub mod node;
 pub mod outage;
 pub mod peers;
-pub mod quorum_network;
-pub mod registration;
 pub mod replicas;
 pub mod request;
 pub mod security;
@@ -36,4 +32,3 @@ pub mod share;
 pub mod system;
 pub mod telemetry;
 pub mod text;
-pub mod traffic;

@@ -28,7 +28,7 @@ const PACKAGED_CONFIG: &str = "/etc/milena/server.properties";
 pub fn files() -> SecureFiles {
     let configured = |file| Config::secure_files(&ConfigSources::of_process(file, Vec::new())).ok();
     let default = configured(None).unwrap_or_else(|| SecureFiles::of(Path::new("")));
-    if milena_broker::debug::socket::exists(default.directory()) {
+    if milena_broker::node::debug::socket::exists(default.directory()) {
         return default;
     }
     let packaged = PACKAGED.map(|path| SecureFiles::of(Path::new(path)));

@@ -11,8 +11,8 @@ use serde_json::json;
 
 use crate::confirmation;
 use crate::output::{CliError, counted, format_count, write_json};
-use milena_broker::drivers::controller::{FatalError, OfflineMetadata};
-use milena_broker::drivers::metadata_log::DIRECTORY;
+use milena_broker::controller::metadata_log::DIRECTORY;
+use milena_broker::controller::{FatalError, OfflineMetadata};
 use milena_broker::membership::BootstrapRecord;
 use milena_broker::system::clock::WallClock;
 

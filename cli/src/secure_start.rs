@@ -5,7 +5,7 @@ use std::fmt;
 use std::io::{IsTerminal as _, stdout};
 
 use milena_auth::join_token::JoinToken;
-use milena_broker::authority::NewAdministrator;
+use milena_broker::ca::identity::NewAdministrator;
 use milena_broker::config::{ADMINISTRATOR, Config, ConfigSources, HostPort, SecureFiles};
 use milena_broker::node::{SecureError, check_secure, make_secure, make_secure_by_token};
 

@@ -13,7 +13,7 @@ use milena_protocol::ids::{BrokerEpoch, NodeId};
 
 use crate::broker::Broker;
 use crate::config::HostPort;
-use crate::drivers::controller::DecisionContext;
+use crate::controller::DecisionContext;
 use crate::peers::is_refused;
 
 /// How many times a broker is probed: an exiting process does not close all its sockets at once.

@@ -18,8 +18,8 @@ use tokio::time::{sleep_until, timeout};
 
 use crate::broker::Broker;
 use crate::config::Config;
-use crate::drivers::active_controller::listener_address;
-use crate::drivers::controller::QuorumView;
+use crate::controller::QuorumView;
+use crate::controller::active_controller::listener_address;
 use crate::peers::{BrokerConnector, NodeDialer, PeerPurpose};
 
 /// The timeout of a probe. It is shorter than the connection's own timeouts, so that silence can be

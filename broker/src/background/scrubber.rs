@@ -15,8 +15,8 @@ use milena_storage::{DamagedRange, LogReader, SegmentScrub, StorageError, verify
 use tokio::time::{Instant, sleep};
 
 use crate::broker::Broker;
+use crate::controller::metadata_log;
 use crate::diagnosis::DamageReport;
-use crate::drivers::metadata_log;
 use crate::system::blocking;
 
 /// The delay between startup and the first pass, unless the interval is shorter.

@@ -15,7 +15,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Offset;
 
 use crate::broker::Broker;
-use crate::drivers::coordinator::CoordinatorShard;
+use crate::coordinators::CoordinatorShard;
 
 /// The maximum number of concurrent state changes per group.
 const MAX_CONCURRENT: usize = 1000;

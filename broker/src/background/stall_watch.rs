@@ -17,12 +17,12 @@ use tokio::time::timeout;
 use self::clocks::{ClockWatch, Clocks};
 use self::threads::ThreadWatch;
 use crate::broker::Broker;
+use crate::diagnostics::flight_recorder::OpenRequest;
 use crate::system::service_manager;
 use crate::system::thread_work;
 use crate::system::threads::{ThreadState, threads_of, waiting_for_devices};
 use crate::telemetry::stalls::Stall;
 use crate::text::names::with_names;
-use crate::traffic::recorder::OpenRequest;
 
 /// The interval between stall checks.
 const INTERVAL: Duration = Duration::from_secs(2);

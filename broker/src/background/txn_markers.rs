@@ -22,8 +22,8 @@ use milena_protocol::ids::{LeaderEpoch, NodeId};
 use tokio::time::{Instant, timeout_at};
 
 use crate::broker::Broker;
-use crate::drivers::coordinator::CoordinatorShard;
-use crate::inter_broker::MissingResponse;
+use crate::coordinators::CoordinatorShard;
+use crate::peers::MissingResponse;
 use crate::replicas::error_codes::produce_code;
 use crate::replicas::partition::{
     AppendReceipt, NotAcknowledged, Partition, ProduceError, TxnMarker,

@@ -13,7 +13,7 @@ use milena_protocol::ids::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::controller::{catch_up, change_registry, cluster_nodes, describe_ca, trusted_cas};
-use crate::authority::IdentityFiles;
+use super::identity::IdentityFiles;
 use crate::broker::Broker;
 use crate::config::SecureFiles;
 use crate::request::RequestContext;

@@ -9,10 +9,10 @@ use milena_cluster::trust::{CaState, ClusterNodes, NewCa, RotationStage, TrustRe
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Timestamp;
 
-use crate::authority::{self, AuthorityFileError, IdentityFiles};
+use super::identity::{self, AuthorityFileError, IdentityFiles};
 use crate::broker::Broker;
 use crate::config::SecureFiles;
-use crate::drivers::controller::ControllerHandle;
+use crate::controller::ControllerHandle;
 use crate::system::blocking::run_blocking_in_place;
 
 /// A node that has fetched metadata within this time counts as alive.
@@ -87,7 +87,7 @@ pub async fn lead(broker: &Broker, files: &SecureFiles) -> Result<bool, String> 
     let view = broker.config.nodes.view();
     let mut nodes = cluster_nodes(broker).await.map_err(|code| code.to_string())?;
     let Some(ca) = &view.registry.ca else {
-        let ca = describe_ca(&authority::read(files).map_err(|error| error.to_string())?);
+        let ca = describe_ca(&identity::read(files).map_err(|error| error.to_string())?);
         let initialize = move |controller: &Controller, now: Timestamp| {
             let image = controller.image();
             let brokers = image.brokers().map(|broker| broker.id.0);

@@ -1,9 +1,13 @@
-//! The CA of a running secure cluster: the service from which nodes get certificates and keys, and
-//! the commands of administrators. The rules are in `milena_cluster::trust`.
+//! The built-in certificate authority of a secure cluster: each node's identity, the service from
+//! which nodes get certificates and keys, and the commands of administrators. The rules are in
+//! `milena_cluster::trust`.
 
+pub mod certificates;
 mod commands;
 mod controller;
+pub mod identity;
 mod peers;
+pub mod rotation;
 mod service;
 mod status;
 

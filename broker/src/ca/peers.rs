@@ -10,12 +10,12 @@ use milena_auth::node_certificate::NodeCertificate;
 use milena_client::metadata::host_and_port;
 use milena_cluster::trust::NodeStanding;
 
+use super::identity::protocol::{CA_PROTOCOL, CaRequest, CaResponse, MemberRequest};
+use super::identity::{CaConnection, IdentityFiles};
 use super::service::{self, CaCaller};
-use crate::authority::protocol::{CA_PROTOCOL, CaRequest, CaResponse, MemberRequest};
-use crate::authority::{CaConnection, IdentityFiles};
 use crate::broker::Broker;
 use crate::config::{NODE_LISTENER, SecureFiles};
-use crate::drivers::active_controller::listener_address;
+use crate::controller::active_controller::listener_address;
 use crate::system::blocking;
 
 /// How long connecting to one node, and a query of it, may take.

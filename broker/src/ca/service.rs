@@ -12,13 +12,13 @@ use milena_cluster::trust::{CaState, JoinRejection, JoinRequest, KeyRejection, N
 use milena_protocol::error_code::ErrorCode;
 
 use super::controller::{catch_up, change_registry, cluster_nodes, trusted_cas};
-use crate::authority::protocol::{
+use super::identity::protocol::{
     CaRequest, CaResponse, CertificateRequest, MAX_HOSTS, MemberRequest,
 };
-use crate::authority::{IdentityFiles, redeem_shared_token, shared_join_response};
+use super::identity::{IdentityFiles, redeem_shared_token, shared_join_response};
 use crate::broker::Broker;
 use crate::config::{NODE_LISTENER, SecureFiles};
-use crate::drivers::active_controller::listener_address;
+use crate::controller::active_controller::listener_address;
 use crate::security::audit::AuditedChange;
 use crate::security::{Principal, RequestOrigin, RequestedApi, Requester};
 use crate::system::blocking::run_blocking_in_place;

@@ -8,8 +8,8 @@ use milena_cluster::transaction::{ProducerRequest, TransactionResponse};
 use milena_protocol::api::add_offsets_to_txn::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 use milena_protocol::error_code::ErrorCode;
 
-use super::transactions;
 use crate::broker::Broker;
+use crate::broker::transactions;
 use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource};
 

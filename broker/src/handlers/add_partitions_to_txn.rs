@@ -16,8 +16,8 @@ use milena_protocol::api::add_partitions_to_txn::{
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::PartitionIndex;
 
-use super::{resolve, transactions};
 use crate::broker::Broker;
+use crate::broker::{resolve, transactions};
 use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource};
 

@@ -11,8 +11,8 @@ use milena_protocol::api::alter_configs::{
 use milena_protocol::error_code::ErrorCode;
 
 use super::incremental_alter_configs::{may_alter, unknown_directory};
-use super::{client_change, forward};
 use crate::broker::Broker;
+use crate::broker::{client_change, forward};
 use crate::request::RequestContext;
 
 /// Replaces configurations.

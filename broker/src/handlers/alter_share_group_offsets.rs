@@ -17,8 +17,8 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{PartitionIndex, Uuid};
 
-use super::{client_change, groups, resolve};
 use crate::broker::Broker;
+use crate::broker::{client_change, groups, resolve};
 use crate::request::RequestContext;
 use crate::security::audit::{self, AuditedChange};
 use crate::security::{AclOperation, AclResourceType};

@@ -16,8 +16,8 @@ use milena_protocol::metadata_record::{
     RemoveUserScramCredentialRecord, UserScramCredentialRecord,
 };
 
-use super::{client_change, forward};
 use crate::broker::Broker;
+use crate::broker::{client_change, forward};
 use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource, Principal};
 

@@ -18,9 +18,9 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 use milena_protocol::message::Message;
 
-use super::api_table;
 use crate::broker::Broker;
 use crate::peers::PeerPurpose;
+use crate::request::api_table;
 use crate::request::{ClientSoftware, ListenerScope, RequestContext};
 
 /// Builds the response to an unknown version, to be encoded as version 0.

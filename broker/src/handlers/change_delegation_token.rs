@@ -15,8 +15,8 @@ use milena_protocol::api::renew_delegation_token::{
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Timestamp;
 
-use super::{client_change, forward};
 use crate::broker::Broker;
+use crate::broker::{client_change, forward};
 use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource};
 

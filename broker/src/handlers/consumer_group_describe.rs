@@ -13,9 +13,9 @@ use milena_protocol::api::consumer_group_describe::{
 };
 use milena_protocol::codec::Text;
 
-use super::described_groups::{self, DescribedGroup, DescriptionHead, description_head};
-use super::groups;
 use crate::broker::Broker;
+use crate::broker::described_groups::{self, DescribedGroup, DescriptionHead, description_head};
+use crate::broker::groups;
 use crate::request::RequestContext;
 
 /// Describes groups, each by its own coordinator.

@@ -13,8 +13,8 @@ use milena_protocol::api::consumer_group_heartbeat::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
 };
 
-use super::{groups, resolve};
 use crate::broker::Broker;
+use crate::broker::{groups, resolve};
 use crate::request::RequestContext;
 use crate::security::AclOperation;
 

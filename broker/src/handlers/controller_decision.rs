@@ -13,9 +13,9 @@ use milena_protocol::api::broker_registration::{
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 
-use super::{client_change, forward};
 use crate::broker::Broker;
-use crate::drivers::controller::DecisionContext;
+use crate::broker::{client_change, forward};
+use crate::controller::DecisionContext;
 use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource};
 

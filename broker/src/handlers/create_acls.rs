@@ -11,8 +11,8 @@ use milena_protocol::api::create_acls::{
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::metadata_record::AccessControlEntryRecord;
 
-use super::{client_change, forward};
 use crate::broker::Broker;
+use crate::broker::{client_change, forward};
 use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource, NO_AUTHORIZER};
 use crate::system::entropy::new_uuid;

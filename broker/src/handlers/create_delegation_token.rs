@@ -14,8 +14,8 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Timestamp;
 use milena_protocol::metadata_record::DelegationTokenRecord;
 
-use super::{client_change, forward};
 use crate::broker::Broker;
+use crate::broker::{client_change, forward};
 use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource, Principal};
 use crate::system::entropy::new_uuid;

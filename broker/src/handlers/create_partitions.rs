@@ -13,8 +13,8 @@ use milena_protocol::api::create_partitions::{
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 
-use super::{client_change, forward, resolve, throttle};
 use crate::broker::Broker;
+use crate::broker::{client_change, forward, resolve, throttle};
 use crate::request::RequestContext;
 use crate::security::AclOperation;
 

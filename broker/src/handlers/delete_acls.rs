@@ -8,8 +8,8 @@ use milena_protocol::api::delete_acls::{
 };
 use milena_protocol::error_code::ErrorCode;
 
-use super::{client_change, forward};
 use crate::broker::Broker;
+use crate::broker::{client_change, forward};
 use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource, NO_AUTHORIZER};
 

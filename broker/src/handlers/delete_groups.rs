@@ -8,8 +8,8 @@ use milena_protocol::api::delete_groups::{
     DeleteGroupsRequest, DeleteGroupsResponse, DeleteGroupsResult,
 };
 
-use super::{client_change, groups};
 use crate::broker::Broker;
+use crate::broker::{client_change, groups};
 use crate::request::RequestContext;
 use crate::security::audit::{self, AuditedChange};
 use crate::security::{AclOperation, AclResourceType};

@@ -19,8 +19,8 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Uuid;
 
-use super::{client_change, forward, throttle};
 use crate::broker::Broker;
+use crate::broker::{client_change, forward, throttle};
 use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource};
 

@@ -1,5 +1,7 @@
 //! DescribeConfigs (32), versions 1–4: the values in force, and their sources.
 
+pub mod visible_observations;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -17,13 +19,12 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 
-use super::broker_loggers::{self, BROKER_LOGGER};
 use super::incremental_alter_configs::check_config_permission;
-use super::visible_observations;
 use crate::broker::Broker;
 use crate::ca::{CA_STATUS_KEY, CaStatus};
 use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource};
+use crate::telemetry::broker_loggers::{self, BROKER_LOGGER};
 use crate::telemetry::observations;
 
 const TOPIC: i8 = 2;

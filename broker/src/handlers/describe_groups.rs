@@ -9,10 +9,10 @@ use milena_protocol::api::describe_groups::{
     DescribeGroupsGroup, DescribeGroupsRequest, DescribeGroupsResponse,
 };
 
-use super::groups;
-use super::repeats;
 use crate::broker::Broker;
+use crate::broker::groups;
 use crate::request::RequestContext;
+use crate::request::duplicates;
 use crate::security::AclOperation;
 
 /// Describes groups, each by its own coordinator.
@@ -22,7 +22,7 @@ pub async fn handle(
     request: DescribeGroupsRequest,
 ) -> DescribeGroupsResponse {
     let mut groups = Vec::with_capacity(request.groups.len());
-    for group in repeats::distinct(request.groups) {
+    for group in duplicates::distinct(request.groups) {
         let asked = GroupRequest::Describe(groups::caller(&context), group.clone());
         let described = groups::ask(&broker, &context, AclOperation::Describe, &group, asked).await;
         let mut described = described.unwrap_or_else(|error_code| DescribeGroupsGroup {

@@ -12,8 +12,8 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex};
 
-use super::resolve::{self, TopicKey};
 use crate::broker::Broker;
+use crate::broker::resolve::{self, TopicKey};
 use crate::request::RequestContext;
 use crate::security::AclOperation;
 

@@ -12,11 +12,11 @@ use milena_protocol::api::describe_quorum::{
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{PartitionIndex, Uuid};
 
-use super::forward;
-use super::repeats::NamedPartitions;
 use crate::broker::Broker;
-use crate::drivers::metadata_log::TOPIC;
+use crate::broker::forward;
+use crate::controller::metadata_log::TOPIC;
 use crate::request::RequestContext;
+use crate::request::duplicates::NamedPartitions;
 use crate::security::{AclOperation, AclResource};
 
 /// Describes the metadata quorum, the only one.

@@ -3,6 +3,8 @@
 //! The offsets come from the share coordinators. Version 1 adds the lag, which requires querying
 //! the partition leaders for their end offsets. A partition without an offset has −1 and no error.
 
+pub mod end_offsets;
+
 use std::sync::Arc;
 
 use futures_util::future::join_all;
@@ -19,10 +21,10 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
 
-use super::repeats::NamedOffsets;
-use super::{end_offsets, groups, resolve};
 use crate::broker::Broker;
+use crate::broker::{groups, resolve};
 use crate::request::RequestContext;
+use crate::request::duplicates::NamedOffsets;
 use crate::security::AclOperation;
 
 /// The first version with the lag.

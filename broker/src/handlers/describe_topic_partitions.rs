@@ -18,8 +18,8 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, PartitionIndex};
 
-use super::resolve;
 use crate::broker::Broker;
+use crate::broker::resolve;
 use crate::request::RequestContext;
 use crate::security::AclOperation;
 

@@ -9,10 +9,10 @@ use milena_protocol::api::describe_transactions::{
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 
-use super::repeats;
-use super::resolve;
 use crate::broker::Broker;
+use crate::broker::resolve;
 use crate::request::RequestContext;
+use crate::request::duplicates;
 use crate::security::{AclOperation, AclResource};
 
 /// Describes each transactional id, without the topics that the client may not describe.
@@ -22,7 +22,7 @@ pub async fn handle(
     request: DescribeTransactionsRequest,
 ) -> DescribeTransactionsResponse {
     let mut transaction_states = Vec::with_capacity(request.transactional_ids.len());
-    for id in repeats::distinct(request.transactional_ids) {
+    for id in duplicates::distinct(request.transactional_ids) {
         let resource = AclResource::TransactionalId(&id);
         let described =
             if broker.authorizer.allows(context.origin(), AclOperation::Describe, resource) {

@@ -8,8 +8,8 @@ use milena_cluster::transaction::{ProducerRequest, TransactionResponse};
 use milena_protocol::api::end_txn::{EndTxnRequest, EndTxnResponse};
 use milena_protocol::error_code::ErrorCode;
 
-use super::transactions;
 use crate::broker::Broker;
+use crate::broker::transactions;
 use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource};
 

@@ -22,21 +22,22 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionIndex, Uuid};
 use tokio::time::Instant;
 
-use super::resolve::{self, ResolvedTopic, TopicKey};
-use super::{quorum, throttle};
+use super::quorum;
 use crate::broker::Broker;
-use crate::fetch_session::{
+use crate::broker::resolve::{self, ResolvedTopic, TopicKey};
+use crate::broker::throttle;
+use crate::limits::quota_meters::ClientQuota;
+use crate::replicas::fetch_session::{
     FetchContext, FetchPartitionKey, FetchSessionRequest, PartitionFetchParams,
 };
-use crate::limits::quota_meters::ClientQuota;
 use crate::replicas::partition::Partition;
 use crate::request::RequestContext;
+use crate::request::tracer::FetchTimes;
 use crate::security::{AclOperation, AclResource};
 use crate::telemetry::otlp::span::OpenSpan;
-use crate::traffic::tracer::FetchTimes;
 
-mod answer;
 mod read;
+mod response;
 mod throttled;
 mod wait;
 

@@ -15,7 +15,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 
 use crate::broker::Broker;
-use crate::drivers::coordinator::CoordinatorShards;
+use crate::coordinators::CoordinatorShards;
 use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource};
 

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use milena_cluster::group::GroupRequest;
 use milena_protocol::api::heartbeat::{HeartbeatRequest, HeartbeatResponse};
 
-use super::groups;
 use crate::broker::Broker;
+use crate::broker::groups;
 use crate::request::RequestContext;
 use crate::security::AclOperation;
 

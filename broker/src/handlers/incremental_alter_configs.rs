@@ -4,6 +4,9 @@
 //! The receiving broker changes the levels of its own loggers; the active controller changes
 //! everything else.
 
+mod ca_command;
+pub mod skip_damaged;
+
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -17,13 +20,13 @@ use milena_protocol::api::incremental_alter_configs::{
 };
 use milena_protocol::error_code::ErrorCode;
 
-use super::broker_loggers::{self, BROKER_LOGGER};
-use super::{ca_command, client_change, forward, skip_damaged};
 use crate::broker::Broker;
+use crate::broker::{client_change, forward};
 use crate::config::{ConfigWarning, unknown_cordoned_dirs};
 use crate::request::RequestContext;
 use crate::security::audit::AuditedChange;
 use crate::security::{AclOperation, AclResource};
+use crate::telemetry::broker_loggers::{self, BROKER_LOGGER};
 
 /// Changes configurations. If one change to a resource is rejected, that resource stays unchanged.
 pub async fn handle(

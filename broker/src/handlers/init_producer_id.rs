@@ -11,8 +11,8 @@ use milena_protocol::api::init_producer_id::{InitProducerIdRequest, InitProducer
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{ProducerEpoch, ProducerId};
 
-use super::transactions;
 use crate::broker::Broker;
+use crate::broker::transactions;
 use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource};
 

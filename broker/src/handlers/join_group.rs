@@ -7,8 +7,8 @@ use std::sync::Arc;
 use milena_cluster::group::GroupRequest;
 use milena_protocol::api::join_group::{JoinGroupRequest, JoinGroupResponse};
 
-use super::groups;
 use crate::broker::Broker;
+use crate::broker::groups;
 use crate::request::RequestContext;
 
 /// The first version in which the protocol's name may be null. In older ones it is then empty.

@@ -11,7 +11,7 @@ use milena_protocol::api::list_groups::{ListGroupsRequest, ListGroupsResponse};
 use milena_protocol::error_code::ErrorCode;
 
 use crate::broker::Broker;
-use crate::drivers::coordinator::LoadedShards;
+use crate::coordinators::LoadedShards;
 use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource};
 

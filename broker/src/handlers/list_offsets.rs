@@ -14,8 +14,8 @@ use milena_protocol::api::list_offsets::{
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 
-use super::resolve::{self, TopicKey};
 use crate::broker::Broker;
+use crate::broker::resolve::{self, TopicKey};
 use crate::replicas::partition::Partition;
 use crate::request::RequestContext;
 use crate::security::AclOperation;

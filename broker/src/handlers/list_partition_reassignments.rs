@@ -10,9 +10,9 @@ use milena_protocol::api::list_partition_reassignments::{
 };
 use milena_protocol::error_code::ErrorCode;
 
-use super::forward;
 use crate::broker::Broker;
-use crate::drivers::controller::DecisionContext;
+use crate::broker::forward;
+use crate::controller::DecisionContext;
 use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource};
 

@@ -14,7 +14,7 @@ use milena_protocol::api::list_transactions::{ListTransactionsRequest, ListTrans
 use milena_protocol::error_code::ErrorCode;
 
 use crate::broker::Broker;
-use crate::drivers::coordinator::LoadedShards;
+use crate::coordinators::LoadedShards;
 use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource};
 use crate::system::blocking::run_blocking_in_place;

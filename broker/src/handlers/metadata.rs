@@ -4,6 +4,9 @@
 //! returns UNKNOWN_TOPIC_OR_PARTITION and lets the client retry. Here the response waits for the
 //! new topic, as if another client had just created it.
 
+pub mod auto_create;
+mod fenced_brokers;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,8 +21,8 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, Uuid};
 
-use super::{auto_create, fenced_brokers, resolve};
 use crate::broker::Broker;
+use crate::broker::resolve;
 use crate::metadata::MetadataCache;
 use crate::replicas::unreachable_leaders::UnreachableLeaders;
 use crate::request::RequestContext;

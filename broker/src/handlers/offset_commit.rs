@@ -13,9 +13,9 @@ use milena_protocol::api::offset_commit::{
 };
 use milena_protocol::error_code::ErrorCode;
 
-use super::groups;
-use super::resolve::{self, ResolvedTopic, TopicKey};
 use crate::broker::Broker;
+use crate::broker::groups;
+use crate::broker::resolve::{self, ResolvedTopic, TopicKey};
 use crate::request::RequestContext;
 use crate::security::AclOperation;
 

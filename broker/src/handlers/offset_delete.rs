@@ -15,8 +15,8 @@ use milena_protocol::api::offset_delete::{
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::PartitionIndex;
 
-use super::{client_change, groups, resolve};
 use crate::broker::Broker;
+use crate::broker::{client_change, groups, resolve};
 use crate::request::RequestContext;
 use crate::security::audit::{self, AuditedChange};
 use crate::security::{AclOperation, AclResourceType};

@@ -8,8 +8,8 @@ use milena_protocol::api::offset_for_leader_epoch::{
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset};
 
-use super::resolve::{self, TopicKey};
 use crate::broker::Broker;
+use crate::broker::resolve::{self, TopicKey};
 use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource};
 

@@ -5,7 +5,10 @@
 //! keeps its position in the connection's order.
 //!
 //! Unlike in Apache Kafka, a batch that follows one which this connection temporarily rejected does
-//! not count as a sequence gap: see [`crate::request::refused_batches`].
+//! not count as a sequence gap: see [`crate::request::rejected_batches`].
+
+pub mod batches;
+pub mod transaction_verification;
 
 use std::sync::Arc;
 
@@ -20,25 +23,23 @@ use milena_protocol::record::{Batch, Compression, SharedBatch};
 use milena_storage::{AppendError, StorageError};
 use tokio::time::Instant;
 
-use super::leader_hint::LeaderHints;
-use super::produce_batches::{
-    FIRST_BY_ID, PartitionBatch, PartitionSlot, ProducedBatches, TopicBatches,
-};
-use super::resolve::{self, ResolvedTopic, TopicKey};
-use super::transaction_verification::{
-    self, VerificationRequest, VerificationResults, VerificationStatus, producer_in_transaction,
-};
 use crate::broker::Broker;
 use crate::broker::advertised_endpoints::AdvertisedEndpoint;
+use crate::broker::leader_hint::LeaderHints;
+use crate::broker::resolve::{self, ResolvedTopic, TopicKey};
 use crate::replicas::error_codes::{AppendFault, append_fault};
 use crate::replicas::partition::{
     AckRequirement, AppendReceipt, NotAcknowledged, Partition, ProduceError,
 };
-use crate::request::refused_batches::{BatchSequences, NamedPartition};
+use crate::request::rejected_batches::{BatchSequences, NamedPartition};
 use crate::request::{ConnectionPeer, RequestContext};
 use crate::security::AclOperation;
 use crate::system::blocking::{run_blocking_in_place, run_in_place_if};
 use crate::telemetry::stages;
+use batches::{FIRST_BY_ID, PartitionBatch, PartitionSlot, ProducedBatches, TopicBatches};
+use transaction_verification::{
+    VerificationRequest, VerificationResults, VerificationStatus, producer_in_transaction,
+};
 
 /// The client id that may write to Kafka's internal topics.
 const ADMIN_CLIENT_ID: &str = "__admin_client";

@@ -14,11 +14,11 @@ use milena_protocol::api::share_acknowledge::{
 };
 use milena_protocol::error_code::ErrorCode;
 
-use super::leader_hint::LeaderHints;
-use super::share_member::{self, AcknowledgeResults, PendingAcknowledgements};
-use super::throttle;
 use crate::broker::Broker;
 use crate::broker::advertised_endpoints::AdvertisedEndpoint;
+use crate::broker::leader_hint::LeaderHints;
+use crate::broker::share_member::{self, AcknowledgeResults, PendingAcknowledgements};
+use crate::broker::throttle;
 use crate::request::RequestContext;
 use crate::share::sessions::{FINAL_EPOCH, FIRST_EPOCH, ShareSessionRequest};
 

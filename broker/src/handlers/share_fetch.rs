@@ -25,11 +25,11 @@ use milena_protocol::codec::Records;
 use milena_protocol::error_code::ErrorCode;
 use tokio::time::{Instant, sleep_until};
 
-use super::leader_hint::LeaderHints;
-use super::share_member::{self, AcknowledgeResults, PendingAcknowledgements};
-use super::{groups, throttle};
 use crate::broker::Broker;
 use crate::broker::advertised_endpoints::AdvertisedEndpoint;
+use crate::broker::leader_hint::LeaderHints;
+use crate::broker::share_member::{self, AcknowledgeResults, PendingAcknowledgements};
+use crate::broker::{groups, throttle};
 use crate::limits::quota_meters::ClientQuota;
 use crate::request::RequestContext;
 use crate::security::AclOperation;

@@ -12,8 +12,8 @@ use milena_protocol::api::share_group_heartbeat::{
 };
 use milena_protocol::error_code::ErrorCode;
 
-use super::{groups, resolve};
 use crate::broker::Broker;
+use crate::broker::{groups, resolve};
 use crate::request::RequestContext;
 use crate::security::AclOperation;
 

@@ -14,9 +14,9 @@ use milena_protocol::api::streams_group_describe::{
 };
 use milena_protocol::codec::Text;
 
-use super::described_groups::{self, DescribedGroup, DescriptionHead, description_head};
-use super::{groups, resolve};
 use crate::broker::Broker;
+use crate::broker::described_groups::{self, DescribedGroup, DescriptionHead, description_head};
+use crate::broker::{groups, resolve};
 use crate::request::RequestContext;
 use crate::security::AclOperation;
 

@@ -22,8 +22,9 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::message::Message;
 
-use super::{create_topics, groups, resolve};
+use super::create_topics;
 use crate::broker::Broker;
+use crate::broker::{groups, resolve};
 use crate::request::RequestContext;
 use crate::security::AclOperation;
 

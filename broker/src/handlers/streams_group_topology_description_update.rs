@@ -8,8 +8,8 @@ use milena_protocol::api::streams_group_topology_description_update::{
     StreamsGroupTopologyDescriptionUpdateRequest, StreamsGroupTopologyDescriptionUpdateResponse,
 };
 
-use super::groups;
 use crate::broker::Broker;
+use crate::broker::groups;
 use crate::request::RequestContext;
 use crate::security::AclOperation;
 

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use milena_cluster::group::GroupRequest;
 use milena_protocol::api::sync_group::{SyncGroupRequest, SyncGroupResponse};
 
-use super::groups;
 use crate::broker::Broker;
+use crate::broker::groups;
 use crate::request::RequestContext;
 
 /// Responds once the group's leader has sent the assignments.

@@ -19,9 +19,9 @@ use milena_protocol::api::txn_offset_commit::{
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::PartitionIndex;
 
-use super::resolve::{self, ResolvedTopic, TopicKey};
-use super::{groups, transactions};
 use crate::broker::Broker;
+use crate::broker::resolve::{self, ResolvedTopic, TopicKey};
+use crate::broker::{groups, transactions};
 use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource};
 

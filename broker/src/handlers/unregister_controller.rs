@@ -11,8 +11,9 @@ use milena_protocol::api::unregister_controller::{
 };
 use milena_protocol::error_code::ErrorCode;
 
-use super::{controller_decision, forward};
+use super::controller_decision;
 use crate::broker::Broker;
+use crate::broker::forward;
 use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource};
 

@@ -9,8 +9,8 @@ use milena_protocol::api::update_features::{
 };
 use milena_protocol::error_code::ErrorCode;
 
-use super::{client_change, forward};
 use crate::broker::Broker;
+use crate::broker::{client_change, forward};
 use crate::request::RequestContext;
 use crate::security::audit::AuditedChange;
 use crate::security::{AclOperation, AclResource};

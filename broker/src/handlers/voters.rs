@@ -23,8 +23,8 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, Uuid};
 use tokio::time::{Instant, sleep};
 
-use super::{client_change, forward};
 use crate::broker::Broker;
+use crate::broker::{client_change, forward};
 use crate::ca;
 use crate::config::HostPort;
 use crate::peers::{NodeDialer, PeerIdentity, PeerPurpose, identify_controller};

@@ -29,7 +29,7 @@ use milena_protocol::api::{ApiKey, Request};
 use milena_protocol::ids::{NodeId, Uuid};
 
 use crate::broker::Broker;
-use crate::handlers::described_groups::{DescribedGroup, checked_topics};
+use crate::broker::described_groups::{DescribedGroup, checked_topics};
 use crate::handlers::{
     alter_share_group_offsets, delete_groups, delete_records, fetch, offset_delete,
 };

@@ -17,8 +17,9 @@ use tokio::sync::oneshot;
 
 use super::relay::{self, RelayOutcome};
 use crate::broker::Broker;
-use crate::handlers::api_table::{self, RespondingNode};
-use crate::handlers::{api_versions, dispatch};
+use crate::handlers::api_versions;
+use crate::network::dispatch;
+use crate::request::api_table::{self, RespondingNode};
 use crate::request::{
     ConnectionPeer, ListenerScope, RequestRejection, ResponseAction, StartedRequest,
 };

@@ -8,7 +8,7 @@ use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::quorum::Voter;
 use milena_protocol::ids::Uuid;
 
-use crate::drivers::active_controller::ActiveController;
+use crate::controller::active_controller::ActiveController;
 use crate::metadata::MetadataCache;
 
 /// The pause after an attempt.

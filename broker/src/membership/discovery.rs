@@ -20,7 +20,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
 
 use crate::config::HostPort;
-use crate::drivers::metadata_log::TOPIC;
+use crate::controller::metadata_log::TOPIC;
 use crate::peers::NodeDialer;
 use crate::system::entropy::new_uuid;
 

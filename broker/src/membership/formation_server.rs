@@ -24,12 +24,13 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::config::Config;
-use crate::handlers::{api_versions, dispatch};
+use crate::handlers::api_versions;
 use crate::limits::memory_budget::MemoryBudget;
 use crate::metadata::MetadataCache;
 use crate::network::admission::{
     self, AdmissionError, LOGIN_BUDGET_BYTES, LoginHost, UnauthenticatedConnection,
 };
+use crate::network::dispatch;
 use crate::network::listener::BoundListener;
 use crate::peers::PeerPurpose;
 use crate::request::{

@@ -11,8 +11,8 @@ use milena_client::admin::QuorumStatus;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{BrokerEpoch, NodeId, Offset};
 
-use crate::drivers::active_controller::ActiveController;
-use crate::drivers::controller::QuorumView;
+use crate::controller::QuorumView;
+use crate::controller::active_controller::ActiveController;
 
 const NAME: &str = "removed";
 

@@ -14,11 +14,11 @@ use tokio::time::Instant;
 
 use super::bootstrap_record::BootstrapRecord;
 use super::discovery::JoinError;
-use super::namesake_watch::NamesakeWatch;
+use super::duplicate_node_id::NamesakeWatch;
 use super::step_down_policy::{StepDownPolicy, VoterAction, VoterSnapshot};
 use crate::config::HostPort;
-use crate::drivers::active_controller::ActiveController;
-use crate::drivers::controller::QuorumView;
+use crate::controller::QuorumView;
+use crate::controller::active_controller::ActiveController;
 use crate::system::entropy::new_uuid;
 
 /// The shortest pause between two attempts.

@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::discovery::CONTROLLERS;
 use crate::config::{Config, HostPort};
-use crate::drivers::controller::{ControllerHandle, QuorumView};
+use crate::controller::{ControllerHandle, QuorumView};
 use crate::peers::{NodeDialer, PeerIdentity, PeerPurpose, identify_controller};
 
 /// The time before the first round of visits, and before the next one after progress.

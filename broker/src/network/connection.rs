@@ -19,13 +19,14 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
 use super::admission::{self, AdmittedConnection};
+use super::authentication::{LoginError, LoginStep, SaslSession};
 use super::client_stream::{ClientStream, is_temporary};
+use super::dispatch;
 use super::frame::{BadFrame, FrameBuffer, IDLE_BYTES};
-use super::login::{LoginError, LoginStep, SaslSession};
-use super::refused_clients::RejectedClients;
+use super::rejected_clients::RejectedClients;
 use crate::background::broker_liveness;
 use crate::broker::Broker;
-use crate::handlers::dispatch;
+use crate::diagnostics::flight_recorder::{ConnectionActivity, RequestMark, Stage};
 use crate::limits::connection_quotas::{ConnectionPermit, ConnectionPriority};
 use crate::limits::memory_budget::MemoryReservation;
 use crate::limits::response_budget::{EVICTED, HeldResponse, MIN_COUNTED_BYTES};
@@ -35,7 +36,6 @@ use crate::request::{
 };
 use crate::security::{SessionEnd, SessionWatch};
 use crate::telemetry::otlp::span::OpenSpan;
-use crate::traffic::recorder::{ConnectionActivity, RequestMark, Stage};
 
 /// The maximum number of in-flight produces per connection; beyond it, no request is read.
 const MAX_PENDING: usize = 64;

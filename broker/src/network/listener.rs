@@ -14,7 +14,7 @@ use super::client_stream::ClientStream;
 use super::connection;
 use super::frame::FrameBuffer;
 use super::node_gate::NodeGate;
-use super::refused_clients::RejectedClients;
+use super::rejected_clients::RejectedClients;
 use crate::broker::Broker;
 use crate::config::{Config, ListenerSecurity, NODE_LISTENER};
 use crate::limits::memory_budget::MemoryBudget;

@@ -3,10 +3,12 @@
 
 pub mod admission;
 pub mod advertised_address;
+pub mod authentication;
 pub mod client_stream;
 pub mod connection;
+pub mod dispatch;
 pub mod frame;
 pub mod listener;
-pub mod login;
 pub mod node_gate;
-pub mod refused_clients;
+pub mod rejected_clients;
+pub mod truststores;

@@ -13,9 +13,9 @@ use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::trust::NodeStanding;
 use tokio::time::timeout;
 
-use crate::authority::SHARED_JOIN_PROTOCOL;
-use crate::authority::protocol::{CA_PROTOCOL, CaResponse};
 use crate::broker::Broker;
+use crate::ca::identity::SHARED_JOIN_PROTOCOL;
+use crate::ca::identity::protocol::{CA_PROTOCOL, CaResponse};
 use crate::ca::{self, CaCaller};
 use crate::config::ListenerSecurity;
 use crate::security::{Credential, TrustView};

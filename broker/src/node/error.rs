@@ -6,10 +6,10 @@ use std::io;
 use milena_storage::OpenDirectoryError;
 
 use super::directory_check::next_step;
-use crate::drivers::controller::FatalError;
+use crate::controller::FatalError;
 use crate::membership;
+use crate::membership::registration::{EndOfLife, JoinError};
 use crate::membership::removal_notice::RemovalNotice;
-use crate::registration::{EndOfLife, JoinError};
 
 /// Why a node does not start.
 #[derive(Debug)]

@@ -6,7 +6,7 @@ use milena_protocol::ids::{NodeId, Uuid};
 use super::error::StartError;
 use super::ports::endpoints;
 use super::resources::known_property;
-use crate::authority::IdentityFiles;
+use crate::ca::identity::IdentityFiles;
 use crate::config::Config;
 use crate::membership::removal_notice::RemovalNotice;
 use crate::membership::{self, BootstrapRecord, JoinContext};

@@ -1,12 +1,16 @@
 //! A node as a whole: from a configuration to a broker and a controller that serve.
 
+mod audit_topic;
 mod broker_state;
+mod client_metrics_export;
+pub mod debug;
 mod directory_check;
 mod error;
 mod join;
 mod orphaned_tokens;
+mod own_topic;
 mod ports;
-mod quorum_seat;
+mod quorum_member;
 mod resources;
 mod secure;
 mod serve;

@@ -20,8 +20,8 @@ use milena_protocol::message::Message;
 use milena_protocol::metadata_record::{FeatureLevelRecord, MetadataRecord};
 
 use super::startup_banner::LoginOptions;
-use crate::authority::{self, AuthorityFileError, NewAdministrator, TokenJoinError};
 use crate::broker::Broker;
+use crate::ca::identity::{self, AuthorityFileError, NewAdministrator, TokenJoinError};
 use crate::config::{
     ADMINISTRATOR, CLIENT_LISTENER, Config, ConfigError, ConfigSources, HostPort, NODE_LISTENER,
     SecureFiles,
@@ -81,7 +81,7 @@ pub fn make_secure(sources: &ConfigSources) -> Result<(), SecureError> {
     {
         return Err(SecureError::HasOpenCluster(files));
     }
-    Ok(authority::create(&files)?)
+    Ok(identity::create(&files)?)
 }
 
 /// Checks that a node which should join a secure cluster has its files. With a different CA it
@@ -100,7 +100,7 @@ pub fn check_secure(sources: &ConfigSources) -> Result<(), SecureError> {
 pub fn make_secure_by_token(sources: &ConfigSources, token: &JoinToken) -> Result<(), SecureError> {
     let files = Config::secure_files(sources)?;
     let node_id = Config::configured_node_id(sources);
-    authority::join_by_token(&files, token, node_id).map_err(SecureError::Join)
+    identity::join_by_token(&files, token, node_id).map_err(SecureError::Join)
 }
 
 /// The record with which a new secure cluster gives each node its own identity.
@@ -139,7 +139,7 @@ pub(super) fn address_writer(config: &Config, bound: &[BoundListener]) -> impl F
     move || {
         if let Some(files) = &config.secure
             && let Err(error) =
-                authority::write_client_files(files, &clients, &nodes, config.client_ca())
+                identity::write_client_files(files, &clients, &nodes, config.client_ca())
         {
             tracing::error!(%error, "commands on this machine cannot authenticate");
         }

@@ -13,25 +13,28 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
+use super::debug;
+use super::debug::socket::DebugSocket;
 use super::error::ServeError;
 use super::orphaned_tokens;
 use super::ports::endpoint;
 use super::secure;
 use super::start::Node;
 use super::startup_banner::{StartupBanner, StartupMode};
+use super::{audit_topic, client_metrics_export};
 use crate::background::{
-    audit_topic, broker_liveness, certificates, client_metrics, coordinators, decoy_secret,
-    directory_moves, failure_detection, left_letters, log_cleaner, log_directories, log_repair,
-    node_identity, reachability, retention, scrubber, stall_watch, truststores,
+    broker_liveness, coordinators, decoy_secret, directory_moves, failure_detection, left_letters,
+    log_cleaner, log_directories, log_repair, retention, scrubber, stall_watch,
 };
 use crate::broker::Broker;
-use crate::debug;
-use crate::debug::socket::DebugSocket;
-use crate::drivers::active_controller::ActiveController;
+use crate::ca::{certificates, rotation};
+use crate::controller::active_controller::ActiveController;
+use crate::membership::reachability;
+use crate::membership::registration::{BrokerLifecycle, EndOfLife};
 use crate::membership::{self, removal_notice::RemovalNotice};
 use crate::network::listener::{self, BoundListener};
+use crate::network::truststores;
 use crate::peers::{BrokerConnector, PeerPurpose};
-use crate::registration::{BrokerLifecycle, EndOfLife};
 use crate::replicas::fetcher::{self, FetchRules};
 use crate::replicas::isr_changes;
 use crate::request::ListenerScope;
@@ -106,7 +109,7 @@ impl Node {
         broker.tasks.spawn("truststores", truststores::watch_truststores(broker.clone()));
         if let Some(files) = &broker.config.secure {
             tokio::select! {
-                () = node_identity::await_certificate(&broker, files, self.is_new) => {}
+                () = rotation::await_certificate(&broker, files, self.is_new) => {}
                 removed = &mut removal => return Err(removed),
             }
             if self.is_new {
@@ -122,10 +125,11 @@ impl Node {
         tokio::spawn(secure::complete_administrator(broker.clone()));
         tokio::spawn(broker.audit.clone().summarize_suppressed());
         broker.tasks.spawn("audit topic", audit_topic::write_events(broker.clone()));
-        broker
-            .tasks
-            .spawn("topic for metrics of clients", client_metrics::write_to_topic(broker.clone()));
-        tokio::spawn(client_metrics::send_to_collector(broker.clone()));
+        broker.tasks.spawn(
+            "topic for metrics of clients",
+            client_metrics_export::write_to_topic(broker.clone()),
+        );
+        tokio::spawn(client_metrics_export::send_to_collector(broker.clone()));
         broker.tasks.spawn("scrubber", scrubber::scrub_logs(broker.clone()));
         stall_watch::start(broker.clone());
         if let Some(tracer) = broker.tracer.clone() {
@@ -186,7 +190,7 @@ fn removal(
     broker: &Arc<Broker>,
     lifecycle: Option<Arc<BrokerLifecycle>>,
 ) -> impl Future<Output = ServeError> + use<> {
-    let keep = |files| node_identity::keep_identity(broker.clone(), files);
+    let keep = |files| rotation::keep_identity(broker.clone(), files);
     let task = broker.config.secure.clone().map(|it| broker.tasks.spawn("node identity", keep(it)));
     let (directory, node) = (broker.config.metadata_log_dir.clone(), broker.node_id);
     async move {

@@ -7,7 +7,7 @@ use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::share::partition::ShareSettings;
 use milena_protocol::ids::NodeId;
 
-use super::letter_writer::DeadLetterWriter;
+use super::dead_letter_writer::DeadLetterWriter;
 use super::persister::SharePersister;
 use crate::metadata::MetadataCache;
 use crate::system::clock::{SteadyClock, WallClock};

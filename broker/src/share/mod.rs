@@ -2,14 +2,15 @@
 //! members, and the states that share coordinators keep.
 
 pub mod context;
-mod letter_records;
-pub mod letter_writer;
-mod letters;
+mod dead_letter_records;
+pub mod dead_letter_writer;
+mod dead_letters;
 mod load;
 mod log_batches;
 pub mod partition;
 pub mod partitions;
 pub mod persister;
 pub mod sessions;
+mod state_clients;
 pub mod wait;
 mod waiters;

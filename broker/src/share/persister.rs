@@ -17,10 +17,11 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset};
 use tokio::time::{Instant, timeout, timeout_at};
 
+use super::state_clients::{ShareStateBatch, ShareStateClients};
 use crate::config::Config;
-use crate::drivers::coordinator::CoordinatorShards;
-use crate::inter_broker::{BatchingClient, ShareStateBatch, ShareStateClients};
+use crate::coordinators::CoordinatorShards;
 use crate::metadata::MetadataCache;
+use crate::peers::BatchingClient;
 
 /// How long a call waits for a coordinator: longer than it takes to fence a stopped broker, and
 /// shorter than clients' request timeout.

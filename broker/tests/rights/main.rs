@@ -10,7 +10,7 @@ mod refusals;
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 
-use milena_broker::handlers::api_table;
+use milena_broker::request::api_table;
 use milena_broker::security::{AclOperation, AclResourceType};
 use milena_protocol::api::ApiKey;
 use milena_protocol::api::add_partitions_to_txn::{

@@ -9,7 +9,7 @@ use std::time::Instant;
 use bytes::{Buf, Bytes};
 use milena_broker::broker::Broker;
 use milena_broker::config::{Config, ConfigSources, Secret};
-use milena_broker::handlers::dispatch;
+use milena_broker::network::dispatch;
 use milena_broker::node::Node;
 use milena_broker::request::{ConnectionPeer, ListenerScope, ResponseAction, StartedRequest};
 use milena_broker::security::{AclOperation, AclResourceType, Principal, Requester};

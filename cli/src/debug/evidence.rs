@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use milena_broker::debug::{NodeReport, socket};
+use milena_broker::node::debug::{NodeReport, socket};
 use milena_broker::system::threads::{ThreadState, threads_of};
 
 use super::findings::is_stopped;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 
-use milena_broker::debug::Section;
+use milena_broker::node::debug::Section;
 use milena_broker::system::threads::ThreadState;
 use milena_broker::text::names::{Name, NameKind};
 

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use milena_broker::broker::Broker;
 use milena_broker::in_process::{self, Reach};
-use milena_broker::inter_broker::BrokerConnectionPool;
+use milena_broker::peers::BrokerConnectionPool;
 use milena_broker::peers::{BrokerConnector, PeerPurpose};
 use milena_client::ClientError;
 use milena_client::admin::Admin;

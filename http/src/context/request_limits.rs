@@ -11,7 +11,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use milena_broker::broker::Broker;
-use milena_broker::handlers::throttle::HandlingTime;
+use milena_broker::broker::throttle::HandlingTime;
 use milena_broker::limits::memory_budget::MEMORY_WAIT_TIMEOUT;
 use milena_broker::limits::response_budget::HeldResponse;
 use milena_cluster::quota::QuotaKind;

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use milena_broker::background::certificates::expiring_certificates;
 use milena_broker::broker::Broker;
+use milena_broker::ca::certificates::expiring_certificates;
 use milena_broker::diagnosis::{NodeObservations, PartitionHealth};
 use milena_broker::telemetry::logging::problems_logged;
 use milena_protocol::api::ApiKey;

@@ -2,7 +2,9 @@
 
 use axum::Json;
 use futures_util::future::join_all;
-use milena_broker::handlers::visible_observations::{hide_in_client, hide_in_client_details};
+use milena_broker::handlers::describe_configs::visible_observations::{
+    hide_in_client, hide_in_client_details,
+};
 use milena_broker::security::{AclOperation, AclResource, RequestedApi};
 use milena_broker::telemetry::client_metrics::{
     ClientDetails, ClientSummary, connected_clients, merge_details,

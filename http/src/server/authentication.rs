@@ -24,7 +24,7 @@ use crate::server::claimed_identity::Claim;
 use crate::server::passwords::PasswordCheck;
 use crate::server::revocation;
 use milena_broker::broker::Broker;
-use milena_broker::network::refused_clients::RejectedClients;
+use milena_broker::network::rejected_clients::RejectedClients;
 use milena_broker::security::authentication_guard::THROTTLED;
 use milena_broker::security::token_verifier::TokenVerifier;
 use milena_broker::security::{Credential, Principal, Sessions};

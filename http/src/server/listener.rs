@@ -34,7 +34,7 @@ use milena_broker::limits::connection_quotas::{
 };
 use milena_broker::limits::response_budget::EVICTED;
 use milena_broker::network::admission::is_disconnect;
-use milena_broker::network::refused_clients::RejectedClients;
+use milena_broker::network::rejected_clients::RejectedClients;
 use milena_broker::node::Node;
 use milena_broker::security::Sessions;
 use milena_broker::system::descriptors::{self, DescriptorAllocation};

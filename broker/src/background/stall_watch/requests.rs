@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 use milena_protocol::api::ApiKey;
 use milena_protocol::ids::NodeId;
 
+use crate::diagnostics::flight_recorder::{OpenRequest, Stage};
 use crate::replicas::ReplicaManager;
 use crate::telemetry::stalls::Stall;
 use crate::text::counts::counted;
 use crate::text::names::{Name, NameKind};
-use crate::traffic::recorder::{OpenRequest, Stage};
 
 /// A request is stalled if it occupies a thread, or its records stay uncommitted, for longer than
 /// this.
@@ -111,7 +111,7 @@ fn awaited(replicas: &ReplicaManager) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::traffic::recorder::RequestMark;
+    use crate::diagnostics::flight_recorder::RequestMark;
 
     /// A waiting consumer is not a stall, but an unacknowledged produce request is.
     #[test]

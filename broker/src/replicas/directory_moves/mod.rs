@@ -3,8 +3,8 @@
 
 mod active_moves;
 mod replica_move;
-mod wishes;
+mod requested_moves;
 
 pub use active_moves::{ActiveMoves, MoveCounts};
 pub use replica_move::{MoveProgress, ReplicaMove};
-pub(super) use wishes::RequestedDirectories;
+pub(super) use requested_moves::RequestedDirectories;

@@ -20,11 +20,11 @@ use super::lanes::{FetcherLane, FetcherManager, TopicIdPartition};
 use super::network::{LeaderChannel, LeaderConnector, LeaderUnreachable};
 use super::session::FetchSessionHandler;
 use crate::config::Config;
+use crate::request::tracer::Tracer;
 use crate::system::blocking::run_blocking_in_place;
 use crate::system::clock::{SteadyClock, WallClock};
 use crate::telemetry::otlp::span::{OpenSpan, SpanKind};
 use crate::telemetry::stages;
-use crate::traffic::tracer::Tracer;
 
 /// A response of at least this size is handled on a thread that may block.
 const COSTLY_FROM_BYTES: usize = 256 * 1024;

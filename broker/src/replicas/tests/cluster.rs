@@ -39,30 +39,30 @@ use crate::broker::advertised_endpoints::AdvertisedEndpoints;
 use crate::broker::readiness::Readiness;
 use crate::broker::{Broker, Subsystems};
 use crate::config::Config;
-use crate::drivers::active_controller::ActiveController;
-use crate::drivers::controller::ControllerHandle;
-use crate::drivers::coordinator::{
+use crate::controller::ControllerHandle;
+use crate::controller::active_controller::ActiveController;
+use crate::coordinators::producer_ids::ProducerIds;
+use crate::coordinators::{
     CoordinatorResources, group_coordinators, share_coordinators, transaction_coordinators,
 };
-use crate::drivers::producer_ids::ProducerIds;
-use crate::fetch_session::FetchSessionCache;
 use crate::handlers;
-use crate::inter_broker::InterBrokerClients;
 use crate::limits::ClientLimits;
 use crate::limits::memory_budget::MemoryBudget;
 use crate::metadata::MetadataCache;
 use crate::network::listener;
+use crate::peers::InterBrokerClients;
 use crate::peers::{BrokerConnector, PeerPurpose};
+use crate::replicas::fetch_session::FetchSessionCache;
+use crate::request::clients::ClientRegistry;
 use crate::request::{ConnectionPeer, ListenerScope, RequestContext};
 use crate::security::{AuditLog, Authorizer};
 use crate::share::context::ShareContext;
-use crate::share::letter_writer::DeadLetterWriter;
+use crate::share::dead_letter_writer::DeadLetterWriter;
 use crate::share::partitions::SharePartitions;
 use crate::share::persister::SharePersister;
 use crate::share::sessions::ShareSessions;
 use crate::system::clock::{SteadyClock, WallClock};
 use crate::telemetry::metrics::Metrics;
-use crate::traffic::clients::ClientRegistry;
 
 pub const TOPIC: &str = "t";
 pub const TOPIC_ID: Uuid = Uuid::from_u128(9 << 64);

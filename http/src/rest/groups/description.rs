@@ -18,7 +18,8 @@ use milena_protocol::message::Message;
 use crate::context::error::Failure;
 use crate::context::forwarding::VersionedRequest;
 use crate::context::request_context::HttpRequestContext;
-use milena_broker::handlers::{consumer_group_describe, describe_groups, described_groups};
+use milena_broker::broker::described_groups;
+use milena_broker::handlers::{consumer_group_describe, describe_groups};
 use milena_broker::security::{AclOperation, AclResource};
 
 /// The protocol type of consumer groups.

@@ -30,9 +30,9 @@ use crate::context::request_context::HttpRequestContext;
 use crate::context::resource::{
     List, Relationship, ResourceMetadata, check_repeated_ids, encode_path_segment,
 };
+use milena_broker::broker::described_groups;
 use milena_broker::handlers::{
-    alter_share_group_offsets, delete_groups, describe_share_group_offsets, described_groups,
-    share_group_describe,
+    alter_share_group_offsets, delete_groups, describe_share_group_offsets, share_group_describe,
 };
 use milena_broker::security::{AclOperation, AclResource};
 

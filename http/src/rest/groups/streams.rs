@@ -13,7 +13,8 @@ use super::description::{GroupDescription, GroupMember, TopicPartition};
 use crate::context::error::Failure;
 use crate::context::forwarding::VersionedRequest;
 use crate::context::request_context::HttpRequestContext;
-use milena_broker::handlers::{described_groups, streams_group_describe};
+use milena_broker::broker::described_groups;
+use milena_broker::handlers::streams_group_describe;
 use milena_broker::security::{AclOperation, AclResource};
 
 /// The topics that each subtopology reads.

@@ -1,0 +1,83 @@
+//! Changes requested by clients. All of them pass through here, so that each is audited.
+
+use std::future::Future;
+use std::time::Duration;
+
+use milena_cluster::controller::{Controller, ControllerDecision};
+use milena_cluster::metadata::image::ConfigResource;
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::Timestamp;
+use milena_protocol::metadata_record::MetadataRecord;
+
+use crate::broker::Broker;
+use crate::controller::DecisionContext;
+use crate::request::RequestContext;
+use crate::security::audit::changes_in;
+use crate::telemetry::stages;
+
+/// How long the response to a group config change waits for all brokers to learn of it.
+const GROUP_CHANGE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Runs a decision on the active controller for a client. Returns once it is committed and has
+/// taken effect on this node's broker.
+///
+/// # Errors
+/// As [`ControllerHandle::call`](crate::controller::ControllerHandle::call).
+pub async fn decide<A: Send + 'static>(
+    broker: &Broker,
+    context: &RequestContext,
+    decide: impl FnOnce(&Controller, Timestamp) -> ControllerDecision<A> + Send + 'static,
+) -> Result<A, ErrorCode> {
+    let decide = |authority: DecisionContext<'_>| decide(authority.controller, authority.now.wall);
+    decide_with(broker, context, decide).await
+}
+
+/// As [`decide`], for decisions that also need the brokers' sessions.
+///
+/// # Errors
+/// As [`decide`].
+pub async fn decide_with<A: Send + 'static>(
+    broker: &Broker,
+    context: &RequestContext,
+    decide: impl FnOnce(DecisionContext<'_>) -> ControllerDecision<A> + Send + 'static,
+) -> Result<A, ErrorCode> {
+    // The request may have waited for an active controller while its credential was revoked.
+    if context.peer.session.as_ref().is_some_and(|session| session.end().is_some()) {
+        return Err(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
+    }
+    let (controller, audit) = (broker.controller.clone(), broker.audit.clone());
+    let metadata = broker.metadata.clone();
+    let context = context.clone();
+    let decide = |authority: DecisionContext<'_>| {
+        let image = authority.controller.image();
+        let ControllerDecision { records, answer } = decide(authority);
+        let answer = (answer, changes_in(image, &records), records.iter().any(is_about_group));
+        ControllerDecision { records, answer }
+    };
+    to_its_end(async move {
+        let (answer, changes, is_about_group) = controller.call_with(decide).await?;
+        changes.into_iter().for_each(|change| audit.changed(context.origin(), change));
+        if is_about_group {
+            // A member that joins right after the response may connect to any broker.
+            let known = metadata.image().offset().plus(1);
+            controller.known_to_all(known, GROUP_CHANGE_TIMEOUT).await;
+        }
+        Ok(answer)
+    })
+    .await
+    .unwrap_or(Err(ErrorCode::UNKNOWN_SERVER_ERROR))
+}
+
+/// Whether a record changes the settings of a group.
+fn is_about_group(record: &MetadataRecord) -> bool {
+    let MetadataRecord::Config(change) = record else { return false };
+    change.resource_type == ConfigResource::GROUP
+}
+
+/// Runs a change in its own task, so that it is audited even if the client disconnects before the
+/// response. Returns `None` if the node is shutting down.
+pub async fn to_its_end<T: Send + 'static>(
+    change: impl Future<Output = T> + Send + 'static,
+) -> Option<T> {
+    tokio::spawn(stages::carry(change)).await.ok()
+}

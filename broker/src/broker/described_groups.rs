@@ -1,0 +1,104 @@
+//! Logic shared by the descriptions of consumer, share and streams groups: each group is described
+//! by its own coordinator, and denied if it names a topic that the client may not describe.
+
+use std::collections::BTreeSet;
+
+use milena_cluster::group::{Answer, GroupRequest};
+use milena_protocol::codec::Text;
+use milena_protocol::error_code::ErrorCode;
+
+use super::{groups, resolve};
+use crate::broker::Broker;
+use crate::request::RequestContext;
+use crate::request::duplicates;
+use crate::security::AclOperation;
+
+const HIDDEN_TOPIC: &str =
+    "The group has described topic(s) that the client is not authorized to describe.";
+
+/// The description of a group, of any type.
+pub trait DescribedGroup: Default + TryFrom<Answer, Error = Answer> {
+    /// The fields that all types have.
+    fn head(&mut self) -> DescriptionHead<'_>;
+
+    /// The topics that it names.
+    fn topics(&self) -> BTreeSet<&Text>;
+}
+
+/// The fields that descriptions of all types have.
+#[derive(Debug)]
+pub struct DescriptionHead<'a> {
+    /// Why there is no description, or NONE.
+    pub error_code: &'a mut ErrorCode,
+    pub error_message: &'a mut Option<Text>,
+    pub group_id: &'a mut Text,
+    /// The client's authorized operations on the group, as a bit field.
+    pub authorized_operations: &'a mut i32,
+}
+
+/// Implements [`DescribedGroup::head`].
+macro_rules! description_head {
+    () => {
+        fn head(&mut self) -> DescriptionHead<'_> {
+            DescriptionHead {
+                error_code: &mut self.error_code,
+                error_message: &mut self.error_message,
+                group_id: &mut self.group_id,
+                authorized_operations: &mut self.authorized_operations,
+            }
+        }
+    };
+}
+pub(crate) use description_head;
+
+/// Describes groups in the order of their ids. `is_served` rejects all of them if the cluster does
+/// not support this group type, and `ask` builds the coordinator request.
+pub async fn describe<G: DescribedGroup>(
+    broker: &Broker,
+    context: &RequestContext,
+    group_ids: Vec<Text>,
+    (is_served, includes_operations): (Result<(), ErrorCode>, bool),
+    ask: fn(Text) -> GroupRequest,
+) -> Vec<G> {
+    let mut described = Vec::with_capacity(group_ids.len());
+    for id in duplicates::distinct(group_ids) {
+        let found = match is_served {
+            Ok(()) => {
+                groups::ask(broker, context, AclOperation::Describe, &id, ask(id.clone())).await
+            }
+            Err(code) => Err(code),
+        };
+        let mut group: G = found.unwrap_or_else(|code| refused(id, code, None));
+        let head = group.head();
+        if includes_operations && head.error_code.is_none() {
+            *head.authorized_operations =
+                broker.authorizer.group_operations(&context.peer.requester, head.group_id);
+        }
+        described.push(checked_topics(broker, context, group));
+    }
+    described
+}
+
+/// Returns the group, or an authorization error if it names a topic that the client may not
+/// describe.
+#[must_use]
+pub fn checked_topics<G: DescribedGroup>(
+    broker: &Broker,
+    context: &RequestContext,
+    mut group: G,
+) -> G {
+    let may_see =
+        |topic: &Text| resolve::check(broker, context, AclOperation::Describe, topic).is_ok();
+    if !broker.authorizer.is_enforced() || group.topics().into_iter().all(may_see) {
+        return group;
+    }
+    let id = std::mem::take(group.head().group_id);
+    refused(id, ErrorCode::TOPIC_AUTHORIZATION_FAILED, Some(Text::from_static(HIDDEN_TOPIC)))
+}
+
+fn refused<G: DescribedGroup>(id: Text, code: ErrorCode, message: Option<Text>) -> G {
+    let mut group = G::default();
+    let head = group.head();
+    (*head.group_id, *head.error_code, *head.error_message) = (id, code, message);
+    group
+}

@@ -1,0 +1,149 @@
+//! The state of one broker, which all handlers and connections share.
+
+use std::borrow::Borrow;
+use std::net::IpAddr;
+use std::ops::Deref;
+use std::sync::{Arc, Weak};
+
+use milena_auth::sasl::token::TokenKey;
+use milena_cluster::configs::ConfigResolver;
+use milena_cluster::metadata::image::MetadataImage;
+use milena_cluster::share::coordinator::ShareCoordinator;
+use milena_cluster::wire::WireContext;
+use milena_cluster::{group, transaction};
+use milena_protocol::codec::Text;
+use milena_protocol::ids::NodeId;
+
+use super::advertised_endpoints::AdvertisedEndpoints;
+use super::readiness::Readiness;
+use crate::config::Config;
+use crate::controller::ControllerHandle;
+use crate::controller::active_controller::ActiveController;
+use crate::coordinators::CoordinatorShards;
+use crate::coordinators::producer_ids::ProducerIds;
+use crate::diagnostics::flight_recorder::FlightRecorder;
+use crate::limits::ClientLimits;
+use crate::limits::memory_budget::MemoryBudget;
+use crate::metadata::MetadataCache;
+use crate::peers::InterBrokerClients;
+use crate::replicas::ReplicaManager;
+use crate::replicas::fetch_session::FetchSessionCache;
+use crate::request::clients::ClientRegistry;
+use crate::request::tracer::Tracer;
+use crate::security::{AuditLog, AuthenticationGuard, Authorizer, Requester, Sessions, Visibility};
+use crate::share::partitions::SharePartitions;
+use crate::share::persister::SharePersister;
+use crate::share::sessions::ShareSessions;
+use crate::system::clock::WallClock;
+use crate::system::named_task::TaskBoard;
+use crate::telemetry::metrics::Metrics;
+
+/// One broker. It dereferences to its [`Subsystems`].
+///
+/// The trait object hides them from the compiler, which would otherwise walk all their types to
+/// prove `Broker: Sync` in every async function that holds a broker.
+pub struct Broker(Box<dyn Borrow<Subsystems> + Send + Sync>);
+
+impl Deref for Broker {
+    type Target = Subsystems;
+
+    fn deref(&self) -> &Subsystems {
+        (*self.0).borrow()
+    }
+}
+
+/// The subsystems of a broker.
+pub struct Subsystems {
+    /// The configuration at startup.
+    pub config: Config,
+    pub node_id: NodeId,
+    pub cluster_id: Text,
+    /// The metadata that is in effect.
+    pub metadata: Arc<MetadataCache>,
+    /// The partitions of which this broker has a replica.
+    pub replicas: Arc<ReplicaManager>,
+    /// The controller on this node, which need not be the active one.
+    pub controller: ControllerHandle,
+    /// The connection to the active controller for client requests.
+    pub active_controller: ActiveController,
+    /// Clients for requests to other brokers.
+    pub broker_clients: InterBrokerClients,
+    /// The cluster id and listener name used in quorum messages.
+    pub quorum_link: WireContext,
+    /// The current block of producer ids.
+    pub producer_ids: ProducerIds,
+    /// The group coordinators.
+    pub groups: CoordinatorShards<group::GroupCoordinator>,
+    /// The transaction coordinators.
+    pub transactions: CoordinatorShards<transaction::TransactionCoordinator>,
+    /// The share coordinators, which store the state of share partitions.
+    pub share_coordinators: Arc<CoordinatorShards<ShareCoordinator>>,
+    /// Reads and writes the states of share partitions.
+    pub share_states: Arc<SharePersister>,
+    /// The share partitions that this broker leads.
+    pub share_partitions: Arc<SharePartitions>,
+    /// The sessions of share group members.
+    pub share_sessions: ShareSessions,
+    /// Incremental fetch sessions.
+    pub sessions: FetchSessionCache,
+    /// The broker addresses advertised to clients.
+    pub endpoints: AdvertisedEndpoints,
+    /// The key for delegation token secrets; `None` if tokens are disabled.
+    pub token_key: Option<TokenKey>,
+    /// Authorizes the operations of principals.
+    pub authorizer: Authorizer,
+    /// Records denied requests and changes, with their principals.
+    pub audit: AuditLog,
+    /// The authenticated sessions, which end when their credentials do.
+    pub users: Arc<Sessions>,
+    /// Connection limits.
+    pub limits: Arc<ClientLimits>,
+    /// The memory budget for requests, shared by all connections.
+    pub request_budget: MemoryBudget,
+    pub metrics: Metrics,
+    /// Records request spans; `None` without a collector.
+    pub tracer: Option<Arc<Tracer>>,
+    /// The connected clients.
+    pub clients: ClientRegistry,
+    /// Recent and in-flight requests.
+    pub requests: FlightRecorder,
+    /// The tasks that run for the lifetime of the node.
+    pub tasks: TaskBoard,
+    /// Whether clients are served.
+    pub readiness: Readiness,
+    pub clock: WallClock,
+}
+
+impl Broker {
+    /// Creates a broker whose subsystems may refer back to it.
+    pub fn new_cyclic(subsystems: impl FnOnce(&Weak<Self>) -> Subsystems) -> Arc<Self> {
+        Arc::new_cyclic(|broker| Self(Box::new(subsystems(broker))))
+    }
+
+    /// Returns a resolver for the dynamic configurations in an image.
+    #[must_use]
+    pub fn resolver<'a>(&'a self, image: &'a MetadataImage) -> ConfigResolver<'a> {
+        ConfigResolver { node: self.node_id, static_values: self.config.static_values(), image }
+    }
+
+    /// Guards the authentication of a client on a listener.
+    #[must_use]
+    pub fn guard<'a>(&'a self, listener: &'a str, address: IpAddr) -> AuthenticationGuard<'a> {
+        let (audit, throttle) = (&self.audit, self.limits.passwords());
+        AuthenticationGuard { audit, throttle, listener, address }
+    }
+
+    /// What a requester may see of the data that this node collects.
+    #[must_use]
+    pub fn visibility<'a>(&'a self, requester: &'a Requester) -> Visibility<'a> {
+        Visibility::new(&self.authorizer, requester, self.metadata.image_owned())
+    }
+
+    /// Whether clients can be sent to a leader: the controller has not fenced it, and this broker
+    /// has not just lost its connection to it.
+    #[must_use]
+    pub fn is_leader_available(&self, image: &MetadataImage, leader: NodeId) -> bool {
+        let has_controller = || self.controller.knows_leader();
+        image.is_live(leader) && !self.replicas.shared().absent().contains(leader, has_controller)
+    }
+}

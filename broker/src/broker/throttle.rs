@@ -1,0 +1,127 @@
+//! Client throttling: measures a request's handling time and applies the delay for exceeded quotas.
+//!
+//! The response is sent immediately and carries the throttle time. The connection is then muted for
+//! that long (KIP-219).
+
+use std::pin::pin;
+use std::time::{Duration, Instant};
+
+use milena_cluster::quota::QuotaKind;
+use milena_protocol::api::{ApiKey, Request};
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::message::Message;
+
+use crate::broker::Broker;
+use crate::request::RequestContext;
+use crate::request::api_table::{self, RespondingNode};
+use crate::system::blocking::run_in_place_if;
+
+/// How long a request keeps a processor busy, measured only if a quota limits that. Time on the
+/// threads for blocking work is not included.
+#[derive(Debug)]
+pub struct HandlingTime {
+    spent: Option<Duration>,
+    /// Whether the worker's other tasks move to another thread during the work.
+    is_costly: bool,
+}
+
+/// The size from which a request may have enough items for its handler to take milliseconds.
+const COSTLY_FROM_BYTES: usize = 32 * 1024;
+
+impl HandlingTime {
+    /// Starts measuring, if a quota requires it.
+    #[must_use]
+    pub fn new(broker: &Broker) -> Self {
+        let is_needed = broker.limits.quotas().are_limited(QuotaKind::Request);
+        Self { spent: is_needed.then_some(Duration::ZERO), is_costly: false }
+    }
+
+    /// As [`Self::new`], and keeps a large request from stalling other connections.
+    #[must_use]
+    pub fn of_request(broker: &Broker, context: &RequestContext) -> Self {
+        Self { is_costly: context.frame_bytes >= COSTLY_FROM_BYTES, ..Self::new(broker) }
+    }
+
+    /// Measures nothing: the request costs no time.
+    #[must_use]
+    pub fn free() -> Self {
+        Self { spent: None, is_costly: false }
+    }
+
+    /// The time so far in the unit of `request_percentage`: one second is 100.
+    #[must_use]
+    pub fn percent_seconds(&self) -> f64 {
+        self.spent.unwrap_or_default().as_secs_f64() * 100.0
+    }
+
+    /// Adds the time of a piece of work.
+    pub fn run<T>(&mut self, work: impl FnOnce() -> T) -> T {
+        let is_costly = self.is_costly;
+        let work = || run_in_place_if(is_costly, work);
+        let Some(spent) = &mut self.spent else { return work() };
+        let began_at = Instant::now();
+        let done = work();
+        *spent += began_at.elapsed();
+        done
+    }
+
+    /// Runs a future, and adds the time in which it did not wait.
+    pub async fn drive<F: Future>(&mut self, future: F) -> F::Output {
+        let mut future = pin!(future);
+        std::future::poll_fn(|context| self.run(|| future.as_mut().poll(context))).await
+    }
+}
+
+/// Charges a request's handling time to its client's quota. If that or the response calls for
+/// throttling, sets the response's throttle time and mutes the client's connection.
+pub fn settle<R: Request>(
+    broker: &Broker,
+    context: &RequestContext,
+    response: &mut R::Response,
+    time: &HandlingTime,
+) {
+    let told_ms = response.throttle_time_ms().map_or(0, |told_ms| *told_ms);
+    let told = Duration::from_millis(u64::try_from(told_ms).unwrap_or(0));
+    let is_denied = response.error_code() == Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
+    let spent = time.spent.filter(|_| is_denied || !is_between_nodes(R::KEY));
+    let own = spent.map_or(Duration::ZERO, |spent| {
+        let quota = broker.limits.quotas().find(QuotaKind::Request, context);
+        quota.map_or(Duration::ZERO, |quota| quota.charge(spent.as_secs_f64() * 100.0))
+    });
+    let wait = told.max(own);
+    if wait.is_zero() {
+        return;
+    }
+    if let Some(told_ms) = response.throttle_time_ms() {
+        *told_ms = millis(wait);
+    }
+    // The connection of a forwarded request belongs to a broker, which mutes the client itself.
+    if !context.peer.is_forwarded {
+        context.peer.muted.extend(wait);
+    }
+}
+
+/// Charges the bytes of a produce, and mutes the client's connection if it is throttled. Returns
+/// the throttle time for the response.
+#[must_use]
+pub fn charge_produce(broker: &Broker, context: &RequestContext) -> i32 {
+    let quota = broker.limits.quotas().find(QuotaKind::Produce, context);
+    let Some(quota) = quota else { return 0 };
+    let wait = quota.charge(context.frame_bytes as f64);
+    if !wait.is_zero() {
+        context.peer.muted.extend(wait);
+    }
+    millis(wait)
+}
+
+/// Converts a throttle time to the milliseconds used in responses.
+#[must_use]
+pub fn millis(wait: Duration) -> i32 {
+    i32::try_from(wait.as_millis()).unwrap_or(i32::MAX)
+}
+
+/// Whether only nodes of the cluster may send such requests. They have no quota for handling time.
+fn is_between_nodes(api: ApiKey) -> bool {
+    api == ApiKey::WriteTxnMarkers
+        || api_table::find(api).is_some_and(|api| api.answered_by == RespondingNode::Controller)
+}

@@ -1,0 +1,193 @@
+//! Keeps the certificates of a node valid while it runs.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use milena_auth::tls::{AllowedChanges, Validity, ValidityProblem};
+use milena_cluster::configs::broker_keys;
+use tokio::time::Instant;
+
+use super::identity::renew_shared_certificate;
+use crate::broker::Broker;
+use crate::config::{Config, SecureFiles};
+use crate::system::blocking::run_blocking_in_place;
+use crate::system::log_suppressor::LogSuppressor;
+
+/// How often keystores are reloaded.
+const INTERVAL: Duration = Duration::from_secs(10);
+/// How often the warning about a certificate that must be replaced is repeated.
+const REMINDER: Duration = Duration::from_secs(24 * 3600);
+
+/// Watches the files of keystores: new connections use the key and certificate that a file has now.
+pub async fn keep_certificates(broker: Arc<Broker>) {
+    let config = &broker.config;
+    if config.identities().next().is_none() {
+        return;
+    }
+    let mut failures = LogSuppressor::default();
+    // The start has told these.
+    let (mut told, mut told_at) = (unfit_certificates(config, SystemTime::now()), Instant::now());
+    loop {
+        tokio::time::sleep(INTERVAL).await;
+        match run_blocking_in_place(|| reload(config, None)) {
+            Ok(true) => tracing::info!("new connections use a new certificate"),
+            Ok(false) => {}
+            Err(error) if failures.is_news() => {
+                tracing::warn!(error, "a certificate is not renewed; the old one stays in use");
+            }
+            Err(_) => {}
+        }
+        let unfit = unfit_certificates(config, SystemTime::now());
+        if unfit != told || told_at.elapsed() >= REMINDER {
+            unfit.iter().for_each(UnfitCertificate::log);
+            (told, told_at) = (unfit, Instant::now());
+        }
+    }
+}
+
+/// A certificate that has to be replaced.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct UnfitCertificate {
+    /// The file or the configuration key that holds the certificate.
+    place: String,
+    validity: Validity,
+    problem: ValidityProblem,
+    advice: &'static str,
+}
+
+impl UnfitCertificate {
+    fn log(&self) {
+        let Self { place, validity, problem, advice } = self;
+        let what = match problem {
+            ValidityProblem::Early => "a certificate is not valid yet, and others refuse it",
+            ValidityProblem::Ended => "a certificate has expired, and others refuse it",
+            ValidityProblem::EndsSoon => "a certificate expires soon",
+        };
+        tracing::warn!(file = place, valid = %validity, advice, "{what}");
+    }
+}
+
+/// Returns this node's certificates that peers reject or will soon reject. Each appears once, even
+/// if several listeners use it.
+fn unfit_certificates(config: &Config, now: SystemTime) -> Vec<UnfitCertificate> {
+    let mut found = Vec::new();
+    for identity in config.identities() {
+        let Some(validity) = identity.validity() else { continue };
+        let Some(problem) = validity.problem(now) else { continue };
+        let (place, advice) = match identity.file() {
+            _ if problem == ValidityProblem::Early => {
+                (identity.file(), "check the clock of this machine, and the certificate")
+            }
+            Some(_) if is_renewed_here(config, identity.file()) => (
+                identity.file(),
+                "this node renews it, unless a warning before this one says why not",
+            ),
+            Some(file) => {
+                (Some(file), "write a new one into this file; it is used within ten seconds")
+            }
+            None => (None, "set a new one and its key, and restart this node"),
+        };
+        let place = place.map_or_else(
+            || broker_keys::SSL_KEYSTORE_CERTIFICATE_CHAIN.name().to_owned(),
+            |file| file.display().to_string(),
+        );
+        let unfit = UnfitCertificate { place, validity, problem, advice };
+        if !found.contains(&unfit) {
+            found.push(unfit);
+        }
+    }
+    found
+}
+
+/// Returns the validity period, by file, of this node's certificates that peers reject or will soon
+/// reject.
+#[must_use]
+pub fn expiring_certificates(config: &Config, now: SystemTime) -> BTreeMap<String, String> {
+    let unfit = unfit_certificates(config, now).into_iter();
+    unfit.map(|one| (one.place, one.validity.to_string())).collect()
+}
+
+/// Whether a keystore is the one that a secure node renews itself, not one of the operator.
+fn is_renewed_here(config: &Config, keystore: Option<&std::path::Path>) -> bool {
+    config.secure.as_ref().is_some_and(|files| keystore == Some(files.node_certificate().as_path()))
+}
+
+/// Reads the keystores again: the node's own one in `secure`, or else those of the operator. True
+/// if one has changed. An error of one leaves the others alone.
+pub(super) fn reload(config: &Config, secure: Option<&SecureFiles>) -> Result<bool, String> {
+    // A new certificate may need a new CA. `watch_truststores` reports errors and ends sessions.
+    config.truststores().for_each(|truststore| drop(truststore.reload()));
+    let mut outcome = Ok(false);
+    for identity in config.identities() {
+        // A node that issues its own certificates may change its addresses.
+        let is_free = is_renewed_here(config, identity.file());
+        if is_free != secure.is_some() {
+            continue;
+        }
+        let allowed = AllowedChanges {
+            subject: is_free || config.get(broker_keys::SSL_ALLOW_DN_CHANGES),
+            alternative_names: is_free || config.get(broker_keys::SSL_ALLOW_SAN_CHANGES),
+        };
+        match identity.reload(allowed) {
+            Ok(is_new) => outcome = outcome.map(|has_changed| has_changed || is_new),
+            Err(error) => outcome = Err(error.to_string()),
+        }
+    }
+    outcome
+}
+
+/// Gives a secure node with the shared identity a new certificate for all its addresses, before
+/// anything connects. Logs which certificates others reject: this node may wait in vain.
+pub fn begin_with_valid_certificates(config: &Config) {
+    if let Some(files) = config.secure.as_ref().filter(|files| !files.ca_state().exists())
+        && let Err(error) = renew_shared_certificate(config, files)
+            .map_err(|error| error.to_string())
+            .and_then(|()| reload(config, Some(files)))
+    {
+        tracing::warn!(error, "this node goes on with its old certificate");
+    }
+    unfit_certificates(config, SystemTime::now()).iter().for_each(UnfitCertificate::log);
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_auth::authority::Authority;
+    use milena_cluster::configs::Secret;
+
+    use super::*;
+    use crate::config::ConfigSources;
+
+    /// Clients reject an expired certificate, so the node's log must explain why.
+    #[test]
+    fn certificates_that_end_are_told_once_with_their_file() {
+        const DAY: Duration = Duration::from_secs(24 * 3600);
+        let now = SystemTime::now();
+        let authority = Authority::create(now).unwrap();
+        let pem = authority.certify_node(&["a.example".to_owned()], now, 200 * DAY).unwrap();
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), pem).unwrap();
+        let path = file.path().display().to_string();
+        let set = [
+            "listeners=SSL://127.0.0.1:9092,OTHER://127.0.0.1:9094".to_owned(),
+            "listener.security.protocol.map=SSL:SSL,OTHER:SSL".to_owned(),
+            "inter.broker.listener.name=SSL".to_owned(),
+            format!("ssl.keystore.location={path}"),
+            format!("ssl.truststore.location={path}"),
+        ];
+        let set = set.into_iter().map(Secret::new).collect();
+        let config = Config::load(&ConfigSources { set, ..ConfigSources::default() }).unwrap();
+        let problems = |now| {
+            let unfit = unfit_certificates(&config, now).into_iter();
+            unfit.map(|unfit| (unfit.place, unfit.problem)).collect::<Vec<_>>()
+        };
+        assert_eq!(problems(now), []);
+        for (now, problem) in [
+            (now - 2 * DAY, ValidityProblem::Early),
+            (now + 190 * DAY, ValidityProblem::EndsSoon),
+            (now + 201 * DAY, ValidityProblem::Ended),
+        ] {
+            assert_eq!(problems(now), [(path.clone(), problem)]);
+        }
+    }
+}

@@ -1,0 +1,154 @@
+//! Requests to the active controller, on this node or another one.
+
+mod requests;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_client::connection::Connection;
+use milena_cluster::quorum::QuorumEndpoint;
+use milena_cluster::wire::WireContext;
+use milena_protocol::api::Request;
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::NodeId;
+use tokio::sync::Mutex;
+use tokio::time::Instant;
+
+use crate::config::{Config, HostPort};
+use crate::controller::{ControllerHandle, QuorumView};
+use crate::peers::{NodeDialer, PeerPurpose};
+use crate::system::log_suppressor::LogSuppressor;
+
+/// The pause between two attempts.
+const RETRY_INTERVAL: Duration = Duration::from_millis(20);
+
+/// A connection to the active controller, on whichever node it runs. Responses arrive in request
+/// order, so requests that must not wait for others use a separate `ActiveController`.
+pub struct ActiveController {
+    local: ControllerHandle,
+    /// The cluster id, and the controllers' listener for brokers.
+    link: WireContext,
+    dialer: NodeDialer,
+    /// The connection, and the controller that it leads to.
+    connection: Mutex<Option<(NodeId, Arc<Connection>)>>,
+    refusals: parking_lot::Mutex<LogSuppressor>,
+}
+
+impl ActiveController {
+    /// Creates a client that connects on first use. `listener` is the controllers' listener for
+    /// brokers.
+    #[must_use]
+    pub fn new(local: ControllerHandle, listener: &str, config: &Config) -> Self {
+        Self {
+            local,
+            link: WireContext {
+                cluster_id: config.cluster_id.as_deref().unwrap_or_default().into(),
+                listener: listener.to_owned(),
+            },
+            dialer: NodeDialer::new(PeerPurpose::ActiveController, config),
+            connection: Mutex::default(),
+            refusals: parking_lot::Mutex::default(),
+        }
+    }
+
+    /// Creates a client that never finds a controller.
+    #[cfg(test)]
+    pub fn disconnected(node: NodeId) -> Self {
+        Self::new(ControllerHandle::disconnected(node), "", &Config::default())
+    }
+
+    /// The controller on this node.
+    #[must_use]
+    pub fn local(&self) -> &ControllerHandle {
+        &self.local
+    }
+
+    /// Sends a request to the active controller on another node, without retries. Gives up as soon
+    /// as this node learns of a new leader, since the old one may be paused or partitioned.
+    ///
+    /// # Errors
+    /// NOT_CONTROLLER if no active controller is known or it is on this node; BROKER_NOT_AVAILABLE
+    /// if no response arrived.
+    pub async fn ask<R: Request>(&self, request: &R) -> Result<R::Response, ErrorCode> {
+        let mut watch = self.local.watch();
+        let view = watch.borrow_and_update().clone();
+        let is_over = |now: &QuorumView| (now.leader, now.epoch) != (view.leader, view.epoch);
+        tokio::select! {
+            biased;
+            answer = self.ask_leader(&view, request) => answer,
+            _ = watch.wait_for(is_over) => Err(ErrorCode::BROKER_NOT_AVAILABLE),
+        }
+    }
+
+    async fn ask_leader<R: Request>(
+        &self,
+        view: &QuorumView,
+        request: &R,
+    ) -> Result<R::Response, ErrorCode> {
+        let mut watch = self.local.watch();
+        let has_moved = |now: &QuorumView| now.leader_endpoints != view.leader_endpoints;
+        let connection = tokio::select! {
+            biased;
+            connection = self.connection(view) => connection?,
+            // Connecting to the leader's old address could block until the timeout.
+            _ = watch.wait_for(has_moved) => return Err(ErrorCode::BROKER_NOT_AVAILABLE),
+        };
+        connection.ask(request).await.map_err(|error| {
+            tracing::debug!(%error, "the active controller did not answer");
+            ErrorCode::BROKER_NOT_AVAILABLE
+        })
+    }
+
+    async fn connection(&self, view: &QuorumView) -> Result<Arc<Connection>, ErrorCode> {
+        if view.is_leading {
+            return Err(ErrorCode::NOT_CONTROLLER);
+        }
+        let address = listener_address(&view.leader_endpoints, &self.link.listener)
+            .ok_or(ErrorCode::NOT_CONTROLLER)?;
+        let mut known = self.connection.lock().await;
+        if let Some((node, connection)) = &*known
+            && *node == view.leader
+            && connection.address() == address
+            && !connection.is_lost()
+        {
+            return Ok(Arc::clone(connection));
+        }
+        let opened = self.dialer.dial_controller(&address, view.leader, &self.link).await;
+        let opened = opened.map_err(|error| {
+            tracing::debug!(%error, "cannot connect to the active controller");
+            ErrorCode::BROKER_NOT_AVAILABLE
+        })?;
+        let connection = Arc::new(opened);
+        *known = Some((view.leader, Arc::clone(&connection)));
+        Ok(connection)
+    }
+
+    /// Logs, once per episode, that the active controller does not recognise this node as a cluster
+    /// member and rejects its forwarded requests.
+    pub fn log_forwarding_rejection(&self) {
+        if self.refusals.lock().is_news() {
+            tracing::error!(
+                "the active controller refuses the requests of clients that this node forwards: \
+                 name this node's principal in super.users on every controller"
+            );
+        }
+    }
+
+    /// Backs off before the next attempt, waking early if this node learns of a new leader. Returns
+    /// false once the deadline has passed.
+    pub async fn rest(&self, deadline: Instant) -> bool {
+        let mut view = self.local.watch();
+        view.mark_unchanged();
+        let _ = tokio::time::timeout(RETRY_INTERVAL, view.changed()).await;
+        Instant::now() < deadline
+    }
+}
+
+/// Returns the `HOST:PORT` of a controller's listener with this name, or else of its first
+/// listener.
+#[must_use]
+pub fn listener_address(endpoints: &[QuorumEndpoint], listener: &str) -> Option<String> {
+    let named = |endpoint: &&QuorumEndpoint| endpoint.name.eq_ignore_ascii_case(listener);
+    let endpoint = endpoints.iter().find(named).or(endpoints.first())?;
+    Some(HostPort { host: endpoint.host.clone(), port: endpoint.port }.to_string())
+}

@@ -1,0 +1,96 @@
+//! Requests that a broker sends to the active controller on its own behalf.
+
+use milena_cluster::controller::ControllerError;
+use milena_cluster::controller::topics::NewTopic;
+use milena_cluster::wire::{ControllerApi, producer_ids, producer_ids_request};
+use milena_protocol::api::alter_partition::{AlterPartitionRequest, AlterPartitionResponse};
+use milena_protocol::api::create_topics::{
+    CreateTopicsConfig, CreateTopicsRequest, CreateTopicsTopic,
+};
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::BrokerEpoch;
+
+use super::ActiveController;
+use crate::controller::DecisionContext;
+use crate::replicas::isr_changes::ControllerChannel;
+
+/// How long the controller may take to create a topic.
+const TIMEOUT_MS: i32 = 30_000;
+
+impl ActiveController {
+    /// Creates a topic, unless it exists.
+    ///
+    /// # Errors
+    /// When the controller rejects the request or no active controller responds.
+    pub async fn create_topic(&self, topic: NewTopic) -> Result<(), ControllerError> {
+        let code = |code: ErrorCode| ControllerError::new(code, code.to_string());
+        let refused = if self.local().is_active() {
+            let decide = move |topic: NewTopic| {
+                self.local().call(move |controller, _| {
+                    controller.create_topics(std::slice::from_ref(&topic), false)
+                })
+            };
+            let made = decide(topic).await.map_err(code)?;
+            made.into_iter().find_map(Result::err)
+        } else {
+            let answer = self.ask(&creation(topic)).await.map_err(code)?;
+            let topic = answer.topics.into_iter().find(|topic| !topic.error_code.is_none());
+            topic.map(|topic| {
+                let message = topic.error_message.unwrap_or_default();
+                ControllerError::new(topic.error_code, message.as_str())
+            })
+        };
+        refused
+            .filter(|refused| refused.code != ErrorCode::TOPIC_ALREADY_EXISTS)
+            .map_or(Ok(()), Err)
+    }
+
+    /// Submits a request to the active controller, on this node or another one.
+    ///
+    /// # Errors
+    /// NOT_CONTROLLER or BROKER_NOT_AVAILABLE if no response arrived. The controller may still have
+    /// applied the request.
+    pub async fn decided<R>(&self, request: R) -> Result<R::Response, ErrorCode>
+    where
+        R: ControllerApi + Send + 'static,
+        R::Response: Send,
+    {
+        if !self.local().is_active() {
+            return self.ask(&request).await;
+        }
+        let decide = move |DecisionContext { controller, sessions, now }: DecisionContext<'_>| {
+            request.decide(now, controller, sessions)
+        };
+        self.local().call_for_node(decide).await
+    }
+
+    /// Allocates a block of producer ids to this broker and returns its start and end (KIP-730).
+    ///
+    /// # Errors
+    /// When the controller rejects the request or no active controller responds.
+    pub async fn allocate_producer_ids(&self, epoch: BrokerEpoch) -> Result<(i64, i64), ErrorCode> {
+        let request = producer_ids_request(self.local().node(), epoch);
+        producer_ids(&self.decided(request).await?)
+    }
+}
+
+impl ControllerChannel for ActiveController {
+    async fn alter_partition(
+        &self,
+        request: AlterPartitionRequest,
+    ) -> Result<AlterPartitionResponse, ErrorCode> {
+        self.decided(request).await
+    }
+}
+
+fn creation(topic: NewTopic) -> CreateTopicsRequest {
+    let config = |(name, value)| CreateTopicsConfig { name, value };
+    let topic = CreateTopicsTopic {
+        name: topic.name,
+        num_partitions: topic.partitions,
+        replication_factor: topic.replication_factor,
+        configs: topic.configs.into_iter().map(config).collect(),
+        ..Default::default()
+    };
+    CreateTopicsRequest { topics: vec![topic], timeout_ms: TIMEOUT_MS, validate_only: false }
+}

@@ -1,0 +1,44 @@
+//! The controller thread. It runs the controller's decisions, orders them through the quorum,
+//! writes them to the metadata log, and publishes what is committed. It contains no rules of its
+//! own.
+//!
+//! Requests that arrive during a sync share the next one. Clients get their response once the
+//! decision is committed and this broker has applied it. While another node leads the quorum, the
+//! same thread appends the leader's records and publishes those that are committed.
+
+pub mod active_controller;
+mod decisions;
+mod driver;
+mod error;
+mod full_disk;
+mod handle;
+mod known_voters;
+mod leader_duties;
+mod lost_metadata;
+pub mod metadata_log;
+pub mod metadata_publisher;
+mod metadata_store;
+mod pending_calls;
+mod pending_decisions;
+mod publish_queue;
+mod quorum_driver;
+mod quorum_meter;
+pub mod quorum_network;
+mod recover;
+mod restore;
+mod shared_detector;
+mod snapshot_schedule;
+#[cfg(test)]
+mod tests;
+mod thread;
+mod work_queue;
+
+pub use driver::{AppendTiming, ControllerDriver};
+pub use error::FatalError;
+pub use handle::{ControllerHandle, ControllerInbox, DecisionContext, QuorumView};
+pub use publish_queue::PublishCallback;
+pub use quorum_driver::{OutgoingRequest, QuorumOutbox};
+pub use recover::OfflineMetadata;
+pub use restore::{RestoreOptions, restore};
+pub use shared_detector::SharedDetector;
+pub use snapshot_schedule::SnapshotRules;

@@ -1,0 +1,24 @@
+//! A request on its way to another member of the quorum.
+
+use milena_cluster::quorum::{CorrelationId, QuorumRequest};
+use milena_cluster::wire::WireContext;
+use milena_protocol::ids::NodeId;
+
+use crate::controller::ControllerInbox;
+use crate::peers::NodeDialer;
+
+/// A request and the address it goes to.
+pub(super) struct OutboundRequest {
+    pub(super) to: NodeId,
+    pub(super) address: String,
+    pub(super) correlation: CorrelationId,
+    pub(super) request: QuorumRequest,
+}
+
+/// State shared by all sending tasks.
+#[derive(Clone)]
+pub(super) struct SenderContext {
+    pub(super) inbox: ControllerInbox,
+    pub(super) link: WireContext,
+    pub(super) dialer: NodeDialer,
+}

@@ -1,0 +1,238 @@
+//! Restores the driver from disk: the snapshot, the log after it, and the quorum member.
+
+use std::fmt;
+use std::time::Duration;
+
+use milena_cluster::configs::StaticValues;
+use milena_cluster::controller::ledger::{self, AppendedBatch};
+use milena_cluster::metadata::batch;
+use milena_cluster::metadata::image::MetadataImage;
+use milena_cluster::metadata::snapshot::MetadataSnapshot;
+use milena_cluster::quorum::{
+    EpochStart, KraftMember, MembershipRecord, QuorumMembership, QuorumState, QuorumTimeouts,
+    RestoredLog, RestoredMember, SnapshotId, Voter, VoterSet,
+};
+use milena_cluster::time::ClockReading;
+use milena_protocol::ids::{NodeId, Offset, PartitionIndex, Timestamp, Uuid};
+use milena_protocol::record::run::Batches;
+use milena_storage::{
+    IncompleteLog, Log, LogConfig, LogDirectory, LogReader, ReadError, ReadLimit,
+};
+
+use super::driver::{AppendTiming, ControllerDriver};
+use super::error::FatalError;
+use super::known_voters::KnownVoters;
+use super::lost_metadata;
+use super::metadata_log::{self, QuorumFiles};
+use super::metadata_store::MetadataStore;
+use super::snapshot_schedule::SnapshotRules;
+use crate::replicas::replay::each_batch;
+use crate::system::environment::NodeEnvironment;
+
+/// The inputs that a driver needs besides its state on disk.
+pub struct RestoreOptions<'a> {
+    pub node: NodeId,
+    /// The cluster's id, from which the quorum derives the order in which voters stand for
+    /// election.
+    pub cluster_id: &'a str,
+    /// The directory that holds the metadata log.
+    pub directory: &'a LogDirectory,
+    /// The largest segment of the metadata log, in bytes.
+    pub segment_bytes: u32,
+    /// The longest time that a segment of the metadata log covers.
+    pub segment_span: Duration,
+    /// This node as a voter, with its endpoints.
+    pub me: Voter,
+    /// The configured voters, which apply until the log names others.
+    pub voters: VoterSet,
+    /// The quorum's timeouts.
+    pub timing: QuorumTimeouts,
+    /// The seed of the quorum's random timeouts, different at each start.
+    pub seed: u64,
+    /// The broker's own configuration.
+    pub static_values: &'a StaticValues,
+    /// The number of bootstrap servers.
+    pub bootstrap_count: usize,
+    /// When snapshots are written.
+    pub rules: SnapshotRules,
+    /// When the active controller appends and syncs.
+    pub append_timing: AppendTiming,
+    pub clock: fn() -> Timestamp,
+    /// The environment in which this node runs.
+    pub machine: NodeEnvironment,
+}
+
+/// Replays the snapshot and the log, and restores the quorum member. The committed image is the
+/// snapshot's until the quorum reports how much of the later log is committed.
+///
+/// # Errors
+/// When something on disk cannot be read or is inconsistent.
+pub fn restore(options: RestoreOptions<'_>) -> Result<ControllerDriver, FatalError> {
+    let damaged = |error: &dyn fmt::Display| FatalError(error.to_string());
+    let directory = options.directory;
+    let known_voters = KnownVoters::read(directory, options.node);
+    let has_had_metadata = lost_metadata::has_had_metadata(directory, &known_voters);
+    if has_had_metadata {
+        lost_metadata::replace_missing_log(directory)?;
+    }
+    let mut log = open_log(directory, options.segment_bytes, options.segment_span)?;
+    if !has_had_metadata && log.incomplete() == Some(IncompleteLog::default()) {
+        // Apache Kafka has formatted or used it, and leaves nothing that vouches for its end.
+        log.mark_complete().map_err(|error| damaged(&error))?;
+    }
+    // The log has created the directory that also holds the small files.
+    let files = QuorumFiles::open(directory).map_err(|error| damaged(&error))?;
+    let state = files.read_state().map_err(|error| damaged(&error))?;
+    let snapshot = files.read_snapshot().map_err(|error| damaged(&error))?;
+    let snapshot_id = reconcile(&mut log, &snapshot, (options.clock)())?;
+    if known_voters.has_others() {
+        let snapshot_end = snapshot.image.offset().plus(1);
+        lost_metadata::truncate_at_gap(&mut log, snapshot_end, (options.clock)())
+            .map_err(|error| damaged(&error))?;
+    }
+    let first_records = match snapshot_id {
+        None => files.read_first_records().map_err(|error| damaged(&error))?,
+        Some(_) => Vec::new(),
+    };
+    let MetadataSnapshot { image, membership } = snapshot;
+    let mut tail = read_tail(&log.reader(), &image);
+    if tail.is_err()
+        && known_voters.has_others()
+        && lost_metadata::truncate_at_damage(&mut log, image.offset().plus(1), (options.clock)())
+            .map_err(|error| damaged(&error))?
+    {
+        tail = read_tail(&log.reader(), &image);
+    }
+    let MetadataTail { batches, epochs, control } = tail.map_err(FatalError)?;
+    // Records that a crash left in the page cache must be durable before the quorum counts them.
+    log.flush().map_err(|error| damaged(&error))?;
+    // An incomplete log has a stricter rule, which also knows the voters.
+    let is_catching_up = log.log_end_offset() == Offset::ZERO && log.incomplete().is_none();
+    let state = state.unwrap_or(QuorumState { is_catching_up, ..QuorumState::default() });
+    let configured = QuorumMembership { kraft_version: 0, voters: options.voters };
+    let restored = RestoredMember {
+        base: membership.unwrap_or(configured),
+        me: options.me,
+        cluster_id: options.cluster_id.to_owned(),
+        seed: options.seed,
+        timing: options.timing,
+        state,
+        log: RestoredLog { snapshot: snapshot_id, epochs, end_offset: log.log_end_offset() },
+        control,
+        bootstrap_count: options.bootstrap_count,
+    };
+    let clock = options.clock;
+    let now = ClockReading { wall: clock(), ..ClockReading::default() };
+    let mut quorum = KraftMember::restore(restored, now);
+    if let Some(cause) = log.incomplete() {
+        lost_metadata::log_incomplete(&log, cause);
+        directory.write_outdated_checkpoints();
+        quorum.mark_incomplete(known_voters.ids().to_vec(), now);
+    }
+    let static_values = options.static_values.clone();
+    let metadata = ledger::MetadataLedger::new(options.node, static_values, image, batches)
+        .map_err(|error| FatalError(format!("cannot replay a metadata record: {error}")))?;
+    let ledger = MetadataStore::new(log, files, known_voters, metadata);
+    let RestoreOptions { rules, append_timing, machine, .. } = options;
+    let mut driver = ControllerDriver::new(quorum, ledger, rules, append_timing, clock, machine);
+    driver.first_records = first_records;
+    Ok(driver)
+}
+
+/// Opens the metadata log of a directory.
+pub(super) fn open_log(
+    directory: &LogDirectory,
+    segment_bytes: u32,
+    segment_span: Duration,
+) -> Result<Log, FatalError> {
+    let config = LogConfig {
+        segment_bytes,
+        segment_ms: i64::try_from(segment_span.as_millis()).unwrap_or(i64::MAX),
+        retention_ms: -1,
+        retention_bytes: -1,
+        ..LogConfig::default()
+    };
+    let log = directory
+        .open_log(metadata_log::TOPIC, Uuid::METADATA_TOPIC, PartitionIndex(0), config)
+        .map_err(|error| FatalError(error.to_string()))?;
+    if let Some(damage) = log.damage() {
+        tracing::error!(topic = metadata_log::TOPIC, %damage, "damaged metadata was removed");
+    }
+    Ok(log)
+}
+
+/// Restarts the log at the snapshot's end if it does not continue the snapshot, which happens after
+/// a crash between receiving a snapshot and truncating the old log. Returns the snapshot's id, if
+/// there is one.
+pub(super) fn reconcile(
+    log: &mut Log,
+    snapshot: &MetadataSnapshot,
+    now: Timestamp,
+) -> Result<Option<SnapshotId>, FatalError> {
+    let fatal = |error: &dyn fmt::Display| FatalError(error.to_string());
+    let image = &snapshot.image;
+    if image.offset() == Offset::NONE {
+        return Ok(None);
+    }
+    let id = SnapshotId { end_offset: image.offset().plus(1), epoch: image.epoch() };
+    if !continues(log, id).map_err(|error| fatal(&error))? {
+        log.truncate_fully_and_start_at(id.end_offset, now).map_err(|error| fatal(&error))?;
+    }
+    Ok(Some(id))
+}
+
+/// Whether the log continues a snapshot: it reaches the snapshot's end, and has the same epoch
+/// there.
+fn continues(log: &Log, snapshot: SnapshotId) -> Result<bool, ReadError> {
+    let SnapshotId { end_offset, epoch } = snapshot;
+    if log.log_end_offset() < end_offset {
+        return Ok(false);
+    }
+    if log.log_start_offset() >= end_offset {
+        return Ok(true);
+    }
+    let limit = ReadLimit::new(end_offset, 0);
+    let read = log.reader().read(end_offset.plus(-1), limit)?;
+    Ok(Batches::new(&read.records).last().is_none_or(|batch| batch.leader_epoch() == epoch))
+}
+
+/// The part of the log after a snapshot.
+pub(super) struct MetadataTail {
+    pub batches: Vec<AppendedBatch>,
+    /// Its epochs and their start offsets.
+    pub epochs: Vec<EpochStart>,
+    /// Its control records about the voters.
+    pub control: Vec<(Offset, MembershipRecord)>,
+}
+
+pub(super) fn read_tail(reader: &LogReader, image: &MetadataImage) -> Result<MetadataTail, String> {
+    let offsets = reader.offsets();
+    let (mut batches, mut epochs, mut control) = (Vec::new(), Vec::<EpochStart>::new(), Vec::new());
+    let next = image.offset().plus(1);
+    if offsets.log_start_offset > next {
+        return Err(format!(
+            "the log begins at {}, but no whole snapshot reaches that far: the newest ends at {}; \
+             restore a snapshot (a .checkpoint file) from a backup",
+            offsets.log_start_offset, next
+        ));
+    }
+    let reached = each_batch(reader, next, |found| {
+        let (base, epoch) = (found.base_offset(), found.leader_epoch());
+        let records = batch::decode_records(found).map_err(|error| error.to_string())?;
+        // Snapshots end at batch boundaries, so a batch that starts before the end is already
+        // included.
+        if base >= next {
+            let end_offset = found.next_offset();
+            batches.push(AppendedBatch { base_offset: base, end_offset, epoch, records });
+        }
+        if epochs.last().is_none_or(|last| last.epoch < epoch) {
+            epochs.push(EpochStart { epoch, start_offset: base });
+        }
+        control.extend(batch::decode_control_records(found).map_err(|error| error.to_string())?);
+        Ok(())
+    })?;
+    if reached < offsets.log_end_offset {
+        return Err(format!("the log cannot be read at offset {reached}"));
+    }
+    Ok(MetadataTail { batches, epochs, control })
+}

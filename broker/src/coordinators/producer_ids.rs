@@ -1,0 +1,39 @@
+//! Allocates producer ids from a block of this broker. Blocks come from the controller (KIP-730).
+
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::ProducerId;
+use tokio::sync::Mutex;
+
+use crate::controller::active_controller::ActiveController;
+use crate::metadata::MetadataCache;
+
+/// The broker's current block of producer ids.
+#[derive(Debug, Default)]
+pub struct ProducerIds {
+    /// The next id, and the end of the block.
+    block: Mutex<(i64, i64)>,
+}
+
+impl ProducerIds {
+    /// Allocates an id that no other producer of the cluster has.
+    ///
+    /// # Errors
+    /// The controller's error if it does not allocate a new block.
+    pub async fn next(
+        &self,
+        metadata: &MetadataCache,
+        controller: &ActiveController,
+    ) -> Result<ProducerId, ErrorCode> {
+        // The lock is held during the controller request, because all callers need the same block.
+        let mut block = self.block.lock().await;
+        if block.0 >= block.1 {
+            let node = controller.local().node();
+            let epoch = metadata.image().broker(node).map(|known| known.epoch);
+            let epoch = epoch.ok_or(ErrorCode::COORDINATOR_NOT_AVAILABLE)?;
+            *block = controller.allocate_producer_ids(epoch).await?;
+        }
+        let id = block.0;
+        block.0 += 1;
+        Ok(ProducerId(id))
+    }
+}

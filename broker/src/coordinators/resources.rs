@@ -1,0 +1,18 @@
+//! The parts of a broker that coordinators use.
+
+use std::sync::Arc;
+
+use crate::controller::active_controller::ActiveController;
+use crate::metadata::MetadataCache;
+use crate::replicas::ReplicaManager;
+
+/// The parts of a broker that coordinators use.
+#[derive(Clone)]
+pub struct CoordinatorResources {
+    /// The metadata image.
+    pub metadata: Arc<MetadataCache>,
+    /// The partitions that this broker hosts.
+    pub replicas: Arc<ReplicaManager>,
+    /// The active controller, which creates the coordinators' topics.
+    pub controller: Arc<ActiveController>,
+}

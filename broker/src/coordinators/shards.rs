@@ -1,0 +1,364 @@
+//! The coordinators of one kind on this broker: one for each partition of their topic that the
+//! broker leads. Each is loaded for its first request, or when the broker becomes the leader.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_cluster::coordinator::placement::{KeyPlacement, may_have_legacy_keys};
+use milena_cluster::coordinator::{CoordinatorMachine, belongs};
+use milena_cluster::key_migration::LogEntry;
+use milena_cluster::metadata::image::MetadataImage;
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::{LeaderEpoch, NodeId, PartitionIndex, Uuid};
+use parking_lot::Mutex;
+use tokio::sync::OnceCell;
+
+use super::internal_topic::InternalTopic;
+use super::key_migration::{KeyMigration, PartitionMigration, spawn_follow_up};
+use super::load;
+use super::resources::CoordinatorResources;
+use super::shard::{CoordinatorShard, EffectHandler, ShardContext};
+use crate::replicas::event_digest::PartitionEvent;
+use crate::replicas::partition::Partition;
+use crate::system::blocking;
+use crate::telemetry::stages;
+
+/// Creates the machine for a partition, before its records are replayed.
+type MachineFactory<M> = Box<dyn Fn(&Partition) -> M + Send + Sync>;
+type ShardSlot<M> = Arc<OnceCell<Arc<CoordinatorShard<M>>>>;
+
+/// The backoff after a failed load. Requests in between are rejected immediately.
+const LOAD_RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The coordinators of one kind on this broker.
+pub struct CoordinatorShards<M: CoordinatorMachine> {
+    topic: InternalTopic,
+    resources: CoordinatorResources,
+    make: MachineFactory<M>,
+    effects: EffectHandler<M>,
+    /// None for a topic that Milena 0.1.0 did not have.
+    migration: Option<KeyMigration>,
+    /// The coordinators, each with the placement by which it selected its keys.
+    slots: Mutex<BTreeMap<PartitionIndex, (KeyPlacement, ShardSlot<M>)>>,
+    /// Partitions whose last load failed.
+    failed: Mutex<BTreeMap<PartitionIndex, FailedLoad>>,
+    started_at: tokio::time::Instant,
+}
+
+struct FailedLoad {
+    topic_id: Uuid,
+    tried_at: tokio::time::Instant,
+    reason: String,
+}
+
+/// Why a load failed.
+enum LoadError {
+    /// The partition's own log cannot be read.
+    Unreadable(String),
+    /// The keys that move to the partition cannot be copied yet.
+    Migration(String),
+}
+
+/// The coordinators that could be loaded.
+#[derive(Debug)]
+pub struct LoadedShards<M: CoordinatorMachine> {
+    /// The loaded coordinators.
+    pub shards: Vec<Arc<CoordinatorShard<M>>>,
+    /// Why another one could not be loaded, if that happened.
+    pub missing: Option<ErrorCode>,
+}
+
+impl<M: CoordinatorMachine> CoordinatorShards<M> {
+    /// Creates the set, without loading any coordinator.
+    #[must_use]
+    pub fn new(
+        topic: InternalTopic,
+        resources: CoordinatorResources,
+        make: impl Fn(&Partition) -> M + Send + Sync + 'static,
+        effects: impl Fn(&Arc<CoordinatorShard<M>>, M::Effect) + Send + Sync + 'static,
+    ) -> Self {
+        Self {
+            topic,
+            resources,
+            make: Box::new(make),
+            effects: Arc::new(effects),
+            migration: None,
+            slots: Mutex::default(),
+            failed: Mutex::default(),
+            started_at: tokio::time::Instant::now(),
+        }
+    }
+
+    /// Makes them follow the cluster's key placement, and migrate keys when it changes.
+    pub(super) fn with_migration(self, migration: KeyMigration) -> Self {
+        Self { migration: Some(migration), ..self }
+    }
+
+    /// The name of the topic that they write.
+    #[must_use]
+    pub fn topic(&self) -> &'static str {
+        self.topic.name
+    }
+
+    /// Creates their topic if there is none, and returns its number of partitions.
+    ///
+    /// # Errors
+    /// COORDINATOR_NOT_AVAILABLE if the controller does not create it.
+    pub async fn ensure_topic(&self) -> Result<usize, ErrorCode> {
+        self.topic.ensure(&self.resources).await
+    }
+
+    /// The broker that coordinates a group or a transactional id: [`NodeId::NONE`] while the
+    /// partition has no leader, none if there is no topic yet.
+    #[must_use]
+    pub fn leader_of(&self, key: &str) -> Option<NodeId> {
+        self.leader_in(&self.resources.metadata.image(), key)
+    }
+
+    /// As [`CoordinatorShards::leader_of`], in a given image.
+    #[must_use]
+    pub fn leader_in(&self, image: &MetadataImage, key: &str) -> Option<NodeId> {
+        let topic = image.topic(self.topic.name)?;
+        let index = self.placement_in(image).partition(key, topic.partitions().len());
+        Some(topic.partition(index)?.leader)
+    }
+
+    /// The partition that holds a group or a transactional id, if the topic has `count` partitions.
+    #[must_use]
+    pub fn partition_of(&self, key: &str, count: usize) -> PartitionIndex {
+        self.placement().partition(key, count)
+    }
+
+    /// The partition that the other placement selects for a key, if it differs and may have been in
+    /// use.
+    #[must_use]
+    pub fn other_partition_of(&self, key: &str, known: PartitionIndex) -> Option<PartitionIndex> {
+        let image = self.resources.metadata.image();
+        let topic = image.topic(self.topic.name).filter(|it| may_have_legacy_keys(it.id()))?;
+        let partition = |it: KeyPlacement| it.partition(key, topic.partitions().len());
+        [KeyPlacement::Kafka, KeyPlacement::Legacy]
+            .map(partition)
+            .into_iter()
+            .find(|it| *it != known)
+    }
+
+    /// The placement in the image that the partitions follow, which is ahead of the published one:
+    /// a partition never has a leader epoch from after a change of placement that this misses.
+    fn placement(&self) -> KeyPlacement {
+        self.placement_in(&self.resources.replicas.image())
+    }
+
+    fn placement_in(&self, image: &MetadataImage) -> KeyPlacement {
+        if self.migration.is_some() { KeyPlacement::of(image) } else { KeyPlacement::Kafka }
+    }
+
+    /// The coordinator of a group or a transactional id. Waits while it is being loaded.
+    ///
+    /// # Errors
+    /// NOT_COORDINATOR if this broker does not lead the partition, COORDINATOR_NOT_AVAILABLE if the
+    /// partition cannot be read.
+    pub async fn of_key(&self, key: &str) -> Result<Arc<CoordinatorShard<M>>, ErrorCode> {
+        let count = self.topic.count(&self.resources).ok_or(ErrorCode::NOT_COORDINATOR)?;
+        let index = self.partition_of(key, count);
+        let shard = self.of_partition(index).await?;
+        // The key may have moved while the coordinator was loaded.
+        (self.partition_of(key, count) == index).then_some(shard).ok_or(ErrorCode::NOT_COORDINATOR)
+    }
+
+    /// The coordinator of a partition.
+    ///
+    /// # Errors
+    /// As [`CoordinatorShards::of_key`].
+    pub async fn of_partition(
+        &self,
+        index: PartitionIndex,
+    ) -> Result<Arc<CoordinatorShard<M>>, ErrorCode> {
+        let topic_id =
+            self.resources.metadata.image().topic(self.topic.name).map(|topic| topic.id());
+        let topic_id = topic_id.ok_or(ErrorCode::NOT_COORDINATOR)?;
+        let partition = self
+            .resources
+            .replicas
+            .leading(&topic_id, index)
+            .map_err(|_| ErrorCode::NOT_COORDINATOR)?;
+        let (placement, slot) = self.slot(index, &partition);
+        let _stage = slot.get().is_none().then(|| stages::begin("load the coordinator"));
+        let shard = slot.get_or_try_init(|| self.load(partition, placement)).await?;
+        Ok(Arc::clone(shard))
+    }
+
+    /// Returns all coordinators on this broker, loading them as needed. One that fails to load does
+    /// not affect the others.
+    pub async fn all(&self) -> LoadedShards<M> {
+        let mut all = LoadedShards { shards: Vec::new(), missing: None };
+        for index in 0..self.topic.count(&self.resources).unwrap_or(0) {
+            let index = PartitionIndex(i32::try_from(index).unwrap_or(i32::MAX));
+            match self.of_partition(index).await {
+                Ok(shard) => all.shards.push(shard),
+                // Another broker leads the partition.
+                Err(ErrorCode::NOT_COORDINATOR) => {}
+                Err(code) => all.missing = Some(code),
+            }
+        }
+        all
+    }
+
+    /// The coordinators that are loaded now.
+    #[must_use]
+    pub fn loaded(&self) -> Vec<Arc<CoordinatorShard<M>>> {
+        let loaded: Vec<_> =
+            self.slots.lock().values().filter_map(|(_, slot)| slot.get().cloned()).collect();
+        loaded.into_iter().filter(|shard| !shard.is_stopped()).collect()
+    }
+
+    /// Stops the coordinators of partitions that this broker does not lead any more, or leads in a
+    /// new epoch. Their clients look for the new coordinator.
+    pub fn resign(&self) {
+        self.slots.lock().retain(|_, (_, slot)| {
+            let Some(shard) = slot.get().filter(|shard| !shard.is_current()) else { return true };
+            shard.partition().tell(PartitionEvent::CoordinatorEnded);
+            shard.end();
+            false
+        });
+    }
+
+    /// Returns the slot for a partition's coordinator. Evicts a coordinator that has stopped,
+    /// belonged to a deleted topic of the same name, or has the keys of another placement.
+    fn slot(
+        &self,
+        index: PartitionIndex,
+        partition: &Arc<Partition>,
+    ) -> (KeyPlacement, ShardSlot<M>) {
+        let mut slots = self.slots.lock();
+        let current = self.placement();
+        let (placement, slot) = slots.entry(index).or_default();
+        let mut is_stale = std::mem::replace(placement, current) != current;
+        if let Some(shard) = slot.get() {
+            if is_stale || !Arc::ptr_eq(shard.partition(), partition) || !shard.is_current() {
+                shard.end();
+            }
+            is_stale = shard.is_stopped();
+        }
+        if is_stale {
+            *slot = ShardSlot::default();
+        }
+        (current, Arc::clone(slot))
+    }
+
+    async fn load(
+        &self,
+        partition: Arc<Partition>,
+        placement: KeyPlacement,
+    ) -> Result<Arc<CoordinatorShard<M>>, ErrorCode> {
+        let (index, topic_id) = (partition.index(), partition.topic_id());
+        let is_too_soon = self.failed.lock().get(&index).is_some_and(|failed| {
+            failed.topic_id == topic_id && failed.tried_at.elapsed() < LOAD_RETRY_INTERVAL
+        });
+        if is_too_soon {
+            return Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
+        }
+        let epoch = partition.leader_epoch();
+        match self.read(&partition, epoch, placement).await {
+            // Another leader may have written records during the load.
+            _ if !partition.is_leading() || partition.leader_epoch() != epoch => {
+                Err(ErrorCode::NOT_COORDINATOR)
+            }
+            _ if self.placement() != placement => Err(ErrorCode::NOT_COORDINATOR),
+            Ok((machine, migration)) => {
+                self.failed.lock().remove(&index);
+                let context = ShardContext {
+                    metadata: Arc::clone(&self.resources.metadata),
+                    effects: Arc::clone(&self.effects),
+                    compression: self.topic.compression,
+                    commit_timeout: self.topic.commit_timeout,
+                    started_at: self.started_at,
+                };
+                let shard = CoordinatorShard::begin(partition, epoch, machine, context);
+                if let Some(migration) = migration {
+                    spawn_follow_up(migration, &shard);
+                }
+                Ok(shard)
+            }
+            Err(error) => {
+                self.note_failure(&partition, error);
+                Err(ErrorCode::COORDINATOR_NOT_AVAILABLE)
+            }
+        }
+    }
+
+    /// Remembers a failed load, and logs it unless the last one failed for the same reason.
+    fn note_failure(&self, partition: &Partition, error: LoadError) {
+        let is_waiting = matches!(error, LoadError::Migration(_));
+        let (LoadError::Unreadable(reason) | LoadError::Migration(reason)) = error;
+        let mut failed = self.failed.lock();
+        if failed.get(&partition.index()).is_none_or(|before| before.reason != reason) {
+            if is_waiting {
+                tracing::warn!(%partition, reason, "a coordinator waits to migrate state of 0.1.0");
+            } else {
+                tracing::error!(%partition, reason, "cannot load a coordinator");
+            }
+        }
+        let (topic_id, tried_at) = (partition.topic_id(), tokio::time::Instant::now());
+        failed.insert(partition.index(), FailedLoad { topic_id, tried_at, reason });
+    }
+
+    /// Replays a partition into a new machine, after the keys that move to it have been copied.
+    async fn read(
+        &self,
+        partition: &Arc<Partition>,
+        epoch: LeaderEpoch,
+        placement: KeyPlacement,
+    ) -> Result<(M, Option<PartitionMigration>), LoadError> {
+        let (machine, migration) = self.replay(partition, epoch, placement).await?;
+        if let Some(migration) = &migration
+            && migration.copy().await.map_err(LoadError::Migration)?
+        {
+            drop(machine);
+            return self.replay(partition, epoch, placement).await;
+        }
+        Ok((machine, migration))
+    }
+
+    async fn replay(
+        &self,
+        partition: &Arc<Partition>,
+        epoch: LeaderEpoch,
+        placement: KeyPlacement,
+    ) -> Result<(M, Option<PartitionMigration>), LoadError> {
+        let mut machine = (self.make)(partition);
+        let (source, index) = (Arc::clone(partition), partition.index());
+        let count = self.topic.count(&self.resources).unwrap_or(1);
+        let migration = self.migration.as_ref().filter(|_| placement == KeyPlacement::Kafka);
+        let mut migration = migration.and_then(|it| it.of_partition(partition, epoch, count));
+        let loaded = blocking::spawn(move || {
+            load::read_log(source.reader(), &mut |entry| {
+                if let Some(migration) = &mut migration {
+                    migration.apply(entry);
+                }
+                match entry {
+                    LogEntry::Record { record, .. } => {
+                        if belongs::<M>(record.key, placement, index, count) {
+                            machine.replay(record);
+                        }
+                    }
+                    LogEntry::Marker { producer, is_commit } => {
+                        machine.replay_marker(producer, is_commit);
+                    }
+                }
+            })?;
+            Ok((machine, migration))
+        });
+        loaded.await.unwrap_or_else(|error| Err(error.to_string())).map_err(LoadError::Unreadable)
+    }
+}
+
+impl<M: CoordinatorMachine> fmt::Debug for CoordinatorShards<M> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "CoordinatorShards({})", self.topic.name)
+    }
+}
+
+#[cfg(test)]
+mod tests;

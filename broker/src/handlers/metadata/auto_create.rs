@@ -1,0 +1,94 @@
+//! Creates missing topics that a client names (`auto.create.topics.enable`).
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use milena_cluster::metadata::image::INTERNAL_TOPICS;
+use milena_protocol::api::ApiKey;
+use milena_protocol::api::create_topics::{CreateTopicsRequest, CreateTopicsTopic};
+use milena_protocol::codec::Text;
+use milena_protocol::message::Message;
+
+use crate::broker::Broker;
+use crate::handlers::create_topics;
+use crate::request::RequestContext;
+use crate::security::{AclOperation, AclResource};
+
+/// How long a Metadata request waits for the topics that it creates, in milliseconds.
+const TIMEOUT_MS: i32 = 30_000;
+
+/// Creates the named topics that are missing, with the cluster's defaults. Returns those that the
+/// client may not create. Topics that it may not describe are skipped, so as not to reveal whether
+/// they exist.
+pub async fn create_missing(
+    broker: &Arc<Broker>,
+    context: &RequestContext,
+    names: impl Iterator<Item = &Text>,
+) -> BTreeSet<Text> {
+    let image = broker.metadata.image_owned();
+    let allows =
+        |operation, resource| broker.authorizer.allows(context.origin(), operation, resource);
+    let missing: BTreeSet<&Text> = names
+        .filter(|name| image.topic(name).is_none())
+        .filter(|name| allows(AclOperation::Describe, AclResource::Topic(name)))
+        .collect();
+    if missing.is_empty() {
+        return BTreeSet::new();
+    }
+    let requester = &context.peer.requester;
+    let may_create_all =
+        broker.authorizer.sees(requester, AclOperation::Create, AclResource::Cluster);
+    let (missing, denied): (BTreeSet<&Text>, BTreeSet<&Text>) = missing
+        .into_iter()
+        .partition(|name| may_create_all || allows(AclOperation::Create, AclResource::Topic(name)));
+    create(broker, context, missing).await;
+    denied.into_iter().cloned().collect()
+}
+
+async fn create(broker: &Arc<Broker>, context: &RequestContext, missing: BTreeSet<&Text>) {
+    // The coordinators create their topics with settings of their own.
+    let is_missing = |name: &'static str| missing.contains(&Text::from_static(name));
+    let (groups, transactions) = (&broker.groups, &broker.transactions);
+    let mut made = Vec::new();
+    if is_missing(groups.topic()) {
+        made.push((groups.topic(), groups.ensure_topic().await));
+    }
+    if is_missing(transactions.topic()) {
+        made.push((transactions.topic(), transactions.ensure_topic().await));
+    }
+    let share_states = &broker.share_coordinators;
+    if is_missing(share_states.topic()) {
+        made.push((share_states.topic(), share_states.ensure_topic().await));
+    }
+    for (topic, made) in made {
+        if let Err(code) = made {
+            tracing::debug!(topic, %code, "topic not auto-created");
+        }
+    }
+    let topics: Vec<CreateTopicsTopic> = missing
+        .into_iter()
+        .filter(|name| !INTERNAL_TOPICS.contains(&name.as_str()))
+        .map(|name| CreateTopicsTopic {
+            name: name.detach(),
+            num_partitions: -1,
+            replication_factor: -1,
+            ..Default::default()
+        })
+        .collect();
+    if topics.is_empty() {
+        return;
+    }
+    let request = CreateTopicsRequest { topics, timeout_ms: TIMEOUT_MS, validate_only: false };
+    // The request may be forwarded, encoded in the version that the context has.
+    let (api, version) = (ApiKey::CreateTopics, CreateTopicsRequest::VERSIONS.max);
+    let context = RequestContext { api, version, ..context.clone() };
+    let response = create_topics::handle(broker.clone(), context.clone(), request).await;
+    for topic in &response.topics {
+        if topic.error_code.is_none() {
+            tracing::info!(topic = %topic.name, client = %context.client_id, "topic auto-created");
+        } else {
+            let code = topic.error_code;
+            tracing::debug!(topic = %topic.name, %code, "topic not auto-created");
+        }
+    }
+}

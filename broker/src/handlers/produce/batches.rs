@@ -1,0 +1,151 @@
+//! The record batches of a produce request, parsed once on entry. All later stages, down to the
+//! log, share the parsed header.
+
+use std::time::Duration;
+
+use milena_protocol::api::produce::{ProducePartitionData, ProduceRequest, ProduceTopicData};
+use milena_protocol::codec::{Records, Text};
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::{PartitionIndex, Uuid};
+use milena_protocol::record::{Compression, SharedBatch};
+use milena_storage::AppendError;
+
+use crate::replicas::error_codes::{AppendFault, append_fault};
+use crate::request::rejected_batches::BatchSequences;
+
+const NO_RECORDS: &str = "the partition's data holds no record batch";
+const ONE_BATCH: &str = "a produce request must hold exactly one record batch per partition";
+const ZSTD_TOO_EARLY: &str = "zstd needs Produce version 7 or later";
+
+/// The first version of Produce that has topics by id.
+pub(super) const FIRST_BY_ID: i16 = 13;
+/// The first version of Produce whose batches may be compressed with zstd (KIP-110).
+const FIRST_ZSTD: i16 = 7;
+
+/// A produce request whose batches are parsed.
+pub struct ProducedBatches {
+    /// The transactional id; none outside of transactions.
+    pub transactional_id: Option<Text>,
+    /// The required acknowledgements: 0 for none, 1 for the leader, −1 for all in-sync replicas.
+    pub acks: i16,
+    /// How long to wait for the acknowledgements.
+    pub timeout: Duration,
+    /// The topics, in the order of the request.
+    pub topics: Vec<TopicBatches>,
+}
+
+/// A request's batches for one topic.
+pub struct TopicBatches {
+    /// The topic's name; empty if the request has its id.
+    pub name: Text,
+    /// The topic's id; zero if the request has its name.
+    pub topic_id: Uuid,
+    /// The partitions, in the order of the request.
+    pub partitions: Vec<PartitionBatch>,
+}
+
+/// A request's batch for one partition.
+///
+/// The error is boxed to keep this the same size as [`ProducePartitionData`], so that the request's
+/// list is converted in place, without another allocation.
+pub struct PartitionBatch {
+    pub index: PartitionIndex,
+    /// The partition's single batch, or why no log would accept it.
+    pub batch: Result<SharedBatch, Box<AppendFault>>,
+}
+
+/// A partition's position in a request and in its response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct PartitionSlot {
+    /// The index among the request's topics.
+    pub topic: usize,
+    /// The index among that topic's partitions.
+    pub partition: usize,
+}
+
+impl ProducedBatches {
+    /// Parses the batches of a request of this version.
+    #[must_use]
+    pub fn parse(request: ProduceRequest, version: i16) -> Self {
+        let ProduceRequest { transactional_id, acks, timeout_ms, topic_data, .. } = request;
+        Self {
+            transactional_id,
+            acks,
+            timeout: Duration::from_millis(timeout_ms.max(0).unsigned_abs().into()),
+            topics: topic_data.into_iter().map(|topic| parse_topic(topic, version)).collect(),
+        }
+    }
+
+    /// The partitions of all topics.
+    pub fn partitions(&self) -> impl Iterator<Item = &PartitionBatch> {
+        self.topics.iter().flat_map(|topic| &topic.partitions)
+    }
+
+    /// The size of its compressed batches, in bytes.
+    #[must_use]
+    pub fn compressed_bytes(&self) -> usize {
+        let batches = self.partitions().filter_map(|it| Some(it.batch.as_ref().ok()?.view()));
+        let compressed = batches.filter(|it| it.attributes().codec() != Some(Compression::None));
+        compressed.map(|batch| batch.total_bytes()).sum()
+    }
+}
+
+impl PartitionBatch {
+    /// Returns the batch's sequence numbers, or `None` if it is invalid or its producer is not
+    /// idempotent.
+    #[must_use]
+    pub fn sequences(&self) -> Option<BatchSequences> {
+        BatchSequences::of(&self.batch.as_ref().ok()?.view())
+    }
+}
+
+fn parse_topic(topic: ProduceTopicData, version: i16) -> TopicBatches {
+    let ProduceTopicData { name, topic_id, partition_data, .. } = topic;
+    let parse = |data: ProducePartitionData| PartitionBatch {
+        index: data.index,
+        batch: parse_batch(data.records, version).map_err(Box::new),
+    };
+    TopicBatches { name, topic_id, partitions: partition_data.into_iter().map(parse).collect() }
+}
+
+/// Parses a batch and runs the checks that need only the request.
+fn parse_batch(records: Option<Records>, version: i16) -> Result<SharedBatch, AppendFault> {
+    let refused = |code, why| Err(AppendFault::explained(code, why));
+    let Some(Records(bytes)) = records.filter(|records| !records.0.is_empty()) else {
+        return refused(ErrorCode::INVALID_RECORD, NO_RECORDS);
+    };
+    let (batch, rest) = SharedBatch::parse(bytes)
+        .map_err(|error| append_fault(&AppendError::not_a_batch(error)))?;
+    if !rest.is_empty() {
+        return refused(ErrorCode::INVALID_RECORD, ONE_BATCH);
+    }
+    let codec = batch.view().attributes().codec();
+    if version < FIRST_ZSTD && codec == Some(Compression::Zstd) {
+        return refused(ErrorCode::UNSUPPORTED_COMPRESSION_TYPE, ZSTD_TOO_EARLY);
+    }
+    Ok(batch)
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_protocol::ids::Timestamp;
+    use milena_protocol::record::{BatchBuilder, BatchOptions};
+
+    use super::*;
+
+    /// Parsing must not allocate a new partition list for every produce.
+    #[test]
+    fn the_list_of_partitions_is_used_again() {
+        let mut batch = BatchBuilder::new(BatchOptions::default());
+        batch.append(Timestamp(1), None, Some(b"v"), &[]);
+        let records = Some(Records(batch.build().unwrap()));
+        let partition_data = vec![ProducePartitionData { records, ..Default::default() }];
+        let before = partition_data.as_ptr().addr();
+        let topic_data = vec![ProduceTopicData { partition_data, ..Default::default() }];
+        let request = ProduceRequest { topic_data, ..Default::default() };
+        let parsed = ProducedBatches::parse(request, 9);
+        let partitions = &parsed.topics[0].partitions;
+        assert!(partitions[0].batch.is_ok());
+        assert_eq!(partitions.as_ptr().addr(), before);
+    }
+}

@@ -1,0 +1,268 @@
+//! Raises the replication factor of the brokers' own topics (coordinators, audit log, client
+//! metrics) as a cluster grows. In a cluster that starts with one node they have one replica, and
+//! all groups would be lost with that node. So a new node adds itself to each of their partitions
+//! that has too few replicas.
+//!
+//! It does so only once, because any later removal of a replica is deliberate.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_cluster::configs::{SAFE_REPLICATION_FACTOR, broker_keys};
+use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
+use milena_protocol::api::alter_partition_reassignments::{
+    AlterPartitionReassignmentsPartition, AlterPartitionReassignmentsRequest,
+    AlterPartitionReassignmentsTopic,
+};
+use milena_protocol::codec::Text;
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::{NodeId, PartitionIndex};
+use tokio::time::Instant;
+
+use crate::broker::Broker;
+use crate::coordinators::InternalTopic;
+use crate::system::entropy::new_uuid;
+
+/// The shortest pause between two checks: longer than all brokers take to read a change.
+const REST: Duration = Duration::from_millis(500);
+/// The task ends after this many consecutive checks without a missing replica.
+const QUIET_CHECKS: usize = 2;
+/// How long the task keeps retrying while partitions have too few replicas.
+const PATIENCE: Duration = Duration::from_secs(60);
+/// The timeout for the controller to start the reassignments.
+const TIMEOUT_MS: i32 = 30_000;
+
+/// A topic, and the number of replicas that its partitions need.
+type ReplicationTarget<'a> = (&'a str, i16);
+
+/// Adds this node as a replica of the brokers' own topics where there are too few. Returns once the
+/// reassignments have started.
+///
+/// If several nodes are new at the same time, the last request for a partition wins. So each node
+/// checks again after its request.
+pub async fn replicate_internal_topics(broker: Arc<Broker>) {
+    let config = &broker.config;
+    let mut wanted: Vec<ReplicationTarget<'_>> = vec![
+        (broker.groups.topic(), config.get(broker_keys::OFFSETS_TOPIC_REPLICATION_FACTOR)),
+        (
+            broker.transactions.topic(),
+            config.get(broker_keys::TRANSACTION_STATE_LOG_REPLICATION_FACTOR),
+        ),
+        (
+            broker.share_coordinators.topic(),
+            config.get(broker_keys::SHARE_COORDINATOR_STATE_TOPIC_REPLICATION_FACTOR),
+        ),
+    ];
+    let named = [broker_keys::MILENA_AUDIT_TOPIC, broker_keys::MILENA_CLIENT_METRICS_TOPIC];
+    let named = named.map(|key| config.get(key));
+    let copies = config.explicit(broker_keys::DEFAULT_REPLICATION_FACTOR);
+    let copies =
+        copies.map_or(SAFE_REPLICATION_FACTOR as i16, |it| i16::try_from(it).unwrap_or(i16::MAX));
+    wanted.extend(named.iter().flatten().map(|topic| (topic.as_str(), copies)));
+    let deadline = Instant::now() + PATIENCE;
+    let mut refused = ErrorCode::NONE;
+    let mut quiet_checks = 0;
+    while quiet_checks < QUIET_CHECKS {
+        let topics = additions(&broker.metadata.image(), broker.node_id, &wanted);
+        if topics.is_empty() {
+            quiet_checks += 1;
+        } else if Instant::now() < deadline {
+            quiet_checks = 0;
+            refused = begin(&broker, topics).await.err().unwrap_or(ErrorCode::NONE);
+        } else {
+            let partitions: usize = topics.iter().map(|topic| topic.partitions.len()).sum();
+            tracing::warn!(
+                partitions,
+                %refused,
+                "partitions of the brokers' own topics still have too few replicas: reassign them \
+                 to more brokers"
+            );
+            return;
+        }
+        // Jitter keeps nodes that started together from retrying in lockstep.
+        let chance = u32::from(new_uuid().0[0]);
+        tokio::time::sleep(REST + REST * chance / 256).await;
+    }
+}
+
+/// Submits reassignments to the active controller.
+///
+/// # Errors
+/// The first error, if any were rejected.
+async fn begin(
+    broker: &Broker,
+    topics: Vec<AlterPartitionReassignmentsTopic>,
+) -> Result<(), ErrorCode> {
+    let request = AlterPartitionReassignmentsRequest {
+        timeout_ms: TIMEOUT_MS,
+        allow_replication_factor_change: true,
+        topics,
+    };
+    let answer = broker.active_controller.decided(request).await?;
+    let each = answer.responses.iter().flat_map(|topic| &topic.partitions);
+    let codes: Vec<ErrorCode> = each.map(|partition| partition.error_code).collect();
+    let partitions = codes.iter().filter(|code| code.is_none()).count();
+    if partitions > 0 {
+        tracing::info!(
+            partitions,
+            "this node becomes a replica of the brokers' own topics, which had too few"
+        );
+    }
+    let refused = codes.into_iter().chain([answer.error_code]).find(|code| !code.is_none());
+    refused.map_or(Ok(()), Err)
+}
+
+/// The reassignments that add a node to each partition with too few replicas.
+fn additions(
+    image: &MetadataImage,
+    node: NodeId,
+    wanted: &[ReplicationTarget<'_>],
+) -> Vec<AlterPartitionReassignmentsTopic> {
+    if !image.broker(node).is_some_and(InternalTopic::may_be_on) {
+        return Vec::new();
+    }
+    let of_topic = |&(name, copies): &ReplicationTarget<'_>| {
+        let partitions = image.topic(name)?.partitions().filter_map(|(index, partition)| {
+            let replicas = Some(with_copy(index, partition, node, copies)?);
+            Some(AlterPartitionReassignmentsPartition { partition_index: index, replicas })
+        });
+        let partitions: Vec<_> = partitions.collect();
+        let name = Text::from(name);
+        (!partitions.is_empty()).then_some(AlterPartitionReassignmentsTopic { name, partitions })
+    };
+    wanted.iter().filter_map(of_topic).collect()
+}
+
+/// The replicas of a partition with this node added; none if there are enough, or the node is one
+/// of them. The node becomes the preferred leader of its share of the partitions: of every second
+/// one if it is the second replica, and so on.
+fn with_copy(
+    index: PartitionIndex,
+    partition: &PartitionImage,
+    node: NodeId,
+    copies: i16,
+) -> Option<Vec<NodeId>> {
+    let mut target: Vec<NodeId> = partition.target_replicas().collect();
+    let is_enough = target.len() >= usize::try_from(copies).unwrap_or_default();
+    if is_enough || target.contains(&node) {
+        return None;
+    }
+    let others = target.len();
+    let is_preferred = usize::try_from(index.0).is_ok_and(|index| index % (others + 1) == others);
+    target.insert(if is_preferred { 0 } else { others }, node);
+    Some(target)
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_protocol::ids::{LeaderEpoch, Offset, Uuid};
+    use milena_protocol::metadata_record::{
+        MetadataRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord,
+    };
+
+    use super::*;
+
+    const OFFSETS: ReplicationTarget<'_> = ("__consumer_offsets", 3);
+
+    fn ids(nodes: &[i32]) -> Vec<NodeId> {
+        nodes.iter().copied().map(NodeId).collect()
+    }
+
+    /// A topic whose partitions are given as replicas, adding replicas and removing replicas.
+    fn image(
+        name: &str,
+        partitions: &[[&[i32]; 3]],
+        broker: RegisterBrokerRecord,
+    ) -> MetadataImage {
+        let topic_id = Uuid::from_u128(7);
+        let topic = TopicRecord { name: name.into(), topic_id };
+        let mut records: Vec<MetadataRecord> = vec![broker.into(), topic.into()];
+        for (index, [replicas, adding, removing]) in (0..).zip(partitions) {
+            let partition = PartitionRecord {
+                partition_id: PartitionIndex(index),
+                topic_id,
+                replicas: ids(replicas),
+                isr: ids(&replicas[..1]),
+                adding_replicas: ids(adding),
+                removing_replicas: ids(removing),
+                directories: vec![Uuid::ZERO; replicas.len()],
+                leader: NodeId(replicas[0]),
+                ..Default::default()
+            };
+            records.push(partition.into());
+        }
+        let mut image = MetadataImage::default();
+        for (offset, record) in (0..).zip(&records) {
+            image.replay(Offset(offset), LeaderEpoch(1), record).unwrap();
+        }
+        image
+    }
+
+    fn broker(id: i32) -> RegisterBrokerRecord {
+        let log_dirs = vec![Uuid::from_u128(1)];
+        RegisterBrokerRecord {
+            broker_id: NodeId(id),
+            fenced: false,
+            log_dirs,
+            ..Default::default()
+        }
+    }
+
+    /// The new replicas of each partition, by its index.
+    fn added(
+        image: &MetadataImage,
+        node: i32,
+        wanted: &[ReplicationTarget<'_>],
+    ) -> Vec<(i32, Vec<NodeId>)> {
+        let topics = additions(image, NodeId(node), wanted);
+        let partitions = topics.into_iter().flat_map(|topic| topic.partitions);
+        let shown =
+            |it: AlterPartitionReassignmentsPartition| (it.partition_index.0, it.replicas.unwrap());
+        partitions.map(shown).collect()
+    }
+
+    /// A new node adds itself without displacing a replica that another new node is adding.
+    #[test]
+    fn a_new_node_joins_the_replicas_that_a_partition_has_or_gets() {
+        let partitions: [[&[i32]; 3]; 6] = [
+            [&[1], &[], &[]],
+            [&[1, 2], &[2], &[]],
+            [&[3, 1], &[3], &[1]],
+            [&[1, 2, 3], &[2, 3], &[]],
+            [&[1, 4], &[4], &[]],
+            [&[1, 4], &[4], &[4]],
+        ];
+        let image = image(OFFSETS.0, &partitions, broker(4));
+        let expected =
+            [(0, ids(&[1, 4])), (1, ids(&[1, 2, 4])), (2, ids(&[3, 4])), (5, ids(&[4, 1]))];
+        assert_eq!(added(&image, 4, &[OFFSETS]), expected);
+    }
+
+    /// The first node of a cluster must not remain the coordinator of all groups.
+    #[test]
+    fn nodes_that_join_one_after_the_other_lead_their_share() {
+        let mut replicas: Vec<Vec<i32>> = vec![vec![1]; 12];
+        for node in [2, 3] {
+            let partitions: Vec<[&[i32]; 3]> =
+                replicas.iter().map(|it| [&it[..], &[], &[]]).collect();
+            let image = image(OFFSETS.0, &partitions, broker(node));
+            let next = added(&image, node, &[OFFSETS]).into_iter().map(|(_, replicas)| replicas);
+            replicas = next.map(|replicas| replicas.iter().map(|id| id.0).collect()).collect();
+        }
+        let led = |node| replicas.iter().filter(|replicas| replicas[0] == node).count();
+        assert_eq!([1, 2, 3].map(led), [4, 4, 4]);
+    }
+
+    /// Topics get no more replicas than configured, and none on a cordoned broker.
+    #[test]
+    fn no_replica_is_added_beyond_the_configuration() {
+        let partitions: [[&[i32]; 3]; 1] = [[&[1], &[], &[]]];
+        let known = image(OFFSETS.0, &partitions, broker(4));
+        assert!(added(&known, 4, &[(OFFSETS.0, 1)]).is_empty());
+        assert!(added(&known, 4, &[("__transaction_state", 3)]).is_empty());
+        assert!(added(&known, 5, &[OFFSETS]).is_empty(), "it is not registered");
+        let cordoned_log_dirs = Some(vec![Uuid::from_u128(1)]);
+        let cordoned = RegisterBrokerRecord { cordoned_log_dirs, ..broker(4) };
+        assert!(added(&image(OFFSETS.0, &partitions, cordoned), 4, &[OFFSETS]).is_empty());
+    }
+}

@@ -1,0 +1,429 @@
+//! Dispatches a request: checks that its API is served, starts its handler, then encodes and counts
+//! the response.
+//!
+//! A handler that never waits responds immediately, without a box or a task. A produce also appends
+//! immediately, in connection order; only its acknowledgement may wait.
+
+use std::future::Future;
+use std::sync::Arc;
+use std::time::Instant;
+
+use bytes::Bytes;
+use milena_protocol::api::fetch::FetchRequest;
+use milena_protocol::api::header::RequestHeader;
+use milena_protocol::api::produce::{ProduceRequest, ProduceResponse};
+use milena_protocol::api::share_fetch::ShareFetchRequest;
+use milena_protocol::api::write_share_group_state::WriteShareGroupStateRequest;
+use milena_protocol::api::{self, ApiKey, Request};
+use milena_protocol::codec::Reader;
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::message::Message;
+
+use crate::broker::Broker;
+use crate::broker::throttle::{self, HandlingTime};
+use crate::handlers::produce::{self, ProduceOutcome};
+use crate::handlers::{api_versions, envelope, fetch, share_state};
+use crate::request::api_table::{self, RespondingNode};
+use crate::request::{
+    ConnectionPeer, IncomingRequest, ListenerScope, RequestContext, RequestRejection,
+    ResponseAction, ResponseFuture, StartedRequest,
+};
+use crate::telemetry::otlp::span::OpenSpan;
+use crate::telemetry::stages;
+
+/// Reads the header of a frame, and checks that the API is served in this version.
+///
+/// # Errors
+/// [`RequestRejection`] when the connection must be closed.
+pub fn read_header(
+    peer: &Arc<ConnectionPeer>,
+    frame: Bytes,
+) -> Result<IncomingRequest, RequestRejection> {
+    let frame_bytes = frame.len();
+    let mut body = Reader::of_request(frame);
+    let header = RequestHeader::read(&mut body).map_err(RequestRejection::Malformed)?;
+    let api = ApiKey::from_number(header.api_key)
+        .and_then(api_table::find)
+        .filter(|api| peer.is_forwarded || api.is_served_on(peer.scope))
+        .ok_or(RequestRejection::UnknownApi(header.api_key))?;
+    // An unknown ApiVersions version gets a response, from which the client learns the supported
+    // ones.
+    if !api.versions.contains(header.api_version) && api.key != ApiKey::ApiVersions {
+        return Err(RequestRejection::UnsupportedVersion(api.key, header.api_version));
+    }
+    let context = RequestContext {
+        peer: peer.clone(),
+        api: api.key,
+        version: header.api_version,
+        correlation_id: header.correlation_id,
+        // Copy it: a waiting produce must not keep its frame alive.
+        client_id: header.client_id.map(|id| id.detach()).unwrap_or_default(),
+        received_at: Instant::now(),
+        frame_bytes,
+    };
+    Ok(IncomingRequest { context, key: api.key, body })
+}
+
+/// Waits until this node serves clients. Requests for the controller do not wait, because the node
+/// needs the quorum to become ready.
+pub async fn wait_until_ready(broker: &Broker, request: &IncomingRequest) {
+    let is_for_controllers = api_table::find(request.key)
+        .is_some_and(|api| api.is_served_on(ListenerScope::Controllers));
+    if !is_for_controllers {
+        broker.readiness.ready().await;
+    }
+}
+
+/// Whether the API of a request is served in its version.
+#[must_use]
+pub fn is_served(request: &IncomingRequest) -> bool {
+    api_table::find(request.key).is_some_and(|api| api.versions.contains(request.context.version))
+}
+
+/// Starts the handler of a request.
+///
+/// # Errors
+/// [`RequestRejection`] when the connection must be closed.
+pub fn start(
+    broker: &Arc<Broker>,
+    request: IncomingRequest,
+) -> Result<StartedRequest, RequestRejection> {
+    let key = request.key;
+    let span = broker.tracer.as_ref().and_then(|tracer| tracer.request(&request.context));
+    let started = stages::run(span.as_ref(), || start_handler(broker, request))
+        .inspect_err(|_| broker.metrics.request_failed(key))?;
+    Ok(match span {
+        Some(span) => with_span(started, span),
+        None => started,
+    })
+}
+
+/// Keeps a span open until the response is sent.
+fn with_span(started: StartedRequest, span: OpenSpan) -> StartedRequest {
+    let traced = |later: ResponseFuture, span: OpenSpan| -> ResponseFuture {
+        Box::pin(async move {
+            let answer = stages::drive(Some(span.clone()), later).await;
+            answer.traced(Some(span))
+        })
+    };
+    match started {
+        StartedRequest::Done(answer) => StartedRequest::Done(answer.traced(Some(span))),
+        StartedRequest::Produce(later) => StartedRequest::Produce(traced(later, span)),
+        StartedRequest::Other(later) => StartedRequest::Other(traced(later, span)),
+    }
+}
+
+macro_rules! start_handler {
+    (served {$(
+        $module:ident::$request:ident $min:literal..=$max:literal $(($($advertised:tt)*))?,
+            $node:ident, [$($right:tt)*] => $start:ident $(($($handler:tt)*))?;
+    )*} not_served { $($other:ident),* $(,)? }) => {
+        fn start_handler(
+            broker: &Arc<Broker>,
+            request: IncomingRequest,
+        ) -> Result<StartedRequest, RequestRejection> {
+            match request.key {
+                $(<api::$module::$request as Request>::KEY => {
+                    call!($start::<api::$module::$request>(broker, request $(, $($handler)*)?))
+                })*
+                $(ApiKey::$other)|* => Err(RequestRejection::UnknownApi(request.key.number())),
+            }
+        }
+    };
+}
+
+/// Calls a function below, with the handler if the row names one.
+macro_rules! call {
+    ($start:ident::<$type:ty>($broker:ident, $request:ident)) => {
+        $start($broker, $request)
+    };
+    ($start:ident::<$type:ty>($broker:ident, $request:ident, $module:ident::$handle:ident)) => {
+        $start::<$type, _>($broker, $request, crate::handlers::$module::$handle)
+    };
+}
+api_table::with_api_rows!(start_handler);
+
+/// Runs a handler that never waits.
+fn respond_now<R, H>(
+    broker: &Arc<Broker>,
+    request: IncomingRequest,
+    handle: H,
+) -> Result<StartedRequest, RequestRejection>
+where
+    R: Request,
+    H: FnOnce(&Broker, &RequestContext, R) -> R::Response,
+{
+    let IncomingRequest { context, body, .. } = request;
+    let mut time = HandlingTime::of_request(broker, &context);
+    let request = time.run(|| context.decode::<R>(body))?;
+    let response = time.run(|| handle(broker, &context, request));
+    Ok(StartedRequest::Done(finish::<R>(broker, &context, response, &time)))
+}
+
+/// Creates the future of a handler that may wait.
+fn respond_later<R, F>(
+    broker: &Arc<Broker>,
+    request: IncomingRequest,
+    handle: impl FnOnce(Arc<Broker>, RequestContext, R) -> F + Send + 'static,
+) -> Result<StartedRequest, RequestRejection>
+where
+    R: Request + Send + 'static,
+    R::Response: Send,
+    F: Future<Output = R::Response> + Send,
+{
+    let IncomingRequest { context, body, .. } = request;
+    let mut time = HandlingTime::of_request(broker, &context);
+    let request = time.run(|| context.decode::<R>(body))?;
+    Ok(respond_decoded::<R, F>(broker, context, request, time, handle))
+}
+
+fn respond_decoded<R, F>(
+    broker: &Arc<Broker>,
+    context: RequestContext,
+    request: R,
+    mut time: HandlingTime,
+    handle: impl FnOnce(Arc<Broker>, RequestContext, R) -> F + Send + 'static,
+) -> StartedRequest
+where
+    R: Request + Send + 'static,
+    R::Response: Send,
+    F: Future<Output = R::Response> + Send,
+{
+    let broker = broker.clone();
+    StartedRequest::Other(Box::pin(async move {
+        let response = time.drive(handle(broker.clone(), context.clone(), request)).await;
+        finish::<R>(&broker, &context, response, &time)
+    }))
+}
+
+/// Charges the request to its client, encodes the response, and counts the request. Only a
+/// top-level error counts as a failure here: a partition's error is counted where it occurs.
+fn finish<R: Request>(
+    broker: &Broker,
+    context: &RequestContext,
+    mut response: R::Response,
+    time: &HandlingTime,
+) -> ResponseAction {
+    finish_parts::<R>(broker, context, &mut response, time, ErrorCode::NONE)
+}
+
+/// As [`finish`], for a response whose parts have their own errors; takes the first of those
+/// errors.
+fn finish_parts<R: Request>(
+    broker: &Broker,
+    context: &RequestContext,
+    response: &mut R::Response,
+    time: &HandlingTime,
+    error_of_part: ErrorCode,
+) -> ResponseAction {
+    throttle::settle::<R>(broker, context, response, time);
+    let answer = context.answer::<R>(response);
+    let has_failed = response.error_code().is_some_and(|code| !code.is_none());
+    if has_failed || matches!(answer, ResponseAction::Close(_)) {
+        broker.metrics.request_failed(R::KEY);
+        stages::fail(|| response.error_code().unwrap_or_default().to_string());
+    }
+    let error = response.error_code().filter(|code| !code.is_none()).unwrap_or(error_of_part);
+    count(broker, R::KEY, context, &answer, error);
+    answer
+}
+
+fn count(
+    broker: &Broker,
+    key: ApiKey,
+    context: &RequestContext,
+    answer: &ResponseAction,
+    error: ErrorCode,
+) {
+    let sent_bytes = match answer {
+        ResponseAction::Send(chunks) | ResponseAction::SendTraced(chunks, _) => {
+            chunks.iter().map(Bytes::len).sum()
+        }
+        ResponseAction::Nothing | ResponseAction::Close(_) => 0,
+    };
+    let took = context.received_at.elapsed();
+    broker.metrics.request(key, took, context.frame_bytes, sent_bytes);
+    broker.requests.answered(context, took, error);
+}
+
+fn start_api_versions(
+    broker: &Arc<Broker>,
+    request: IncomingRequest,
+) -> Result<StartedRequest, RequestRejection> {
+    let api = api_table::find(ApiKey::ApiVersions);
+    if api.is_some_and(|api| api.versions.contains(request.context.version)) {
+        return respond_now(broker, request, api_versions::handle);
+    }
+    let response = api_versions::unsupported_version();
+    let answer = request.context.frame(ApiKey::ApiVersions, &response, 0, 0);
+    broker.metrics.request_failed(ApiKey::ApiVersions);
+    let error = ErrorCode::UNSUPPORTED_VERSION;
+    count(broker, ApiKey::ApiVersions, &request.context, &answer, error);
+    Ok(StartedRequest::Done(answer))
+}
+
+fn start_envelope(
+    broker: &Arc<Broker>,
+    request: IncomingRequest,
+) -> Result<StartedRequest, RequestRejection> {
+    respond_later(broker, request, |broker, context, request| {
+        envelope::handle(broker, context, request, start_forwarded)
+    })
+}
+
+/// Starts a write to the share coordinator. A broker sends one for each group, so they are
+/// replicated together instead of one after the other.
+fn start_share_write(
+    broker: &Arc<Broker>,
+    request: IncomingRequest,
+) -> Result<StartedRequest, RequestRejection> {
+    let handle = share_state::handle::<WriteShareGroupStateRequest>;
+    Ok(match respond_later(broker, request, handle)? {
+        StartedRequest::Other(later) => {
+            let begun = tokio::spawn(later);
+            // The task is lost only when the broker stops.
+            StartedRequest::Produce(Box::pin(async {
+                begun.await.unwrap_or(ResponseAction::Nothing)
+            }))
+        }
+        started => started,
+    })
+}
+
+/// Starts a request that another node forwards for its client.
+///
+/// # Errors
+/// UNSUPPORTED_VERSION if the bytes are not a request that this node knows, INVALID_REQUEST for an
+/// API that is not forwarded.
+fn start_forwarded(
+    broker: &Arc<Broker>,
+    client: &Arc<ConnectionPeer>,
+    frame: Bytes,
+) -> Result<StartedRequest, ErrorCode> {
+    let request = read_header(client, frame).map_err(|_| ErrorCode::UNSUPPORTED_VERSION)?;
+    let is_forwarded = api_table::find(request.key)
+        .is_some_and(|api| api.answered_by == RespondingNode::ActiveController);
+    if !is_forwarded {
+        return Err(ErrorCode::INVALID_REQUEST);
+    }
+    start(broker, request).map_err(|_| ErrorCode::UNSUPPORTED_VERSION)
+}
+
+/// Starts a fetch. Fetches from followers and the metadata quorum are exempt from client quotas.
+fn start_fetch(
+    broker: &Arc<Broker>,
+    request: IncomingRequest,
+) -> Result<StartedRequest, RequestRejection> {
+    let IncomingRequest { context, body, .. } = request;
+    let mut time = HandlingTime::new(broker);
+    let request = time.run(|| context.decode::<FetchRequest>(body))?;
+    if fetch::is_for_node(&request, context.version) {
+        time = HandlingTime::free();
+    }
+    let broker = broker.clone();
+    Ok(StartedRequest::Other(Box::pin(async move {
+        let fetched = time.drive(fetch::handle(broker.clone(), context.clone(), request)).await;
+        let error = fetch::first_error(&fetched.response);
+        let mut response = fetched.response;
+        let action = finish_parts::<FetchRequest>(&broker, &context, &mut response, &time, error);
+        let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+        action.if_intact(partitions.filter_map(|it| it.records.as_ref())).traced(fetched.span)
+    })))
+}
+
+/// Starts a fetch of a share group.
+fn start_share_fetch(
+    broker: &Arc<Broker>,
+    request: IncomingRequest,
+) -> Result<StartedRequest, RequestRejection> {
+    let IncomingRequest { context, body, .. } = request;
+    let mut time = HandlingTime::new(broker);
+    let request = time.run(|| context.decode::<ShareFetchRequest>(body))?;
+    let broker = broker.clone();
+    Ok(StartedRequest::Other(Box::pin(async move {
+        let fetched =
+            crate::handlers::share_fetch::handle(broker.clone(), context.clone(), request);
+        let mut response = time.drive(fetched).await;
+        let none = ErrorCode::NONE;
+        let action =
+            finish_parts::<ShareFetchRequest>(&broker, &context, &mut response, &time, none);
+        let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+        action.if_intact(partitions.filter_map(|it| it.records.as_ref()))
+    })))
+}
+
+/// Starts a produce, with a span if its records are traced or it is sampled.
+fn start_produce(
+    broker: &Arc<Broker>,
+    request: IncomingRequest,
+) -> Result<StartedRequest, RequestRejection> {
+    let IncomingRequest { context, body, .. } = request;
+    let mut time = HandlingTime::new(broker);
+    let request = time.run(|| context.decode::<ProduceRequest>(body))?;
+    let span = broker
+        .tracer
+        .as_ref()
+        .and_then(|tracer| tracer.produce(&context, &request, &broker.metadata));
+    let started = stages::run(span.as_ref(), || begin_produce(broker, context, request, time));
+    Ok(match span {
+        Some(span) => with_span(started, span),
+        None => started,
+    })
+}
+
+/// Starts a produce. Its bytes are charged immediately, because the client may have pipelined
+/// further requests.
+fn begin_produce(
+    broker: &Arc<Broker>,
+    context: RequestContext,
+    request: ProduceRequest,
+    mut time: HandlingTime,
+) -> StartedRequest {
+    let acks = request.acks;
+    let throttle_time_ms = throttle::charge_produce(broker, &context);
+    match time.run(|| produce::begin(broker, &context, request)) {
+        ProduceOutcome::Done(response) => {
+            let response = ProduceResponse { throttle_time_ms, ..response };
+            StartedRequest::Done(finish_produce(broker, &context, acks, response, &time))
+        }
+        ProduceOutcome::Waiting(waiting) => {
+            let broker = broker.clone();
+            StartedRequest::Produce(Box::pin(async move {
+                let response = time.drive(waiting.acknowledged()).await;
+                let mut response = ProduceResponse { throttle_time_ms, ..response };
+                let error = produce::first_error(&response);
+                finish_parts::<ProduceRequest>(&broker, &context, &mut response, &time, error)
+            }))
+        }
+        ProduceOutcome::Asking(asking) => {
+            let broker = broker.clone();
+            StartedRequest::Other(Box::pin(async move {
+                let response = time.drive(asking.answered()).await;
+                let response = ProduceResponse { throttle_time_ms, ..response };
+                finish_produce(&broker, &context, acks, response, &time)
+            }))
+        }
+    }
+}
+
+fn finish_produce(
+    broker: &Broker,
+    context: &RequestContext,
+    acks: i16,
+    mut response: ProduceResponse,
+    time: &HandlingTime,
+) -> ResponseAction {
+    let error = produce::first_error(&response);
+    if acks != 0 {
+        return finish_parts::<ProduceRequest>(broker, context, &mut response, time, error);
+    }
+    // acks=0 has no response: the client learns of an error only when the connection closes.
+    let answer = if !error.is_none() {
+        broker.metrics.request_failed(ApiKey::Produce);
+        ResponseAction::Close(RequestRejection::UnacknowledgedFailure)
+    } else {
+        ResponseAction::Nothing
+    };
+    count(broker, ApiKey::Produce, context, &answer, error);
+    answer
+}

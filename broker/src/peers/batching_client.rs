@@ -1,0 +1,196 @@
+//! Sends one kind of request to brokers, over one connection each. Items that arrive while a
+//! request is in flight are batched into the next one.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::Arc;
+
+use milena_client::connection::Connection;
+use milena_client::error::ClientError;
+use milena_protocol::ids::NodeId;
+use parking_lot::Mutex;
+use tokio::sync::mpsc::{Receiver, Sender, channel};
+use tokio::sync::oneshot;
+
+use super::batched_request::BatchedRequest;
+use super::broker_connector::BrokerConnector;
+
+/// The maximum number of items per request.
+const MAX_BATCH_ITEMS: usize = 500;
+/// The maximum number of queued items per broker. Further ones are rejected, and their callers
+/// retry.
+const MAX_QUEUED_ITEMS: usize = 10_000;
+
+/// The items of one request, and the callers that await their results.
+type PendingBatch<J> =
+    (Vec<<J as BatchedRequest>::Item>, BTreeMap<<J as BatchedRequest>::Key, BatchReplySender<J>>);
+type BatchReplySender<J> = oneshot::Sender<Result<<J as BatchedRequest>::Answer, MissingResponse>>;
+
+/// Why there is no response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MissingResponse {
+    /// The request was not sent, and will not be.
+    NotSent,
+    /// The broker may have executed the request, or may still do so.
+    NoResponse,
+}
+
+struct QueuedItem<J: BatchedRequest> {
+    item: J::Item,
+    reply: BatchReplySender<J>,
+}
+
+/// Sends one kind of request to brokers.
+pub struct BatchingClient<J: BatchedRequest> {
+    network: Arc<BrokerConnector>,
+    by_broker: Mutex<BTreeMap<NodeId, Sender<QueuedItem<J>>>>,
+}
+
+impl<J: BatchedRequest> BatchingClient<J> {
+    /// Creates a client that connects to each broker on first use.
+    #[must_use]
+    pub fn new(network: BrokerConnector) -> Self {
+        Self { network: Arc::new(network), by_broker: Mutex::default() }
+    }
+
+    /// Sends one item to a broker, in a request that may hold other callers' items. The item is
+    /// omitted if its caller drops the future before the request is sent.
+    ///
+    /// # Errors
+    /// [`MissingResponse`].
+    pub async fn ask(&self, broker: NodeId, item: J::Item) -> Result<J::Answer, MissingResponse> {
+        let (reply, answer) = oneshot::channel();
+        if self.queue(broker).try_send(QueuedItem { item, reply }).is_err() {
+            return Err(MissingResponse::NotSent);
+        }
+        answer.await.unwrap_or(Err(MissingResponse::NoResponse))
+    }
+
+    fn queue(&self, broker: NodeId) -> Sender<QueuedItem<J>> {
+        let open = || {
+            let (sender, items) = channel(MAX_QUEUED_ITEMS);
+            tokio::spawn(send_batches(Arc::clone(&self.network), broker, items));
+            sender
+        };
+        self.by_broker.lock().entry(broker).or_insert_with(open).clone()
+    }
+}
+
+impl<J: BatchedRequest> fmt::Debug for BatchingClient<J> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "BatchingClient({} brokers)", self.by_broker.lock().len())
+    }
+}
+
+/// Sends the items for one broker until the client is dropped.
+async fn send_batches<J: BatchedRequest>(
+    network: Arc<BrokerConnector>,
+    broker: NodeId,
+    mut queue: Receiver<QueuedItem<J>>,
+) {
+    let mut connection = None;
+    let mut waiting = Vec::new();
+    loop {
+        if waiting.is_empty() && queue.recv_many(&mut waiting, MAX_BATCH_ITEMS).await == 0 {
+            return;
+        }
+        let (items, mut replies) = take_batch(&mut waiting);
+        if items.is_empty() {
+            continue;
+        }
+        let mut answers = BTreeMap::new();
+        let asked = ask::<J>(&network, broker, &mut connection, items, &mut answers).await;
+        let missing = asked.err().unwrap_or(MissingResponse::NoResponse);
+        for (key, answer) in answers {
+            if let Some(reply) = replies.remove(&key) {
+                // The caller may have stopped waiting.
+                let _ = reply.send(Ok(answer));
+            }
+        }
+        for reply in replies.into_values() {
+            let _ = reply.send(Err(missing));
+        }
+    }
+}
+
+/// Takes the first item of each key. A second item with the same key waits for the next request,
+/// because their results would be indistinguishable. Abandoned items are dropped.
+fn take_batch<J: BatchedRequest>(waiting: &mut Vec<QueuedItem<J>>) -> PendingBatch<J> {
+    let (mut items, mut replies) = (Vec::new(), BTreeMap::new());
+    let mut seen = BTreeSet::new();
+    let mut others = Vec::new();
+    for queued in waiting.drain(..).filter(|queued| !queued.reply.is_closed()) {
+        if !seen.insert(J::key(&queued.item)) {
+            others.push(queued);
+            continue;
+        }
+        replies.insert(J::key(&queued.item), queued.reply);
+        items.push(queued.item);
+    }
+    *waiting = others;
+    (items, replies)
+}
+
+/// Sends all requests before waiting for their responses.
+async fn ask<J: BatchedRequest>(
+    network: &BrokerConnector,
+    broker: NodeId,
+    known: &mut Option<Connection>,
+    items: Vec<J::Item>,
+    answers: &mut BTreeMap<J::Key, J::Answer>,
+) -> Result<(), MissingResponse> {
+    let connection = match known.take().filter(|known| !known.is_lost()) {
+        Some(connection) => connection,
+        None => network.dial(broker).await.map_err(|error| {
+            tracing::debug!(broker = broker.0, %error, "cannot connect to a broker");
+            MissingResponse::NotSent
+        })?,
+    };
+    let unanswered = |error: ClientError| {
+        tracing::debug!(broker = broker.0, %error, "a broker did not answer");
+        MissingResponse::NoResponse
+    };
+    let version = connection.version_of::<J::Request>().map_err(unanswered)?;
+    let requests = J::merge_items(items);
+    let sent: Vec<_> = requests.iter().map(|request| connection.submit(request, version)).collect();
+    for (request, answer) in requests.iter().zip(sent) {
+        let response = answer.map_err(unanswered)?.wait().await.map_err(unanswered)?;
+        answers.extend(J::split_response(request, response));
+    }
+    *known = Some(connection);
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::txn_markers::TxnMarkerBatch;
+    use super::*;
+    use milena_protocol::api::write_txn_markers::WriteTxnMarkersMarker;
+    use milena_protocol::ids::ProducerId;
+
+    fn queued(producer: i64) -> (QueuedItem<TxnMarkerBatch>, oneshot::Receiver<impl Sized>) {
+        let (reply, answer) = oneshot::channel();
+        let producer_id = ProducerId(producer);
+        let item = WriteTxnMarkersMarker { producer_id, ..Default::default() };
+        (QueuedItem { item, reply }, answer)
+    }
+
+    /// A caller must not get another caller's result, and abandoned items must not be sent.
+    #[test]
+    fn items_with_the_same_key_go_in_separate_requests() {
+        let (mut waiting, mut answers) = (Vec::new(), Vec::new());
+        for producer in [1, 2, 1, 3] {
+            let (item, answer) = queued(producer);
+            waiting.push(item);
+            answers.push(answer);
+        }
+        drop(answers.pop());
+        let mut requests = Vec::new();
+        while !waiting.is_empty() {
+            let (items, replies) = take_batch(&mut waiting);
+            assert_eq!(items.len(), replies.len());
+            requests.push(items.iter().map(|item| item.producer_id.0).collect::<Vec<_>>());
+        }
+        assert_eq!(requests, [vec![1, 2], vec![1]]);
+    }
+}

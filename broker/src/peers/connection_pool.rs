@@ -1,0 +1,70 @@
+//! Single requests to other brokers, over one persistent connection each.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use milena_client::connection::Connection;
+use milena_protocol::api::Request;
+use milena_protocol::ids::NodeId;
+use parking_lot::Mutex;
+
+use super::broker_connector::BrokerConnector;
+
+/// One connection to each broker. Clones share the connections.
+#[derive(Clone, Debug)]
+pub struct BrokerConnectionPool {
+    network: BrokerConnector,
+    by_broker: Arc<Mutex<BTreeMap<NodeId, Arc<Connection>>>>,
+}
+
+impl BrokerConnectionPool {
+    /// Creates a pool that connects to each broker on first use.
+    #[must_use]
+    pub fn new(network: BrokerConnector) -> Self {
+        Self { network, by_broker: Arc::default() }
+    }
+
+    /// Creates a pool with separate connections, so that requests which the other broker delays do
+    /// not block others.
+    #[must_use]
+    pub fn apart(&self) -> Self {
+        Self::new(self.network.clone())
+    }
+
+    /// Sends a request in this version, or in the newest earlier one that the broker serves.
+    /// Returns `None` if no response arrived; the broker may still have executed the request.
+    pub async fn ask<R: Request>(
+        &self,
+        broker: NodeId,
+        request: &R,
+        version: i16,
+    ) -> Option<R::Response> {
+        let known = self.by_broker.lock().get(&broker).cloned().filter(|known| !known.is_lost());
+        let connection = match known {
+            Some(connection) => connection,
+            None => self.connect(broker).await?,
+        };
+        let version = version.min(connection.version_of::<R>().ok()?);
+        let answer = match connection.submit(request, version) {
+            Ok(answer) => answer.wait().await,
+            Err(error) => Err(error),
+        };
+        answer
+            .inspect_err(
+                |error| tracing::debug!(broker = broker.0, %error, "a broker did not answer"),
+            )
+            .ok()
+    }
+
+    async fn connect(&self, broker: NodeId) -> Option<Arc<Connection>> {
+        let connection = self.network.dial(broker).await;
+        let connection = connection
+            .inspect_err(
+                |error| tracing::debug!(broker = broker.0, %error, "cannot connect to a broker"),
+            )
+            .ok()?;
+        let connection = Arc::new(connection);
+        self.by_broker.lock().insert(broker, Arc::clone(&connection));
+        Some(connection)
+    }
+}

@@ -1,0 +1,332 @@
+//! The types that carry a request to its handler and the response back.
+
+use std::future::Future;
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, LazyLock, OnceLock};
+use std::time::Duration;
+
+use bytes::Bytes;
+use milena_protocol::api::header::ResponseHeader;
+use milena_protocol::api::{ApiKey, Request, response_header_version};
+use milena_protocol::codec::{DecodeError, EncodeError, Reader, Records, Text, Writer};
+use milena_protocol::ids::{BrokerEpoch, NodeId};
+use milena_protocol::message::Message;
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use super::rejected_batches::RejectedBatches;
+use crate::security::{RequestOrigin, Requester, Session};
+use crate::telemetry::otlp::span::OpenSpan;
+
+/// The client of a connection.
+#[derive(Clone, Debug)]
+pub struct ConnectionPeer {
+    /// The name of the listener that accepted the connection.
+    pub listener: Arc<str>,
+    /// The address of this node to which the client connected.
+    pub local: SocketAddr,
+    /// The client's address.
+    pub remote: SocketAddr,
+    /// The principal and address on whose behalf the client makes requests.
+    pub requester: Requester,
+    /// The client's session, if it has authenticated with a credential that can be revoked. For a
+    /// forwarded request it is the session of the forwarding node.
+    pub session: Option<Arc<Session>>,
+    /// The APIs that the listener serves.
+    pub scope: ListenerScope,
+    /// The node of a secure cluster that the client's certificate names. For a forwarded request it
+    /// is the forwarding node.
+    pub node: Option<NodeId>,
+    /// Whether another node forwards the client's requests.
+    pub is_forwarded: bool,
+    /// The broker that sends its heartbeats over this connection.
+    pub heartbeats_for: OnceLock<(NodeId, BrokerEpoch)>,
+    /// The number of this connection among those with share sessions.
+    pub share_sessions: OnceLock<u64>,
+    /// The client's library, once it has named it.
+    pub named_software: OnceLock<ClientSoftware>,
+    /// The connection's throttling state.
+    pub muted: Arc<Mute>,
+    /// The batches that the client must retry.
+    pub refused_batches: RejectedBatches,
+}
+
+/// The library of a client (KIP-511).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClientSoftware {
+    pub name: String,
+    pub version: String,
+}
+
+/// A library that did not name itself.
+static UNKNOWN_SOFTWARE: LazyLock<ClientSoftware> = LazyLock::new(|| {
+    let unknown = || "unknown".to_owned();
+    ClientSoftware { name: unknown(), version: unknown() }
+});
+
+/// The time until which a connection is not read, because its client has exceeded a quota.
+#[derive(Debug, Default)]
+pub struct Mute {
+    is_set: AtomicBool,
+    until: Mutex<Option<Instant>>,
+}
+
+/// The APIs that a listener serves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ListenerScope {
+    /// The broker APIs, for clients and other brokers.
+    Brokers,
+    /// The controller APIs, for brokers and other controllers.
+    Controllers,
+    /// All of them: controllers have no listener of their own.
+    All,
+}
+
+impl ConnectionPeer {
+    /// Creates an unauthenticated peer.
+    #[must_use]
+    pub fn anonymous(
+        listener: Arc<str>,
+        scope: ListenerScope,
+        local: SocketAddr,
+        remote: SocketAddr,
+    ) -> Self {
+        let requester = Requester::anonymous(remote.ip());
+        Self {
+            listener,
+            local,
+            remote,
+            requester,
+            session: None,
+            scope,
+            node: None,
+            is_forwarded: false,
+            heartbeats_for: OnceLock::new(),
+            share_sessions: OnceLock::new(),
+            named_software: OnceLock::new(),
+            muted: Arc::default(),
+            refused_batches: RejectedBatches::default(),
+        }
+    }
+
+    /// Whether the client may send requests in the name of this node: a node's certificate is
+    /// valid only for that node.
+    #[must_use]
+    pub fn may_act_as(&self, node: NodeId) -> bool {
+        self.node.is_none_or(|own| own == node)
+    }
+
+    /// The client's library; its name and version are `unknown` if it has not named it, as in
+    /// Apache Kafka.
+    #[must_use]
+    pub fn software(&self) -> &ClientSoftware {
+        self.named_software.get().unwrap_or(&UNKNOWN_SOFTWARE)
+    }
+}
+
+impl Mute {
+    /// Mutes the connection for this long from now on, unless it is muted for longer.
+    pub fn extend(&self, wait: Duration) {
+        let until = Instant::now() + wait;
+        let mut muted = self.until.lock();
+        *muted = Some(muted.map_or(until, |before| before.max(until)));
+        self.is_set.store(true, Ordering::Release);
+    }
+
+    /// When the connection may be read again; none if it may be read now.
+    #[must_use]
+    pub fn until(&self) -> Option<Instant> {
+        if !self.is_set.load(Ordering::Acquire) {
+            return None;
+        }
+        let mut muted = self.until.lock();
+        if muted.is_some_and(|until| until <= Instant::now()) {
+            *muted = None;
+            self.is_set.store(false, Ordering::Release);
+        }
+        *muted
+    }
+}
+
+/// Why a connection is closed without a response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RequestRejection {
+    /// There is no such API on this listener.
+    #[error("API key {0} is not served")]
+    UnknownApi(i16),
+    /// The API is not served in this version.
+    #[error("{0:?} is not served in version {1}")]
+    UnsupportedVersion(ApiKey, i16),
+    /// The bytes are not a valid request of this API.
+    #[error("malformed request: {0}")]
+    Malformed(DecodeError),
+    /// The request exceeds a limit on its arrays.
+    #[error(
+        "the {0:?} request has too many array elements, or repeats long names for too many; split \
+         it into smaller requests (see docs/limits.md)"
+    )]
+    TooLarge(ApiKey),
+    /// The response cannot be encoded in this version.
+    #[error("cannot write a {0:?} answer: {1}")]
+    Unwritable(ApiKey, EncodeError),
+    /// The client must authenticate first.
+    #[error("{0:?} before the client has logged in")]
+    NotLoggedIn(ApiKey),
+    /// A produce with acks=0 failed: closing is the only way to notify the client.
+    #[error("a produce with acks=0 failed")]
+    UnacknowledgedFailure,
+    /// A segment became unreadable while its records were copied into the response.
+    #[error("a segment became unreadable")]
+    UnreadableRecords,
+}
+
+/// A request whose header was read.
+#[derive(Debug)]
+pub struct IncomingRequest {
+    /// The request's details other than its body.
+    pub context: RequestContext,
+    pub key: ApiKey,
+    /// The body, not yet decoded.
+    pub body: Reader,
+}
+
+impl IncomingRequest {
+    /// Whether it may start while earlier requests await acknowledgement: a produce, or another
+    /// broker's write of share group state.
+    #[must_use]
+    pub fn may_overlap(&self) -> bool {
+        matches!(self.key, ApiKey::Produce | ApiKey::WriteShareGroupState)
+    }
+
+    /// Whether it can revoke its own sender's credential. The sender still gets the response.
+    #[must_use]
+    pub fn may_revoke_sender(&self) -> bool {
+        matches!(
+            self.key,
+            ApiKey::AlterUserScramCredentials
+                | ApiKey::Envelope
+                | ApiKey::UnregisterBroker
+                | ApiKey::UnregisterController
+                | ApiKey::RemoveRaftVoter
+        )
+    }
+}
+
+/// The details of a request that every handler receives.
+#[derive(Clone, Debug)]
+pub struct RequestContext {
+    /// The client.
+    pub peer: Arc<ConnectionPeer>,
+    pub api: ApiKey,
+    /// The API's version.
+    pub version: i16,
+    /// The client's number for the request, which the response echoes.
+    pub correlation_id: i32,
+    /// The client's id; empty if it sends none.
+    pub client_id: Text,
+    /// When the frame was complete.
+    pub received_at: std::time::Instant,
+    /// The frame's size.
+    pub frame_bytes: usize,
+}
+
+/// What the connection does after a request.
+#[derive(Debug)]
+pub enum ResponseAction {
+    /// It sends a frame, which consists of these pieces.
+    Send(Vec<Bytes>),
+    /// As `Send`, for a request whose span ends once the frame is in the socket.
+    SendTraced(Vec<Bytes>, OpenSpan),
+    /// Nothing, after a produce with acks=0.
+    Nothing,
+    /// It closes.
+    Close(RequestRejection),
+}
+
+impl ResponseAction {
+    /// Closes the connection unless the records that were encoded into this response are intact.
+    /// Encoding copies small views of a log; large ones are checked when they are sent.
+    #[must_use]
+    pub fn if_intact<'a>(self, mut records: impl Iterator<Item = &'a Records>) -> Self {
+        match records.all(|records| milena_storage::is_intact(&records.0)) {
+            true => self,
+            false => Self::Close(RequestRejection::UnreadableRecords),
+        }
+    }
+
+    /// Keeps a span open until the response is sent, if there is one.
+    #[must_use]
+    pub fn traced(self, span: Option<OpenSpan>) -> Self {
+        match (self, span) {
+            (Self::Send(chunks), Some(span)) => {
+                span.answered();
+                Self::SendTraced(chunks, span)
+            }
+            (answer, _) => answer,
+        }
+    }
+}
+
+/// A response that is not ready yet.
+pub type ResponseFuture = Pin<Box<dyn Future<Output = ResponseAction> + Send>>;
+
+/// A request whose handler was started.
+pub enum StartedRequest {
+    /// The response is ready.
+    Done(ResponseAction),
+    /// It has appended its records and awaits their acknowledgement.
+    Produce(ResponseFuture),
+    /// Any other request that may wait. Its handler runs when the future is polled.
+    Other(ResponseFuture),
+}
+
+impl RequestContext {
+    /// Returns the requester and the API.
+    #[must_use]
+    pub fn origin(&self) -> RequestOrigin<'_> {
+        RequestOrigin { requester: &self.peer.requester, api: self.api.into() }
+    }
+
+    /// Reads the body of a request.
+    ///
+    /// # Errors
+    /// [`RequestRejection::Malformed`] or [`RequestRejection::TooLarge`].
+    pub fn decode<R: Request>(&self, mut body: Reader) -> Result<R, RequestRejection> {
+        R::read(&mut body, self.version).map_err(|error| match error {
+            DecodeError::TooMuchMemory => RequestRejection::TooLarge(R::KEY),
+            error => RequestRejection::Malformed(error),
+        })
+    }
+
+    /// Frames a response in the request's version.
+    #[must_use]
+    pub fn answer<R: Request>(&self, response: &R::Response) -> ResponseAction {
+        self.frame(R::KEY, response, self.version, response_header_version::<R>(self.version))
+    }
+
+    /// Frames a response in a given version.
+    #[must_use]
+    pub fn frame<M: Message>(
+        &self,
+        key: ApiKey,
+        response: &M,
+        version: i16,
+        header_version: i16,
+    ) -> ResponseAction {
+        let mut writer = Writer::with_capacity(256);
+        writer.plain().extend_from_slice(&[0; 4]);
+        let header = ResponseHeader { correlation_id: self.correlation_id };
+        header.write(&mut writer, header_version);
+        response.write(&mut writer, version);
+        writer.patch_frame_length();
+        match writer.into_chunks() {
+            Ok(chunks) => ResponseAction::Send(chunks),
+            Err(error) => {
+                tracing::error!(api = ?key, version, %error, "an answer cannot be written");
+                ResponseAction::Close(RequestRejection::Unwritable(key, error))
+            }
+        }
+    }
+}

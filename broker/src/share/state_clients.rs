@@ -1,0 +1,81 @@
+//! Requests about the states of share partitions, to their coordinators (KIP-932).
+
+use std::collections::BTreeMap;
+use std::marker::PhantomData;
+use std::sync::Arc;
+
+use milena_cluster::share::coordinator::ShareStateApi;
+use milena_cluster::share::state::SharePartitionKey;
+use milena_protocol::api::delete_share_group_state::DeleteShareGroupStateRequest;
+use milena_protocol::api::initialize_share_group_state::InitializeShareGroupStateRequest;
+use milena_protocol::api::read_share_group_state::ReadShareGroupStateRequest;
+use milena_protocol::api::read_share_group_state_summary::ReadShareGroupStateSummaryRequest;
+use milena_protocol::api::write_share_group_state::WriteShareGroupStateRequest;
+use milena_protocol::error_code::ErrorCode;
+
+use crate::config::Config;
+use crate::metadata::MetadataCache;
+use crate::peers::BatchedRequest;
+use crate::peers::BatchingClient;
+use crate::peers::{BrokerConnector, PeerPurpose};
+
+/// Share partitions in requests of one API, one request for each group.
+#[derive(Debug)]
+pub struct ShareStateBatch<A>(PhantomData<fn() -> A>);
+
+impl<A: ShareStateApi> BatchedRequest for ShareStateBatch<A> {
+    type Item = (SharePartitionKey, A::Ask);
+    type Key = SharePartitionKey;
+    type Answer = Result<A::Answer, ErrorCode>;
+    type Request = A;
+
+    fn key((key, _): &Self::Item) -> SharePartitionKey {
+        key.clone()
+    }
+
+    fn merge_items(mut items: Vec<Self::Item>) -> Vec<A> {
+        items.sort_by(|(left, _), (right, _)| left.cmp(right));
+        let mut requests = Vec::new();
+        while let Some((first, _)) = items.first() {
+            let group = first.group.clone();
+            let others = items.split_off(items.partition_point(|(key, _)| key.group <= group));
+            requests.push(A::of_group(group, std::mem::replace(&mut items, others)));
+        }
+        requests
+    }
+
+    fn split_response(request: &A, response: A::Response) -> BTreeMap<Self::Key, Self::Answer> {
+        A::results(request.group(), response).into_iter().collect()
+    }
+}
+
+/// Clients of share coordinators on other brokers.
+#[derive(Debug)]
+pub struct ShareStateClients {
+    /// Creates states.
+    pub initialize: BatchingClient<ShareStateBatch<InitializeShareGroupStateRequest>>,
+    /// Reads states.
+    pub read: BatchingClient<ShareStateBatch<ReadShareGroupStateRequest>>,
+    /// Changes states.
+    pub write: BatchingClient<ShareStateBatch<WriteShareGroupStateRequest>>,
+    /// Reads states for administrators.
+    pub summary: BatchingClient<ShareStateBatch<ReadShareGroupStateSummaryRequest>>,
+    /// Deletes states.
+    pub delete: BatchingClient<ShareStateBatch<DeleteShareGroupStateRequest>>,
+}
+
+impl ShareStateClients {
+    /// Creates clients that connect on first use.
+    #[must_use]
+    pub fn new(config: &Config, metadata: &Arc<MetadataCache>) -> Self {
+        let network =
+            || BrokerConnector::new(PeerPurpose::ShareStates, config, Arc::clone(metadata));
+        Self {
+            initialize: BatchingClient::new(network()),
+            read: BatchingClient::new(network()),
+            write: BatchingClient::new(network()),
+            summary: BatchingClient::new(network()),
+            delete: BatchingClient::new(network()),
+        }
+    }
+}
