@@ -19,6 +19,8 @@ use crate::broker::Broker;
 use crate::request::RequestContext;
 use crate::telemetry::stages;
 
+const LOGGER: &str = "milena_broker::handlers::forward";
+
 /// How long a change waits for an active controller: longer than an election, and shorter than
 /// clients' request timeout.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -56,7 +58,9 @@ where
             Ok(response) => return response,
             Err(error) => error,
         };
-        tracing::debug!(api = ?R::KEY, %error, "cannot forward to the active controller");
+        tracing::debug!(
+            target: LOGGER, api = ?R::KEY, %error, "cannot forward to the active controller"
+        );
         if error == ErrorCode::CLUSTER_AUTHORIZATION_FAILED {
             broker.active_controller.log_forwarding_rejection();
         }

@@ -14,6 +14,8 @@ use crate::config::{Config, SecureFiles};
 use crate::system::blocking::run_blocking_in_place;
 use crate::system::log_suppressor::LogSuppressor;
 
+const LOGGER: &str = "milena_broker::background::certificates";
+
 /// How often keystores are reloaded.
 const INTERVAL: Duration = Duration::from_secs(10);
 /// How often the warning about a certificate that must be replaced is repeated.
@@ -31,10 +33,12 @@ pub async fn keep_certificates(broker: Arc<Broker>) {
     loop {
         tokio::time::sleep(INTERVAL).await;
         match run_blocking_in_place(|| reload(config, None)) {
-            Ok(true) => tracing::info!("new connections use a new certificate"),
+            Ok(true) => tracing::info!(target: LOGGER, "new connections use a new certificate"),
             Ok(false) => {}
             Err(error) if failures.is_news() => {
-                tracing::warn!(error, "a certificate is not renewed; the old one stays in use");
+                tracing::warn!(
+                    target: LOGGER, error, "a certificate is not renewed; the old one stays in use"
+                );
             }
             Err(_) => {}
         }
@@ -64,7 +68,7 @@ impl UnfitCertificate {
             ValidityProblem::Ended => "a certificate has expired, and others refuse it",
             ValidityProblem::EndsSoon => "a certificate expires soon",
         };
-        tracing::warn!(file = place, valid = %validity, advice, "{what}");
+        tracing::warn!(target: LOGGER, file = place, valid = %validity, advice, "{what}");
     }
 }
 
@@ -145,7 +149,7 @@ pub fn begin_with_valid_certificates(config: &Config) {
             .map_err(|error| error.to_string())
             .and_then(|()| reload(config, Some(files)))
     {
-        tracing::warn!(error, "this node goes on with its old certificate");
+        tracing::warn!(target: LOGGER, error, "this node goes on with its old certificate");
     }
     unfit_certificates(config, SystemTime::now()).iter().for_each(UnfitCertificate::log);
 }

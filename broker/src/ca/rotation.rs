@@ -25,6 +25,8 @@ use crate::security::{CredentialKind, TrustView};
 use crate::system::blocking::run_blocking_in_place;
 use crate::system::log_suppressor::LogSuppressor;
 
+const LOGGER: &str = "milena_broker::background::node_identity";
+
 /// The time between passes while nothing is pending.
 const IDLE_INTERVAL: Duration = Duration::from_secs(10);
 /// The first and the longest time between passes while something is.
@@ -87,11 +89,14 @@ pub async fn keep_identity(broker: Arc<Broker>, files: SecureFiles) {
                     failing_since.get_or_insert_with(Instant::now).elapsed() >= LOG_AFTER;
                 if has_lasted && failures.is_news() {
                     tracing::warn!(
+                        target: LOGGER,
                         error,
                         "cannot update this node's certificate or keys; retrying"
                     );
                 } else {
-                    tracing::debug!(error, "cannot update this node's certificate or keys yet");
+                    tracing::debug!(
+                        target: LOGGER, error, "cannot update this node's certificate or keys yet"
+                    );
                 }
                 true
             }
@@ -125,7 +130,9 @@ pub async fn await_certificate(broker: &Broker, files: &SecureFiles, is_new: boo
         }
     };
     if timeout(START_TIMEOUT, waiting).await.is_err() {
-        tracing::warn!("this node serves clients with its previous certificate for now");
+        tracing::warn!(
+            target: LOGGER, "this node serves clients with its previous certificate for now"
+        );
     }
 }
 
@@ -168,7 +175,7 @@ impl Pass<'_> {
             |ca: &CaState| ca.stage == RotationStage::Stable && !ca.accepts_shared_identity;
         if status.ca.as_ref().is_some_and(is_settled) {
             for warning in warnings.iter().filter(|warning| !previous.contains(warning)) {
-                tracing::warn!("{warning}");
+                tracing::warn!(target: LOGGER, "{warning}");
             }
         }
     }
@@ -307,7 +314,9 @@ impl Pass<'_> {
             })?;
             self.use_files()?;
             let generation = ca.signer().generation;
-            tracing::info!(ca = generation, needs_new_key, "this node has a new certificate");
+            tracing::info!(
+                target: LOGGER, ca = generation, needs_new_key, "this node has a new certificate"
+            );
             if needs_new_key {
                 self.broker.config.identities().for_each(|it| it.retire_connections());
                 if is_serving && self.view.registry.nodes.len() > 1 {

@@ -19,6 +19,8 @@ use crate::controller::{ControllerHandle, QuorumView};
 use crate::peers::{NodeDialer, PeerPurpose};
 use crate::system::log_suppressor::LogSuppressor;
 
+const LOGGER: &str = "milena_broker::drivers::active_controller";
+
 /// The pause between two attempts.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -94,7 +96,7 @@ impl ActiveController {
             _ = watch.wait_for(has_moved) => return Err(ErrorCode::BROKER_NOT_AVAILABLE),
         };
         connection.ask(request).await.map_err(|error| {
-            tracing::debug!(%error, "the active controller did not answer");
+            tracing::debug!(target: LOGGER, %error, "the active controller did not answer");
             ErrorCode::BROKER_NOT_AVAILABLE
         })
     }
@@ -115,7 +117,7 @@ impl ActiveController {
         }
         let opened = self.dialer.dial_controller(&address, view.leader, &self.link).await;
         let opened = opened.map_err(|error| {
-            tracing::debug!(%error, "cannot connect to the active controller");
+            tracing::debug!(target: LOGGER, %error, "cannot connect to the active controller");
             ErrorCode::BROKER_NOT_AVAILABLE
         })?;
         let connection = Arc::new(opened);
@@ -128,6 +130,7 @@ impl ActiveController {
     pub fn log_forwarding_rejection(&self) {
         if self.refusals.lock().is_news() {
             tracing::error!(
+                target: LOGGER,
                 "the active controller refuses the requests of clients that this node forwards: \
                  name this node's principal in super.users on every controller"
             );

@@ -10,6 +10,8 @@ use super::driver::ControllerDriver;
 use super::error::FatalError;
 use super::handle::{DecisionContext, DecisionJob, DecisionReply, ReplyTiming};
 
+const LOGGER: &str = "milena_broker::drivers::controller::decisions";
+
 impl ControllerDriver {
     /// Runs a controller decision and appends its records, which the next
     /// [`ControllerDriver::commit`] syncs.
@@ -102,7 +104,7 @@ impl ControllerDriver {
                 Err(FatalError(format!("cannot append to the metadata log: {error}")))
             }
             Err(error) => {
-                tracing::warn!(%error, "no room for a change of the metadata");
+                tracing::warn!(target: LOGGER, %error, "no room for a change of the metadata");
                 Ok(Err(ErrorCode::KAFKA_STORAGE_ERROR))
             }
         }

@@ -7,6 +7,8 @@ use std::time::{Duration, Instant};
 
 use milena_storage::{AppendError, StorageError};
 
+const LOGGER: &str = "milena_broker::drivers::controller::full_disk";
+
 /// How long the only voter waits for space before it exits.
 pub(super) const SPACE_TIMEOUT: Duration = Duration::from_secs(3600);
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
@@ -23,6 +25,7 @@ pub(super) fn append_when_there_is_space<T>(
         return result;
     }
     tracing::error!(
+        target: LOGGER,
         "the disk of the metadata log is full: no metadata can change until space is freed there"
     );
     let deadline = Instant::now() + timeout;
@@ -30,5 +33,9 @@ pub(super) fn append_when_there_is_space<T>(
         std::thread::sleep(RETRY_INTERVAL);
         result = append();
     }
-    result.inspect(|_| tracing::warn!("the disk of the metadata log has free space again"))
+    result.inspect(|_| {
+        tracing::warn!(
+            target: LOGGER, "the disk of the metadata log has free space again"
+        )
+    })
 }

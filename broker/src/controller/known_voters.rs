@@ -10,6 +10,8 @@ use milena_protocol::ids::NodeId;
 use milena_storage::checkpoint::{DurabilityLevel, replace_atomically};
 use milena_storage::{Disk, LogDirectory};
 
+const LOGGER: &str = "milena_broker::drivers::controller::known_voters";
+
 const NAME: &str = "quorum-voters";
 
 /// The voters as last persisted.
@@ -49,7 +51,9 @@ impl KnownVoters {
         let ids: Vec<String> = self.ids.iter().map(ToString::to_string).collect();
         let (text, level) = (format!("{}\n", ids.join(",")), DurabilityLevel::PowerLoss);
         if let Err(error) = replace_atomically(&*self.disk, &self.path, text.as_bytes(), level) {
-            tracing::warn!(path = %self.path.display(), %error, "cannot write down the voters");
+            tracing::warn!(
+                target: LOGGER, path = %self.path.display(), %error, "cannot write down the voters"
+            );
         }
     }
 }

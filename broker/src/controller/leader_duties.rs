@@ -8,6 +8,8 @@ use milena_cluster::time::{ClockReading, MonotonicTime};
 use milena_protocol::ids::{LeaderEpoch, Offset};
 use milena_protocol::metadata_record::MetadataRecord;
 
+const LOGGER: &str = "milena_broker::drivers::controller::leader_duties";
+
 /// The state of the active controller's duties during one epoch.
 pub(super) struct LeaderDuties {
     epoch: LeaderEpoch,
@@ -68,9 +70,11 @@ impl LeaderDuties {
             controller.fence_expired_broker(now, &self.sessions);
         let broker = answer?;
         if self.sessions.has_ended(broker) {
-            tracing::warn!(broker = broker.0, "fenced: its process has ended");
+            tracing::warn!(target: LOGGER, broker = broker.0, "fenced: its process has ended");
         } else {
-            tracing::warn!(broker = broker.0, "fenced: no heartbeat within its session");
+            tracing::warn!(
+                target: LOGGER, broker = broker.0, "fenced: no heartbeat within its session"
+            );
         }
         Some(records)
     }
@@ -87,7 +91,11 @@ impl LeaderDuties {
         let ControllerDecision { records, answer: partitions } = controller.run_maintenance();
         self.next_leader_check = now.plus(controller.maintenance_interval(partitions));
         if partitions > 0 {
-            tracing::info!(partitions, "partitions got their preferred leader, or a leader again");
+            tracing::info!(
+                target: LOGGER,
+                partitions,
+                "partitions got their preferred leader, or a leader again"
+            );
         }
         records
     }
@@ -105,7 +113,7 @@ impl LeaderDuties {
             controller.remove_expired_tokens(now.wall);
         self.next_token_check = now.instant.plus(controller.token_check_interval(tokens));
         if tokens > 0 {
-            tracing::info!(tokens, "expired delegation tokens were removed");
+            tracing::info!(target: LOGGER, tokens, "expired delegation tokens were removed");
         }
         records
     }

@@ -8,6 +8,8 @@ use super::error::FatalError;
 use super::known_voters::KnownVoters;
 use super::metadata_log;
 
+const LOGGER: &str = "milena_broker::drivers::controller::lost_metadata";
+
 /// Whether a node has kept metadata in this directory before.
 pub(super) fn has_had_metadata(directory: &LogDirectory, voters: &KnownVoters) -> bool {
     let was_registered = directory.previous_witness().is_some_and(|it| it.broker_epoch.0 >= 0);
@@ -58,7 +60,9 @@ pub(super) fn truncate_at_damage(
         (next, last_intact) = (batch.next_offset(), Some(batch.base_offset()));
     };
     let path = log.path().display().to_string();
-    tracing::error!(path, %error, "the metadata log is damaged; it is fetched again from there");
+    tracing::error!(
+        target: LOGGER, path, %error, "the metadata log is damaged; it is fetched again from there"
+    );
     log.mark_incomplete()?;
     // The last intact batch is removed too: truncation must read the header at the cut.
     log.quarantine_from(last_intact.unwrap_or(snapshot_end), now)?;
@@ -72,6 +76,7 @@ pub(super) fn truncate_at_damage(
 /// Logs how the node handles an incomplete metadata log.
 pub(super) fn log_incomplete(log: &Log, cause: IncompleteLog) {
     tracing::warn!(
+        target: LOGGER,
         path = %log.path().display(),
         end_offset = log.log_end_offset().0,
         %cause,
@@ -89,6 +94,7 @@ pub(super) fn complete(log: &mut Log, led_from: Option<Offset>) -> Result<(), St
     {
         let loss = format!("offsets {from} to {} are lost, and any later ones", end.plus(-1));
         tracing::error!(
+            target: LOGGER,
             partition = metadata_log::DIRECTORY,
             report = %log.loss_report_path().display(),
             "{loss}: no voter has them. Restore the data directory from a backup, or create the \

@@ -17,6 +17,8 @@ use milena_storage::LogDirectory;
 use milena_storage::checkpoint::{DurabilityLevel, replace_atomically};
 use milena_storage::disk::{Disk, OpenMode};
 
+const LOGGER: &str = "milena_broker::drivers::metadata_log";
+
 /// The metadata log's name as a topic.
 pub const TOPIC: &str = "__cluster_metadata";
 /// The directory of the log.
@@ -83,7 +85,9 @@ impl QuorumFiles {
                 Ok(snapshot) => return Ok(snapshot),
                 Err(error) => {
                     let path = path.display();
-                    tracing::error!(%path, %error, "a damaged metadata snapshot is skipped");
+                    tracing::error!(
+                        target: LOGGER, %path, %error, "a damaged metadata snapshot is skipped"
+                    );
                 }
             }
         }

@@ -19,6 +19,8 @@ use crate::security::{CredentialKind, Sessions};
 use crate::system::descriptors::DescriptorAllocation;
 use crate::telemetry::metrics::Metrics;
 
+const LOGGER: &str = "milena_broker::drivers::metadata_publisher";
+
 /// The parts of a broker to which metadata is applied.
 #[derive(Clone)]
 pub struct PublishTargets {
@@ -102,7 +104,7 @@ impl MetadataPublisher {
                 && !error.is_offline()
             {
                 let path = directory.path().display();
-                tracing::error!(%path, %error, "cannot write the broker's epoch");
+                tracing::error!(target: LOGGER, %path, %error, "cannot write the broker's epoch");
             }
         }
     }

@@ -27,6 +27,8 @@ use super::full_disk::append_when_there_is_space;
 use super::known_voters::KnownVoters;
 use super::metadata_log::QuorumFiles;
 
+const LOGGER: &str = "milena_broker::drivers::controller::metadata_store";
+
 /// The metadata log with its snapshots, and the metadata that they hold.
 pub(super) struct MetadataStore {
     pub log: Log,
@@ -155,7 +157,11 @@ impl MetadataStore {
             // The replica fetches again, and then gets the snapshot that replaces these records.
             Err(error @ ReadError::Corrupt { .. }) if from <= self.image().offset() => {
                 if !self.is_damaged.replace(true) {
-                    tracing::error!(%error, "the metadata log is damaged; a snapshot replaces it");
+                    tracing::error!(
+                        target: LOGGER,
+                        %error,
+                        "the metadata log is damaged; a snapshot replaces it"
+                    );
                 }
                 return Ok(Vec::new());
             }
@@ -178,7 +184,9 @@ impl MetadataStore {
             Ok(None) => false,
             Err(error) => {
                 let end_offset = piece.snapshot.end_offset.0;
-                tracing::warn!(end_offset, %error, "cannot read a metadata snapshot");
+                tracing::warn!(
+                    target: LOGGER, end_offset, %error, "cannot read a metadata snapshot"
+                );
                 false
             }
         }
@@ -240,19 +248,21 @@ impl MetadataStore {
             FatalError(format!("cannot install a metadata snapshot: {error}"))
         };
         let bytes = self.files.read_download(id).map_err(|error| fatal(&error))?;
-        let MetadataSnapshot { image, membership } = match snapshot::read(
-            &bytes,
-            id.end_offset,
-            id.epoch,
-        ) {
-            Ok(snapshot) => snapshot,
-            Err(error) => {
-                let end_offset = id.end_offset.0;
-                tracing::warn!(end_offset, %error, "a damaged snapshot arrived; fetching it again");
-                self.files.drop_download(id).map_err(|error| fatal(&error))?;
-                return Ok(None);
-            }
-        };
+        let MetadataSnapshot { image, membership } =
+            match snapshot::read(&bytes, id.end_offset, id.epoch) {
+                Ok(snapshot) => snapshot,
+                Err(error) => {
+                    let end_offset = id.end_offset.0;
+                    tracing::warn!(
+                        target: LOGGER,
+                        end_offset,
+                        %error,
+                        "a damaged snapshot arrived; fetching it again"
+                    );
+                    self.files.drop_download(id).map_err(|error| fatal(&error))?;
+                    return Ok(None);
+                }
+            };
         // The snapshot comes first: after a crash in between, the next start finds it and truncates
         // the log that it replaces.
         self.files.keep_download(id).map_err(|error| fatal(&error))?;

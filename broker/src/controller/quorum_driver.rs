@@ -23,6 +23,8 @@ use super::pending_decisions::PendingDecisions;
 use super::quorum_meter::QuorumMeter;
 use super::snapshot_schedule::{SnapshotRules, SnapshotSchedule};
 
+const LOGGER: &str = "milena_broker::drivers::controller::quorum_driver";
+
 /// Sends a request to another member, without waiting. The quorum retries lost requests.
 pub type QuorumOutbox = Box<dyn FnMut(OutgoingRequest) + Send>;
 
@@ -156,11 +158,13 @@ impl QuorumDriver {
         self.snapshots.restart();
         match written {
             Ok((newest, base)) => {
-                tracing::info!(end_offset = end_offset.0, "metadata snapshot written");
+                tracing::info!(
+                    target: LOGGER, end_offset = end_offset.0, "metadata snapshot written"
+                );
                 Some(QuorumInput::SnapshotTaken { newest, base })
             }
             Err(error) => {
-                tracing::warn!(%error, "cannot write a snapshot of the metadata");
+                tracing::warn!(target: LOGGER, %error, "cannot write a snapshot of the metadata");
                 None
             }
         }
@@ -224,19 +228,23 @@ impl QuorumDriver {
                 .write_state(&state)
                 .map_err(|error| FatalError(format!("cannot persist the vote: {error}")))?,
             QuorumOutput::BecomeLeader { epoch, .. } => {
-                tracing::info!(epoch = epoch.0, "leading the metadata quorum");
+                tracing::info!(target: LOGGER, epoch = epoch.0, "leading the metadata quorum");
             }
             QuorumOutput::ResignLeader => {
                 self.meter.resigned();
-                tracing::info!("no longer leading the metadata quorum");
+                tracing::info!(target: LOGGER, "no longer leading the metadata quorum");
                 self.decisions.give_up();
             }
             QuorumOutput::BecomeFollower { epoch, leader: Some(leader) } => {
                 let (epoch, leader) = (epoch.0, leader.0);
-                tracing::info!(epoch, leader, "following the metadata quorum");
+                tracing::info!(target: LOGGER, epoch, leader, "following the metadata quorum");
             }
             QuorumOutput::BecomeFollower { epoch, leader: None } => {
-                tracing::info!(epoch = epoch.0, "no leader of the metadata quorum is known here");
+                tracing::info!(
+                    target: LOGGER,
+                    epoch = epoch.0,
+                    "no leader of the metadata quorum is known here"
+                );
             }
             QuorumOutput::Append(append) => {
                 let waits = self.may_block && self.view.borrow().members.len() == 1;
@@ -256,7 +264,7 @@ impl QuorumDriver {
             }
             QuorumOutput::TrimLog(start_offset) => {
                 if let Err(error) = self.store.trim(start_offset, (self.clock)()) {
-                    tracing::warn!(%error, "cannot trim the metadata log");
+                    tracing::warn!(target: LOGGER, %error, "cannot trim the metadata log");
                 }
             }
             // `step` reports this to its caller.
@@ -331,7 +339,9 @@ impl QuorumDriver {
         let Some((membership, changes)) = self.store.install(snapshot, (self.clock)())? else {
             return Ok(QuorumInput::SnapshotDamaged(snapshot));
         };
-        tracing::info!(end_offset = snapshot.end_offset.0, "metadata snapshot installed");
+        tracing::info!(
+            target: LOGGER, end_offset = snapshot.end_offset.0, "metadata snapshot installed"
+        );
         self.snapshots.restart();
         self.reply_to_committed(Some(changes));
         Ok(QuorumInput::SnapshotInstalled(snapshot, membership))

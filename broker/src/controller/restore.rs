@@ -29,6 +29,8 @@ use super::snapshot_schedule::SnapshotRules;
 use crate::replicas::replay::each_batch;
 use crate::system::environment::NodeEnvironment;
 
+const LOGGER: &str = "milena_broker::drivers::controller::restore";
+
 /// The inputs that a driver needs besides its state on disk.
 pub struct RestoreOptions<'a> {
     pub node: NodeId,
@@ -156,7 +158,9 @@ pub(super) fn open_log(
         .open_log(metadata_log::TOPIC, Uuid::METADATA_TOPIC, PartitionIndex(0), config)
         .map_err(|error| FatalError(error.to_string()))?;
     if let Some(damage) = log.damage() {
-        tracing::error!(topic = metadata_log::TOPIC, %damage, "damaged metadata was removed");
+        tracing::error!(
+            target: LOGGER, topic = metadata_log::TOPIC, %damage, "damaged metadata was removed"
+        );
     }
     Ok(log)
 }

@@ -12,6 +12,8 @@ use milena_protocol::record::Compression;
 use super::resources::CoordinatorResources;
 use crate::system::entropy::new_uuid;
 
+const LOGGER: &str = "milena_broker::drivers::coordinator::internal_topic";
+
 /// A topic that coordinators write.
 #[derive(Clone, Debug)]
 pub struct InternalTopic {
@@ -78,7 +80,9 @@ impl InternalTopic {
             }
             Err(refused) => {
                 let (name, reason) = (self.name, refused.message);
-                tracing::error!(topic = name, reason, "cannot create the coordinators' topic");
+                tracing::error!(
+                    target: LOGGER, topic = name, reason, "cannot create the coordinators' topic"
+                );
                 Err(ErrorCode::COORDINATOR_NOT_AVAILABLE)
             }
         }

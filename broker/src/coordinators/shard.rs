@@ -29,6 +29,8 @@ use crate::system::clock::WallClock;
 use crate::system::yielding_lock::YieldingMutex;
 use crate::telemetry::stages;
 
+const LOGGER: &str = "milena_broker::drivers::coordinator::shard";
+
 /// Executes a coordinator's effects other than appends and responses. It must not block.
 pub type EffectHandler<M> =
     Arc<dyn Fn(&Arc<CoordinatorShard<M>>, <M as CoordinatorMachine>::Effect) + Send + Sync>;
@@ -232,7 +234,9 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
                     Err(code) if append.on_failure == OnFailure::Refuse => refused = Some(code),
                     Err(code) => {
                         let partition = &self.partition;
-                        tracing::warn!(%partition, %code, "a coordinator is loaded anew");
+                        tracing::warn!(
+                            target: LOGGER, %partition, %code, "a coordinator is loaded anew"
+                        );
                         self.stop(state);
                         return;
                     }
@@ -276,7 +280,9 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
         let placed = self.partition.append_as_coordinator(&batch, self.epoch, now);
         let placed = placed.map_err(|error| {
             let code = produce_code(&error);
-            tracing::debug!(partition = %self.partition, %code, "a coordinator cannot append");
+            tracing::debug!(
+                target: LOGGER, partition = %self.partition, %code, "a coordinator cannot append"
+            );
             coordinator_code(code)
         })?;
         state.appended = placed.acknowledgement;
@@ -325,7 +331,12 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
                 Ok(()) => shard.release_all(releases),
                 Err(error) => {
                     let partition = &shard.partition;
-                    tracing::warn!(%partition, %error, "a coordinator's records are not committed");
+                    tracing::warn!(
+                        target: LOGGER,
+                        %partition,
+                        %error,
+                        "a coordinator's records are not committed"
+                    );
                     refuse(releases, ErrorCode::NOT_COORDINATOR);
                 }
             }

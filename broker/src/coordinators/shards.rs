@@ -25,6 +25,8 @@ use crate::replicas::partition::Partition;
 use crate::system::blocking;
 use crate::telemetry::stages;
 
+const LOGGER: &str = "milena_broker::drivers::coordinator::shards";
+
 /// Creates the machine for a partition, before its records are replayed.
 type MachineFactory<M> = Box<dyn Fn(&Partition) -> M + Send + Sync>;
 type ShardSlot<M> = Arc<OnceCell<Arc<CoordinatorShard<M>>>>;
@@ -295,9 +297,14 @@ impl<M: CoordinatorMachine> CoordinatorShards<M> {
         let mut failed = self.failed.lock();
         if failed.get(&partition.index()).is_none_or(|before| before.reason != reason) {
             if is_waiting {
-                tracing::warn!(%partition, reason, "a coordinator waits to migrate state of 0.1.0");
+                tracing::warn!(
+                    target: LOGGER,
+                    %partition,
+                    reason,
+                    "a coordinator waits to migrate state of 0.1.0"
+                );
             } else {
-                tracing::error!(%partition, reason, "cannot load a coordinator");
+                tracing::error!(target: LOGGER, %partition, reason, "cannot load a coordinator");
             }
         }
         let (topic_id, tried_at) = (partition.topic_id(), tokio::time::Instant::now());

@@ -15,6 +15,8 @@ use crate::config::Config;
 use crate::replicas::partition::Partition;
 use crate::system::blocking;
 
+const LOGGER: &str = "milena_broker::drivers::coordinator::share_states";
+
 /// Creates this broker's share coordinators, without loading any.
 #[must_use]
 pub fn share_coordinators(
@@ -59,6 +61,8 @@ pub fn share_coordinators(
 
 fn delete_records(partition: &Partition, offset: Offset) {
     if let Err(error) = partition.delete_records_before(offset) {
-        tracing::warn!(%partition, ?error, "old states of share partitions keep their space");
+        tracing::warn!(
+            target: LOGGER, %partition, ?error, "old states of share partitions keep their space"
+        );
     }
 }

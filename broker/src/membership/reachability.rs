@@ -14,6 +14,8 @@ use crate::broker::readiness::CHECK_INTERVAL;
 use crate::controller::QuorumView;
 use crate::peers::{BrokerConnector, PeerPurpose};
 
+const LOGGER: &str = "milena_broker::background::reachability";
+
 /// The initial backoff after a failed check. It doubles up to [`CHECK_INTERVAL`].
 const MIN_RETRY_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a node stays ready without a quorum leader: longer than an election takes.
@@ -46,7 +48,7 @@ async fn check_repeatedly(network: BrokerConnector, node: NodeId) {
                 CHECK_INTERVAL
             }
             Err(error) => {
-                tracing::debug!(broker = node.0, %error, "cannot reach a broker");
+                tracing::debug!(target: LOGGER, broker = node.0, %error, "cannot reach a broker");
                 let pause = backoff;
                 backoff = (backoff * 2).min(CHECK_INTERVAL);
                 pause
@@ -66,6 +68,7 @@ pub async fn watch_leader_contact(broker: Arc<Broker>) {
             broker.readiness.set_cut_off(true);
             if view.borrow().is_catching_up {
                 tracing::warn!(
+                    target: LOGGER,
                     "this node started on an empty disk and finds no leader of the metadata \
                      quorum; unless the cluster is new, it votes only once it has caught up or all \
                      other voters run: start them"

@@ -32,6 +32,8 @@ use failed_directories::UnreportedFailures;
 
 pub use error::{EndOfLife, JoinError, StaleRegistration};
 
+const LOGGER: &str = "milena_broker::registration";
+
 /// The pause before the next heartbeat while the broker is fenced, or finds no controller.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// How often a stopping broker checks whether all its partitions have new leaders.
@@ -104,7 +106,9 @@ impl BrokerLifecycle {
         if self.cordoned().is_some_and(|cordoned| !cordoned.is_empty())
             && let Err(code) = self.send_heartbeat(epoch, false).await
         {
-            tracing::debug!(%code, "the next heartbeat reports the cordoned directories");
+            tracing::debug!(
+                target: LOGGER, %code, "the next heartbeat reports the cordoned directories"
+            );
         }
         Ok(epoch)
     }
@@ -152,7 +156,9 @@ impl BrokerLifecycle {
                     Ok(Err(ErrorCode::NOT_CONTROLLER | ErrorCode::BROKER_NOT_AVAILABLE)) => {}
                     // After any other error, the registration itself will succeed or be rejected.
                     Ok(Ok(_) | Err(_)) => may_register = true,
-                    Err(_) => tracing::debug!("this node has not read the metadata yet"),
+                    Err(_) => tracing::debug!(
+                        target: LOGGER, "this node has not read the metadata yet"
+                    ),
                 }
             }
             let registered = if may_register {
@@ -178,7 +184,9 @@ impl BrokerLifecycle {
                     ErrorCode::DUPLICATE_BROKER_REGISTRATION => JoinError::Refused(code),
                     code => JoinError::NoController(code),
                 };
-                tracing::warn!(%why, "the broker is not registered yet; trying again");
+                tracing::warn!(
+                    target: LOGGER, %why, "the broker is not registered yet; trying again"
+                );
                 log_at = Instant::now() + LOG_INTERVAL;
             }
             if !self.channel.rest(deadline).await {
@@ -219,7 +227,9 @@ impl BrokerLifecycle {
                 Ok(NodeMembership::Broker(known)) if known == epoch => {}
                 Ok(NodeMembership::Broker(_) | NodeMembership::Voter) => break,
                 Err(code) => {
-                    tracing::debug!(%code, "cannot read yet why this registration is gone")
+                    tracing::debug!(
+                        target: LOGGER, %code, "cannot read yet why this registration is gone"
+                    )
                 }
             }
             tokio::time::sleep(REASON_INTERVAL).await;
@@ -294,6 +304,7 @@ impl BrokerLifecycle {
                 Ok(answer) => {
                     if answer.is_fenced {
                         tracing::warn!(
+                            target: LOGGER,
                             "this broker is fenced: it leads no partition until it is unfenced"
                         );
                     }
@@ -349,9 +360,12 @@ impl BrokerLifecycle {
         let is_own = |path: &Path| self.directories.iter().any(|own| own.path() == path);
         let unknown = unknown_cordoned_dirs(&cordon, is_own);
         if unknown.is_empty() {
-            tracing::info!(value = cordon.join(","), "cordoned.log.dirs has changed");
+            tracing::info!(
+                target: LOGGER, value = cordon.join(","), "cordoned.log.dirs has changed"
+            );
         } else {
             tracing::warn!(
+                target: LOGGER,
                 unknown = %TruncatedList(&unknown),
                 "cordoned.log.dirs has names that are no directories of this broker"
             );
@@ -362,11 +376,11 @@ impl BrokerLifecycle {
     fn pause_after(&self, code: ErrorCode) -> Duration {
         match code {
             ErrorCode::NOT_CONTROLLER | ErrorCode::BROKER_NOT_AVAILABLE => {
-                tracing::debug!(%code, "a heartbeat was not answered");
+                tracing::debug!(target: LOGGER, %code, "a heartbeat was not answered");
                 self.heartbeat_interval.min(RETRY_INTERVAL)
             }
             code => {
-                tracing::warn!(%code, "the controller refuses a heartbeat");
+                tracing::warn!(target: LOGGER, %code, "the controller refuses a heartbeat");
                 self.heartbeat_interval
             }
         }
@@ -387,12 +401,12 @@ impl BrokerLifecycle {
                 Ok(_) => {}
                 // Another run of this broker is registered.
                 Err(ErrorCode::STALE_BROKER_EPOCH) => return,
-                Err(code) => tracing::debug!(%code, "a heartbeat was not answered"),
+                Err(code) => tracing::debug!(target: LOGGER, %code, "a heartbeat was not answered"),
             }
             // Other brokers first have to read that they lead.
             tokio::time::sleep(HAND_OVER_INTERVAL).await;
         }
-        tracing::warn!("some partitions have not got another leader in time");
+        tracing::warn!(target: LOGGER, "some partitions have not got another leader in time");
     }
 
     fn failed_directories(&self) -> Vec<Uuid> {

@@ -9,6 +9,8 @@ use crate::config::{Config, SecureFiles};
 use crate::security::CredentialKind;
 use crate::system::blocking::run_blocking_in_place;
 
+const LOGGER: &str = "milena_broker::background::truststores";
+
 /// How often the files are checked for changes.
 const INTERVAL: Duration = Duration::from_secs(10);
 /// The same where a change can revoke a client, which has to take effect within a second.
@@ -29,11 +31,17 @@ pub async fn watch_truststores(broker: Arc<Broker>) {
             let generation: u64 = config.truststores().map(|store| store.generation()).sum();
             if generation != checked_generation {
                 checked_generation = generation;
-                tracing::info!("a truststore or certificate revocation list has changed");
+                tracing::info!(
+                    target: LOGGER, "a truststore or certificate revocation list has changed"
+                );
                 broker.users.recheck(CredentialKind::Certificate);
             }
             for problem in problems.difference(&reported) {
-                tracing::warn!(problem, "the previous truststore or revocation list stays in use");
+                tracing::warn!(
+                    target: LOGGER,
+                    problem,
+                    "the previous truststore or revocation list stays in use"
+                );
             }
             reported = problems;
         });

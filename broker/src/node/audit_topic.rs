@@ -19,6 +19,8 @@ use crate::peers::{BrokerConnector, PeerPurpose};
 use crate::security::audit::AuditEvent;
 use crate::system::log_suppressor::LogSuppressor;
 
+const LOGGER: &str = "milena_broker::background::audit_topic";
+
 /// The maximum number of events per write.
 const MAX_BATCH: usize = 500;
 /// How long events are retried: longer than a rolling restart of a cluster takes.
@@ -77,7 +79,9 @@ impl AuditTopicWriter {
             self.producer = None;
             if self.failures.is_news() {
                 let (topic, waiting) = (&self.topic, events.len());
-                tracing::warn!(%topic, waiting, %error, "cannot write to the audit topic yet");
+                tracing::warn!(
+                    target: LOGGER, %topic, waiting, %error, "cannot write to the audit topic yet"
+                );
             }
             if Instant::now() >= deadline {
                 self.broker.metrics.audit_events_lost(events.len() as u64);
@@ -121,7 +125,9 @@ impl AuditTopicWriter {
         let lost = self.broker.metrics.lost_audit_events();
         if lost > self.told_losses {
             let events = lost - self.told_losses;
-            tracing::warn!(topic = %self.topic, events, "events are missing in the audit topic");
+            tracing::warn!(
+                target: LOGGER, topic = %self.topic, events, "events are missing in the audit topic"
+            );
             self.told_losses = lost;
         }
     }

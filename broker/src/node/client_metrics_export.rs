@@ -19,6 +19,8 @@ use crate::peers::{BrokerConnector, PeerPurpose};
 use crate::system::log_suppressor::LogSuppressor;
 use crate::telemetry::client_metrics::PushedMetrics;
 
+const LOGGER: &str = "milena_broker::background::client_metrics";
+
 /// The maximum size of a batch.
 const MAX_BATCH_BYTES: usize = 1 << 20;
 /// The pause after a small message to the collector, so that the next one batches more.
@@ -65,7 +67,9 @@ pub async fn write_to_topic(broker: Arc<Broker>) {
             producer = None;
             outbox.lose(batch.len());
             if failures.is_news() {
-                tracing::warn!(%topic, %error, "metrics of clients do not get into their topic");
+                tracing::warn!(
+                    target: LOGGER, %topic, %error, "metrics of clients do not get into their topic"
+                );
             }
         }
     }

@@ -6,6 +6,8 @@ use crate::broker::Broker;
 use crate::controller::active_controller::ActiveController;
 use crate::system::entropy::new_uuid;
 
+const LOGGER: &str = "milena_broker::background::own_topic";
+
 /// Creates a single-partition topic if it does not exist. A failure surfaces in the write that
 /// follows.
 pub(super) async fn ensure(
@@ -27,10 +29,10 @@ pub(super) async fn ensure(
         configs: vec![("retention.ms".into(), Some(retention_ms.into()))],
     };
     match controller.create_topic(topic).await {
-        Ok(()) => tracing::info!(topic = name, "topic created"),
+        Ok(()) => tracing::info!(target: LOGGER, topic = name, "topic created"),
         Err(refused) => {
             let (code, error) = (refused.code, refused.message);
-            tracing::debug!(topic = name, %code, error, "topic not created");
+            tracing::debug!(target: LOGGER, topic = name, %code, error, "topic not created");
         }
     }
 }

@@ -15,6 +15,8 @@ use tokio::sync::oneshot;
 use super::batched_request::BatchedRequest;
 use super::broker_connector::BrokerConnector;
 
+const LOGGER: &str = "milena_broker::inter_broker::batching_client";
+
 /// The maximum number of items per request.
 const MAX_BATCH_ITEMS: usize = 500;
 /// The maximum number of queued items per broker. Further ones are rejected, and their callers
@@ -142,12 +144,14 @@ async fn ask<J: BatchedRequest>(
     let connection = match known.take().filter(|known| !known.is_lost()) {
         Some(connection) => connection,
         None => network.dial(broker).await.map_err(|error| {
-            tracing::debug!(broker = broker.0, %error, "cannot connect to a broker");
+            tracing::debug!(
+                target: LOGGER, broker = broker.0, %error, "cannot connect to a broker"
+            );
             MissingResponse::NotSent
         })?,
     };
     let unanswered = |error: ClientError| {
-        tracing::debug!(broker = broker.0, %error, "a broker did not answer");
+        tracing::debug!(target: LOGGER, broker = broker.0, %error, "a broker did not answer");
         MissingResponse::NoResponse
     };
     let version = connection.version_of::<J::Request>().map_err(unanswered)?;

@@ -10,6 +10,8 @@ use parking_lot::Mutex;
 
 use super::broker_connector::BrokerConnector;
 
+const LOGGER: &str = "milena_broker::inter_broker::connection_pool";
+
 /// One connection to each broker. Clones share the connections.
 #[derive(Clone, Debug)]
 pub struct BrokerConnectionPool {
@@ -50,18 +52,22 @@ impl BrokerConnectionPool {
             Err(error) => Err(error),
         };
         answer
-            .inspect_err(
-                |error| tracing::debug!(broker = broker.0, %error, "a broker did not answer"),
-            )
+            .inspect_err(|error| {
+                tracing::debug!(
+                    target: LOGGER, broker = broker.0, %error, "a broker did not answer"
+                )
+            })
             .ok()
     }
 
     async fn connect(&self, broker: NodeId) -> Option<Arc<Connection>> {
         let connection = self.network.dial(broker).await;
         let connection = connection
-            .inspect_err(
-                |error| tracing::debug!(broker = broker.0, %error, "cannot connect to a broker"),
-            )
+            .inspect_err(|error| {
+                tracing::debug!(
+                    target: LOGGER, broker = broker.0, %error, "cannot connect to a broker"
+                )
+            })
             .ok()?;
         let connection = Arc::new(connection);
         self.by_broker.lock().insert(broker, Arc::clone(&connection));

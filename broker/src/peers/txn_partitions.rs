@@ -10,6 +10,8 @@ use milena_protocol::codec::Text;
 
 use super::batched_request::BatchedRequest;
 
+const LOGGER: &str = "milena_broker::inter_broker::txn_partitions";
+
 /// Partitions that are added to transactions, or checked to be in them.
 #[derive(Debug)]
 pub enum TxnPartitionBatch {}
@@ -34,7 +36,9 @@ impl BatchedRequest for TxnPartitionBatch {
     ) -> BTreeMap<Text, Self::Answer> {
         if !response.error_code.is_none() {
             let code = response.error_code;
-            tracing::warn!(%code, "a broker refused to add partitions to transactions");
+            tracing::warn!(
+                target: LOGGER, %code, "a broker refused to add partitions to transactions"
+            );
         }
         let results = response.results_by_transaction.into_iter();
         results.map(|result| (result.transactional_id.clone(), result)).collect()

@@ -13,6 +13,8 @@ use tokio::time::{Instant, timeout};
 use super::outbound_request::{OutboundRequest, SenderContext};
 use crate::peers::is_refused;
 
+const LOGGER: &str = "milena_broker::quorum_network::peer_sender";
+
 /// How many times a lost member's address is probed: an exiting process does not close all its
 /// sockets at once.
 const PROBES: usize = 3;
@@ -54,7 +56,9 @@ impl PeerSender {
                 Ok(response) => {
                     let (error, epoch) = (response.error, response.epoch.0);
                     let node = outbound.to.0;
-                    tracing::trace!(node, %error, epoch, "a quorum member answered");
+                    tracing::trace!(
+                        target: LOGGER, node, %error, epoch, "a quorum member answered"
+                    );
                     // A bootstrap server may be any node, so it cannot be verified: its name may
                     // lead to another cluster, or to this node itself.
                     if outbound.to < NodeId::NONE
@@ -70,7 +74,12 @@ impl PeerSender {
                     });
                 }
                 Err(error) => {
-                    tracing::debug!(node = outbound.to.0, %error, "a quorum member did not answer");
+                    tracing::debug!(
+                        target: LOGGER,
+                        node = outbound.to.0,
+                        %error,
+                        "a quorum member did not answer"
+                    );
                     self.connection = None;
                     self.context.inbox.unanswered(outbound.to, outbound.correlation);
                     // At an address that nothing responds to, each probe would take this long.

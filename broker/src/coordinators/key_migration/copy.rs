@@ -24,6 +24,8 @@ use crate::replicas::partition::Partition;
 use crate::system::blocking;
 use crate::system::clock::WallClock;
 
+const LOGGER: &str = "milena_broker::drivers::coordinator::migration::copy";
+
 /// The size at which a batch is closed, so that no batch is much larger than those that the records
 /// came from.
 const BATCH_BYTES: usize = 16 << 10;
@@ -106,7 +108,9 @@ impl PartitionMigration {
             self.append(&records)?;
             self.sync().await?;
             let (partition, source, records) = (&self.partition, self.paired.0, records.len());
-            tracing::info!(%partition, source, records, "migrated coordinator state of 0.1.0");
+            tracing::info!(
+                target: LOGGER, %partition, source, records, "migrated coordinator state of 0.1.0"
+            );
         }
         if is_final && let Err(reason) = self.append(&[completion_record(WallClock.now())]) {
             // If nothing was copied, a second check cannot resurrect anything.

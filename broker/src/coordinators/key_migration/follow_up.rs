@@ -13,6 +13,8 @@ use super::copy::PartitionMigration;
 use crate::replicas::partition::{Partition, TxnMarker};
 use crate::system::clock::WallClock;
 
+const LOGGER: &str = "milena_broker::drivers::coordinator::migration::follow_up";
+
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 /// The longest pause between reads while consumers wait for the outcome of a transaction.
 const MAX_OUTCOME_PAUSE: Duration = Duration::from_secs(1);
@@ -106,7 +108,9 @@ async fn clean_up(migration: &PartitionMigration) {
 
 fn log_retry(migration: &PartitionMigration, reason: &str) {
     let partition = &migration.partition;
-    tracing::debug!(%partition, reason, "the migration of coordinator state continues later");
+    tracing::debug!(
+        target: LOGGER, %partition, reason, "the migration of coordinator state continues later"
+    );
 }
 
 async fn back_off(pause: &mut Duration, max: Duration) {
