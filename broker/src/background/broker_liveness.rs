@@ -11,6 +11,7 @@ use milena_cluster::controller::ControllerDecision;
 use milena_cluster::metadata::image::BrokerImage;
 use milena_protocol::ids::{BrokerEpoch, NodeId};
 
+use crate::system::tasks;
 use crate::broker::Broker;
 use crate::config::HostPort;
 use crate::controller::DecisionContext;
@@ -30,7 +31,7 @@ pub async fn check_all_brokers(broker: Arc<Broker>) {
     while view.wait_for(|view| view.is_leading).await.is_ok() {
         for known in broker.metadata.image_owned().brokers().filter(|known| !known.fenced) {
             if known.id != broker.node_id {
-                tokio::spawn(fence_if_ended(broker.clone(), known.id, known.epoch));
+                tasks::spawn(fence_if_ended(broker.clone(), known.id, known.epoch));
             }
         }
         if view.wait_for(|view| !view.is_leading).await.is_err() {

@@ -16,6 +16,7 @@ use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::ids::NodeId;
 use tokio::time::{sleep_until, timeout};
 
+use crate::system::tasks;
 use crate::broker::Broker;
 use crate::config::Config;
 use crate::controller::QuorumView;
@@ -153,7 +154,7 @@ impl PeerWatch {
     fn probe(&self, peer: NodeId, connect: impl Future<Output = ()> + Send + 'static) {
         tracing::debug!(node = peer.0, "probing a silent node");
         let controller = self.broker.controller.clone();
-        tokio::spawn(async move {
+        tasks::spawn(async move {
             if timeout(PROBE_TIMEOUT, connect).await.is_ok() {
                 controller.detector().record_contact(peer);
             }

@@ -14,6 +14,7 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Offset;
 
+use crate::system::tasks;
 use crate::broker::Broker;
 use crate::coordinators::CoordinatorShard;
 
@@ -27,7 +28,7 @@ pub fn changer(
 ) -> impl Fn(Arc<CoordinatorShard<GroupCoordinator>>, ShareStatesEffect) {
     move |shard, effect| {
         if let Some(broker) = broker.upgrade() {
-            tokio::spawn(change(broker, shard, effect));
+            tasks::spawn(change(broker, shard, effect));
         }
     }
 }

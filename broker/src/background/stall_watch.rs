@@ -16,6 +16,7 @@ use tokio::time::timeout;
 
 use self::clocks::{ClockWatch, Clocks};
 use self::threads::ThreadWatch;
+use crate::system::tasks;
 use crate::broker::Broker;
 use crate::diagnostics::flight_recorder::OpenRequest;
 use crate::system::service_manager;
@@ -49,7 +50,7 @@ pub fn start(broker: Arc<Broker>) {
     }
     let beats = Arc::new(Beats::default());
     let watch = StallWatch::new(Arc::downgrade(&beats), Arc::downgrade(&broker));
-    tokio::spawn(beat(broker, beats));
+    tasks::spawn(beat(broker, beats));
     // A dedicated thread, because the runtime itself may stall.
     let started =
         std::thread::Builder::new().name("stall-watch".to_owned()).spawn(move || watch.run());

@@ -21,6 +21,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId};
 use tokio::time::{Instant, timeout_at};
 
+use crate::system::tasks;
 use crate::broker::Broker;
 use crate::coordinators::CoordinatorShard;
 use crate::peers::MissingResponse;
@@ -60,7 +61,7 @@ pub fn writer(
             let tracer = broker.tracer.clone();
             let name = || "write transaction markers".to_owned();
             let span = tracer.and_then(|tracer| tracer.begin(SpanKind::Internal, name));
-            tokio::spawn(stages::drive(span, write(broker, shard, markers)));
+            tasks::spawn(stages::drive(span, write(broker, shard, markers)));
         }
     }
 }
@@ -92,7 +93,7 @@ async fn write(
     let writer = Arc::new(MarkerWriter { broker, shard, markers });
     for (leader, partitions) in by_leader {
         let writer = Arc::clone(&writer);
-        tokio::spawn(stages::carry(async move {
+        tasks::spawn(stages::carry(async move {
             let _stage = stages::begin("ask another leader");
             writer.write_remote(leader, partitions).await;
         }));

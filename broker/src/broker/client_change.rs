@@ -9,6 +9,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Timestamp;
 use milena_protocol::metadata_record::MetadataRecord;
 
+use crate::system::tasks;
 use crate::broker::Broker;
 use crate::controller::DecisionContext;
 use crate::request::RequestContext;
@@ -79,5 +80,5 @@ fn is_about_group(record: &MetadataRecord) -> bool {
 pub async fn to_its_end<T: Send + 'static>(
     change: impl Future<Output = T> + Send + 'static,
 ) -> Option<T> {
-    tokio::spawn(stages::carry(change)).await.ok()
+    tasks::spawn(stages::carry(change)).await.ok()
 }

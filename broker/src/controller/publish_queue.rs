@@ -7,6 +7,7 @@ use std::time::Duration;
 use milena_cluster::metadata::delta::MetadataChanges;
 use milena_cluster::metadata::image::MetadataImage;
 
+use crate::system::tasks;
 use super::handle::DecisionReply;
 use super::work_queue::{self, WorkReceiver, WorkSender};
 use crate::system::environment::ThreadingMode;
@@ -44,7 +45,7 @@ impl PublishQueue {
                     move || updates.into_iter().for_each(|update| apply(update, &mut publish));
                 std::thread::Builder::new().name("metadata".into()).spawn(run)?;
             }
-            WorkReceiver::Task(mut updates) => drop(tokio::spawn(async move {
+            WorkReceiver::Task(mut updates) => drop(tasks::spawn(async move {
                 while let Some(update) = updates.recv().await {
                     apply(update, &mut publish);
                 }

@@ -9,6 +9,7 @@ use milena_protocol::ids::NodeId;
 use milena_protocol::metadata_record::NoOpRecord;
 use tokio::sync::mpsc::UnboundedReceiver;
 
+use crate::system::tasks;
 use super::driver::ControllerDriver;
 use super::error::FatalError;
 use super::handle::{ControllerEvent, ControllerHandle};
@@ -62,7 +63,7 @@ impl ControllerDriver {
                 };
                 std::thread::Builder::new().name("controller".into()).spawn(run)?;
             }
-            WorkReceiver::Task(mut events) => drop(tokio::spawn(async move {
+            WorkReceiver::Task(mut events) => drop(tasks::spawn(async move {
                 let result = self.run_as_task(&mut events).await;
                 self.end_process_on_error(result);
                 // The simulated process ends as a whole: until then nothing may see that the driver

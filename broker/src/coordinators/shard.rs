@@ -20,6 +20,7 @@ use milena_protocol::record::{BatchBuilder, BatchOptions, Compression};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::timeout;
 
+use crate::system::tasks;
 use super::append_error::coordinator_code;
 use crate::metadata::MetadataCache;
 use crate::replicas::error_codes::produce_code;
@@ -109,7 +110,7 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
             clock: WallClock,
         });
         shard.run(|machine, now, outputs| machine.on_loaded(now, outputs));
-        tokio::spawn(run_timers(Arc::clone(&shard)));
+        tasks::spawn(run_timers(Arc::clone(&shard)));
         shard
     }
 
@@ -311,7 +312,7 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
             return;
         }
         let shard = Arc::clone(self);
-        tokio::spawn(async move {
+        tasks::spawn(async move {
             let mut committed = pin!(shard.partition.acknowledged(appended));
             let limit = shard.context.commit_timeout;
             let (releases, outcome) = match timeout(limit, committed.as_mut()).await {

@@ -15,6 +15,7 @@ use milena_protocol::ids::NodeId;
 use milena_protocol::message::Message;
 use tokio::sync::oneshot;
 
+use crate::system::tasks;
 use super::relay::{self, RelayOutcome};
 use crate::broker::Broker;
 use crate::handlers::api_versions;
@@ -93,7 +94,7 @@ impl RequestInterceptor for Transport {
         let (sender, receiver) = oneshot::channel();
         let transport = self.clone();
         // In a task, so that a change is completed and audited even if its caller goes away.
-        tokio::spawn(async move {
+        tasks::spawn(async move {
             let _ = sender.send(transport.execute(broker, request).await);
         });
         receiver

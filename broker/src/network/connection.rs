@@ -18,6 +18,7 @@ use milena_protocol::api::ApiKey;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
+use crate::system::tasks;
 use super::admission::{self, AdmittedConnection};
 use super::authentication::{LoginError, LoginStep, SaslSession};
 use super::client_stream::{ClientStream, is_temporary};
@@ -113,7 +114,7 @@ pub async fn serve(
         broker.share_sessions.disconnected(*connection);
     }
     if let Some((node, epoch)) = peer.heartbeats_for.get().copied() {
-        tokio::spawn(broker_liveness::fence_if_ended(broker.clone(), node, epoch));
+        tasks::spawn(broker_liveness::fence_if_ended(broker.clone(), node, epoch));
     }
     log_closed(&closed, address, &listener, refused);
 }

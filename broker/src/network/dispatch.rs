@@ -19,6 +19,7 @@ use milena_protocol::codec::Reader;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::message::Message;
 
+use crate::system::tasks;
 use crate::broker::Broker;
 use crate::broker::throttle::{self, HandlingTime};
 use crate::handlers::produce::{self, ProduceOutcome};
@@ -280,7 +281,7 @@ fn start_share_write(
     let handle = share_state::handle::<WriteShareGroupStateRequest>;
     Ok(match respond_later(broker, request, handle)? {
         StartedRequest::Other(later) => {
-            let begun = tokio::spawn(later);
+            let begun = tasks::spawn(later);
             // The task is lost only when the broker stops.
             StartedRequest::Produce(Box::pin(async {
                 begun.await.unwrap_or(ResponseAction::Nothing)

@@ -9,6 +9,7 @@ use milena_client::tcp::{self, TcpListener, TcpStream};
 use milena_cluster::configs::broker_keys;
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 
+use crate::system::tasks;
 use super::admission::{self, AdmissionError, AdmittedConnection, LOGIN_BUDGET_BYTES};
 use super::client_stream::ClientStream;
 use super::connection;
@@ -139,8 +140,8 @@ pub async fn accept(broker: Arc<Broker>, mut bound: BoundListener) -> io::Result
     };
     let context = Arc::new(context);
     if let Some(tokens) = context.security.sasl.as_ref().and_then(|sasl| sasl.tokens.clone()) {
-        tokio::spawn(tokens.revoke_with_keys(broker.users.clone()));
-        tokio::spawn(async move { tokens.keep_keys_current().await });
+        tasks::spawn(tokens.revoke_with_keys(broker.users.clone()));
+        tasks::spawn(async move { tokens.keep_keys_current().await });
     }
     let mut failures = LogSuppressor::default();
     loop {
@@ -198,7 +199,7 @@ async fn start(
     {
         broker.metrics.connection_refused();
         tracing::debug!(%remote, "refused: the address has exceeded connection_creation_rate");
-        tokio::spawn(refused.hold(stream));
+        tasks::spawn(refused.hold(stream));
         return;
     }
     let connections = broker.limits.connections();
@@ -218,13 +219,13 @@ async fn start(
         let admitted =
             AdmittedConnection { stream, peer, buffer, session: None, credentials: Vec::new() };
         let context = Arc::clone(context);
-        tokio::spawn(async move {
+        tasks::spawn(async move {
             connection::serve(broker, admitted, place, &context.refused).await;
         });
         return;
     }
     let context = Arc::clone(context);
-    tokio::spawn(async move {
+    tasks::spawn(async move {
         let ListenerContext { security, login_budget, gate, .. } = &*context;
         let (budget, gate) = (login_budget, gate.as_ref());
         let admitted = admission::admit(&broker, security, budget, gate, stream, peer, &place);

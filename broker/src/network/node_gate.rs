@@ -13,6 +13,7 @@ use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::trust::NodeStanding;
 use tokio::time::timeout;
 
+use crate::system::tasks;
 use crate::broker::Broker;
 use crate::ca::identity::SHARED_JOIN_PROTOCOL;
 use crate::ca::identity::protocol::{CA_PROTOCOL, CaResponse};
@@ -85,7 +86,7 @@ impl NodeGate {
         };
         let (broker, caller) = (self.broker.clone(), CaCaller { address, certificate });
         // In a task of its own, so that a token's use is audited even if the connection times out.
-        let response = tokio::spawn(async move { ca::handle(&broker, &caller, request).await });
+        let response = tasks::spawn(async move { ca::handle(&broker, &caller, request).await });
         let response = response.await.unwrap_or_else(|error| CaResponse::Retry(error.to_string()));
         serde_json::to_vec(&response).unwrap_or_default()
     }

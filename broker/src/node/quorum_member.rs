@@ -13,6 +13,7 @@ use milena_cluster::wire::WireContext;
 use milena_protocol::ids::{Timestamp, Uuid};
 use tokio::task::JoinHandle;
 
+use crate::system::tasks;
 use super::error::StartError;
 use super::ports::{controller_listener, endpoints};
 use super::resources::NodeResources;
@@ -65,14 +66,14 @@ impl QuorumSeat {
         self,
         metadata: Arc<MetadataCache>,
     ) -> Option<JoinHandle<membership::JoinError>> {
-        tokio::spawn(membership::keep_registered(
+        tasks::spawn(membership::keep_registered(
             self.registration,
             self.directory_id,
             self.registrar,
             metadata,
         ));
         let candidacy = self.candidacy?;
-        Some(tokio::spawn(async {
+        Some(tasks::spawn(async {
             match membership::run_candidacy(candidacy).await {
                 Ok(()) => std::future::pending().await,
                 Err(error) => error,

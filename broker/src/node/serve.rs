@@ -13,6 +13,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
+use crate::system::tasks;
 use super::debug;
 use super::debug::socket::DebugSocket;
 use super::error::ServeError;
@@ -77,7 +78,7 @@ impl Node {
         let (for_quorum, for_clients): (Vec<_>, Vec<_>) =
             bound.into_iter().partition(is_for_quorum);
         for bound in for_quorum {
-            tokio::spawn(listener::accept(broker.clone(), bound));
+            tasks::spawn(listener::accept(broker.clone(), bound));
         }
         broker.tasks.spawn("leader contact", reachability::watch_leader_contact(broker.clone()));
         let mut registration = None;
@@ -119,22 +120,22 @@ impl Node {
         }
         broker.readiness.declare();
         for bound in for_clients {
-            tokio::spawn(listener::accept(broker.clone(), bound));
+            tasks::spawn(listener::accept(broker.clone(), bound));
         }
-        tokio::spawn(decoy_secret::keep_decoy_secret(broker.clone()));
-        tokio::spawn(secure::complete_administrator(broker.clone()));
-        tokio::spawn(broker.audit.clone().summarize_suppressed());
+        tasks::spawn(decoy_secret::keep_decoy_secret(broker.clone()));
+        tasks::spawn(secure::complete_administrator(broker.clone()));
+        tasks::spawn(broker.audit.clone().summarize_suppressed());
         broker.tasks.spawn("audit topic", audit_topic::write_events(broker.clone()));
         broker.tasks.spawn(
             "topic for metrics of clients",
             client_metrics_export::write_to_topic(broker.clone()),
         );
-        tokio::spawn(client_metrics_export::send_to_collector(broker.clone()));
+        tasks::spawn(client_metrics_export::send_to_collector(broker.clone()));
         broker.tasks.spawn("scrubber", scrubber::scrub_logs(broker.clone()));
         stall_watch::start(broker.clone());
         if let Some(tracer) = broker.tracer.clone() {
             let resource = broker.config.otlp.resource(&broker.cluster_id, broker.node_id.0);
-            tokio::spawn(tracer.export(resource));
+            tasks::spawn(tracer.export(resource));
         }
         if !self.is_new {
             banner.start = StartupMode::Recovered {
@@ -250,7 +251,7 @@ fn start_replication(broker: &Arc<Broker>) {
 
 fn start_background_tasks(broker: &Arc<Broker>, deleted_topics: UnboundedReceiver<Vec<Text>>) {
     broker.tasks.spawn("reachability", reachability::check_other_brokers(broker.clone()));
-    tokio::spawn(orphaned_tokens::expire_orphaned_tokens(broker.clone()));
+    tasks::spawn(orphaned_tokens::expire_orphaned_tokens(broker.clone()));
     broker.tasks.spawn("retention", retention::enforce_retention(broker.clone()));
     broker.tasks.spawn("log repair", log_repair::repair_logs(broker.clone()));
     broker.tasks.spawn("compaction", log_cleaner::compact(broker.clone()));

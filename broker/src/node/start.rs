@@ -19,6 +19,7 @@ use milena_protocol::ids::{NodeId, Offset, Uuid};
 use milena_protocol::metadata_record::MetadataRecord;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
+use crate::system::tasks;
 use super::broker_state::{new_broker, publish_targets};
 use super::error::StartError;
 use super::join::{check_not_removed, check_roles, join_cluster};
@@ -149,7 +150,7 @@ impl Node {
         };
         let controller = start_controller(driver, publisher, &link, &config, resources.node_id)?;
         let me = own_voter(&config, &resources);
-        tokio::spawn(VoterLocator::new(me, link.clone(), controller.clone(), &config).run());
+        tasks::spawn(VoterLocator::new(me, link.clone(), controller.clone(), &config).run());
         let to_controller = || ActiveController::new(controller.clone(), &link.listener, &config);
         let quorum_seat =
             roles.controller.then(|| QuorumSeat::new(&config, &resources, &link, to_controller));
@@ -158,7 +159,7 @@ impl Node {
         });
         let broker = new_broker(&config, &resources, targets, &controller, &link);
         if environment.threads == ThreadingMode::None {
-            tokio::spawn(maintain_directories(resources.directories));
+            tasks::spawn(maintain_directories(resources.directories));
         }
         Ok(Self {
             broker,

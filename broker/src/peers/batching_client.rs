@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 use tokio::sync::oneshot;
 
+use crate::system::tasks;
 use super::batched_request::BatchedRequest;
 use super::broker_connector::BrokerConnector;
 
@@ -71,7 +72,7 @@ impl<J: BatchedRequest> BatchingClient<J> {
     fn queue(&self, broker: NodeId) -> Sender<QueuedItem<J>> {
         let open = || {
             let (sender, items) = channel(MAX_QUEUED_ITEMS);
-            tokio::spawn(send_batches(Arc::clone(&self.network), broker, items));
+            tasks::spawn(send_batches(Arc::clone(&self.network), broker, items));
             sender
         };
         self.by_broker.lock().entry(broker).or_insert_with(open).clone()

@@ -8,6 +8,7 @@ use milena_client::error::ClientError;
 use milena_client::producer::{Delivery, NewRecord, Producer, ProducerOptions};
 use tokio::sync::Mutex;
 
+use crate::system::tasks;
 use super::broker_connector::BrokerConnector;
 use super::former_leaders::leave_former_leaders;
 use crate::metadata::MetadataCache;
@@ -69,7 +70,7 @@ impl RecordForwarder {
             ..ProducerOptions::default()
         };
         let made = Arc::new(Producer::new(self.network.client().await?, options));
-        tokio::spawn(leave_former_leaders(
+        tasks::spawn(leave_former_leaders(
             Arc::clone(&self.metadata),
             made.client().clone(),
             Arc::downgrade(&made),
@@ -81,6 +82,6 @@ impl RecordForwarder {
     /// Replaces the producer for the next record. The old one still delivers what it holds.
     async fn retire(&self, old: Arc<Producer>) {
         self.producer.lock().await.take_if(|known| Arc::ptr_eq(known, &old));
-        tokio::spawn(async move { old.flush().await });
+        tasks::spawn(async move { old.flush().await });
     }
 }

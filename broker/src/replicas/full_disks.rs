@@ -10,6 +10,8 @@ use milena_storage::LogDirectory;
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 
+use crate::system::tasks;
+
 /// How often a full disk is checked again.
 const FULL_DISK_RECHECK_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -28,7 +30,7 @@ impl FullDisks {
         let path = directory.path().display();
         tracing::warn!(%path, "a disk is full: clients' records that do not fit are refused");
         let (full_disks, directory) = (Arc::clone(self), Arc::clone(directory));
-        Some(tokio::spawn(async move { full_disks.wait_for_free_space(&directory).await }))
+        Some(tasks::spawn(async move { full_disks.wait_for_free_space(&directory).await }))
     }
 
     async fn wait_for_free_space(&self, directory: &LogDirectory) {

@@ -20,6 +20,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::sleep_until;
 
+use crate::system::tasks;
 use super::context::ShareContext;
 use super::log_batches::LogBatches;
 use super::waiters::ShareWaiters;
@@ -365,9 +366,9 @@ impl LiveSharePartition {
         for output in outputs {
             match output {
                 ShareOutput::Acquired(ranges) => acquired = ranges,
-                ShareOutput::Write(change) => _ = tokio::spawn(Arc::clone(self).write(change)),
+                ShareOutput::Write(change) => _ = tasks::spawn(Arc::clone(self).write(change)),
                 ShareOutput::WriteLetters(letters) => {
-                    tokio::spawn(Arc::clone(self).write_letters(letters));
+                    tasks::spawn(Arc::clone(self).write_letters(letters));
                 }
                 ShareOutput::Wake => self.waiters.wake_for_news(),
                 ShareOutput::Acknowledged(..) | ShareOutput::Retire(_) => {}

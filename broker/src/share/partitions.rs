@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use crate::system::tasks;
 use super::context::ShareContext;
 use super::load::load;
 use super::partition::LiveSharePartition;
@@ -103,7 +104,7 @@ impl SharePartitions {
         }
         table.entries.insert(key.clone(), ShareEntry::Loading);
         drop(table);
-        tokio::spawn(Arc::clone(self).serve(key.clone(), Arc::clone(partition)));
+        tasks::spawn(Arc::clone(self).serve(key.clone(), Arc::clone(partition)));
         Ok(None)
     }
 

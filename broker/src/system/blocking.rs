@@ -6,6 +6,13 @@ use tokio::task::JoinHandle;
 /// Runs blocking work on the current thread, while other threads of the runtime take over its
 /// connections. A runtime with one thread, as in tests, simply blocks.
 pub fn run_blocking_in_place<T>(run: impl FnOnce() -> T) -> T {
+    let (mut run, mut result) = (Some(run), None);
+    hand_off_and_run(&mut || result = run.take().map(|run| run()));
+    result.expect("the work has run exactly once")
+}
+
+/// Not generic, so that `block_in_place` is compiled once.
+fn hand_off_and_run(run: &mut dyn FnMut()) {
     match tokio::runtime::Handle::try_current().map(|handle| handle.runtime_flavor()) {
         Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(run),
         _ => run(),
@@ -15,9 +22,13 @@ pub fn run_blocking_in_place<T>(run: impl FnOnce() -> T) -> T {
 /// Runs work on the blocking thread pool. In a simulation, which has one thread and an instant
 /// disk, it runs as a task.
 pub fn spawn<T: Send + 'static>(run: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
+    spawn_boxed(Box::new(run))
+}
+
+fn spawn_boxed<T: Send + 'static>(run: Box<dyn FnOnce() -> T + Send>) -> JoinHandle<T> {
     #[cfg(feature = "simulation")]
     if turmoil::in_simulation() {
-        return tokio::spawn(async move { run() });
+        return super::tasks::spawn(async move { run() });
     }
     tokio::task::spawn_blocking(run)
 }

@@ -12,6 +12,7 @@ pub mod named_task;
 pub mod private_file;
 pub mod service_manager;
 pub mod stop_signal;
+pub mod tasks;
 pub mod thread_work;
 pub mod threads;
 pub mod watched_disk;

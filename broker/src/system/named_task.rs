@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 
+use super::tasks;
 use super::thread_work::current_thread;
 
 /// The tasks of a node.
@@ -73,7 +74,7 @@ impl TaskBoard {
     where
         F: Future<Output: Send> + Send + 'static,
     {
-        tokio::spawn(self.run(name, future))
+        tasks::spawn(self.run(name, future))
     }
 
     /// All tasks, in the order in which they began.

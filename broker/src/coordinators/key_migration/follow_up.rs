@@ -8,6 +8,7 @@ use milena_cluster::coordinator::CoordinatorMachine;
 use milena_cluster::key_migration::{CopyProgress, MovedKeys, SourceOutcome, plan_cleanup};
 use milena_protocol::ids::{LeaderEpoch, Offset};
 
+use crate::system::tasks;
 use super::super::shard::CoordinatorShard;
 use super::copy::PartitionMigration;
 use crate::replicas::partition::{Partition, TxnMarker};
@@ -31,7 +32,7 @@ pub fn spawn_follow_up<M: CoordinatorMachine>(
         return;
     }
     let shard = Arc::clone(shard);
-    tokio::spawn(async move {
+    tasks::spawn(async move {
         let steps = async {
             end_copied_transactions(&migration, &shard, copies).await;
             if migration.outgoing.has_values() {
