@@ -11,11 +11,11 @@ use milena_cluster::controller::ControllerDecision;
 use milena_cluster::metadata::image::BrokerImage;
 use milena_protocol::ids::{BrokerEpoch, NodeId};
 
-use crate::system::tasks;
 use crate::broker::Broker;
 use crate::config::HostPort;
 use crate::controller::DecisionContext;
 use crate::peers::is_refused;
+use crate::system::tasks;
 
 /// How many times a broker is probed: an exiting process does not close all its sockets at once.
 const PROBES: usize = 5;

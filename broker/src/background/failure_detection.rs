@@ -16,12 +16,12 @@ use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::ids::NodeId;
 use tokio::time::{sleep_until, timeout};
 
-use crate::system::tasks;
 use crate::broker::Broker;
 use crate::config::Config;
 use crate::controller::QuorumView;
 use crate::controller::active_controller::listener_address;
 use crate::peers::{BrokerConnector, NodeDialer, PeerPurpose};
+use crate::system::tasks;
 
 /// The timeout of a probe. It is shorter than the connection's own timeouts, so that silence can be
 /// distinguished from an error.

@@ -14,9 +14,9 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Offset;
 
-use crate::system::tasks;
 use crate::broker::Broker;
 use crate::coordinators::CoordinatorShard;
+use crate::system::tasks;
 
 /// The maximum number of concurrent state changes per group.
 const MAX_CONCURRENT: usize = 1000;

@@ -16,10 +16,10 @@ use tokio::time::timeout;
 
 use self::clocks::{ClockWatch, Clocks};
 use self::threads::ThreadWatch;
-use crate::system::tasks;
 use crate::broker::Broker;
 use crate::diagnostics::flight_recorder::OpenRequest;
 use crate::system::service_manager;
+use crate::system::tasks;
 use crate::system::thread_work;
 use crate::system::threads::{ThreadState, threads_of, waiting_for_devices};
 use crate::telemetry::stalls::Stall;

@@ -21,7 +21,6 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId};
 use tokio::time::{Instant, timeout_at};
 
-use crate::system::tasks;
 use crate::broker::Broker;
 use crate::coordinators::CoordinatorShard;
 use crate::peers::MissingResponse;
@@ -29,6 +28,7 @@ use crate::replicas::error_codes::produce_code;
 use crate::replicas::partition::{
     AppendReceipt, NotAcknowledged, Partition, ProduceError, TxnMarker,
 };
+use crate::system::tasks;
 use crate::telemetry::names::PartitionName;
 use crate::telemetry::otlp::span::SpanKind;
 use crate::telemetry::stages;

@@ -9,11 +9,11 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Timestamp;
 use milena_protocol::metadata_record::MetadataRecord;
 
-use crate::system::tasks;
 use crate::broker::Broker;
 use crate::controller::DecisionContext;
 use crate::request::RequestContext;
 use crate::security::audit::changes_in;
+use crate::system::tasks;
 use crate::telemetry::stages;
 
 /// How long the response to a group config change waits for all brokers to learn of it.

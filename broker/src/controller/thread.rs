@@ -9,11 +9,11 @@ use milena_protocol::ids::NodeId;
 use milena_protocol::metadata_record::NoOpRecord;
 use tokio::sync::mpsc::UnboundedReceiver;
 
-use crate::system::tasks;
 use super::driver::ControllerDriver;
 use super::error::FatalError;
 use super::handle::{ControllerEvent, ControllerHandle};
 use super::work_queue::{self, ReceiveOutcome, WorkReceiver};
+use crate::system::tasks;
 
 const LOGGER: &str = "milena_broker::drivers::controller::thread";
 

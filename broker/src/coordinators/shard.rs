@@ -20,13 +20,13 @@ use milena_protocol::record::{BatchBuilder, BatchOptions, Compression};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::timeout;
 
-use crate::system::tasks;
 use super::append_error::coordinator_code;
 use crate::metadata::MetadataCache;
 use crate::replicas::error_codes::produce_code;
 use crate::replicas::partition::{AckRequirement, AppendReceipt, NotAcknowledged, Partition};
 use crate::system::blocking::run_in_place_if;
 use crate::system::clock::WallClock;
+use crate::system::tasks;
 use crate::system::yielding_lock::YieldingMutex;
 use crate::telemetry::stages;
 

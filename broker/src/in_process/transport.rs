@@ -15,7 +15,6 @@ use milena_protocol::ids::NodeId;
 use milena_protocol::message::Message;
 use tokio::sync::oneshot;
 
-use crate::system::tasks;
 use super::relay::{self, RelayOutcome};
 use crate::broker::Broker;
 use crate::handlers::api_versions;
@@ -24,6 +23,7 @@ use crate::request::api_table::{self, RespondingNode};
 use crate::request::{
     ConnectionPeer, ListenerScope, RequestRejection, ResponseAction, StartedRequest,
 };
+use crate::system::tasks;
 
 /// How long an operation retries while a leader or a coordinator is missing. This covers a
 /// failover; beyond that the caller gets an error rather than a request that hangs.

@@ -18,7 +18,6 @@ use milena_protocol::api::ApiKey;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
-use crate::system::tasks;
 use super::admission::{self, AdmittedConnection};
 use super::authentication::{LoginError, LoginStep, SaslSession};
 use super::client_stream::{ClientStream, is_temporary};
@@ -36,6 +35,7 @@ use crate::request::{
     StartedRequest,
 };
 use crate::security::{SessionEnd, SessionWatch};
+use crate::system::tasks;
 use crate::telemetry::otlp::span::OpenSpan;
 
 /// The maximum number of in-flight produces per connection; beyond it, no request is read.

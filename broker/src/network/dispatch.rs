@@ -19,7 +19,6 @@ use milena_protocol::codec::Reader;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::message::Message;
 
-use crate::system::tasks;
 use crate::broker::Broker;
 use crate::broker::throttle::{self, HandlingTime};
 use crate::handlers::produce::{self, ProduceOutcome};
@@ -29,6 +28,7 @@ use crate::request::{
     ConnectionPeer, IncomingRequest, ListenerScope, RequestContext, RequestRejection,
     ResponseAction, ResponseFuture, StartedRequest,
 };
+use crate::system::tasks;
 use crate::telemetry::otlp::span::OpenSpan;
 use crate::telemetry::stages;
 

@@ -9,7 +9,6 @@ use milena_client::tcp::{self, TcpListener, TcpStream};
 use milena_cluster::configs::broker_keys;
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 
-use crate::system::tasks;
 use super::admission::{self, AdmissionError, AdmittedConnection, LOGIN_BUDGET_BYTES};
 use super::client_stream::ClientStream;
 use super::connection;
@@ -22,6 +21,7 @@ use crate::limits::memory_budget::MemoryBudget;
 use crate::request::{ConnectionPeer, ListenerScope};
 use crate::system::descriptors;
 use crate::system::log_suppressor::LogSuppressor;
+use crate::system::tasks;
 
 /// The pause after an error; new clients wait in the backlog.
 const FAILED_PAUSE: Duration = Duration::from_millis(100);

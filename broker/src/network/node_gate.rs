@@ -13,13 +13,13 @@ use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::trust::NodeStanding;
 use tokio::time::timeout;
 
-use crate::system::tasks;
 use crate::broker::Broker;
 use crate::ca::identity::SHARED_JOIN_PROTOCOL;
 use crate::ca::identity::protocol::{CA_PROTOCOL, CaResponse};
 use crate::ca::{self, CaCaller};
 use crate::config::ListenerSecurity;
 use crate::security::{Credential, TrustView};
+use crate::system::tasks;
 
 /// How long a node waits for the registration of a key that was just certified.
 const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(1);

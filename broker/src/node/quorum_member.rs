@@ -13,7 +13,6 @@ use milena_cluster::wire::WireContext;
 use milena_protocol::ids::{Timestamp, Uuid};
 use tokio::task::JoinHandle;
 
-use crate::system::tasks;
 use super::error::StartError;
 use super::ports::{controller_listener, endpoints};
 use super::resources::NodeResources;
@@ -27,6 +26,7 @@ use crate::request::ListenerScope;
 use crate::system::clock::WallClock;
 use crate::system::entropy::new_uuid;
 use crate::system::environment::NodeEnvironment;
+use crate::system::tasks;
 
 /// A joining node becomes a voter while there are fewer than this: three survive the loss of one.
 const ENOUGH_VOTERS: usize = 3;

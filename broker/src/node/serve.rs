@@ -13,7 +13,6 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use crate::system::tasks;
 use super::debug;
 use super::debug::socket::DebugSocket;
 use super::error::ServeError;
@@ -39,6 +38,7 @@ use crate::peers::{BrokerConnector, PeerPurpose};
 use crate::replicas::fetcher::{self, FetchRules};
 use crate::replicas::isr_changes;
 use crate::request::ListenerScope;
+use crate::system::tasks;
 
 /// How long a broker that stops may take to hand over the partitions that it leads.
 const BROKER_HAND_OVER_TIMEOUT: Duration = Duration::from_secs(5);

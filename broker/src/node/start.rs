@@ -19,7 +19,6 @@ use milena_protocol::ids::{NodeId, Offset, Uuid};
 use milena_protocol::metadata_record::MetadataRecord;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
-use crate::system::tasks;
 use super::broker_state::{new_broker, publish_targets};
 use super::error::StartError;
 use super::join::{check_not_removed, check_roles, join_cluster};
@@ -43,6 +42,7 @@ use crate::network::listener::BoundListener;
 use crate::security::initial_users;
 use crate::system::environment::{NodeEnvironment, ThreadingMode};
 use crate::system::private_file::is_open_to_all;
+use crate::system::tasks;
 
 /// A node that holds its ports and its data. It serves clients from [`Node::serve_until`] on.
 pub struct Node {

@@ -12,9 +12,9 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 use tokio::sync::oneshot;
 
-use crate::system::tasks;
 use super::batched_request::BatchedRequest;
 use super::broker_connector::BrokerConnector;
+use crate::system::tasks;
 
 const LOGGER: &str = "milena_broker::inter_broker::batching_client";
 

@@ -8,10 +8,10 @@ use milena_client::error::ClientError;
 use milena_client::producer::{Delivery, NewRecord, Producer, ProducerOptions};
 use tokio::sync::Mutex;
 
-use crate::system::tasks;
 use super::broker_connector::BrokerConnector;
 use super::former_leaders::leave_former_leaders;
 use crate::metadata::MetadataCache;
+use crate::system::tasks;
 
 /// The delivery timeout of a record: longer than it takes to fence an unresponsive broker and elect
 /// new leaders for its partitions.

@@ -20,7 +20,6 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::sleep_until;
 
-use crate::system::tasks;
 use super::context::ShareContext;
 use super::log_batches::LogBatches;
 use super::waiters::ShareWaiters;
@@ -28,6 +27,7 @@ use crate::replicas::error_codes::read_code;
 use crate::replicas::partition::Partition;
 use crate::replicas::partition_waiters::WaiterRegistration;
 use crate::system::blocking;
+use crate::system::tasks;
 
 /// The size of a read if the size of the records is not known.
 const LEAST_READ_BYTES: usize = 256 << 10;

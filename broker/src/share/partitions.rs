@@ -13,12 +13,12 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::system::tasks;
 use super::context::ShareContext;
 use super::load::load;
 use super::partition::LiveSharePartition;
 use crate::diagnosis::HeldLetters;
 use crate::replicas::partition::Partition;
+use crate::system::tasks;
 
 /// The pause before the state of a share partition is read again after an error.
 const RETRY_AFTER: Duration = Duration::from_secs(1);

@@ -8,11 +8,11 @@ use milena_cluster::coordinator::CoordinatorMachine;
 use milena_cluster::key_migration::{CopyProgress, MovedKeys, SourceOutcome, plan_cleanup};
 use milena_protocol::ids::{LeaderEpoch, Offset};
 
-use crate::system::tasks;
 use super::super::shard::CoordinatorShard;
 use super::copy::PartitionMigration;
 use crate::replicas::partition::{Partition, TxnMarker};
 use crate::system::clock::WallClock;
+use crate::system::tasks;
 
 const LOGGER: &str = "milena_broker::drivers::coordinator::migration::follow_up";
 
