@@ -1,9 +1,8 @@
 //! Log benchmarks, for comparison with the claims in `docs/storage-format.md`.
 //!
 //! `cargo run --release -p milena-storage --example figures -- DIRECTORY WHAT…` where WHAT is one
-//! of: `append` (CPU-seconds per GiB by batch size), `durable` (group commit), `many` (creating,
-//! writing and reopening many partitions), `reopen` (10 GiB after a kill). CPU time covers the
-//! whole process, including helper threads, minus the time to build the batches.
+//! of: `durable` (group commit), `many` (creating, writing and reopening many partitions), `reopen`
+//! (10 GiB after a kill).
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,7 +12,7 @@ use std::time::Instant;
 use milena_protocol::ids::{LeaderEpoch, NodeId, PartitionIndex, Timestamp, Uuid};
 use milena_protocol::record::builder::{BatchBuilder, BatchOptions};
 use milena_storage::{
-    AppendContext, AppendOrigin, DirectoryOptions, Log, LogConfig, LogDirectory, ReadLimit,
+    AppendContext, AppendOrigin, DirectoryOptions, Log, LogConfig, LogDirectory,
     RealDisk,
 };
 
@@ -23,7 +22,7 @@ const TOPIC_ID: Uuid = Uuid::from_u128(0x5566_7788_1122_3344_5566_7788_1122_3344
 fn main() {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let Some((directory, figures)) = arguments.split_first() else {
-        eprintln!("figures DIRECTORY append|durable|many|reopen …");
+        eprintln!("figures DIRECTORY durable|many|reopen …");
         return;
     };
     for figure in figures {
@@ -38,7 +37,6 @@ fn main() {
             continue;
         }
         match figure.as_str() {
-            "append" => append(&root),
             "durable" => durable(&root),
             "many" => many(&root),
             "reopen" => reopen(&root),
@@ -71,89 +69,6 @@ fn context() -> AppendContext {
         leader_epoch: LeaderEpoch(0),
         now: Timestamp(1_700_000_000_000),
         origin: AppendOrigin::Client,
-    }
-}
-
-/// CPU time of each of the process's threads so far, in seconds.
-fn threads() -> std::collections::BTreeMap<String, f64> {
-    let tasks = std::fs::read_dir("/proc/self/task").unwrap();
-    let threads = tasks.filter_map(|task| {
-        let path = task.ok()?.path();
-        let nanoseconds = std::fs::read_to_string(path.join("schedstat")).ok()?;
-        let nanoseconds: f64 = nanoseconds.split_whitespace().next()?.parse().ok()?;
-        Some((
-            std::fs::read_to_string(path.join("comm")).ok()?.trim().to_owned(),
-            nanoseconds / 1e9,
-        ))
-    });
-    threads.collect()
-}
-
-/// User and system time of this process, in seconds.
-fn cpu_seconds() -> (f64, f64) {
-    let stat = std::fs::read_to_string("/proc/self/stat").unwrap();
-    let fields: Vec<&str> = stat.rsplit(')').next().unwrap().split_whitespace().collect();
-    let ticks = |index: usize| fields[index].parse::<f64>().unwrap() / 100.0;
-    (ticks(11), ticks(12))
-}
-
-fn append(root: &Path) {
-    const GIB: usize = 2;
-    for (bytes, record_bytes) in
-        [(1000, 900), (16 << 10, 1000), (64 << 10, 1000), (900 << 10, 1000), (900 << 10, 10_000)]
-    {
-        let directory = open(&root.join(bytes.to_string()));
-        let mut logs: Vec<Log> = (0..8).map(|partition| open_log(&directory, partition)).collect();
-        let batch = batch(bytes, record_bytes);
-        let rounds = (GIB << 30) / batch.len();
-        let (user, system) = cpu_seconds();
-        let before = threads();
-        let started = Instant::now();
-        for round in 0..rounds {
-            logs[round % 8].append_as_leader(&batch, context()).unwrap();
-        }
-        let wall = started.elapsed().as_secs_f64();
-        let (user_after, system_after) = cpu_seconds();
-        let (user, system) = (user_after - user, system_after - system);
-        println!(
-            "append {bytes:>7} B batches of {record_bytes} B records: {:.3} CPU-s/GiB (user {:.3}, \
-             system {:.3}), {:.2} us CPU each, {:.2} GB/s wall",
-            (user + system) / GIB as f64,
-            user / GIB as f64,
-            system / GIB as f64,
-            (user + system) / rounds as f64 * 1e6,
-            (GIB << 30) as f64 / wall / 1e9,
-        );
-        for (name, seconds) in threads() {
-            let seconds = seconds - before.get(&name).copied().unwrap_or(0.0);
-            println!("  thread {name}: {:.3} CPU-s/GiB", seconds / GIB as f64);
-        }
-        let started = Instant::now();
-        let (user, system) = cpu_seconds();
-        let mut read = 0;
-        for log in &logs {
-            let reader = log.reader();
-            let mut at = reader.offsets().log_start_offset;
-            let upper = reader.offsets().log_end_offset;
-            while at < upper {
-                let limit = ReadLimit::new(upper, 1 << 20);
-                let slice = reader.read(at, limit).unwrap();
-                let mut run = milena_protocol::record::run::Batches::new(&slice.records);
-                let last = run.by_ref().last().unwrap();
-                at = last.next_offset();
-                read += run.position();
-            }
-        }
-        let (user_after, system_after) = cpu_seconds();
-        println!(
-            "  read back {:.2} GiB: {:.3} CPU-s/GiB, {:.2} s",
-            read as f64 / (1 << 30) as f64,
-            (user_after - user + system_after - system) * (1 << 30) as f64 / read as f64,
-            started.elapsed().as_secs_f64(),
-        );
-        drop(logs);
-        drop(directory);
-        let _ = std::fs::remove_dir_all(root.join(bytes.to_string()));
     }
 }
 
