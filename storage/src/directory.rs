@@ -49,6 +49,8 @@ pub(crate) mod move_progress;
 mod names;
 pub(crate) mod previous_process;
 mod restart;
+#[cfg(test)]
+mod tests;
 
 const WITNESS: &str = "loss-witness";
 /// Kafka writes this file on a clean shutdown, and skips recovery if it finds it at startup.

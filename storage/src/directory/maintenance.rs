@@ -24,7 +24,8 @@ use crate::environment::{
     DirectoryEnvironment, LogNumber, PageRequest, PopulateRequest, SYNC_INTERVAL, SyncCall,
 };
 use crate::error::StorageError;
-use crate::log::state::LogState;
+use crate::log::state::{LogState, URGENT_BYTES};
+use crate::log::tail_checkpoint::SaveScope;
 
 /// Ticks between two writes of the synced checkpoint files.
 const CHECKPOINT_TICKS: u32 = 5;
@@ -223,7 +224,7 @@ impl LogRegistry {
     /// Runs one round of the save thread. `urgent` logs are saved regardless of their unsaved size.
     pub(crate) fn save(&self, urgent: &[LogNumber]) -> Result<(), StorageError> {
         let mut saved: Vec<Arc<LogState>> = Vec::new();
-        let mut save = |state: &Arc<LogState>| match state.save() {
+        let mut save = |state: &Arc<LogState>, scope| match state.save_as(scope) {
             Ok(()) => {
                 saved.push(Arc::clone(state));
                 Ok(())
@@ -231,14 +232,15 @@ impl LogRegistry {
             Err(StorageError::Deleted | StorageError::Full) => Ok(()),
             Err(error) => Err(error),
         };
-        self.by_numbers(urgent).iter().try_for_each(&mut save)?;
+        self.by_numbers(urgent).iter().try_for_each(|state| save(state, SaveScope::Complete))?;
         if urgent.is_empty() {
             let awake = self.active_logs();
             let idle_seconds = if awake.len() > ACTIVE_LOG_BUDGET { 1 } else { IDLE_SECONDS };
-            for state in &awake {
-                if state.unsaved_bytes() >= WORTH_SAVING_BYTES {
-                    save(state)?;
-                }
+            // A save opens, creates and removes several files per log. It waits until the logs
+            // together have as much to recover as a single one may have.
+            let worth_saving = || awake.iter().filter(|it| it.unsaved_bytes() >= WORTH_SAVING_BYTES);
+            if worth_saving().map(|state| state.unsaved_bytes()).sum::<u64>() >= URGENT_BYTES {
+                worth_saving().try_for_each(|state| save(state, SaveScope::Recovery))?;
             }
             for state in &awake {
                 if matches!(state.release_if_idle(idle_seconds), Ok(true)) {

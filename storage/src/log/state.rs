@@ -40,7 +40,7 @@ use crate::segment::{Segment, TimestampOffset};
 /// The file that holds a log's topic id.
 pub(crate) const PARTITION_METADATA: &str = "partition.metadata";
 /// The number of unsaved bytes at which the log requests a save, to shorten recovery.
-const URGENT_BYTES: u64 = 32 << 20;
+pub(crate) const URGENT_BYTES: u64 = 32 << 20;
 
 /// The urgency of a log's sync request: none, scheduled or immediate.
 const SYNC_NOT_REQUESTED: u8 = 0;

@@ -21,7 +21,18 @@ use crate::log::derived::transaction_check;
 use crate::log::state::{LogState, SavedSnapshots, SegmentList};
 use crate::segment::{Segment, SegmentFileKind};
 
+/// Which files a save writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SaveScope {
+    /// Only what recovery reads after a kill.
+    Recovery,
+    /// Also Kafka's producer snapshot. Without a recent one, Kafka and a recovery that cannot use
+    /// the tail mark replay more batches.
+    Complete,
+}
+
 struct LogSnapshot {
+    scope: SaveScope,
     mark: TailMark,
     /// As of the mark: every segment before the mark's must be finished with it.
     segments: Arc<SegmentList>,
@@ -35,12 +46,17 @@ impl LogState {
     /// Saves everything up to the current log end. The caller writes the tail checkpoint
     /// afterwards, once for all saved logs.
     pub(crate) fn save(&self) -> Result<(), StorageError> {
+        self.save_as(SaveScope::Complete)
+    }
+
+    /// As [`Self::save`], with a choice of files.
+    pub(crate) fn save_as(&self, scope: SaveScope) -> Result<(), StorageError> {
         for base_offset in self.unfinished_segments() {
             self.finish_segment(base_offset)?;
         }
         let mut saving = self.saving.lock();
         self.ensure_available()?;
-        let mut captured = self.capture();
+        let mut captured = self.capture(scope);
         let saved = self.save_captured(&captured, &mut saving);
         if saved.is_err() {
             // They are kept for the next time, in front of newer ones.
@@ -133,12 +149,13 @@ impl LogState {
         Ok(())
     }
 
-    fn capture(&self) -> LogSnapshot {
+    fn capture(&self, scope: SaveScope) -> LogSnapshot {
         let mut tail = self.tail.lock();
         let active = self.active();
         let has_producers = tail.producers.len() > 0;
         tail.producers_changed = false;
         LogSnapshot {
+            scope,
             segments: self.segments.load_full(),
             mark: TailMark {
                 topic_id: self.topic_id,
@@ -198,6 +215,7 @@ impl LogState {
             saving.windows.push(offset);
         }
         if let Some(producers) = &captured.producers
+            && captured.scope == SaveScope::Complete
             && saving.loose_snapshot != Some(offset)
         {
             let path = SegmentFileKind::Snapshot.path(&self.directory, offset);
