@@ -289,7 +289,7 @@ pub struct Decoder<'a> {
 
 enum Stream<'a> {
     None(&'a [u8]),
-    Gzip(Box<flate2::read::MultiGzDecoder<&'a [u8]>>),
+    Gzip(Box<flate2::bufread::MultiGzDecoder<&'a [u8]>>),
     Snappy(snappy::Blocks<'a>),
     Lz4(Box<lz4::Frame<'a>>),
     Zstd(zstd::stream::read::Decoder<'static, &'a [u8]>),
@@ -310,7 +310,7 @@ impl<'a> Decoder<'a> {
         let stream = match codec {
             Compression::None => Stream::None(compressed),
             Compression::Gzip => {
-                Stream::Gzip(Box::new(flate2::read::MultiGzDecoder::new(compressed)))
+                Stream::Gzip(Box::new(flate2::bufread::MultiGzDecoder::new(compressed)))
             }
             Compression::Snappy => Stream::Snappy(snappy::Blocks::open(compressed, limit_bytes)),
             Compression::Lz4 => {

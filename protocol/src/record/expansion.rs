@@ -9,11 +9,14 @@ use std::io;
 use super::batch::Batch;
 use super::compression::{Compression, Decoder};
 use super::validate::MAX_PLAIN_BYTES;
+use super::{lz4, snappy};
 
 /// The decompressed bytes allowed per byte of a batch without charging the budget.
 pub const MAX_PLAIN_RATIO: usize = 1_100;
 /// The maximum decompressed size of a Zstandard block, in bytes (RFC 8878).
 const ZSTD_BLOCK_BYTES: usize = 128 * 1024;
+/// The ratio assumed for gzip, whose declared size cannot be trusted. Ordinary data stays below it.
+const GZIP_RATIO: usize = 32;
 const ZSTD_MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
 
 /// A request's remaining budget for decompressed bytes beyond [`MAX_PLAIN_RATIO`].
@@ -47,6 +50,23 @@ impl ExpansionBudget {
         self.left_bytes = self.left_bytes.saturating_sub(excess_bytes);
         plain_bytes <= allowed_bytes
     }
+}
+
+/// Estimates the bytes that validating a batch decompresses, from its headers. It is an upper
+/// bound, except for a gzip stream that understates its size.
+#[must_use]
+pub fn estimate_plain_bytes(batch: &Batch<'_>) -> usize {
+    let records = batch.records_bytes();
+    let estimate = match batch.attributes().codec().unwrap_or_default() {
+        Compression::None => Some(0),
+        Compression::Gzip => records.last_chunk().map(|declared| {
+            (u32::from_le_bytes(*declared) as usize).max(records.len().saturating_mul(GZIP_RATIO))
+        }),
+        Compression::Snappy => Some(records.len().saturating_mul(snappy::MAX_EXPANSION)),
+        Compression::Lz4 => lz4::Frame::open(records).ok().and_then(lz4::Frame::plain_bound),
+        Compression::Zstd => zstd_bound(records),
+    };
+    estimate.unwrap_or(MAX_PLAIN_BYTES).min(MAX_PLAIN_BYTES)
 }
 
 fn paid_bytes(batch: &Batch<'_>) -> usize {

@@ -12,12 +12,13 @@
 //! | 0 or 4 | xxHash-32 of the content |
 //!
 //! A frame may declare blocks of 4 MiB and contain only a few bytes. Memory is allocated for the
-//! decompressed bytes, not for the declared size.
+//! decompressed bytes, not for the declared size. An independent block that fits into the reader's
+//! buffer is decompressed there, and needs no memory at all.
 
 use std::hash::Hasher;
 use std::io::{self, Read};
 
-use lz4_flex::block::{DecompressError, decompress_into_with_dict};
+use lz4_flex::block::{DecompressError, decompress_into, decompress_into_with_dict};
 use twox_hash::XxHash32;
 
 const MAGIC: u32 = 0x184d_2204;
@@ -32,6 +33,8 @@ const HISTORY_BYTES: usize = 64 * 1024;
 const FIRST_BYTES: usize = 64 * 1024;
 /// The factor by which the memory grows if a block needs more.
 const GROWTH: usize = 8;
+/// The most bytes that one compressed byte can stand for.
+const MAX_EXPANSION: usize = 255;
 
 /// The contents of one frame.
 #[derive(Debug)]
@@ -91,15 +94,32 @@ impl<'a> Frame<'a> {
         })
     }
 
-    /// Decompresses the next block. Returns false at the end.
-    fn next_block(&mut self) -> io::Result<bool> {
+    /// Returns an upper bound of the decompressed size from the block headers, or `None` if they
+    /// are invalid.
+    pub(crate) fn plain_bound(mut self) -> Option<usize> {
+        let checksum_bytes = if self.flags & BLOCK_CHECKSUM == 0 { 0 } else { 4 };
+        let mut bound = 0_usize;
+        loop {
+            let head = word(&mut self.rest).ok()?;
+            if head == 0 {
+                return Some(bound);
+            }
+            let length = (head & !NOT_COMPRESSED) as usize;
+            self.rest = self.rest.get(length + checksum_bytes..)?;
+            bound = bound.saturating_add(length.saturating_mul(MAX_EXPANSION).min(self.block_bytes));
+        }
+    }
+
+    /// Decompresses the next block, into `out` if possible and into `self.block` otherwise. Returns
+    /// the number of bytes in `out`, or `None` at the end of the frame.
+    fn next_block(&mut self, out: &mut [u8]) -> io::Result<Option<usize>> {
         if self.is_finished {
-            return Ok(false);
+            return Ok(None);
         }
         self.remember();
         let head = word(&mut self.rest)?;
         if head == 0 {
-            return self.finish().map(|()| false);
+            return self.finish().map(|()| None);
         }
         let length = (head & !NOT_COMPRESSED) as usize;
         if length > self.block_bytes {
@@ -112,17 +132,33 @@ impl<'a> Frame<'a> {
             return Err(damaged());
         }
         self.position = 0;
-        if head & NOT_COMPRESSED == 0 {
+        let is_compressed = head & NOT_COMPRESSED == 0;
+        let direct = if is_compressed { self.expand_into(stored, out) } else { None };
+        if direct.is_some() {
+            self.block.clear();
+        } else if is_compressed {
             self.expand(stored)?;
         } else {
             self.block.clear();
             self.block.extend_from_slice(stored);
         }
-        self.produced_bytes += self.block.len() as u64;
+        let plain = direct.unwrap_or(&self.block);
+        self.produced_bytes += plain.len() as u64;
         if self.flags & CONTENT_CHECKSUM != 0 {
-            self.checksum.write(&self.block);
+            self.checksum.write(plain);
         }
-        Ok(true)
+        Ok(Some(direct.map_or(0, <[u8]>::len)))
+    }
+
+    /// Decompresses an independent block into `out`. Returns `None` if it does not fit or is
+    /// invalid; [`Self::expand`] then tells which.
+    fn expand_into<'o>(&self, stored: &[u8], out: &'o mut [u8]) -> Option<&'o [u8]> {
+        if self.flags & INDEPENDENT == 0 || out.len() < FIRST_BYTES {
+            return None;
+        }
+        let capacity = out.len().min(self.block_bytes);
+        let length = decompress_into(stored, out.get_mut(..capacity)?).ok()?;
+        out.get(..length)
     }
 
     /// Decompresses a block into a buffer of the typical size, which grows only when it is full.
@@ -166,8 +202,10 @@ impl<'a> Frame<'a> {
 impl Read for Frame<'_> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         while self.position >= self.block.len() {
-            if !self.next_block()? {
-                return Ok(0);
+            match self.next_block(out)? {
+                None => return Ok(0),
+                Some(0) => {}
+                Some(written) => return Ok(written),
             }
         }
         let read = self.block.get(self.position..).unwrap_or_default().read(out)?;
@@ -210,6 +248,23 @@ mod tests {
         Ok(out)
     }
 
+    /// Returns the contents, and the memory that the frame has allocated.
+    fn read_through_window(bytes: &[u8]) -> (Vec<u8>, usize) {
+        let (mut frame, mut plain) = (Frame::open(bytes).unwrap(), Vec::new());
+        let mut window = vec![0; 100_000];
+        while let read @ 1.. = frame.read(&mut window).unwrap() {
+            plain.extend_from_slice(&window[..read]);
+        }
+        (plain, frame.block.capacity())
+    }
+
+    #[test]
+    fn the_blocks_of_kafka_clients_need_no_buffer() {
+        let plain = b"order 17, ".repeat(50_000);
+        let bytes = compressed(FrameInfo::new().block_size(BlockSize::Max64KB), &plain);
+        assert!(read_through_window(&bytes) == (plain, 0));
+    }
+
     fn sample() -> Vec<u8> {
         (0..700_000u32).map(|n| (n.wrapping_mul(n) >> 13) as u8).collect()
     }
@@ -230,6 +285,8 @@ mod tests {
                         .content_size(checksums.then_some(plain.len() as u64));
                     let bytes = compressed(info, &plain);
                     assert!(read(&bytes).unwrap() == plain, "{size:?} {mode:?} {checksums}");
+                    assert!(read_through_window(&bytes).0 == plain, "{size:?} {mode:?} {checksums}");
+                    assert!(Frame::open(&bytes).unwrap().plain_bound() >= Some(plain.len()));
                     assert!(read(&bytes[..bytes.len() - 1]).is_err());
                     assert!(read(&[&bytes[..], &[0]].concat()).is_err());
                 }

@@ -114,7 +114,8 @@ impl Window<'_> {
     /// means the end of the data.
     fn fill(&mut self, wanted: usize) -> Result<usize, OutlineError> {
         debug_assert!(wanted <= self.buffer.len());
-        if self.end - self.start < wanted && self.start + wanted > self.buffer.len() {
+        if self.end - self.start < wanted && self.start > 0 {
+            // This moves only part of one record, and leaves space for a whole block of the codec.
             self.buffer.copy_within(self.start..self.end, 0);
             self.end -= self.start;
             self.start = 0;

@@ -15,7 +15,7 @@ const MAGIC_BYTES: usize = 8;
 const BLOCK_BYTES: usize = 32 * 1024;
 /// Upper bound on the compression ratio of a block: a copy of 64 bytes takes at least 3 bytes. No
 /// memory is allocated for a larger declared length.
-const MAX_EXPANSION: usize = 22;
+pub(super) const MAX_EXPANSION: usize = 22;
 
 /// Reads a stream, or a raw block.
 #[derive(Debug)]
@@ -43,7 +43,9 @@ impl<'a> Blocks<'a> {
         }
     }
 
-    fn next_block(&mut self) -> io::Result<()> {
+    /// Decompresses the next block, into `out` if it fits and into `self.block` otherwise. Returns
+    /// the number of bytes in `out`.
+    fn next_block(&mut self, out: &mut [u8]) -> io::Result<usize> {
         let block = if self.is_stream {
             let (length, after) = self.rest.split_first_chunk::<4>().ok_or_else(damaged)?;
             let length = u32::from_be_bytes(*length) as usize;
@@ -62,9 +64,15 @@ impl<'a> Blocks<'a> {
         }
         self.position = 0;
         self.block.clear();
-        self.block.resize(plain_bytes, 0);
-        let written = snap::raw::Decoder::new().decompress(block, &mut self.block);
-        if written.ok() == Some(plain_bytes) { Ok(()) } else { Err(damaged()) }
+        let (plain, direct_bytes) = match out.get_mut(..plain_bytes) {
+            Some(out) => (out, plain_bytes),
+            None => {
+                self.block.resize(plain_bytes, 0);
+                (self.block.as_mut_slice(), 0)
+            }
+        };
+        let written = snap::raw::Decoder::new().decompress(block, plain);
+        if written.ok() == Some(plain_bytes) { Ok(direct_bytes) } else { Err(damaged()) }
     }
 }
 
@@ -74,7 +82,10 @@ impl Read for Blocks<'_> {
             if self.rest.is_empty() {
                 return Ok(0);
             }
-            self.next_block()?;
+            let written = self.next_block(out)?;
+            if written > 0 {
+                return Ok(written);
+            }
         }
         let read = self.block.get(self.position..).unwrap_or_default().read(out)?;
         self.position += read;

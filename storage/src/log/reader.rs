@@ -4,9 +4,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
+use milena_protocol::record::Compression;
 use milena_protocol::record::batch::{Batch, TimestampType};
 use milena_protocol::record::run::{Batches, Tail};
 
+use crate::config::LogCompression;
 use crate::disk::map::{self, SegmentMap};
 use crate::environment::DirectoryEnvironment;
 use crate::error::{AppendError, ReadError, StorageError};
@@ -134,6 +136,13 @@ impl LogReader {
 
     pub(crate) fn state(&self) -> Arc<LogState> {
         Arc::clone(&self.place.load())
+    }
+
+    /// Whether [`Self::admit`] converts batches of this codec to another one.
+    #[must_use]
+    pub fn recompresses(&self, codec: Compression) -> bool {
+        let compression = self.place.load().config.load().compression;
+        matches!(compression, LogCompression::Fixed(target, _) if target != codec)
     }
 
     /// Validates a client's batch for a leader append: size, checksum and every record. This is
