@@ -36,7 +36,7 @@ use crate::request::{ConnectionPeer, RequestContext};
 use crate::security::AclOperation;
 use crate::system::blocking::{run_blocking_in_place, run_in_place_if};
 use crate::telemetry::stages;
-use batches::{FIRST_BY_ID, PartitionBatch, PartitionSlot, ProducedBatches, TopicBatches};
+use batches::{FIRST_BY_ID, PartitionBatch, PartitionSlot, ProducedBatches, SMALL_BATCH_BYTES, TopicBatches};
 use transaction_verification::{
     VerificationRequest, VerificationResults, VerificationStatus, producer_in_transaction,
 };
@@ -140,8 +140,7 @@ fn append(
         expansion: ExpansionBudget::default(),
         hints: LeaderHints::new(broker, &context.peer),
     };
-    let is_costly = context.frame_bytes >= COSTLY_REQUEST_BYTES
-        && request.compressed_bytes() >= COSTLY_REQUEST_BYTES;
+    let is_costly = context.frame_bytes >= SMALL_BATCH_BYTES && request.is_costly();
     let topics = request.topics.into_iter().enumerate();
     let responses = run_in_place_if(is_costly, || {
         topics.map(|(topic_at, topic)| run.topic(topic_at, topic, refused)).collect()
@@ -323,7 +322,7 @@ impl ProduceAppender<'_> {
             }
             None => partition.append_as_leader(batch, acks, now),
         };
-        let appended = if is_costly(&batch) { run_blocking_in_place(append) } else { append() };
+        let appended = run_in_place_if(is_costly(partition, &batch), append);
         let receipt = appended.map_err(|error| match error {
             ProduceError::Refused(code) => AppendFault::from(code),
             ProduceError::Append(error) => self.log_fault(partition, &error),
@@ -409,15 +408,13 @@ fn node_endpoint(endpoint: AdvertisedEndpoint) -> ProduceNodeEndpoint {
     ProduceNodeEndpoint { node_id, host, port, rack }
 }
 
-/// A compressed batch of at least this size may hold enough records to delay other connections.
-const COSTLY_FROM_BYTES: usize = 4 * 1024;
-/// The same threshold for the total size of a request's compressed batches.
-const COSTLY_REQUEST_BYTES: usize = 64 * 1024;
-
-/// Whether checking a batch may take longer than the connections of this thread should wait.
-fn is_costly(batch: &Batch<'_>) -> bool {
-    batch.attributes().codec() != Some(Compression::None)
-        && (batch.total_bytes() >= COSTLY_FROM_BYTES || ExpansionBudget::must_measure(batch))
+/// Whether a batch may take long for a reason that [`ProducedBatches::is_costly`] does not cover: it
+/// expands far, or it is compressed again.
+fn is_costly(partition: &Partition, batch: &Batch<'_>) -> bool {
+    let codec = batch.attributes().codec().unwrap_or_default();
+    codec != Compression::None
+        && (ExpansionBudget::must_measure(batch)
+            || (batch.total_bytes() >= SMALL_BATCH_BYTES && partition.reader().recompresses(codec)))
 }
 
 /// Rejects a batch that decompresses to more than its request has left.

@@ -7,6 +7,7 @@ use milena_protocol::api::produce::{ProducePartitionData, ProduceRequest, Produc
 use milena_protocol::codec::{Records, Text};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{PartitionIndex, Uuid};
+use milena_protocol::record::expansion::estimate_plain_bytes;
 use milena_protocol::record::{Compression, SharedBatch};
 use milena_storage::AppendError;
 
@@ -21,6 +22,13 @@ const ZSTD_TOO_EARLY: &str = "zstd needs Produce version 7 or later";
 pub(super) const FIRST_BY_ID: i16 = 13;
 /// The first version of Produce whose batches may be compressed with zstd (KIP-110).
 const FIRST_ZSTD: i16 = 7;
+
+/// Decompressing this many bytes takes milliseconds, too long for a thread that serves connections.
+const COSTLY_PLAIN_BYTES: usize = 2 << 20;
+/// The headers of a smaller batch overstate its contents, so it counts as [`SMALL_BATCH_RATIO`]
+/// times its size.
+pub(super) const SMALL_BATCH_BYTES: usize = 4 * 1024;
+const SMALL_BATCH_RATIO: usize = 32;
 
 /// A produce request whose batches are parsed.
 pub struct ProducedBatches {
@@ -81,12 +89,16 @@ impl ProducedBatches {
         self.topics.iter().flat_map(|topic| &topic.partitions)
     }
 
-    /// The size of its compressed batches, in bytes.
+    /// Whether decompressing its batches may delay the other connections of this thread.
     #[must_use]
-    pub fn compressed_bytes(&self) -> usize {
+    pub fn is_costly(&self) -> bool {
         let batches = self.partitions().filter_map(|it| Some(it.batch.as_ref().ok()?.view()));
         let compressed = batches.filter(|it| it.attributes().codec() != Some(Compression::None));
-        compressed.map(|batch| batch.total_bytes()).sum()
+        let plain_bytes = compressed.map(|batch| match batch.total_bytes() {
+            bytes @ ..SMALL_BATCH_BYTES => bytes * SMALL_BATCH_RATIO,
+            _ => estimate_plain_bytes(&batch),
+        });
+        plain_bytes.fold(0, usize::saturating_add) >= COSTLY_PLAIN_BYTES
     }
 }
 
@@ -147,5 +159,34 @@ mod tests {
         let partitions = &parsed.topics[0].partitions;
         assert!(partitions[0].batch.is_ok());
         assert_eq!(partitions.as_ptr().addr(), before);
+    }
+
+    /// Returns a request with a batch of `lines` records for each partition.
+    fn compressed_request(compression: Compression, partitions: usize, lines: u64) -> ProducedBatches {
+        use milena_protocol::ids::Timestamp;
+        use milena_protocol::record::{BatchBuilder, BatchOptions};
+
+        let mut builder = BatchBuilder::new(BatchOptions { compression, ..Default::default() });
+        for line in 0..lines {
+            let value = format!("{:0100x}", line.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+            builder.append(Timestamp(1), None, Some(value.as_bytes()), &[]);
+        }
+        let records = Some(Records(builder.build().unwrap()));
+        let partition_data = vec![ProducePartitionData { records, ..Default::default() }; partitions];
+        let topic_data = vec![ProduceTopicData { partition_data, ..Default::default() }];
+        ProducedBatches::parse(ProduceRequest { topic_data, ..Default::default() }, FIRST_BY_ID)
+    }
+
+    #[test]
+    fn only_a_request_that_decompresses_to_megabytes_is_costly() {
+        for codec in [Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd] {
+            let ordinary = compressed_request(codec, 4, 500);
+            let batch = ordinary.partitions().next().unwrap().batch.as_ref().ok().unwrap();
+            assert!(batch.view().total_bytes() >= SMALL_BATCH_BYTES, "{codec:?}");
+            assert!(!ordinary.is_costly(), "{codec:?}");
+            assert!(compressed_request(codec, 50, 500).is_costly(), "{codec:?}");
+            assert!(compressed_request(codec, 1, 25_000).is_costly(), "{codec:?}");
+            assert!(compressed_request(codec, 1_000, 1).is_costly(), "{codec:?}");
+        }
     }
 }
