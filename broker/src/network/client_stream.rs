@@ -7,13 +7,14 @@ use std::cell::RefCell;
 use std::io::{self, BufRead as _, IoSlice, Read, Write};
 use std::sync::Arc;
 
-use bytes::{BufMut as _, BytesMut};
+use bytes::{BufMut, BytesMut};
 use milena_auth::rustls::pki_types::CertificateDer;
 use milena_auth::rustls::server::{Accepted, AcceptedAlert, Acceptor, ClientHello};
 use milena_auth::rustls::{Error as TlsError, ServerConfig, ServerConnection};
 use milena_auth::tls::subject;
-use milena_client::tcp::TcpStream;
+use milena_client::tcp::{self, TcpStream};
 use milena_storage::{ensure_intact, send_views};
+use tokio::io::Interest;
 
 /// Encrypted bytes that may wait for the socket.
 const MAX_UNENCRYPTED_BYTES: usize = 256 * 1024;
@@ -55,7 +56,7 @@ impl ClientStream {
     /// Reads the available bytes into a buffer's spare capacity. Returns 0 at end of stream.
     pub fn try_read_buf(&mut self, buffer: &mut BytesMut) -> io::Result<usize> {
         match self {
-            Self::Plain(stream) => stream.try_read_buf(buffer),
+            Self::Plain(stream) => read_available(stream, buffer),
             Self::Tls(stream) => stream.try_read_buf(buffer),
         }
     }
@@ -209,7 +210,7 @@ impl TlsServerStream {
         CIPHER_TEXT.with_borrow_mut(|cipher_text| {
             cipher_text.clear();
             let room = (buffer.capacity() - buffer.len()).clamp(MIN_READ_BYTES, READ_BYTES);
-            let count = self.socket.try_read_buf(&mut cipher_text.limit(room))?;
+            let count = read_available(&mut self.socket, &mut cipher_text.limit(room))?;
             let mut rest = cipher_text.get(..count).unwrap_or_default();
             if rest.is_empty() {
                 // Tells `rustls` that no bytes will follow.
@@ -267,6 +268,22 @@ impl TlsServerStream {
             }
         }
     }
+}
+
+/// Reads the available bytes. A read that leaves space in the buffer has emptied the socket, so
+/// this clears its readiness, which saves the system call that would find nothing.
+fn read_available(socket: &mut TcpStream, buffer: &mut impl BufMut) -> io::Result<usize> {
+    let Some(system) = tcp::of_system(socket) else { return socket.try_read_buf(buffer) };
+    let (capacity, mut short_read) = (buffer.chunk_mut().len(), None);
+    // `try_io` clears only the readiness from before the read, so later bytes are not missed.
+    let read = system.try_io(Interest::READABLE, || match system.try_read_buf(buffer)? {
+        count if 0 < count && count < capacity => {
+            short_read = Some(count);
+            Err(io::ErrorKind::WouldBlock.into())
+        }
+        count => Ok(count),
+    });
+    short_read.map_or(read, Ok)
 }
 
 /// Reads the first message of a TLS handshake.

@@ -103,3 +103,22 @@ async fn records_of_a_truncated_segment_are_not_sent_over_tls() {
     drop(stream);
     assert!(client.join().unwrap().is_empty());
 }
+
+#[tokio::test]
+async fn a_short_read_waits_for_new_bytes_without_another_system_call() {
+    let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+    listener.set_nonblocking(true).unwrap();
+    let mut client = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+    let (socket, _) = TcpListener::from_std(listener).unwrap().accept().await.unwrap();
+    let (mut stream, mut received) = (ClientStream::Plain(socket), BytesMut::with_capacity(100));
+    for _ in 0..2 {
+        client.write_all(b"request").unwrap();
+        stream.readable().await.unwrap();
+        assert_eq!(stream.try_read_buf(&mut received).unwrap(), 7);
+        let mut context = std::task::Context::from_waker(std::task::Waker::noop());
+        assert!(std::pin::pin!(stream.readable()).poll(&mut context).is_pending());
+    }
+    drop(client);
+    stream.readable().await.unwrap();
+    assert_eq!(stream.try_read_buf(&mut received).unwrap(), 0);
+}
