@@ -12,8 +12,7 @@ use std::time::Instant;
 use milena_protocol::ids::{LeaderEpoch, NodeId, PartitionIndex, Timestamp, Uuid};
 use milena_protocol::record::builder::{BatchBuilder, BatchOptions};
 use milena_storage::{
-    AppendContext, AppendOrigin, DirectoryOptions, Log, LogConfig, LogDirectory,
-    RealDisk,
+    AppendContext, AppendOrigin, DirectoryOptions, Log, LogConfig, LogDirectory, RealDisk,
 };
 
 const TOPIC: &str = "figures";

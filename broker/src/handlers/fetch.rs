@@ -28,7 +28,7 @@ use crate::broker::resolve::{self, ResolvedTopic, TopicKey};
 use crate::broker::throttle;
 use crate::limits::quota_meters::ClientQuota;
 use crate::replicas::fetch_session::{
-    FetchContext, FetchPartitionKey, FetchSessionRequest, PartitionFetchParams,
+    FetchContext, FetchPartitionKey, FetchSessionRequest, IdlePartitions, PartitionFetchParams,
 };
 use crate::replicas::partition::Partition;
 use crate::request::RequestContext;
@@ -108,7 +108,8 @@ pub async fn handle(
     };
     let rack = request.rack_id.detach();
     let deadline = Instant::now() + max_wait;
-    let mut session_request = session_request(request, by_id);
+    let security_version = broker.metadata.security_version();
+    let mut session_request = session_request(request, by_id, security_version);
     remove_repeats(&broker, &mut session_request.wanted);
     let session = match broker.sessions.resolve(session_request, Instant::now().into_std()) {
         Ok(session) => session,
@@ -118,16 +119,15 @@ pub async fn handle(
     if !wait.is_zero() {
         return throttled_response(&broker, &session, wait).into();
     }
-    let (session, wanted, only_changes) = match session {
-        FetchContext::Sessionless(wanted) => (None, wanted, false),
-        FetchContext::Full(session, wanted) => (Some(session), wanted, false),
-        FetchContext::Incremental(session, wanted) => (Some(session), wanted, true),
+    let (session, wanted, only_changes, idle) = match session {
+        FetchContext::Sessionless(wanted) => (None, wanted, false, None),
+        FetchContext::Full(session, wanted) => (Some(session), wanted, false, None),
+        FetchContext::Incremental(session, wanted, idle) => (Some(session), wanted, true, idle),
     };
     let operation = FetchOperation { broker, context, by_id, limits, fetcher, rack };
-    let security_version = operation.broker.metadata.security_version();
-    let targets = operation.targets(wanted);
+    let mut targets = operation.targets(wanted);
     let mut times = operation.broker.tracer.as_ref().map(|_| FetchTimes::resolved());
-    let mut results = operation.read_or_wait(&targets, deadline, &mut times).await;
+    let mut results = operation.read_or_wait(&mut targets, idle, deadline, &mut times).await;
     if operation.broker.metadata.security_version() != security_version {
         operation.withhold_denied(&targets, &mut results);
     }
@@ -152,7 +152,7 @@ fn throttled_response(broker: &Broker, session: &FetchContext, wait: Duration) -
             broker.sessions.close(id);
             0
         }
-        FetchContext::Incremental(session, _) => session.lock().id(),
+        FetchContext::Incremental(session, ..) => session.lock().id(),
     };
     FetchResponse { throttle_time_ms: throttle::millis(wait), session_id, ..Default::default() }
 }
@@ -193,7 +193,11 @@ fn remove_repeats(broker: &Broker, wanted: &mut Vec<(FetchPartitionKey, Partitio
     }
 }
 
-fn session_request(request: FetchRequest, by_id: bool) -> FetchSessionRequest {
+fn session_request(
+    request: FetchRequest,
+    by_id: bool,
+    security_version: u64,
+) -> FetchSessionRequest {
     let key = |topic: &Text, topic_id: Uuid, partition: PartitionIndex| FetchPartitionKey {
         topic_id: if by_id { topic_id } else { Uuid::ZERO },
         topic: if by_id { Text::default() } else { topic.clone() },
@@ -229,6 +233,8 @@ fn session_request(request: FetchRequest, by_id: bool) -> FetchSessionRequest {
         by_id,
         wanted,
         forgotten,
+        may_wait: request.max_wait_ms > 0 && request.min_bytes > 0,
+        security_version,
     }
 }
 
@@ -251,6 +257,7 @@ enum FetcherKind {
 }
 
 /// A partition to read, or the error that prevents it.
+#[derive(Clone)]
 struct FetchTarget {
     key: FetchPartitionKey,
     wanted: PartitionFetchParams,

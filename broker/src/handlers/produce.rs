@@ -36,7 +36,9 @@ use crate::request::{ConnectionPeer, RequestContext};
 use crate::security::AclOperation;
 use crate::system::blocking::{run_blocking_in_place, run_in_place_if};
 use crate::telemetry::stages;
-use batches::{FIRST_BY_ID, PartitionBatch, PartitionSlot, ProducedBatches, SMALL_BATCH_BYTES, TopicBatches};
+use batches::{
+    FIRST_BY_ID, PartitionBatch, PartitionSlot, ProducedBatches, SMALL_BATCH_BYTES, TopicBatches,
+};
 use transaction_verification::{
     VerificationRequest, VerificationResults, VerificationStatus, producer_in_transaction,
 };

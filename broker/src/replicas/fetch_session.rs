@@ -4,8 +4,12 @@
 //! Session epochs: −1 no session; 0 a new session, which closes the one that is named; n ≥ 1 the
 //! n-th request of a session, wrapping from 2³¹−1 to 1. The cache is bounded: when it is full, new
 //! clients get no session.
+//!
+//! A fetch skips the *idle* partitions of its session: those that had nothing to report, and that
+//! neither the client nor the partition has signalled a change for. A periodic *sweep* visits all,
+//! which records a follower's liveness and finds changes that wake no fetch.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -13,9 +17,19 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Uuid};
 use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use super::partition_waiters::{PartitionWaiters, ProgressWatcher};
 
 /// A session that is idle for this long may be dropped for a new one.
 const EVICT_AFTER: Duration = Duration::from_secs(120);
+
+/// Returns the time between two sweeps over this many partitions. It is at most a follower's
+/// default wait, and grows so that sweeps use little CPU time.
+#[must_use]
+pub fn sweep_interval(partitions: usize) -> Duration {
+    Duration::from_millis((partitions as u64 / 20).clamp(100, 500))
+}
 
 /// A partition as a request names it: by name up to version 12, by id from 13 on.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -52,11 +66,53 @@ pub struct SentOffsets {
     pub log_start_offset: Offset,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 struct CachedPartition {
     key: FetchPartitionKey,
     wanted: PartitionFetchParams,
     sent: SentOffsets,
+    /// Present while the partition is idle.
+    watcher: Option<Arc<IdleWatcher>>,
+}
+
+/// The idle partitions of a session that have made progress.
+#[derive(Debug, Default)]
+struct ChangedPartitions {
+    keys: Mutex<Vec<FetchPartitionKey>>,
+    added: Notify,
+}
+
+#[derive(Debug)]
+struct IdleWatcher {
+    key: FetchPartitionKey,
+    changed: Arc<ChangedPartitions>,
+}
+
+impl ProgressWatcher for IdleWatcher {
+    fn notify(&self) {
+        self.changed.keys.lock().push(self.key.clone());
+        self.changed.added.notify_one();
+    }
+}
+
+/// The partitions that a fetch has skipped.
+#[derive(Debug)]
+pub struct IdlePartitions {
+    session: Arc<Mutex<FetchSession>>,
+    changed: Arc<ChangedPartitions>,
+}
+
+impl IdlePartitions {
+    /// Waits until some of them have made progress, and returns those. Cancel-safe.
+    pub async fn changed(&self) -> Vec<(FetchPartitionKey, PartitionFetchParams)> {
+        loop {
+            self.changed.added.notified().await;
+            let activated = self.session.lock().activate_changed();
+            if !activated.is_empty() {
+                return activated;
+            }
+        }
+    }
 }
 
 /// The partitions that one client fetches.
@@ -71,29 +127,40 @@ pub struct FetchSession {
     order: BTreeMap<u64, CachedPartition>,
     places: HashMap<FetchPartitionKey, u64>,
     next_place: u64,
+    /// The keys of `order` whose partitions are not idle.
+    active: BTreeSet<u64>,
+    changed: Arc<ChangedPartitions>,
+    swept_at: Instant,
+    /// The version of the ACLs at the last sweep.
+    security_version: u64,
 }
 
 impl FetchSession {
-    fn new(id: i32, by_id: bool, now: Instant) -> Self {
+    fn new(id: i32, request: &FetchSessionRequest, now: Instant) -> Self {
         Self {
             id,
             next_epoch: 1,
-            by_id,
+            by_id: request.by_id,
             used_at: now,
             order: BTreeMap::new(),
             places: HashMap::new(),
             next_place: 0,
+            active: BTreeSet::new(),
+            changed: Arc::default(),
+            swept_at: now,
+            security_version: request.security_version,
         }
     }
 
     fn want(&mut self, key: FetchPartitionKey, wanted: PartitionFetchParams) {
-        if let Some(cached) = self.places.get(&key).and_then(|place| self.order.get_mut(place)) {
+        if let Some(cached) = self.activate(&key) {
             cached.wanted = wanted;
             return;
         }
         let sent = SentOffsets { high_watermark: Offset::NONE, log_start_offset: Offset::NONE };
         self.places.insert(key.clone(), self.next_place);
-        self.order.insert(self.next_place, CachedPartition { key, wanted, sent });
+        self.order.insert(self.next_place, CachedPartition { key, wanted, sent, watcher: None });
+        self.active.insert(self.next_place);
         self.next_place += 1;
     }
 
@@ -111,7 +178,70 @@ impl FetchSession {
     fn forget(&mut self, key: &FetchPartitionKey) {
         if let Some(place) = self.places.remove(key) {
             self.order.remove(&place);
+            self.active.remove(&place);
         }
+    }
+
+    /// Makes fetches visit a partition, if it is in the session.
+    fn activate(&mut self, key: &FetchPartitionKey) -> Option<&mut CachedPartition> {
+        let position = *self.places.get(key)?;
+        let cached = self.order.get_mut(&position)?;
+        if cached.watcher.take().is_some() {
+            self.active.insert(position);
+        }
+        Some(cached)
+    }
+
+    /// Activates the idle partitions that have made progress, and returns them.
+    fn activate_changed(&mut self) -> Vec<(FetchPartitionKey, PartitionFetchParams)> {
+        let keys = std::mem::take(&mut *self.changed.keys.lock());
+        let activate = |key: FetchPartitionKey| {
+            let was_idle = !self.active.contains(self.places.get(&key)?);
+            let wanted = self.activate(&key)?.wanted;
+            was_idle.then_some((key, wanted))
+        };
+        keys.into_iter().filter_map(activate).collect()
+    }
+
+    /// Makes fetches skip a partition until one of `lists` is woken or the client names it.
+    /// `is_unchanged` checks that nothing has happened since it was read with `wanted`.
+    pub fn mark_idle(
+        &mut self,
+        key: &FetchPartitionKey,
+        wanted: PartitionFetchParams,
+        lists: &[&PartitionWaiters],
+        is_unchanged: impl FnOnce() -> bool,
+    ) {
+        let Some(position) = self.places.get(key).copied() else { return };
+        let Some(cached) = self.order.get_mut(&position) else { return };
+        if cached.watcher.is_none() {
+            let changed = Arc::clone(&self.changed);
+            let watcher = Arc::new(IdleWatcher { key: cached.key.clone(), changed });
+            lists.iter().for_each(|list| list.watch(Arc::<IdleWatcher>::downgrade(&watcher)));
+            cached.watcher = Some(watcher);
+            self.active.remove(&position);
+        }
+        // Only now, so that progress is either seen here or reported to the watcher.
+        if cached.wanted != wanted || !is_unchanged() {
+            self.activate(key);
+        }
+    }
+
+    /// Returns whether a request must visit all partitions, and records that it does.
+    fn begin_sweep(&mut self, request: &FetchSessionRequest, now: Instant) -> bool {
+        let is_due = !request.may_wait
+            || request.security_version != self.security_version
+            || now.saturating_duration_since(self.swept_at) >= sweep_interval(self.order.len());
+        if is_due {
+            (self.swept_at, self.security_version) = (now, request.security_version);
+        }
+        is_due
+    }
+
+    /// The partitions that are not idle, in the order of reading.
+    fn active_partitions(&self) -> Vec<(FetchPartitionKey, PartitionFetchParams)> {
+        let active = self.active.iter().filter_map(|position| self.order.get(position));
+        active.map(|cached| (cached.key.clone(), cached.wanted)).collect()
     }
 
     #[must_use]
@@ -131,7 +261,7 @@ impl FetchSession {
         let Some(place) = self.places.get(key).copied() else {
             return true;
         };
-        let Some(mut cached) = self.order.remove(&place) else {
+        let Some(cached) = self.order.get_mut(&place) else {
             return true;
         };
         let before = cached.sent;
@@ -140,15 +270,20 @@ impl FetchSession {
             // The client must also learn when the error or the divergence is over.
             cached.sent.high_watermark = Offset::NONE;
         }
-        let place = if update.has_records {
+        let has_changed = update.has_records || update.must_include || before != update.offsets;
+        if has_changed {
+            self.activate(key);
+        }
+        if update.has_records
+            && let Some(cached) = self.order.remove(&place)
+        {
+            self.active.remove(&place);
+            self.active.insert(self.next_place);
+            self.places.insert(cached.key.clone(), self.next_place);
+            self.order.insert(self.next_place, cached);
             self.next_place += 1;
-            self.next_place - 1
-        } else {
-            place
-        };
-        self.places.insert(key.clone(), place);
-        self.order.insert(place, cached);
-        update.has_records || update.must_include || before != update.offsets
+        }
+        has_changed
     }
 }
 
@@ -170,8 +305,13 @@ pub enum FetchContext {
     Sessionless(Vec<(FetchPartitionKey, PartitionFetchParams)>),
     /// A new session. The response has all partitions.
     Full(Arc<Mutex<FetchSession>>, Vec<(FetchPartitionKey, PartitionFetchParams)>),
-    /// An existing session. The response has only the partitions that have changed.
-    Incremental(Arc<Mutex<FetchSession>>, Vec<(FetchPartitionKey, PartitionFetchParams)>),
+    /// An existing session. The response has only the partitions that have changed. Idle ones may
+    /// be skipped.
+    Incremental(
+        Arc<Mutex<FetchSession>>,
+        Vec<(FetchPartitionKey, PartitionFetchParams)>,
+        Option<IdlePartitions>,
+    ),
 }
 
 /// The session fields of a request.
@@ -187,6 +327,11 @@ pub struct FetchSessionRequest {
     pub wanted: Vec<(FetchPartitionKey, PartitionFetchParams)>,
     /// Partitions that leave the session.
     pub forgotten: Vec<FetchPartitionKey>,
+    /// Whether the fetch waits for records. One that does not skips no partition, because a record
+    /// may be acknowledged just before its partition signals it.
+    pub may_wait: bool,
+    /// The current version of the ACLs.
+    pub security_version: u64,
 }
 
 /// All sessions of a broker.
@@ -196,7 +341,7 @@ pub struct FetchSessionCache {
     state: Mutex<SessionCacheState>,
 }
 
-/// Upper bound on the partitions of all sessions together, some 50 MB.
+/// Upper bound on the partitions of all sessions together, some 80 MB.
 const MAX_PARTITIONS: usize = 200_000;
 
 #[derive(Debug, Default)]
@@ -257,7 +402,7 @@ impl FetchSessionCache {
             return FetchContext::Sessionless(asked.wanted);
         }
         let id = state.fresh_id();
-        let mut session = FetchSession::new(id, asked.by_id, now);
+        let mut session = FetchSession::new(id, &asked, now);
         session.want_all(&asked.wanted);
         let session = Arc::new(Mutex::new(session));
         state.partitions += partitions;
@@ -285,18 +430,25 @@ impl FetchSessionCache {
         session.used_at = now;
         session.want_all(&asked.wanted);
         asked.forgotten.iter().for_each(|key| session.forget(key));
-        let wanted = session.wanted();
+        session.activate_changed();
+        let partitions = session.order.len();
+        let is_sweep = session.begin_sweep(&asked, now);
+        let wanted = if is_sweep { session.wanted() } else { session.active_partitions() };
+        let idle = (wanted.len() < partitions).then(|| IdlePartitions {
+            session: Arc::clone(&shared),
+            changed: Arc::clone(&session.changed),
+        });
         drop(session);
-        if wanted.is_empty() {
+        if partitions == 0 {
             state.remove(asked.id);
             return Ok(FetchContext::Sessionless(wanted));
         }
-        if !state.count(asked.id, wanted.len()) {
+        if !state.count(asked.id, partitions) {
             // The client continues without a session.
             state.remove(asked.id);
             return Err(ErrorCode::FETCH_SESSION_ID_NOT_FOUND);
         }
-        Ok(FetchContext::Incremental(shared, wanted))
+        Ok(FetchContext::Incremental(shared, wanted, idle))
     }
 }
 

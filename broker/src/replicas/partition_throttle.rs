@@ -60,6 +60,12 @@ impl PartitionThrottle {
         self.as_leader.load(Ordering::Acquire)
     }
 
+    /// Whether this replica is limited by the follower quota while it is out of sync.
+    #[must_use]
+    pub fn is_follower_throttled(&self) -> bool {
+        self.as_follower.load(Ordering::Acquire)
+    }
+
     /// Counts bytes sent to a follower.
     pub fn record_sent(&self, bytes: usize) {
         if bytes > 0 && self.is_leader_throttled() {

@@ -1,40 +1,69 @@
 //! Wakes requests that wait for a partition's progress.
 //!
 //! A fetch that found too little waits on all its partitions with one [`Notify`]. It registers
-//! before its final check, so a wake-up between the check and the wait is not lost.
+//! before its final check, so a wake-up between the check and the wait is not lost. A fetch session
+//! that skips an idle partition leaves a [`ProgressWatcher`] there instead.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering, fence};
+use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+/// A receiver of one notification about a partition's progress.
+pub trait ProgressWatcher: Send + Sync {
+    /// Called with the list locked, so it must not block or use the list.
+    fn notify(&self);
+}
+
 /// The requests that wait for one partition.
 #[derive(Debug, Default)]
 pub struct PartitionWaiters {
-    /// The length of the list, so that an append takes no lock if no request waits.
+    /// The length of the lists, so that an append takes no lock if no request waits.
     count: AtomicUsize,
-    waiters: Mutex<Vec<Arc<Notify>>>,
+    lists: Mutex<WaiterLists>,
+}
+
+#[derive(Debug, Default)]
+struct WaiterLists {
+    waiters: Vec<Arc<Notify>>,
+    watchers: Vec<Weak<dyn ProgressWatcher>>,
 }
 
 impl PartitionWaiters {
     /// Adds a waiter; it stays until [`PartitionWaiters::leave`].
     pub fn join(&self, waiter: &Arc<Notify>) {
-        let mut waiters = self.waiters.lock();
-        waiters.push(waiter.clone());
-        self.count.store(waiters.len(), Ordering::SeqCst);
+        self.change(|lists| lists.waiters.push(waiter.clone()));
     }
 
     /// Removes a waiter.
     pub fn leave(&self, waiter: &Arc<Notify>) {
-        let mut waiters = self.waiters.lock();
-        if let Some(index) = waiters.iter().position(|other| Arc::ptr_eq(other, waiter)) {
-            waiters.swap_remove(index);
-        }
-        if waiters.is_empty() {
-            *waiters = Vec::new();
-        }
-        self.count.store(waiters.len(), Ordering::SeqCst);
+        self.change(|WaiterLists { waiters, .. }| {
+            if let Some(index) = waiters.iter().position(|other| Arc::ptr_eq(other, waiter)) {
+                waiters.swap_remove(index);
+            }
+            if waiters.is_empty() {
+                *waiters = Vec::new();
+            }
+        });
+    }
+
+    /// Notifies `watcher` of the next wake-up, unless it has been dropped by then. The caller must
+    /// check for earlier progress after this call.
+    pub fn watch(&self, watcher: Weak<dyn ProgressWatcher>) {
+        self.change(|WaiterLists { watchers, .. }| {
+            if watchers.len() == watchers.capacity() {
+                watchers.retain(|watcher| watcher.strong_count() > 0);
+            }
+            watchers.push(watcher);
+        });
+        fence(Ordering::SeqCst);
+    }
+
+    fn change(&self, change: impl FnOnce(&mut WaiterLists)) {
+        let mut lists = self.lists.lock();
+        change(&mut lists);
+        self.count.store(lists.waiters.len() + lists.watchers.len(), Ordering::SeqCst);
     }
 
     /// Wakes all waiters. Each checks again, and keeps waiting if it must.
@@ -46,10 +75,13 @@ impl PartitionWaiters {
     pub fn wake_all<const N: usize>(lists: [&Self; N]) {
         // Pairs with the store in join: either the waiter sees the new offsets in its final check,
         // or we see the waiter here.
-        std::sync::atomic::fence(Ordering::SeqCst);
+        fence(Ordering::SeqCst);
         for list in lists {
             if list.count.load(Ordering::SeqCst) > 0 {
-                list.waiters.lock().iter().for_each(|waiter| waiter.notify_one());
+                list.change(|WaiterLists { waiters, watchers }| {
+                    waiters.iter().for_each(|waiter| waiter.notify_one());
+                    watchers.drain(..).filter_map(|it| it.upgrade()).for_each(|it| it.notify());
+                });
             }
         }
     }
@@ -103,6 +135,17 @@ mod tests {
         let progress = PartitionWaiters::default();
         drop(WaiterRegistration::on(std::iter::once(&progress)));
         assert_eq!(progress.count.load(Ordering::SeqCst), 0);
-        assert!(progress.waiters.lock().is_empty());
+        assert!(progress.lists.lock().waiters.is_empty());
+    }
+
+    #[test]
+    fn dropped_watchers_do_not_accumulate() {
+        struct Dropped;
+        impl ProgressWatcher for Dropped {
+            fn notify(&self) {}
+        }
+        let progress = PartitionWaiters::default();
+        (0..100).for_each(|_| progress.watch(Weak::<Dropped>::new()));
+        assert!(progress.count.load(Ordering::SeqCst) <= 4);
     }
 }

@@ -1,7 +1,7 @@
 //! Replication between brokers on real directories. The runtime's clock is paused while any task
 //! has work.
 
-mod cluster;
+pub(super) mod cluster;
 mod directories;
 mod throttle;
 

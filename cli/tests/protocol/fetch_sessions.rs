@@ -136,3 +136,27 @@ fn a_session_that_is_not_the_clients_is_refused() {
     assert_eq!((ended.error_code, ended.session_id), (NONE, 0));
     assert_eq!(ask(&mut session, id, 3, 12), ErrorCode::FETCH_SESSION_ID_NOT_FOUND);
 }
+
+#[test]
+fn a_record_in_an_idle_partition_ends_the_wait_of_a_session() {
+    let mut broker = Broker::start(&[]);
+    create(&mut broker.connection, "t", 3, &[]);
+    let (mut session, _) = FetchSession::open(&broker, &[0, 1, 2]);
+    for offset in 0..20 {
+        // It finds nothing, so the next request skips all partitions.
+        assert_eq!(session.next(&[(0, offset)]), []);
+        session.epoch += 1;
+        let request = FetchRequest {
+            session_id: session.id,
+            session_epoch: session.epoch,
+            topics: Vec::new(),
+            ..fetch_request("t", 0, 600_000)
+        };
+        session.connection.send(&request, 12);
+        broker.produce("t", batch(&[1]));
+        let response = session.connection.receive::<FetchRequest>(12);
+        let [partition] = &response.responses[0].partitions[..] else { panic!("{response:?}") };
+        assert_eq!(partition.high_watermark, Offset(offset + 1));
+        assert_eq!(records_of(partition).len(), batch(&[1]).len());
+    }
+}

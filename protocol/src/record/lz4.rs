@@ -106,7 +106,8 @@ impl<'a> Frame<'a> {
             }
             let length = (head & !NOT_COMPRESSED) as usize;
             self.rest = self.rest.get(length + checksum_bytes..)?;
-            bound = bound.saturating_add(length.saturating_mul(MAX_EXPANSION).min(self.block_bytes));
+            bound =
+                bound.saturating_add(length.saturating_mul(MAX_EXPANSION).min(self.block_bytes));
         }
     }
 
@@ -285,7 +286,10 @@ mod tests {
                         .content_size(checksums.then_some(plain.len() as u64));
                     let bytes = compressed(info, &plain);
                     assert!(read(&bytes).unwrap() == plain, "{size:?} {mode:?} {checksums}");
-                    assert!(read_through_window(&bytes).0 == plain, "{size:?} {mode:?} {checksums}");
+                    assert!(
+                        read_through_window(&bytes).0 == plain,
+                        "{size:?} {mode:?} {checksums}"
+                    );
                     assert!(Frame::open(&bytes).unwrap().plain_bound() >= Some(plain.len()));
                     assert!(read(&bytes[..bytes.len() - 1]).is_err());
                     assert!(read(&[&bytes[..], &[0]].concat()).is_err());

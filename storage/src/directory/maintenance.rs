@@ -238,7 +238,8 @@ impl LogRegistry {
             let idle_seconds = if awake.len() > ACTIVE_LOG_BUDGET { 1 } else { IDLE_SECONDS };
             // A save opens, creates and removes several files per log. It waits until the logs
             // together have as much to recover as a single one may have.
-            let worth_saving = || awake.iter().filter(|it| it.unsaved_bytes() >= WORTH_SAVING_BYTES);
+            let worth_saving =
+                || awake.iter().filter(|it| it.unsaved_bytes() >= WORTH_SAVING_BYTES);
             if worth_saving().map(|state| state.unsaved_bytes()).sum::<u64>() >= URGENT_BYTES {
                 worth_saving().try_for_each(|state| save(state, SaveScope::Recovery))?;
             }

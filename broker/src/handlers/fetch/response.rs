@@ -35,6 +35,9 @@ impl FetchOperation {
             let has_changed =
                 session.as_mut().is_none_or(|session| session.update(&target.key, update));
             if only_changes && !has_changed {
+                if let Some(session) = &mut session {
+                    self.mark_idle(session, target, update.offsets);
+                }
                 continue;
             }
             if let (Ok(partition), FetcherKind::Follower(..)) = (&target.partition, self.fetcher) {
@@ -72,6 +75,20 @@ impl FetchOperation {
             node_endpoints: hints.endpoints().map(node_endpoint).collect(),
             ..Default::default()
         }
+    }
+
+    /// Lets later fetches skip a partition that had nothing to report, until it makes progress.
+    fn mark_idle(&self, session: &mut FetchSession, target: &FetchTarget, sent: SentOffsets) {
+        let Ok(partition) = &target.partition else { return };
+        let lists = [partition.progress(), partition.log_end_waiters()];
+        // A consumer reads only up to the high watermark.
+        let lists = if self.fetcher == FetcherKind::Consumer { &lists[..1] } else { &lists[..] };
+        session.mark_idle(&target.key, target.wanted, lists, || {
+            let offsets = partition.reader().offsets();
+            offsets.high_watermark == sent.high_watermark
+                && offsets.log_start_offset == sent.log_start_offset
+                && !self.has_news(target)
+        });
     }
 
     /// Provides the current leader to a client that fetched from a non-leader. This requires

@@ -1,5 +1,7 @@
 //! Decides when a fetch completes: immediately, or after its partitions' offsets have advanced.
 
+use std::ops::ControlFlow;
+
 use milena_cluster::replica::quota::QuotaAllowance;
 use milena_storage::LogOffsets;
 
@@ -8,18 +10,38 @@ use super::*;
 use crate::replicas::partition_waiters::{PartitionWaiters, WaiterRegistration};
 
 impl FetchOperation {
-    /// Reads the partitions and, if that yields too little, waits for more and reads again.
+    /// Reads the partitions and, if that yields too little, waits for more and reads again. Idle
+    /// partitions that make progress meanwhile are added to `targets`.
     pub(super) async fn read_or_wait(
         &self,
-        targets: &Arc<[FetchTarget]>,
+        targets: &mut Arc<[FetchTarget]>,
+        idle: Option<IdlePartitions>,
         deadline: Instant,
         times: &mut Option<FetchTimes>,
     ) -> Vec<PartitionReadResult> {
         let results = self.read(targets, ReadAttempt::First).await;
-        if self.is_enough(&results, deadline) {
+        if (targets.is_empty() && idle.is_none()) || self.is_enough(&results, deadline) {
             return results;
         }
         times.iter_mut().for_each(FetchTimes::waits);
+        loop {
+            match self.wait(targets, idle.as_ref(), deadline, times).await {
+                ControlFlow::Break(results) => return results,
+                ControlFlow::Continue(more) => {
+                    *targets = targets.iter().chain(more.iter()).cloned().collect();
+                }
+            }
+        }
+    }
+
+    /// Waits until the fetch is complete, or must continue with more partitions.
+    async fn wait(
+        &self,
+        targets: &Arc<[FetchTarget]>,
+        idle: Option<&IdlePartitions>,
+        deadline: Instant,
+        times: &mut Option<FetchTimes>,
+    ) -> ControlFlow<Vec<PartitionReadResult>, Arc<[FetchTarget]>> {
         let waiting =
             WaiterRegistration::on(targets.iter().flat_map(|target| self.waiters(target)));
         loop {
@@ -28,17 +50,27 @@ impl FetchOperation {
                 times.iter_mut().for_each(FetchTimes::resumes);
                 let results = self.read(targets, ReadAttempt::Later).await;
                 if self.is_enough(&results, deadline) {
-                    return results;
+                    return ControlFlow::Break(results);
                 }
                 // Other followers may have used up the quota since.
                 let withheld = results.iter().filter_map(|found| found.withheld_until).min();
                 resumes_at = withheld.or(resumes_at);
             }
             let until = resumes_at.map_or(deadline, |at| at.min(deadline));
-            let has_moved = tokio::time::timeout_at(until, waiting.moved()).await.is_ok();
+            let idle_changed = async {
+                match idle {
+                    Some(idle) => idle.changed().await,
+                    None => std::future::pending().await,
+                }
+            };
+            let has_moved = tokio::select! {
+                biased;
+                changed = idle_changed => return ControlFlow::Continue(self.targets(changed)),
+                moved = tokio::time::timeout_at(until, waiting.moved()) => moved.is_ok(),
+            };
             if !has_moved && until == deadline {
                 times.iter_mut().for_each(FetchTimes::resumes);
-                return self.read(targets, ReadAttempt::Later).await;
+                return ControlFlow::Break(self.read(targets, ReadAttempt::Later).await);
             }
         }
     }
@@ -49,7 +81,7 @@ impl FetchOperation {
 
     /// Whether it makes sense to read a partition again. This is cheaper than reading all of them
     /// when one has moved.
-    fn has_news(&self, target: &FetchTarget) -> bool {
+    pub(super) fn has_news(&self, target: &FetchTarget) -> bool {
         let Ok(partition) = &target.partition else { return true };
         let (offsets, wanted) = (partition.reader().offsets(), target.wanted);
         wanted.fetch_offset < self.read_end(partition, offsets)
@@ -86,8 +118,7 @@ impl FetchOperation {
     /// Whether the results are enough to respond with, or the fetch keeps waiting.
     fn is_enough(&self, results: &[PartitionReadResult], deadline: Instant) -> bool {
         let bytes: usize = results.iter().map(|found| found.records.len()).sum();
-        results.is_empty()
-            || bytes >= self.limits.min_bytes.max(1)
+        bytes >= self.limits.min_bytes.max(1)
             || self.limits.min_bytes == 0
             || results.iter().any(|found| found.must_include() || found.has_new_high_watermark)
             || Instant::now() >= deadline

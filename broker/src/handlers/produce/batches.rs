@@ -162,7 +162,11 @@ mod tests {
     }
 
     /// Returns a request with a batch of `lines` records for each partition.
-    fn compressed_request(compression: Compression, partitions: usize, lines: u64) -> ProducedBatches {
+    fn compressed_request(
+        compression: Compression,
+        partitions: usize,
+        lines: u64,
+    ) -> ProducedBatches {
         use milena_protocol::ids::Timestamp;
         use milena_protocol::record::{BatchBuilder, BatchOptions};
 
@@ -172,7 +176,8 @@ mod tests {
             builder.append(Timestamp(1), None, Some(value.as_bytes()), &[]);
         }
         let records = Some(Records(builder.build().unwrap()));
-        let partition_data = vec![ProducePartitionData { records, ..Default::default() }; partitions];
+        let partition_data =
+            vec![ProducePartitionData { records, ..Default::default() }; partitions];
         let topic_data = vec![ProduceTopicData { partition_data, ..Default::default() }];
         ProducedBatches::parse(ProduceRequest { topic_data, ..Default::default() }, FIRST_BY_ID)
     }

@@ -38,7 +38,15 @@ fn all_sessions_together_have_a_bound_of_partitions() {
 
 fn asked(id: i32, epoch: i32, partitions: &[i32]) -> FetchSessionRequest {
     let wanted = partitions.iter().map(|p| (key(*p), wanted(0))).collect();
-    FetchSessionRequest { id, epoch, by_id: false, wanted, forgotten: vec![] }
+    FetchSessionRequest {
+        id,
+        epoch,
+        by_id: false,
+        wanted,
+        forgotten: vec![],
+        may_wait: true,
+        security_version: 0,
+    }
 }
 
 fn open(sessions: &FetchSessionCache, partitions: &[i32]) -> Arc<Mutex<FetchSession>> {
@@ -113,4 +121,85 @@ fn the_cache_is_bounded_and_evicts_the_idle() {
     assert!(matches!(full, Ok(FetchContext::Sessionless(_))));
     let later = Instant::now() + EVICT_AFTER * 2;
     assert!(matches!(sessions.resolve(asked(0, 0, &[1]), later), Ok(FetchContext::Full(..))));
+}
+
+/// A session whose 600 partitions are all idle.
+struct IdleSession {
+    sessions: FetchSessionCache,
+    session: Arc<Mutex<FetchSession>>,
+    lists: Vec<PartitionWaiters>,
+}
+
+impl IdleSession {
+    fn new() -> Self {
+        let sessions = FetchSessionCache::new(1);
+        let session = open(&sessions, &(0..600).collect::<Vec<_>>());
+        let lists: Vec<_> = (0..600).map(|_| PartitionWaiters::default()).collect();
+        for (list, partition) in lists.iter().zip(0..) {
+            session.lock().mark_idle(&key(partition), wanted(0), &[list], || true);
+        }
+        Self { sessions, session, lists }
+    }
+
+    fn request(&self, partitions: &[i32]) -> FetchSessionRequest {
+        let session = self.session.lock();
+        asked(session.id, session.next_epoch, partitions)
+    }
+
+    /// Returns the partitions that a request visits, `after` the last sweep.
+    fn visit(
+        &self,
+        request: FetchSessionRequest,
+        after: Duration,
+    ) -> (Vec<i32>, Option<IdlePartitions>) {
+        let now = self.session.lock().swept_at + after;
+        match self.sessions.resolve(request, now) {
+            Ok(FetchContext::Incremental(_, wanted, idle)) => {
+                (wanted.iter().map(|(key, _)| key.partition.0).collect(), idle)
+            }
+            other => panic!("{other:?}"),
+        }
+    }
+}
+
+#[test]
+fn a_fetch_visits_only_partitions_that_were_named_or_made_progress() {
+    let idle = IdleSession::new();
+    assert!(idle.visit(idle.request(&[]), Duration::ZERO).0.is_empty());
+    idle.lists[7].wake();
+    assert_eq!(idle.visit(idle.request(&[3]), Duration::ZERO).0, [3, 7]);
+}
+
+#[tokio::test]
+async fn a_waiting_fetch_learns_of_progress_in_a_skipped_partition_once() {
+    let idle = IdleSession::new();
+    let skipped = idle.visit(idle.request(&[]), Duration::ZERO).1.unwrap();
+    for partition in [7, 7, 9] {
+        idle.lists[partition].wake();
+    }
+    assert_eq!(skipped.changed().await, [(key(7), wanted(0)), (key(9), wanted(0))]);
+    assert_eq!(idle.visit(idle.request(&[]), Duration::ZERO).0, [7, 9]);
+}
+
+#[test]
+fn a_partition_that_changed_since_its_read_stays_active() {
+    let idle = IdleSession::new();
+    idle.visit(idle.request(&[1, 2]), Duration::ZERO);
+    idle.session.lock().mark_idle(&key(1), wanted(0), &[&idle.lists[1]], || false);
+    idle.session.lock().mark_idle(&key(2), wanted(5), &[&idle.lists[2]], || true);
+    assert_eq!(idle.visit(idle.request(&[]), Duration::ZERO).0, [1, 2]);
+}
+
+#[test]
+fn all_partitions_are_visited_periodically_after_acl_changes_and_without_a_wait() {
+    let idle = IdleSession::new();
+    let count = |request, after| idle.visit(request, after).0.len();
+    assert_eq!(count(idle.request(&[]), sweep_interval(600)), 600);
+    let changed_acls = || FetchSessionRequest { security_version: 1, ..idle.request(&[]) };
+    assert_eq!(count(changed_acls(), Duration::ZERO), 600);
+    assert_eq!(count(changed_acls(), Duration::ZERO), 0);
+    assert_eq!(
+        count(FetchSessionRequest { may_wait: false, ..changed_acls() }, Duration::ZERO),
+        600
+    );
 }

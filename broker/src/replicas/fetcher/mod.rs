@@ -2,6 +2,7 @@
 
 mod lanes;
 mod network;
+mod plan;
 mod session;
 mod task;
 

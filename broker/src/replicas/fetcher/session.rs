@@ -1,7 +1,7 @@
 //! The follower's side of an incremental fetch session (KIP-227): a request names only the
 //! partitions that changed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use milena_protocol::api::fetch::{
     FetchForgottenTopic, FetchPartition, FetchRequest, FetchResponse, FetchTopic,
@@ -21,29 +21,36 @@ pub(super) struct FetchSessionHandler {
 }
 
 impl FetchSessionHandler {
-    /// Fills in the session's next request for these partitions.
+    /// Fills in the session's next request for these partitions. Only those in `changed` may differ
+    /// from the previous request.
     pub(super) fn ask(
         &mut self,
         asks: &BTreeMap<TopicIdPartition, ReplicaFetch>,
+        changed: &BTreeSet<TopicIdPartition>,
         max_bytes: i32,
         request: &mut FetchRequest,
     ) {
-        if self.epoch == 0 {
-            self.said.clear();
-        }
         request.session_id = self.id;
         request.session_epoch = self.epoch;
-        let is_gone = |key: &&TopicIdPartition| !asks.contains_key(*key);
-        for (topic_id, index) in self.said.keys().filter(is_gone).copied() {
-            forget(&mut request.forgotten_topics_data, topic_id, index);
+        if self.is_new() {
+            self.said.clone_from(asks);
+            asks.iter().for_each(|(key, fetch)| say(&mut request.topics, *key, fetch, max_bytes));
+            return;
         }
-        self.said.retain(|key, _| asks.contains_key(key));
-        for (key, ask) in asks {
-            if self.said.get(key) != Some(ask) {
-                say(&mut request.topics, *key, ask, max_bytes);
-                self.said.insert(*key, *ask);
+        for key in changed {
+            if let Some(fetch) = asks.get(key) {
+                if self.said.insert(*key, *fetch) != Some(*fetch) {
+                    say(&mut request.topics, *key, fetch, max_bytes);
+                }
+            } else if self.said.remove(key).is_some() {
+                forget(&mut request.forgotten_topics_data, key.0, key.1);
             }
         }
+    }
+
+    /// Whether the next request starts a session.
+    pub(super) fn is_new(&self) -> bool {
+        self.epoch == 0
     }
 
     /// Returns what was last requested for a partition in this session.
@@ -132,7 +139,8 @@ mod tests {
         offsets: &[(i32, i64)],
     ) -> (i32, Vec<i32>, Vec<i32>) {
         let mut request = FetchRequest::default();
-        session.ask(&asks(offsets), 100, &mut request);
+        let changed = asks(&[(0, 0), (1, 0)]).into_keys().collect();
+        session.ask(&asks(offsets), &changed, 100, &mut request);
         let said = request.topics.iter().flat_map(|topic| &topic.partitions);
         let forgotten = request.forgotten_topics_data.iter().flat_map(|topic| &topic.partitions);
         (

@@ -1,7 +1,6 @@
 //! The task of a lane: it fetches all its partitions in one request, handles the response, and
 //! repeats.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,9 +14,10 @@ use tokio::task::JoinSet;
 use super::super::context::ReplicaContext;
 use super::super::follower_step::{FetchFollowUp, is_costly};
 use super::super::partition::Partition;
-use super::super::role::{NextFetch, ReplicaFetch};
-use super::lanes::{FetcherLane, FetcherManager, TopicIdPartition};
+use super::super::role::ReplicaFetch;
+use super::lanes::{FetcherLane, FetcherManager};
 use super::network::{LeaderChannel, LeaderConnector, LeaderUnreachable};
+use super::plan::FetchPlan;
 use super::session::FetchSessionHandler;
 use crate::config::Config;
 use crate::request::tracer::Tracer;
@@ -110,32 +110,14 @@ struct ReplicaFetcher<N: LeaderConnector> {
     is_in_trouble: bool,
 }
 
-/// The partitions to fetch now, and when to plan again.
-#[derive(Default)]
-struct FetchPlan {
-    asks: BTreeMap<TopicIdPartition, ReplicaFetch>,
-    partitions: BTreeMap<TopicIdPartition, Arc<Partition>>,
-    /// When an omitted partition may next be fetched.
-    next_at: Option<tokio::time::Instant>,
-    /// When an omitted partition must be fetched without waiting for the response in flight.
-    urgent_at: Option<tokio::time::Instant>,
-    /// Whether a partition is omitted because it is throttled.
-    has_withheld: bool,
-}
-
-impl FetchPlan {
-    fn not_before(&mut self, at: tokio::time::Instant) {
-        self.next_at = Some(self.next_at.map_or(at, |next| next.min(at)));
-    }
-}
-
 impl<N: LeaderConnector> ReplicaFetcher<N> {
     async fn run(mut self) {
         let lane = Arc::clone(&self.lane);
+        let mut due = FetchPlan::default();
         loop {
             let (changed, loosened) = (lane.changed.notified(), lane.throttle_changed.notified());
-            let due = self.due();
-            if due.asks.is_empty() {
+            due.refresh(&lane, self.session.is_new());
+            if due.fetches.is_empty() {
                 if due.partitions.is_empty() && self.lanes.close_if_empty(&lane) {
                     self.shared.absent().mark_found(self.leader());
                     self.shared.absent().settle(self.leader());
@@ -145,18 +127,19 @@ impl<N: LeaderConnector> ReplicaFetcher<N> {
                     // There is nothing to fetch, so the leader need not keep any state.
                     self.disconnect();
                 }
-                wait(changed, loosened, due.next_at).await;
+                wait(changed, loosened, due.next_at.map(|at| self.clock.at(at))).await;
                 continue;
             }
             let span = self.span();
+            let urgent_at = due.urgent_at.map(|at| self.clock.at(at));
             tokio::select! {
                 biased;
                 // A change must not wait until the leader has records for the other partitions.
                 // That response would come first on this connection, so drop the connection.
                 () = changed => self.disconnect(),
-                () = reached(due.urgent_at) => self.disconnect(),
+                () = reached(urgent_at) => self.disconnect(),
                 answered = stages::drive(span.clone(), self.fetch(&due)) => match answered {
-                    Ok(response) => stages::drive(span, self.take(&due, response)).await,
+                    Ok(response) => stages::drive(span, self.take(&mut due, response)).await,
                     Err(lost) => self.lost(&due, lost),
                 },
             }
@@ -167,32 +150,6 @@ impl<N: LeaderConnector> ReplicaFetcher<N> {
     fn span(&self) -> Option<OpenSpan> {
         let name = || format!("fetch from broker {}", self.leader().0);
         self.tracer.as_ref()?.begin(SpanKind::Client, name)
-    }
-
-    fn due(&self) -> FetchPlan {
-        let mut due = FetchPlan::default();
-        for partition in self.lane.members() {
-            let key = (partition.topic_id(), partition.index());
-            match partition.plan_next_fetch() {
-                NextFetch::Now(ask) if ask.leadership.leader == self.leader() => {
-                    due.asks.insert(key, ask);
-                }
-                NextFetch::Later { at, is_urgent } => {
-                    let at = self.clock.at(at);
-                    due.not_before(at);
-                    if is_urgent {
-                        due.urgent_at = Some(due.urgent_at.map_or(at, |next| next.min(at)));
-                    }
-                }
-                NextFetch::Withheld { at } => {
-                    due.not_before(self.clock.at(at));
-                    due.has_withheld = true;
-                }
-                NextFetch::Now(_) | NextFetch::Never => {}
-            }
-            due.partitions.insert(key, partition);
-        }
-        due
     }
 
     fn leader(&self) -> NodeId {
@@ -224,7 +181,7 @@ impl<N: LeaderConnector> ReplicaFetcher<N> {
             max_bytes: rules.max_bytes,
             ..Default::default()
         };
-        self.session.ask(&due.asks, rules.partition_max_bytes, &mut request);
+        self.session.ask(&due.fetches, &due.unsent, rules.partition_max_bytes, &mut request);
         let _stage = stages::begin("wait for the leader");
         channel.fetch(&request).await
     }
@@ -237,19 +194,20 @@ impl<N: LeaderConnector> ReplicaFetcher<N> {
             tracing::warn!(leader = leader.0, error = lost.0, "cannot fetch from a leader");
         }
         self.is_in_trouble = true;
-        for key in due.asks.keys() {
+        for key in due.fetches.keys() {
             if let Some(partition) = due.partitions.get(key) {
                 partition.rest(self.rules.backoff);
             }
         }
     }
 
-    async fn take(&mut self, due: &FetchPlan, response: FetchResponse) {
+    async fn take(&mut self, due: &mut FetchPlan, response: FetchResponse) {
         let code = response.error_code;
         if !self.session.answered(&response) {
             tracing::debug!(leader = self.leader().0, %code, "a leader refuses a fetch");
             return;
         }
+        due.unsent.clear();
         if std::mem::take(&mut self.is_in_trouble) && self.shared.absent().settle(self.leader()) {
             tracing::info!(leader = self.leader().0, "fetching from the leader again");
         }
@@ -258,6 +216,7 @@ impl<N: LeaderConnector> ReplicaFetcher<N> {
         for topic in &response.responses {
             for answered in &topic.partitions {
                 let key = (topic.topic_id, answered.partition_index);
+                due.stale.insert(key);
                 let (Some(partition), Some(asked)) =
                     (due.partitions.get(&key), self.session.asked(&key))
                 else {
