@@ -7,7 +7,8 @@ use milena_client::admin::{Admin, ClusterDescription};
 use milena_protocol::ids::NodeId;
 use tokio::time::timeout;
 
-use milena_broker::diagnosis::NodeObservations;
+use milena_admin::health::NodeObservations;
+use milena_broker::system::clock::WallClock;
 use milena_broker::telemetry::observations::OBSERVATIONS_KEY;
 
 /// The timeout for a broker's response.
@@ -24,7 +25,7 @@ pub async fn observations(
         let noticed = admin.broker_setting(broker.node_id, OBSERVATIONS_KEY);
         let noticed = timeout(BROKER_TIMEOUT, noticed).await.ok()?.ok()??;
         let noticed: NodeObservations = serde_json::from_str(&noticed).ok()?;
-        Some((broker.node_id, noticed.received()))
+        Some((broker.node_id, noticed.received(WallClock.now())))
     });
     join_all(asked).await.into_iter().flatten().collect()
 }

@@ -7,8 +7,8 @@ use milena_client::ClientError;
 use milena_protocol::error_code::ErrorCode;
 use serde::Serialize;
 
-use milena_broker::migration::MigrationError;
-pub use milena_broker::text::counts::{counted, format_count};
+pub use milena_admin::format::counts::{counted, format_count};
+use milena_admin::reassignment::MigrationError;
 
 /// Why a command failed.
 #[derive(Debug)]

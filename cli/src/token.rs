@@ -7,7 +7,7 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use clap::{Args, Subcommand};
-use milena_broker::text::timestamp;
+use milena_admin::format::timestamp;
 use milena_client::admin::{Admin, DelegationToken};
 use milena_protocol::ids::Timestamp;
 use serde_json::{Value, json};

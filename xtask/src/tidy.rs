@@ -21,9 +21,17 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("auth", &[]),
     ("schemas", &[]),
     ("client", &["milena-auth", "milena-protocol"]),
+    ("admin", &["milena-protocol", "milena-storage", "milena-cluster", "milena-client"]),
     (
         "broker",
-        &["milena-auth", "milena-protocol", "milena-storage", "milena-cluster", "milena-client"],
+        &[
+            "milena-auth",
+            "milena-protocol",
+            "milena-storage",
+            "milena-cluster",
+            "milena-client",
+            "milena-admin",
+        ],
     ),
     (
         "http",
@@ -33,6 +41,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "milena-storage",
             "milena-cluster",
             "milena-client",
+            "milena-admin",
             "milena-schemas",
             "milena-broker",
         ],
@@ -45,6 +54,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "milena-storage",
             "milena-cluster",
             "milena-client",
+            "milena-admin",
             "milena-schemas",
             "milena-broker",
             "milena-http",
@@ -221,8 +231,8 @@ impl TestRegion {
 
 fn sources(root: &Path) -> io::Result<Vec<SourceFile>> {
     let folders = [
-        "protocol", "storage", "cluster", "auth", "schemas", "client", "broker", "http", "cli",
-        "benches", "testing",
+        "protocol", "storage", "cluster", "auth", "schemas", "client", "admin", "broker", "http",
+        "cli", "benches", "testing",
     ];
     let mut found = Vec::new();
     for folder in folders {

@@ -9,12 +9,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use milena_admin::health::DamageReport;
 use milena_protocol::ids::{Offset, Uuid};
 use milena_storage::{DamagedRange, StorageError, inspect_damage};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::broker::Broker;
-use crate::diagnosis::DamageReport;
 use crate::replicas::partition::Partition;
 use crate::system::blocking;
 use crate::telemetry::damage::LogKey;

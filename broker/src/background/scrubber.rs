@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use milena_admin::health::DamageReport;
 use milena_cluster::configs::broker_keys;
 use milena_cluster::metadata::snapshot;
 use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
@@ -16,7 +17,6 @@ use tokio::time::{Instant, sleep};
 
 use crate::broker::Broker;
 use crate::controller::metadata_log;
-use crate::diagnosis::DamageReport;
 use crate::system::blocking;
 
 /// The delay between startup and the first pass, unless the interval is shorter.

@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use milena_admin::format::names::with_names;
 use tokio::time::timeout;
 
 use self::clocks::{ClockWatch, Clocks};
@@ -23,7 +24,6 @@ use crate::system::tasks;
 use crate::system::thread_work;
 use crate::system::threads::{ThreadState, threads_of, waiting_for_devices};
 use crate::telemetry::stalls::Stall;
-use crate::text::names::with_names;
 
 /// The interval between stall checks.
 const INTERVAL: Duration = Duration::from_secs(2);

@@ -7,10 +7,10 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use milena_admin::format::counts::counted;
 use milena_protocol::ids::NodeId;
 
 use crate::config::{HostPort, HttpListener};
-use crate::text::counts::counted;
 
 /// How a node started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use milena_admin::health::SlowFollower;
 use milena_cluster::configs::{ConfigResolver, StaticValues, broker_keys};
 use milena_cluster::metadata::delta::MetadataChanges;
 use milena_cluster::metadata::image::{ConfigResource, MetadataImage, TopicImage};
@@ -26,7 +27,6 @@ use super::opening_queue::{OpeningQueue, TopicIdPartition};
 use super::partition::Partition;
 use super::registry::PartitionRegistry;
 use super::replication_quotas::ThrottleRates;
-use crate::diagnosis::SlowFollower;
 
 mod failures;
 mod incomplete;

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_admin::health::HeldLetters;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::share::letter_route::{DeadLetterRoute, DeadLetterRouteError, letter_route};
 use milena_cluster::share::partition::{DeadLetters, ShareInput};
@@ -16,7 +17,6 @@ use tokio::time::{Instant, timeout_at};
 use super::dead_letter_records::given_up_records;
 use super::dead_letter_writer::DeadLetterAddress;
 use super::partition::LiveSharePartition;
-use crate::diagnosis::HeldLetters;
 
 /// How long to wait for a usable dead-letter topic. The share partition then checks whether the
 /// group still exists, and starts over.

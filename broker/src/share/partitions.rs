@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_admin::health::HeldLetters;
 use milena_cluster::share::state::SharePartitionKey;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
@@ -16,7 +17,6 @@ use tokio::time::Instant;
 use super::context::ShareContext;
 use super::load::load;
 use super::partition::LiveSharePartition;
-use crate::diagnosis::HeldLetters;
 use crate::replicas::partition::Partition;
 use crate::system::tasks;
 

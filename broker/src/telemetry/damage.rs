@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use milena_admin::health::DamageReport;
 use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-
-use crate::diagnosis::DamageReport;
 
 /// A topic id and a partition.
 pub type LogKey = (Uuid, PartitionIndex);

@@ -4,13 +4,13 @@
 
 use std::sync::Arc;
 
+use milena_admin::health::{NodeObservations, OfflineStorage};
 use parking_lot::Mutex;
 
 use super::client_metrics::ClientMetrics;
 use super::damage::DamageBoard;
 use super::stalls::StallBoard;
 use super::topic_rates::TopicRates;
-use crate::diagnosis::{NodeObservations, OfflineStorage};
 use crate::system::clock::WallClock;
 
 /// The setting with the [`NodeObservations`].

@@ -2,9 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use milena_admin::format::duration::format_duration;
 use parking_lot::Mutex;
-
-use crate::text::duration::format_duration;
 
 /// Past stalls that are remembered.
 const MAX_PAST: usize = 30;
@@ -19,7 +18,7 @@ pub struct Stall {
     /// Identifies the stall for as long as it lasts.
     pub key: String,
     /// What has stalled and why, as a sentence that the duration is appended to. Names are marked
-    /// as [`Name`](crate::text::names::Name) marks them.
+    /// as [`Name`](milena_admin::format::names::Name) marks them.
     pub what: String,
     /// When it started.
     pub since: Instant,

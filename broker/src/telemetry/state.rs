@@ -4,10 +4,9 @@
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
+use milena_admin::health::{PartitionHealth, ReplicaLosses};
 use milena_cluster::quota::QuotaKind;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex};
-
-use crate::diagnosis::{PartitionHealth, ReplicaLosses};
 
 /// How many dead letters of a group this broker has written.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

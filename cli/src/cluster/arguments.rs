@@ -8,7 +8,7 @@ use milena_protocol::ids::NodeId;
 use crate::all_brokers::{BrokerResponses, query_all_brokers, query_each_broker};
 use crate::connect::Connect;
 use crate::output::CliError;
-use milena_broker::text::node_ids::join_ids;
+use milena_admin::format::node_ids::join_ids;
 
 /// Connection and output options, which subcommands also accept.
 #[derive(Args, Clone, Debug)]

@@ -16,7 +16,7 @@ use crate::outage::await_controller;
 use crate::output::{CliError, counted, write_json};
 use crate::setting::{set_where, setting, shown_value};
 use crate::table::Table;
-use milena_broker::text::node_ids::join_ids;
+use milena_admin::format::node_ids::join_ids;
 
 /// The arguments of `milena cluster config`.
 #[derive(Args, Clone, Debug)]

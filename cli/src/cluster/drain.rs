@@ -11,10 +11,10 @@ use serde_json::json;
 
 use crate::connect::{Connect, block_on};
 use crate::output::{CliError, counted, format_bytes, print_failure, write_json};
-use milena_broker::migration::{
+use milena_admin::format::node_ids::join_ids;
+use milena_admin::reassignment::{
     MigrationObserver, PlacementGoal, ReplicaMigration, ReplicationThrottle,
 };
-use milena_broker::text::node_ids::join_ids;
 
 /// The delay between reports of the bytes left to copy.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);

@@ -22,7 +22,7 @@ use tokio::time::timeout;
 use crate::connect::{Connect, block_on};
 use crate::observations::observations;
 use crate::output::{CliError, counted, write_json};
-use milena_broker::diagnosis::{
+use milena_admin::health::{
     ClusterHealthCheck, Diagnosis, ExpectedCount, Finding, LONG_TRANSACTION, NodeObservations,
     PartitionHealth, ReplicaPlacement, UnavailableBroker, UnavailableBrokers, active_voters,
 };

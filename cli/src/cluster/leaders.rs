@@ -19,7 +19,7 @@ use crate::connect::block_on;
 use crate::outage::await_controller;
 use crate::output::{CliError, write_json};
 use crate::table::Table;
-use milena_broker::text::node_ids::join_ids;
+use milena_admin::format::node_ids::join_ids;
 
 /// The arguments of `milena cluster leaders`.
 #[derive(Args, Clone, Debug)]

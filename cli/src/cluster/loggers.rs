@@ -13,7 +13,7 @@ use super::arguments::{ClusterArguments, SelectedBrokers};
 use crate::connect::block_on;
 use crate::output::{CliError, write_json};
 use crate::table::Table;
-use milena_broker::text::node_ids::join_ids;
+use milena_admin::format::node_ids::join_ids;
 
 /// The arguments of `milena cluster loggers`.
 #[derive(Args, Clone, Debug)]

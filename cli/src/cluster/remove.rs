@@ -16,10 +16,10 @@ use super::voters::check_changeable;
 use crate::connect::block_on;
 use crate::outage::await_controller;
 use crate::output::{CliError, counted, write_json};
+use milena_admin::format::node_ids::join_ids;
+use milena_admin::health::LAGGING_VOTER_AFTER;
+use milena_admin::reassignment::MigrationObserver;
 use milena_broker::ca::CaCommand;
-use milena_broker::diagnosis::LAGGING_VOTER_AFTER;
-use milena_broker::migration::MigrationObserver;
-use milena_broker::text::node_ids::join_ids;
 
 /// The steps that were carried out.
 #[derive(Default)]

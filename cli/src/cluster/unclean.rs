@@ -16,7 +16,7 @@ use crate::connect::used_file;
 use crate::outage::await_controller;
 use crate::output::{CliError, counted};
 use crate::table::Table;
-use milena_broker::migration::ClusterSnapshot;
+use milena_admin::reassignment::ClusterSnapshot;
 
 /// The flag that replaces the confirmation phrase.
 const CONFIRMATION_ARGUMENT: &str = "--i-accept-that-records-may-be-lost";

@@ -1,7 +1,7 @@
 //! Diagnoses a process and describes its problems in sentences.
 
+use milena_admin::format::names::{Name, NameKind};
 use milena_broker::system::threads::{ThreadState, UNINTERRUPTIBLE};
-use milena_broker::text::names::{Name, NameKind};
 
 use super::process::ProcessReport;
 
@@ -77,7 +77,7 @@ pub fn findings(
 mod tests {
     use std::path::PathBuf;
 
-    use milena_broker::text::names::with_names;
+    use milena_admin::format::names::with_names;
 
     use super::super::process::{DataDirectory, ListeningSocket};
     use super::*;

@@ -5,7 +5,7 @@ use std::fs;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::{Path, PathBuf};
 
-use milena_broker::text::names::{Name, NameKind};
+use milena_admin::format::names::{Name, NameKind};
 use milena_cluster::configs;
 use milena_storage::disk::{Disk, RealDisk};
 
@@ -276,7 +276,7 @@ fn is_of_secret(name: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use milena_broker::text::names::{rewrite_names, with_names};
+    use milena_admin::format::names::{rewrite_names, with_names};
 
     use super::*;
 

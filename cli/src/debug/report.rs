@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 
+use milena_admin::format::names::{Name, NameKind};
 use milena_broker::node::debug::Section;
 use milena_broker::system::threads::ThreadState;
-use milena_broker::text::names::{Name, NameKind};
 
 use super::evidence::Evidence;
 use super::findings::findings;

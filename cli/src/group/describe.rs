@@ -18,7 +18,7 @@ use crate::observations::observations;
 use crate::offsets::{OffsetRange, partition_ends};
 use crate::output::{CliError, counted, format_count, write_json};
 use crate::table::Table;
-use milena_broker::diagnosis::HeldLetters;
+use milena_admin::health::HeldLetters;
 use milena_broker::system::clock::WallClock;
 
 /// The maximum number of concurrent fetches for the oldest unread records.

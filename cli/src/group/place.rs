@@ -6,7 +6,7 @@ use clap::Args;
 use milena_client::admin::OffsetSpec;
 use milena_protocol::ids::{Offset, Timestamp};
 
-use milena_broker::text::timestamp;
+use milena_admin::format::timestamp;
 
 use crate::time::span;
 

@@ -11,7 +11,7 @@ use crate::connect::{Connect, block_on};
 use crate::outage::await_controller;
 use crate::output::{CliError, counted, print_failure, write_json};
 use crate::setting::setting;
-use milena_broker::migration::{PlacementGoal, ReplicaMigration};
+use milena_admin::reassignment::{PlacementGoal, ReplicaMigration};
 
 /// The arguments of `milena topic alter`. The changes apply to each topic in turn.
 #[derive(Args, Clone, Debug)]

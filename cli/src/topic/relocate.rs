@@ -11,7 +11,7 @@ use crate::cluster::drain::ProgressReporter;
 use crate::connect::{Connect, block_on};
 use crate::outage::await_controller;
 use crate::output::{CliError, counted, write_json};
-use milena_broker::migration::{ClusterSnapshot, ReplicaMigration, ReplicationThrottle};
+use milena_admin::reassignment::{ClusterSnapshot, ReplicaMigration, ReplicationThrottle};
 
 /// The arguments of `milena topic move`.
 #[derive(Args, Clone, Debug)]

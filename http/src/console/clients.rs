@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use maud::{Markup, html};
+use milena_admin::format::node_ids::join_ids;
 use milena_broker::security::{AclOperation, AclResource, RequestedApi};
 use milena_broker::telemetry::client_metrics::ClientSummary;
 use milena_broker::telemetry::state::ThrottledClient;
-use milena_broker::text::node_ids::join_ids;
 use serde::Deserialize;
 
 use super::fields::ConsoleQuery;

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use maud::{Markup, html};
+use milena_admin::format::counts::counted;
 use milena_broker::peers::PeerPurpose;
 use milena_broker::security::{AclOperation, AclResource, RequestedApi};
-use milena_broker::text::counts::counted;
 use milena_client::dead_letters::{
     DeadLetter, DeadLetterLimits, DeadLetterTopic, NOTES_TOPIC, SentBack,
 };

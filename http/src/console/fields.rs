@@ -2,7 +2,7 @@
 
 use axum::extract::{FromRequestParts, Path, Query};
 use axum::http::request::Parts;
-use milena_broker::text::timestamp;
+use milena_admin::format::timestamp;
 use milena_protocol::ids::Timestamp;
 use serde::de::DeserializeOwned;
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use axum::Extension;
 use axum::response::{IntoResponse, Redirect};
 use maud::{Markup, html};
-use milena_broker::text::timestamp;
+use milena_admin::format::timestamp;
 use serde::Deserialize;
 use serde_json::json;
 use tokio::time::timeout;

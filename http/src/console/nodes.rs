@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use axum::response::{IntoResponse, Redirect};
 use maud::{Markup, html};
-use milena_broker::diagnosis::UnavailableBroker;
+use milena_admin::format::duration::format_duration;
+use milena_admin::health::UnavailableBroker;
 use milena_broker::handlers::controller_decision;
 use milena_broker::security::{AclOperation, AclResource, RequestedApi};
-use milena_broker::text::duration::format_duration;
 use milena_client::admin::{QuorumReplica, QuorumStatus};
 use milena_client::metadata::host_and_port;
 use milena_cluster::metadata::image::{MetadataImage, PartitionImage};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::Extension;
 use maud::{Markup, html};
-use milena_broker::diagnosis::{Diagnosis, Finding};
+use milena_admin::health::{Diagnosis, Finding};
 use milena_broker::security::AclResource;
 use milena_protocol::ids::NodeId;
 

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use axum::response::{IntoResponse, Redirect};
 use futures_util::future::join_all;
 use maud::html;
+use milena_admin::format::duration::format_duration;
 use milena_broker::handlers::{describe_transactions, init_producer_id, list_transactions};
 use milena_broker::security::{AclOperation, AclResource};
-use milena_broker::text::duration::format_duration;
 use milena_cluster::transaction::TransactionState;
 use milena_protocol::api::ApiKey;
 use milena_protocol::api::describe_transactions::{

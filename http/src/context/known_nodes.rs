@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use milena_broker::diagnosis::NodeObservations;
+use milena_admin::health::NodeObservations;
 use milena_broker::telemetry::client_metrics::ClientSummary;
 use milena_broker::telemetry::topic_rates::TopicRate;
 use milena_client::admin::QuorumStatus;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use milena_broker::migration::PartitionId;
+use milena_admin::reassignment::PartitionId;
 use parking_lot::Mutex;
 
 /// The minimum interval over which a speed is measured.

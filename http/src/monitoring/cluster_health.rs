@@ -24,13 +24,14 @@ use crate::context::forwarding::VersionedRequest;
 use crate::context::known_nodes::NodeReport;
 use crate::context::path::{ClusterPath, ClusterRequest};
 use crate::context::request_context::HttpRequestContext;
-use milena_broker::diagnosis::{
+use milena_admin::health::{
     ClusterHealthCheck, Diagnosis, LONG_TRANSACTION, NodeObservations, ObservedName,
     PartitionHealth, ReplicaPlacement, UnavailableBroker, UnavailableBrokers,
 };
 use milena_broker::handlers::{describe_configs, describe_log_dirs, list_transactions};
 use milena_broker::peers::takes_connections;
 use milena_broker::security::{AclOperation, AclResource, RequestedApi};
+use milena_broker::system::clock::WallClock;
 use milena_broker::telemetry::observations::OBSERVATIONS_KEY;
 
 /// How long an API request waits for a broker before counting it as unresponsive.
@@ -118,7 +119,7 @@ impl HttpRequestContext {
         };
         let noticed = async {
             let told: Option<NodeObservations> = self.observed(node, OBSERVATIONS_KEY).await;
-            told.map(NodeObservations::received)
+            told.map(|it: NodeObservations| it.received(WallClock.now()))
         };
         let (directories, transactions, noticed) = tokio::join!(directories, transactions, noticed);
         Some(NodeReport {

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
+use milena_admin::health::{NodeObservations, PartitionHealth};
 use milena_broker::broker::Broker;
 use milena_broker::ca::certificates::expiring_certificates;
-use milena_broker::diagnosis::{NodeObservations, PartitionHealth};
 use milena_broker::telemetry::logging::problems_logged;
 use milena_protocol::api::ApiKey;
 use parking_lot::Mutex;

@@ -13,9 +13,9 @@ use milena_protocol::ids::NodeId;
 use milena_storage::FailureScope;
 use milena_storage::disk::DiskSpace;
 
+use milena_admin::health::PartitionHealth;
 use milena_broker::broker::Broker;
 use milena_broker::config::Config;
-use milena_broker::diagnosis::PartitionHealth;
 use milena_broker::telemetry::state::{
     CertificateState, GroupsState, LogDirectoryState, NodeState, PartitionState,
     QuorumReplicaState, QuorumState,

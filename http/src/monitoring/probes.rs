@@ -14,7 +14,7 @@ use crate::context::request_context::HttpRequestContext;
 use crate::context::request_limits;
 use crate::monitoring::node_state;
 use crate::monitoring::visible_metrics;
-use milena_broker::diagnosis::{ClusterHealthCheck, Finding, NodeObservations, OfflineStorage};
+use milena_admin::health::{ClusterHealthCheck, Finding, NodeObservations, OfflineStorage};
 use milena_broker::security::{AclOperation, AclResource, RequestedApi};
 use milena_broker::system::blocking;
 use milena_broker::telemetry::metrics::Metrics;

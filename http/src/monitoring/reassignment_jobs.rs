@@ -8,11 +8,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use milena_broker::broker::Broker;
-use milena_broker::migration::{
+use milena_admin::reassignment::{
     ClusterSnapshot, MigrationError, MigrationObserver, PartitionId, PlacementGoal, PlannedMove,
     RATE_KEYS, REPLICA_LIST_KEYS, ReplicaMigration, ReplicationThrottle, remove_limits, set_rates,
 };
+use milena_broker::broker::Broker;
 use milena_broker::peers::PeerPurpose;
 use milena_broker::security::{AclOperation, AclResource};
 use milena_broker::system::log_suppressor::LogSuppressor;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
+use milena_admin::reassignment::{PartitionId, reassignment};
 use milena_broker::handlers::describe_log_dirs;
-use milena_broker::migration::{PartitionId, reassignment};
 use milena_client::admin::Reassignment;
 use milena_protocol::api::describe_log_dirs::{
     DescribeLogDirsRequest, DescribeLogDirsRequestTopic,

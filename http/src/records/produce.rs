@@ -21,9 +21,9 @@ use super::partitioner::Partitioner;
 use crate::context::error::Failure;
 use crate::context::node_identity::NodeAccess;
 use crate::context::request_context::HttpRequestContext;
+use milena_admin::format::timestamp;
 use milena_broker::handlers::produce::{self as here, ProduceOutcome};
 use milena_broker::security::{AclOperation, AclResource};
-use milena_broker::text::timestamp;
 
 /// Time limit for the acknowledgement, in milliseconds.
 const TIMEOUT_MS: i32 = 30_000;

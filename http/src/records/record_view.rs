@@ -16,8 +16,8 @@ use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use super::new_record::Format;
-use milena_broker::text::controls::escape_controls;
-use milena_broker::text::timestamp;
+use milena_admin::format::controls::escape_controls;
+use milena_admin::format::timestamp;
 
 /// The deepest nesting of brackets that is returned as JSON.
 const MAX_NESTING: usize = 100;

@@ -25,8 +25,8 @@ use crate::context::request_context::HttpRequestContext;
 use crate::context::resource::{List, Relationship, ResourceMetadata};
 use crate::monitoring::offset_ranges::{EARLIEST, LATEST};
 use crate::rest::brokers;
+use milena_admin::health::PartitionHealth;
 use milena_broker::broker::Broker;
-use milena_broker::diagnosis::PartitionHealth;
 use milena_broker::handlers::list_offsets;
 use milena_broker::security::{AclOperation, AclResource};
 

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant, SystemTime};
 
 use crate::telemetry::stalls::Stall;
-use crate::text::duration::format_duration;
+use milena_admin::format::duration::format_duration;
 
 /// Smaller clock corrections do not count as a jump.
 const JUMP: Duration = Duration::from_secs(1);

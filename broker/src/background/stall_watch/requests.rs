@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use milena_admin::format::counts::counted;
+use milena_admin::format::names::{Name, NameKind};
 use milena_protocol::api::ApiKey;
 use milena_protocol::ids::NodeId;
 
 use crate::diagnostics::flight_recorder::{OpenRequest, Stage};
 use crate::replicas::ReplicaManager;
 use crate::telemetry::stalls::Stall;
-use crate::text::counts::counted;
-use crate::text::names::{Name, NameKind};
 
 /// A request is stalled if it occupies a thread, or its records stay uncommitted, for longer than
 /// this.

@@ -8,8 +8,8 @@ use crate::replicas::ReplicaManager;
 use crate::system::thread_work::{self, ThreadWork, Work, WorkKind};
 use crate::system::threads::waits_for_device;
 use crate::telemetry::stalls::Stall;
-use crate::text::counts::counted;
-use crate::text::names::{Name, NameKind};
+use milena_admin::format::counts::counted;
+use milena_admin::format::names::{Name, NameKind};
 
 /// A lock is normally held for microseconds, so one that is still held at the next check has
 /// stalled.
@@ -145,7 +145,7 @@ pub fn thread_name(id: u32) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::text::names::{rewrite_names, with_names};
+    use milena_admin::format::names::{rewrite_names, with_names};
 
     /// A busy lock is not a stall, and a real stall is reported for as long as it lasts.
     #[test]

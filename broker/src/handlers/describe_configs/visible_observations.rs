@@ -4,18 +4,18 @@
 use std::collections::BTreeMap;
 use std::mem::take;
 
+use milena_admin::format::names::{Name, NameKind, rewrite_names};
+use milena_admin::health::NodeObservations;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::ca::CA_STATUS_KEY;
-use crate::diagnosis::NodeObservations;
 use crate::security::{AclResource, Visibility};
 use crate::telemetry::client_metrics::{ClientDetails, ClientSummary};
 use crate::telemetry::observations::{
     CLIENT_KEY, CLIENTS_KEY, OBSERVATIONS_KEY, TOPIC_HISTORY_KEY, TOPIC_RATES_KEY,
 };
 use crate::telemetry::topic_rates::TopicRate;
-use crate::text::names::{Name, NameKind, rewrite_names};
 
 /// Filters the JSON value of an observation. A key without a filter here yields nothing.
 pub(super) fn filter(view: &mut Visibility<'_>, key: &str, json: String) -> Option<String> {

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use milena_admin::format::duration::format_duration;
+use milena_admin::format::names::{Name, NameKind};
 use milena_cluster::configs::{
     ConfigDescription, ConfigType, ConfigValueSource, ValueConstraint, describe_broker,
 };
@@ -13,8 +15,6 @@ use crate::broker::Broker;
 use crate::diagnostics::flight_recorder::{RecordedRequest, Stage};
 use crate::system::named_task::TaskState;
 use crate::system::thread_work::{self, ThreadWork, WorkKind};
-use crate::text::duration::format_duration;
-use crate::text::names::{Name, NameKind};
 
 /// The time between the two samples. Work that is unchanged in both has stalled, at least briefly.
 const DEBUG_SAMPLE_INTERVAL: Duration = Duration::from_millis(250);

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use milena_admin::health::ReplicaLosses;
 use milena_cluster::configs::topic_keys;
 use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
 use milena_cluster::replica::incomplete::{
@@ -15,7 +16,6 @@ use super::super::context::PartitionProposal;
 use super::super::incomplete_replicas::TrackedReplica;
 use super::super::partition::Partition;
 use super::ReplicaManager;
-use crate::diagnosis::ReplicaLosses;
 use crate::system::clock::WallClock;
 use crate::telemetry::names::PartitionName;
 

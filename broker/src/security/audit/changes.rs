@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use milena_admin::format::counts::counted;
+use milena_admin::format::timestamp;
 use milena_auth::sasl::scram::ScramMechanism;
 use milena_cluster::authorization::Acl;
 use milena_cluster::configs::{self, HIDDEN};
@@ -14,8 +16,6 @@ use milena_protocol::metadata_record::{ClientQuotaRecord, ConfigRecord, Metadata
 
 use super::event::{AuditedChange, resource};
 use crate::telemetry::names::TruncatedList;
-use crate::text::counts::counted;
-use crate::text::timestamp;
 
 /// The changes in the records of one decision, which was made on `image`. Partitions are summed up
 /// by topic.

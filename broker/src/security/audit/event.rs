@@ -3,13 +3,13 @@
 use std::fmt::{Display, Write as _};
 use std::net::IpAddr;
 
+use milena_admin::format::timestamp;
 use milena_protocol::acl::{AclOperation, AclPatternType, AclResourceType, CLUSTER_NAME};
 use milena_protocol::ids::{NodeId, Timestamp};
 use serde::Serialize;
 
 use crate::security::origin::RequestOrigin;
 use crate::security::principal::Principal;
-use crate::text::timestamp;
 
 /// Longer names and values are truncated, because clients choose them.
 const MAX_TEXT_BYTES: usize = 1024;

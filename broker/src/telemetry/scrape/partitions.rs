@@ -2,11 +2,11 @@
 
 use std::fmt;
 
+use milena_admin::health::PartitionHealth;
 use prometheus_client::encoding::{EncodeLabel, EncodeLabelSet, LabelSetEncoder, MetricEncoder};
 use prometheus_client::metrics::MetricType;
 
 use super::{MetricsCollector, MetricsPage};
-use crate::diagnosis::PartitionHealth;
 use crate::telemetry::state::PartitionState;
 
 /// Partitions on the page. Further ones are only counted.

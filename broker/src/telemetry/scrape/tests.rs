@@ -1,12 +1,12 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, UNIX_EPOCH};
 
+use milena_admin::health::PartitionHealth;
 use milena_cluster::quota::QuotaKind;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex};
 
 use super::partitions::MAX_PARTITIONS;
 use super::*;
-use crate::diagnosis::PartitionHealth;
 use crate::telemetry::state::{
     CertificateState, GroupPartitionState, GroupState, GroupsState, LatencyStats,
     LogDirectoryState, PartitionState, QuorumPerformance, QuorumReplicaState, QuorumState,

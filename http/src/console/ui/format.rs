@@ -1,6 +1,6 @@
 //! Formats numbers, sizes, rates and times.
 
-use milena_broker::text::counts::format_count;
+use milena_admin::format::counts::format_count;
 
 /// Stands for a value that is unknown or does not apply.
 pub const NONE: &str = "–";

@@ -20,10 +20,10 @@ use crate::context::forwarding::VersionedRequest;
 use crate::context::path::{ClusterRequest, GroupPath, ShareGroupPath};
 use crate::context::request_context::HttpRequestContext;
 use crate::context::resource::{List, ResourceMetadata, check_repeated_ids, encode_path_segment};
+use milena_admin::format::counts::counted;
+use milena_admin::format::timestamp;
 use milena_broker::handlers::offset_commit;
 use milena_broker::security::{AclOperation, AclResource};
-use milena_broker::text::counts::counted;
-use milena_broker::text::timestamp;
 
 /// The highest version of OffsetCommit that identifies topics by name.
 const LAST_VERSION_WITH_NAMES: i16 = 9;

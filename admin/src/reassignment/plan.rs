@@ -14,8 +14,8 @@ use milena_client::metadata::{Partition, Topic, host_and_port};
 use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
 use milena_protocol::ids::{NodeId, PartitionIndex};
 
-use crate::text::counts::counted;
-use crate::text::node_ids::join_ids;
+use crate::format::counts::counted;
+use crate::format::node_ids::join_ids;
 
 /// A topic's name and a partition.
 pub type PartitionId = (String, PartitionIndex);

@@ -13,8 +13,8 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 use tokio::time::{sleep, timeout};
 
-use crate::diagnosis::LAGGING_VOTER_AFTER;
-use crate::text::counts::counted;
+use super::quorum::LAGGING_VOTER_AFTER;
+use crate::format::counts::counted;
 
 /// How long to wait for a controller's decision before checking whether one is active.
 const DECISION_TIMEOUT: Duration = Duration::from_secs(2);
@@ -121,7 +121,6 @@ impl ControllerOutage {
         let dialled = nodes.into_iter().map(|(node_id, address)| {
             let options = options.clone();
             async move {
-                #[expect(clippy::disallowed_methods, reason = "it connects as the client does")]
                 let is_silent = Connection::open_over(&address, options, transport).await.is_err();
                 is_silent.then_some((node_id, address))
             }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use milena_protocol::ids::NodeId;
 
-use crate::text::duration::format_duration;
+use crate::format::duration::format_duration;
 
 /// The tolerated skew, which includes the time that a response is in transit.
 const TOLERANCE_MS: u64 = 10_000;

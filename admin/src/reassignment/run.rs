@@ -13,9 +13,9 @@ use super::plan::{
     ClusterSnapshot, PartitionId, PartitionPlacement, PlacementGoal, PlannedMove, ReassignmentPlan,
 };
 use super::throttle::ReplicationThrottle;
-use crate::outage::{ControllerOutage, await_controller};
-use crate::text::counts::counted;
-use crate::text::node_ids::join_ids;
+use crate::format::counts::counted;
+use crate::format::node_ids::join_ids;
+use crate::health::outage::{ControllerOutage, await_controller};
 
 /// The maximum number of reassignments per request.
 const MOVES_AT_ONCE: usize = 500;

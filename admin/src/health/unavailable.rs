@@ -7,7 +7,7 @@ use milena_client::admin::QuorumStatus;
 use milena_protocol::ids::NodeId;
 
 use super::finding::Finding;
-use crate::text::duration::format_duration;
+use crate::format::duration::format_duration;
 
 /// A broker that is down or hung.
 #[derive(Clone, Debug, PartialEq, Eq)]

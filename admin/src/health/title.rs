@@ -1,7 +1,7 @@
 //! Human-readable titles of findings.
 
-use super::Finding;
-use crate::text::counts::format_count;
+use super::finding::Finding;
+use crate::format::counts::format_count;
 
 impl Finding {
     /// Formats the count and the kind: `1 fenced broker`, `2 fenced brokers`.

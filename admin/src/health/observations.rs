@@ -3,15 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_protocol::ids::NodeId;
+use milena_protocol::ids::{NodeId, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::damage::DamageReport;
 use super::offline_storage::OfflineStorage;
 use super::replica_losses::ReplicaLosses;
-use crate::system::clock::WallClock;
-use crate::text::counts::counted;
-use crate::text::duration::format_duration;
+use crate::format::counts::counted;
+use crate::format::duration::format_duration;
 
 /// Problems that only a node itself can detect.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,7 +29,7 @@ pub struct NodeObservations {
     pub held_letters: BTreeMap<String, HeldLetters>,
     /// Unreadable ranges of the node's logs.
     pub damaged_ranges: Vec<DamageReport>,
-    /// The current stalls, as sentences with marked [names](crate::text::names).
+    /// The current stalls, as sentences with marked [names](crate::format::names).
     pub stalls: Vec<String>,
     /// The duration of the oldest stall, in seconds.
     pub stalled_seconds: u64,
@@ -50,9 +49,9 @@ pub struct NodeObservations {
 impl NodeObservations {
     /// Compares the node's clock with the local one. Call it as soon as the response arrives.
     #[must_use]
-    pub fn received(mut self) -> Self {
+    pub fn received(mut self, now: Timestamp) -> Self {
         let is_told = self.wall_clock_ms > 0;
-        self.clock_ahead_ms = is_told.then(|| self.wall_clock_ms - WallClock.now().0);
+        self.clock_ahead_ms = is_told.then(|| self.wall_clock_ms - now.0);
         self
     }
 }

@@ -14,8 +14,8 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, PartitionIndex};
 
 use super::plan::PlannedMove;
-use crate::text::counts::counted;
-use crate::text::node_ids::join_ids;
+use crate::format::counts::counted;
+use crate::format::node_ids::join_ids;
 
 /// The topic settings that list throttled replicas: on the sending and on the receiving side.
 pub const REPLICA_LIST_KEYS: [&str; 2] =

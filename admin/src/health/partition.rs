@@ -1,0 +1,80 @@
+//! The replication state of one partition.
+
+use milena_cluster::configs;
+use milena_cluster::metadata::image::PartitionImage;
+use milena_protocol::ids::NodeId;
+
+/// The replicas of a partition, and how many are in sync.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PartitionHealth {
+    /// Whether it has a leader.
+    pub has_leader: bool,
+    /// The number of replicas, including those that a reassignment adds.
+    pub replicas: usize,
+    /// How many replicas a reassignment is adding. They need not be in sync until it completes
+    /// (KIP-455).
+    pub adding: usize,
+    /// The number of replicas in sync.
+    pub in_sync: usize,
+    /// `min.insync.replicas`.
+    pub min_in_sync: usize,
+    /// Whether it is being reassigned.
+    pub is_moving: bool,
+}
+
+impl PartitionHealth {
+    /// The health of a partition in the metadata.
+    #[must_use]
+    pub fn of(partition: &PartitionImage, min_in_sync: usize) -> Self {
+        Self {
+            has_leader: partition.leader != NodeId::NONE,
+            replicas: partition.replicas.len(),
+            adding: partition.adding_replicas.len(),
+            in_sync: partition.isr.len(),
+            min_in_sync,
+            is_moving: partition.is_reassigning(),
+        }
+    }
+
+    /// The number of replicas that should be in sync.
+    #[must_use]
+    pub fn expected_in_sync(&self) -> usize {
+        self.replicas.saturating_sub(self.adding)
+    }
+
+    /// Whether fewer replicas are in sync than should be.
+    #[must_use]
+    pub fn is_under_replicated(&self) -> bool {
+        self.in_sync < self.expected_in_sync()
+    }
+
+    /// Whether writes with acks=all are rejected.
+    #[must_use]
+    pub fn is_under_min_isr(&self) -> bool {
+        self.in_sync < self.required_in_sync()
+    }
+
+    /// Whether writes with acks=all would be rejected after the loss of one more replica.
+    #[must_use]
+    pub fn is_at_min_isr(&self) -> bool {
+        self.in_sync == self.required_in_sync()
+    }
+
+    /// The number of in-sync replicas that acks=all requires, capped at the number of replicas.
+    fn required_in_sync(&self) -> usize {
+        configs::min_in_sync(self.min_in_sync, self.replicas)
+    }
+}
+
+/// The brokers of a partition.
+#[derive(Clone, Copy, Debug)]
+pub struct ReplicaPlacement<'a> {
+    /// All replicas, including those that a reassignment adds.
+    pub all: &'a [NodeId],
+    /// The replicas that a reassignment adds.
+    pub adding: &'a [NodeId],
+    /// The replicas in sync.
+    pub in_sync: &'a [NodeId],
+    /// The leader; [`NodeId::NONE`] if there is none.
+    pub leader: NodeId,
+}

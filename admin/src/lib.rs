@@ -1,0 +1,11 @@
+//! Administrative operations on a cluster, shared by the command line, the REST API and the
+//! console.
+//!
+//! Each operation is built on [`milena_client`], so it runs with the permissions of that client's
+//! principal.
+
+#![forbid(unsafe_code)]
+
+pub mod format;
+pub mod health;
+pub mod reassignment;
