@@ -3,9 +3,7 @@
 pub mod cycles;
 pub mod dist;
 pub mod elections;
-pub mod interop;
 pub mod mutants;
-pub mod side;
 pub mod sim;
 pub mod tidy;
 pub mod upgrade;

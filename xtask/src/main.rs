@@ -4,10 +4,10 @@ use std::fmt::Display;
 use std::path::Path;
 use std::process::{Command, ExitCode};
 
-use xtask::interop::check::{TaskError, TaskResult};
-use xtask::interop::packages;
-use xtask::interop::place::TestEnvironment;
-use xtask::{dist, elections, interop, mutants, sim, tidy, upgrade};
+use milena_programs::environment::TestEnvironment;
+use milena_programs::packages;
+use milena_programs::check::{TaskError, TaskResult};
+use xtask::{dist, elections, mutants, sim, tidy, upgrade};
 
 const USAGE: &str = "usage: cargo xtask COMMAND
 
@@ -41,7 +41,7 @@ fn main() -> ExitCode {
     match command {
         "tidy" => tidy(root),
         "models" => exit_code(models(root, rest)),
-        "interop" => exit_code(interop::suite::command(root, rest)),
+        "interop" => exit_code(interop(root, rest)),
         "mutants" => exit_code(mutants::command(root, rest)),
         "sim" => exit_code(sim::command(root, rest)),
         "elections" => exit_code(elections::command(root, rest)),
@@ -70,6 +70,12 @@ fn tidy(root: &Path) -> ExitCode {
 fn models(root: &Path, arguments: &[String]) -> TaskResult {
     let mut cargo = Command::new(env!("CARGO"));
     cargo.current_dir(root).args(["run", "--quiet", "--release", "-p", "milena-models", "--"]);
+    run(cargo.args(arguments))
+}
+
+fn interop(root: &Path, arguments: &[String]) -> TaskResult {
+    let mut cargo = Command::new(env!("CARGO"));
+    cargo.current_dir(root).args(["run", "--quiet", "-p", "milena-interop", "--"]);
     run(cargo.args(arguments))
 }
 

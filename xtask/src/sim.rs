@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Instant;
 
-use crate::side;
+use milena_programs::parallel;
 
 /// A simulation: its test, and the prefix of its environment variables.
 struct SimulationSuite {
@@ -186,7 +186,7 @@ pub fn command(root: &Path, arguments: &[String]) -> Result<(), String> {
     // The last suites take longest, so start them first.
     suites.reverse();
     build(root, &suites, &arguments)?;
-    let figures = side::parallel_map(&suites, side::available_cores(), |suite| {
+    let figures = parallel::parallel_map(&suites, parallel::available_cores(), |suite| {
         let seeds = arguments.seeds.unwrap_or(suite.seeds);
         eprintln!("{}: {seeds} seeds", suite.name);
         run(root, suite, seeds, &arguments)

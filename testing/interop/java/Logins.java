@@ -17,7 +17,7 @@ import org.apache.kafka.common.serialization.StringSerializer;
 
 /**
  * The Java client logs in. Arguments: files of client properties, with the topic and the seconds of
- * use (see xtask/src/interop/logins).
+ * use (see testing/interop/src/logins).
  */
 final class Logins {
     private static final int LIMIT_MS = 15_000;

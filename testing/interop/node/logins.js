@@ -1,4 +1,4 @@
-// kafkajs logs in. Argument: the file of logins (see xtask/src/interop/logins).
+// kafkajs logs in. Argument: the file of logins (see testing/interop/src/logins).
 'use strict'
 
 const { readFileSync } = require('node:fs')

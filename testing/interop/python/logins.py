@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """kafka-python and librdkafka (confluent-kafka) log in.
-Argument: the file of logins (see xtask/src/interop/logins)."""
+Argument: the file of logins (see testing/interop/src/logins)."""
 
 import concurrent.futures
 import itertools

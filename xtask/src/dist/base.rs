@@ -4,10 +4,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use milena_programs::program::ExternalProgram;
+use milena_programs::check::{TaskError, TaskResult};
+
 use super::product::ReleaseBuild;
 use super::tree::FileTree;
-use crate::interop::check::{TaskError, TaskResult};
-use crate::interop::program::ExternalProgram;
 
 const LIMIT: Duration = Duration::from_secs(300);
 /// Each package, its executable, and the executable's path in the image.

@@ -2,9 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
+use milena_programs::check::{TaskError, TaskResult};
+
 use super::product::ReleaseBuild;
 use super::{debian, image, tarball, trial};
-use crate::interop::check::{TaskError, TaskResult};
 
 pub const USAGE: &str = "usage: cargo xtask dist [--binary FILE] [--try]";
 

@@ -2,10 +2,11 @@
 
 use std::path::PathBuf;
 
+use milena_programs::check::TaskResult;
+
 use super::documents;
 use super::product::{ReleaseBuild, architecture};
 use super::tree::{FileTree, gzip};
-use crate::interop::check::TaskResult;
 
 /// The directory of the package's own files in the source tree.
 const SOURCES: &str = "packaging/debian";

@@ -3,9 +3,10 @@
 use std::fs;
 use std::path::Path;
 
+use milena_programs::check::{TaskError, TaskResult};
+
 use super::product::ReleaseBuild;
 use super::tree::FileTree;
-use crate::interop::check::{TaskError, TaskResult};
 
 /// Adds the licences and the manual to a folder of a package. Links to files that are only in the
 /// sources become plain text.

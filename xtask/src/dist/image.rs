@@ -5,6 +5,7 @@
 
 use std::path::PathBuf;
 
+use milena_programs::check::TaskResult;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
@@ -12,7 +13,6 @@ use super::base;
 use super::documents;
 use super::product::{ReleaseBuild, architecture};
 use super::tree::{FileTree, gzip};
-use crate::interop::check::TaskResult;
 
 /// The user id of the broker, as in `apache/kafka`.
 const USER: u64 = 1000;

@@ -6,10 +6,9 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
+use milena_programs::program::ExternalProgram;
+use milena_programs::check::{TaskError, TaskResult};
 use serde::Deserialize;
-
-use crate::interop::check::{TaskError, TaskResult};
-use crate::interop::program::ExternalProgram;
 
 const LIMIT: Duration = Duration::from_secs(120);
 /// The prefixes of licence files.

@@ -5,10 +5,11 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use milena_programs::program::ExternalProgram;
+use milena_programs::packages;
+use milena_programs::check::{TaskError, TaskResult};
+
 use super::notices;
-use crate::interop::check::{TaskError, TaskResult};
-use crate::interop::packages;
-use crate::interop::program::ExternalProgram;
 
 /// How long the optimised build may take.
 const BUILD_LIMIT: Duration = Duration::from_secs(3600);

@@ -2,10 +2,11 @@
 
 use std::path::PathBuf;
 
+use milena_programs::check::TaskResult;
+
 use super::documents;
 use super::product::ReleaseBuild;
 use super::tree::{FileTree, gzip};
-use crate::interop::check::TaskResult;
 
 /// Writes the tarball.
 ///

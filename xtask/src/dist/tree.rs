@@ -5,10 +5,9 @@ use std::fs;
 use std::io::Write;
 use std::path::Path;
 
+use milena_programs::check::{TaskError, TaskResult};
 use flate2::{Compression, GzBuilder};
 use tar::{Builder, EntryType, Header};
-
-use crate::interop::check::{TaskError, TaskResult};
 
 /// The owner of most files: root.
 const ROOT: u64 = 0;

@@ -1,5 +1,5 @@
 // Logins has franz-go and Sarama log in.
-// Argument: the file of logins (see xtask/src/interop/logins).
+// Argument: the file of logins (see testing/interop/src/logins).
 package main
 
 import (

@@ -1,0 +1,222 @@
+//! Suites for third-party clients. Each is a program written for that client, with its own checks.
+
+use std::time::Duration;
+
+use milena_programs::packages;
+use milena_programs::program::ExternalProgram;
+use milena_programs::ports::free_port;
+use milena_programs::environment::TestEnvironment;
+use milena_programs::check::{CheckReporter, TaskResult};
+
+use super::cluster::MilenaCluster;
+use super::server::{TestServer, TestedBroker};
+use super::java;
+
+/// How long a suite may take.
+const LIMIT: Duration = Duration::from_secs(180);
+/// The time limit for suites that wait for sessions and timeouts to expire.
+const LONG_LIMIT: Duration = Duration::from_secs(400);
+/// Lets the log cleaner run often, for suites that wait for compaction.
+const EAGER_CLEANER: [&str; 1] = ["log.cleaner.backoff.ms=500"];
+
+/// Suite `kcat`. The script starts its own broker, because it also kills it.
+///
+/// # Errors
+/// When a check fails.
+pub fn kcat(place: &TestEnvironment, _: TestedBroker, checks: &mut CheckReporter) -> TaskResult {
+    packages::kcat(place)?;
+    ExternalProgram::new("bash", LIMIT)
+        .arg(place.root.join("testing/interop/kcat.sh"))
+        .arg(free_port()?.to_string())
+        .env("MILENA_BIN", &place.binary)
+        .display_name("kcat.sh")
+        .run_checks(checks)
+}
+
+/// Suite `java`: the Java producer, consumer and Admin.
+///
+/// # Errors
+/// When a check fails.
+pub fn java(
+    place: &TestEnvironment,
+    subject: TestedBroker,
+    checks: &mut CheckReporter,
+) -> TaskResult {
+    let programs = java::programs(place, "java")?;
+    let server = TestServer::start(place, subject, "java")?;
+    for class in ["Producers", "Consumers", "Topics", "Clusters"] {
+        programs.program(class, LIMIT).arg(server.address()).run_checks(checks)?;
+    }
+    Ok(())
+}
+
+/// Suite `java-groups`: groups of the Java consumer, and the Admin's view of them.
+///
+/// # Errors
+/// When a check fails.
+pub fn java_groups(
+    place: &TestEnvironment,
+    subject: TestedBroker,
+    checks: &mut CheckReporter,
+) -> TaskResult {
+    java_program(place, subject, checks, "Groups")
+}
+
+/// Suite `java-queues`: the Java consumer of share groups, and the Admin's view of them.
+///
+/// # Errors
+/// When a check fails.
+pub fn java_queues(
+    place: &TestEnvironment,
+    subject: TestedBroker,
+    checks: &mut CheckReporter,
+) -> TaskResult {
+    java_program(place, subject, checks, "Queues")
+}
+
+/// Suite `java-transactions`: the transactional Java producer, and the Admin's view of it.
+///
+/// # Errors
+/// When a check fails.
+pub fn java_transactions(
+    place: &TestEnvironment,
+    subject: TestedBroker,
+    checks: &mut CheckReporter,
+) -> TaskResult {
+    java_program(place, subject, checks, "Transactions")
+}
+
+fn java_program(
+    place: &TestEnvironment,
+    subject: TestedBroker,
+    checks: &mut CheckReporter,
+    class: &str,
+) -> TaskResult {
+    let programs = java::programs(place, "java")?;
+    let server = TestServer::start(place, subject, class)?;
+    programs.program(class, LONG_LIMIT).arg(server.address()).run_checks(checks)
+}
+
+/// Suite `schemas`: the requests of a schema registry.
+///
+/// # Errors
+/// When a check fails.
+pub fn schemas(
+    place: &TestEnvironment,
+    subject: TestedBroker,
+    checks: &mut CheckReporter,
+) -> TaskResult {
+    let programs = java::programs(place, "java")?;
+    let server = TestServer::start_with(place, subject, "schemas", &EAGER_CLEANER)?;
+    programs.program("Schemas", LIMIT).arg(server.address()).run_checks(checks)
+}
+
+/// Suite `streams`: Kafka Streams with both protocols, with its state stores in a separate
+/// directory.
+///
+/// # Errors
+/// When a check fails.
+pub fn streams(
+    place: &TestEnvironment,
+    subject: TestedBroker,
+    checks: &mut CheckReporter,
+) -> TaskResult {
+    let programs = java::programs(place, "java")?;
+    let server = TestServer::start_with(place, subject, "streams", &EAGER_CLEANER)?;
+    let stores = place.scratch("streams-stores")?;
+    for protocol in ["classic", "streams"] {
+        programs
+            .program("Streams", LONG_LIMIT)
+            .arg(server.address())
+            .arg(stores.path())
+            .arg(protocol)
+            .run_checks(checks)?;
+    }
+    Ok(())
+}
+
+/// Suite `python`: kafka-python and confluent-kafka.
+///
+/// # Errors
+/// When a check fails.
+pub fn python(
+    place: &TestEnvironment,
+    subject: TestedBroker,
+    checks: &mut CheckReporter,
+) -> TaskResult {
+    python_scripts(place, subject, checks, &["kafka_python.py", "confluent.py"])
+}
+
+/// Suite `coordinator-kill9`: transactions of confluent-kafka after kill -9 of a group coordinator.
+///
+/// # Errors
+/// When a check fails.
+pub fn coordinator_kill9(
+    place: &TestEnvironment,
+    _: TestedBroker,
+    checks: &mut CheckReporter,
+) -> TaskResult {
+    let python = packages::python(place)?;
+    let scratch = place.scratch("coordinator-kill9")?;
+    let cluster = MilenaCluster::start(place, scratch.path(), &[])?;
+    let process_ids: Vec<String> = cluster.process_ids().map(|id| id.to_string()).collect();
+    ExternalProgram::new(&python, LIMIT)
+        .arg(place.sources("python").join("coordinator_kill.py"))
+        .arg(&cluster.addresses)
+        .arg(process_ids.join(","))
+        .display_name("coordinator_kill.py")
+        .run_checks(checks)
+}
+
+/// Suite `aiokafka`.
+///
+/// # Errors
+/// When a check fails.
+pub fn aiokafka(
+    place: &TestEnvironment,
+    subject: TestedBroker,
+    checks: &mut CheckReporter,
+) -> TaskResult {
+    python_scripts(place, subject, checks, &["aio.py"])
+}
+
+fn python_scripts(
+    place: &TestEnvironment,
+    subject: TestedBroker,
+    checks: &mut CheckReporter,
+    scripts: &[&str],
+) -> TaskResult {
+    let python = packages::python(place)?;
+    let server = TestServer::start(place, subject, "python")?;
+    for script in scripts {
+        ExternalProgram::new(&python, LIMIT)
+            .args(["-W", "ignore::DeprecationWarning"])
+            .arg(place.sources("python").join(script))
+            .arg(server.address())
+            .display_name(script)
+            .run_checks(checks)?;
+    }
+    Ok(())
+}
+
+/// Suite `go`: franz-go, and Prometheus' parsers for `/metrics`.
+///
+/// # Errors
+/// When a check fails.
+pub fn go(
+    place: &TestEnvironment,
+    subject: TestedBroker,
+    checks: &mut CheckReporter,
+) -> TaskResult {
+    let program = packages::go_program(place, "franz")?;
+    // Apache Kafka has no `/metrics`, and the nodes of a cluster cannot share a port.
+    let http = match subject {
+        TestedBroker::Milena => Some(format!("127.0.0.1:{}", free_port()?)),
+        TestedBroker::Cluster | TestedBroker::Kafka => None,
+    };
+    let listener = http.iter().map(|address| format!("http.listeners=http://{address}"));
+    let settings: Vec<String> = listener.collect();
+    let settings: Vec<&str> = settings.iter().map(String::as_str).collect();
+    let server = TestServer::start_with(place, subject, "go", &settings)?;
+    ExternalProgram::new(program, LIMIT).arg(server.address()).args(http).run_checks(checks)
+}

@@ -1,0 +1,126 @@
+//! Starts a Milena node with a configuration.
+
+use std::fs::{self, File};
+use std::io::{BufRead, BufReader};
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::sync::mpsc::{self, Receiver};
+use std::time::Duration;
+
+use milena_programs::environment::TestEnvironment;
+use milena_programs::check::{TaskError, TaskResult};
+
+/// How long a node may take to start or to reject its configuration.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Settings with the node's own ports and paths.
+pub type ResolvedSettings = Vec<(String, String)>;
+
+/// A node that was started; killed when it is dropped.
+pub struct StartedNode {
+    child: Child,
+    screen: Receiver<String>,
+    log: std::path::PathBuf,
+}
+
+/// The start-up message of a node.
+pub struct ServingNode {
+    pub cluster: String,
+    /// The address of its first listener for clients on this machine.
+    pub address: String,
+}
+
+impl StartedNode {
+    /// Starts a node in a directory with a settings file, if there is one, and an environment.
+    ///
+    /// # Errors
+    /// When the binary cannot be run.
+    pub fn start(
+        place: &TestEnvironment,
+        directory: &Path,
+        file: &ResolvedSettings,
+        environment: &ResolvedSettings,
+    ) -> TaskResult<Self> {
+        let making = || TaskError::context(format!("cannot write into {}", directory.display()));
+        fs::create_dir_all(directory).map_err(making())?;
+        let log = directory.join("log");
+        let mut command = Command::new(&place.binary);
+        for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("KAFKA_")) {
+            command.env_remove(name);
+        }
+        command.arg("serve").envs(environment.iter().map(|(name, value)| (name, value)));
+        if !file.is_empty() {
+            let path = directory.join("server.properties");
+            let lines: Vec<String> =
+                file.iter().map(|(key, value)| format!("{key}={value}\n")).collect();
+            fs::write(&path, lines.concat()).map_err(making())?;
+            command.arg("--config").arg(path);
+        }
+        let mut child = command
+            // Kafka has no HTTP, so its configurations set no port for it.
+            .args(["--set", "http.listeners=", "--log-level", "warn"])
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .stderr(File::create(&log).map_err(making())?)
+            .spawn()
+            .map_err(TaskError::context(format!("cannot run {}", place.binary.display())))?;
+        let (say, screen) = mpsc::channel();
+        if let Some(out) = child.stdout.take() {
+            std::thread::spawn(move || {
+                // The whole output is read, so that the node never writes to a closed pipe.
+                let lines = BufReader::new(out).lines().map_while(Result::ok);
+                lines.for_each(|line| drop(say.send(line)));
+            });
+        }
+        Ok(Self { child, screen, log })
+    }
+
+    /// Waits until the node serves.
+    ///
+    /// # Errors
+    /// When it exits or takes too long.
+    pub fn wait_until_serving(&self) -> TaskResult<ServingNode> {
+        let mut serving = ServingNode { cluster: String::new(), address: String::new() };
+        while let Ok(line) = self.screen.recv_timeout(PATIENCE) {
+            if let Some((_, cluster)) = line.split_once(" of cluster ") {
+                cluster.clone_into(&mut serving.cluster);
+            } else if let Some((_, address)) = line.split_once("  kafka ") {
+                let port = address.rsplit(':').next().unwrap_or_default();
+                serving.address = format!("localhost:{port}");
+            } else if line.contains("  started ") {
+                return Ok(serving);
+            }
+        }
+        Err(TaskError::new(format!("the node did not start:\n{}", self.log_text())))
+    }
+
+    /// Waits until the node exits without serving, and returns its error message.
+    ///
+    /// # Errors
+    /// When it serves, or takes too long.
+    pub fn wait_for_startup_failure(mut self) -> TaskResult<String> {
+        if let Ok(line) = self.screen.recv_timeout(PATIENCE) {
+            return Err(TaskError::new(format!("the node started: {line}")));
+        }
+        let ended = self
+            .child
+            .try_wait()
+            .map_err(TaskError::context("cannot get the state of the node"))?;
+        if ended.is_some_and(|status| status.success()) {
+            return Err(TaskError::new("the node ended without an error"));
+        }
+        Ok(self.log_text())
+    }
+
+    fn log_text(&self) -> String {
+        fs::read_to_string(&self.log).unwrap_or_default()
+    }
+}
+
+impl Drop for StartedNode {
+    fn drop(&mut self) {
+        // It may have exited already.
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}

@@ -1,0 +1,226 @@
+//! Runs Apache Kafka: its tools, and single nodes.
+
+use std::fs::{self, File};
+use std::net::TcpStream;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use milena_programs::program::ExternalProgram;
+use milena_programs::ports::free_port;
+use milena_programs::check::{TaskError, TaskResult};
+
+use super::classes::STORAGE;
+
+/// How long a tool may take.
+const TOOL_LIMIT: Duration = Duration::from_secs(90);
+/// How long a node may take to start or to stop.
+const NODE_LIMIT: Duration = Duration::from_secs(60);
+/// How often a starting node is checked.
+const POLL: Duration = Duration::from_millis(100);
+/// The cluster id with which directories are formatted.
+pub const CLUSTER_ID: &str = "bWlsZW5hLWludGVyb3AtMQ";
+/// Options that make a short Java program start quickly.
+const FAST_STARTUP_FLAGS: [&str; 4] =
+    ["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto", "-Xmx512m"];
+
+/// Kafka's command-line tools, and other Java programs on its jars.
+#[derive(Clone, Debug)]
+pub struct KafkaTools {
+    class_path: String,
+    /// The JVM option for the class archive: it either reads one or records the classes for it.
+    archive: String,
+}
+
+impl KafkaTools {
+    /// Creates a launcher with this class path and class archive option.
+    #[must_use]
+    pub fn new(class_path: String, archive: String) -> Self {
+        Self { class_path, archive }
+    }
+
+    /// Prepares a tool by its main class.
+    #[must_use]
+    pub fn tool(&self, class: &str) -> ExternalProgram {
+        self.program(class, TOOL_LIMIT)
+    }
+
+    /// Prepares a program by its main class, with a time limit.
+    #[must_use]
+    pub fn program(&self, class: &str, limit: Duration) -> ExternalProgram {
+        let name = class.rsplit('.').next().unwrap_or(class);
+        ExternalProgram::new("java", limit).args(self.arguments(class)).display_name(name)
+    }
+
+    /// Builds the command for a long-running program by its main class.
+    #[must_use]
+    pub fn service(&self, class: &str) -> Command {
+        let mut command = Command::new("java");
+        command.args(self.arguments(class)).stdin(Stdio::null());
+        command
+    }
+
+    fn arguments<'s>(&'s self, class: &'s str) -> impl Iterator<Item = &'s str> {
+        FAST_STARTUP_FLAGS.into_iter().chain([
+            self.archive.as_str(),
+            "-cp",
+            &self.class_path,
+            class,
+        ])
+    }
+}
+
+/// A running node of Apache Kafka, broker and controller in one; killed when it is dropped.
+#[derive(Debug)]
+pub struct KafkaNode {
+    child: Child,
+    /// The address for clients.
+    pub address: String,
+    /// The data directory.
+    pub data: PathBuf,
+}
+
+impl KafkaNode {
+    /// Formats a directory unless it is formatted, starts a node on it, and waits until it serves.
+    ///
+    /// # Errors
+    /// When it does not start.
+    pub fn start(tools: &KafkaTools, data: &Path, settings: &[&str]) -> TaskResult<Self> {
+        let port = free_port()?;
+        let controller = free_port()?;
+        let mut text = format!(
+            "process.roles=broker,controller\nnode.id=1\n\
+             listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}\n\
+             controller.listener.names=CONTROLLER\n\
+             controller.quorum.voters=1@127.0.0.1:{controller}\n\
+             log.dirs={}\noffsets.topic.replication.factor=1\n\
+             transaction.state.log.replication.factor=1\ntransaction.state.log.min.isr=1\n\
+             share.coordinator.state.topic.replication.factor=1\n\
+             share.coordinator.state.topic.min.isr=1\n",
+            data.display()
+        );
+        for setting in settings {
+            text.push_str(setting);
+            text.push('\n');
+        }
+        Self::format(tools, data, &text, &[])?;
+        let mut kafka = Self::spawn(tools, data, port)?;
+        kafka.wait_until_ready()?;
+        Ok(kafka)
+    }
+
+    /// Writes a node's settings next to its directory, and formats the directory if necessary.
+    /// `features` (`NAME=LEVEL`) replace Kafka's default levels.
+    ///
+    /// # Errors
+    /// When Kafka's formatting tool fails.
+    pub fn format(
+        tools: &KafkaTools,
+        data: &Path,
+        settings: &str,
+        features: &[&str],
+    ) -> TaskResult {
+        let properties = data.with_extension("properties");
+        fs::write(&properties, settings)
+            .map_err(TaskError::context("cannot write Kafka's settings"))?;
+        if data.join("meta.properties").exists() {
+            return Ok(());
+        }
+        let levels = features.iter().flat_map(|level| ["--feature", level]);
+        tools
+            .tool(STORAGE)
+            .args(["format", "--cluster-id", CLUSTER_ID, "--config"])
+            .arg(&properties)
+            .args(levels)
+            .run_for_stdout()?;
+        Ok(())
+    }
+
+    /// Starts a node on a formatted directory without waiting for it. It logs to a file next to the
+    /// directory.
+    ///
+    /// # Errors
+    /// When the program cannot be run.
+    pub fn spawn(tools: &KafkaTools, data: &Path, port: u16) -> TaskResult<Self> {
+        let log = File::options().create(true).append(true).open(data.with_extension("log"));
+        let log = log.map_err(TaskError::context("cannot write Kafka's log"))?;
+        let errors = log.try_clone().map_err(TaskError::context("cannot write Kafka's log"))?;
+        let child = tools
+            .service("kafka.Kafka")
+            .arg(data.with_extension("properties"))
+            .stdout(log)
+            .stderr(errors)
+            .spawn()
+            .map_err(TaskError::context("cannot run java"))?;
+        Ok(Self { child, address: format!("127.0.0.1:{port}"), data: data.to_owned() })
+    }
+
+    /// Waits until the node listens, which it does once it is ready.
+    ///
+    /// # Errors
+    /// When it exits first or takes too long.
+    pub fn wait_until_ready(&mut self) -> TaskResult {
+        let deadline = Instant::now() + NODE_LIMIT;
+        while TcpStream::connect(&self.address).is_err() {
+            let has_ended = self.child.try_wait().is_ok_and(|status| status.is_some());
+            if has_ended || Instant::now() > deadline {
+                let log = fs::read_to_string(self.data.with_extension("log")).unwrap_or_default();
+                return Err(TaskError::new(format!("Apache Kafka did not start:\n{log}")));
+            }
+            std::thread::sleep(POLL);
+        }
+        Ok(())
+    }
+
+    /// Stops the node gracefully, so that its files need no recovery.
+    ///
+    /// # Errors
+    /// When it does not exit.
+    pub fn stop(mut self) -> TaskResult {
+        terminate(&mut self.child, "Apache Kafka")
+    }
+
+    /// Kills the node with SIGKILL and waits for it to exit.
+    ///
+    /// # Errors
+    /// When it has already exited on its own.
+    pub fn kill(mut self) -> TaskResult {
+        let ended = self
+            .child
+            .try_wait()
+            .map_err(TaskError::context("cannot get the state of Apache Kafka"))?;
+        if let Some(status) = ended {
+            let log = fs::read_to_string(self.data.with_extension("log")).unwrap_or_default();
+            return Err(TaskError::new(format!("Apache Kafka ended by itself: {status}\n{log}")));
+        }
+        self.child.kill().map_err(TaskError::context("cannot kill Apache Kafka"))?;
+        self.child.wait().map_err(TaskError::context("cannot wait for Apache Kafka"))?;
+        Ok(())
+    }
+}
+
+impl Drop for KafkaNode {
+    fn drop(&mut self) {
+        // It may have exited already.
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+/// Stops a process with SIGTERM and waits for it to exit.
+///
+/// # Errors
+/// When it does not exit.
+pub fn terminate(child: &mut Child, name: &str) -> TaskResult {
+    ExternalProgram::new("kill", TOOL_LIMIT)
+        .args(["-TERM", &child.id().to_string()])
+        .run_for_stdout()?;
+    let deadline = Instant::now() + NODE_LIMIT;
+    while child.try_wait().is_ok_and(|status| status.is_none()) {
+        if Instant::now() > deadline {
+            return Err(TaskError::new(format!("{name} did not stop")));
+        }
+        std::thread::sleep(POLL);
+    }
+    Ok(())
+}

@@ -1,0 +1,297 @@
+//! A cluster of three nodes of both kinds, with the tools and checks that the tests need.
+
+use std::fmt::Display;
+use std::time::Duration;
+
+use milena_programs::program::ExternalProgram;
+use milena_programs::ports::free_ports;
+use milena_programs::environment::{ScratchDirectory, TestEnvironment};
+use milena_programs::check::{CheckReporter, TaskError, TaskResult, poll_until};
+use serde_json::Value;
+
+use super::node::{BrokerKind, MixedNode, NodePorts};
+use crate::kafka::KafkaTools;
+
+/// How long a change may take. This covers fetch timeouts, elections, JVM startups, and a session
+/// that restarts because its coordinator has moved.
+pub const PATIENCE: Duration = Duration::from_secs(120);
+/// How long a command may take.
+const LIMIT: Duration = Duration::from_secs(60);
+
+/// The ids of the nodes.
+pub const IDS: [i32; 3] = [1, 2, 3];
+
+/// Three nodes; killed when it is dropped.
+pub struct MixedCluster<'c> {
+    pub tools: &'c KafkaTools,
+    pub checks: &'c mut CheckReporter,
+    place: &'c TestEnvironment,
+    nodes: Vec<MixedNode>,
+    voters: String,
+    scratch: ScratchDirectory,
+}
+
+impl<'c> MixedCluster<'c> {
+    /// Prepares nodes 1, 2 and 3 without starting them: node 1 is of this kind, the others are not.
+    ///
+    /// # Errors
+    /// When there are no free ports, or the directory cannot be created.
+    pub fn new(
+        place: &'c TestEnvironment,
+        tools: &'c KafkaTools,
+        alone: BrokerKind,
+        checks: &'c mut CheckReporter,
+    ) -> TaskResult<Self> {
+        let scratch = place.scratch("mixed")?;
+        let kinds = [alone, alone.other(), alone.other()];
+        let ports = free_ports(2 * kinds.len())?;
+        let ports =
+            ports.chunks_exact(2).map(|pair| NodePorts { client: pair[0], quorum: pair[1] });
+        let nodes: Vec<MixedNode> = IDS
+            .into_iter()
+            .zip(kinds)
+            .zip(ports)
+            .map(|((id, kind), ports)| MixedNode::new(id, kind, ports, scratch.path()))
+            .collect();
+        let voters = nodes.iter().map(MixedNode::voter).collect::<Vec<_>>().join(",");
+        Ok(Self { tools, checks, place, nodes, voters, scratch })
+    }
+
+    /// Returns the node with this id.
+    ///
+    /// # Errors
+    /// When there is none.
+    pub fn node(&self, id: i32) -> TaskResult<&MixedNode> {
+        let found = self.nodes.iter().find(|node| node.id == id);
+        found.ok_or_else(|| TaskError::new(format!("there is no node {id}")))
+    }
+
+    /// Returns the kind of a node.
+    ///
+    /// # Errors
+    /// When there is no node with this id.
+    pub fn kind(&self, id: i32) -> TaskResult<BrokerKind> {
+        Ok(self.node(id)?.kind)
+    }
+
+    /// Checks that a cluster query eventually returns the expected value.
+    ///
+    /// # Errors
+    /// When it does not.
+    pub fn expect_cluster_state(
+        &mut self,
+        name: &str,
+        expected: impl Display,
+        ask: impl Fn(&Self) -> TaskResult<String>,
+    ) -> TaskResult {
+        let expected = expected.to_string();
+        let actual = poll_until(&expected, PATIENCE, || ask(self));
+        self.checks.expect_equal(name, expected, actual)
+    }
+
+    /// Checks that every running node eventually returns the expected value.
+    ///
+    /// # Errors
+    /// When one does not.
+    pub fn expect_on_all_nodes(
+        &mut self,
+        name: &str,
+        expected: impl Display,
+        ask: impl Fn(&Self, i32) -> TaskResult<String>,
+    ) -> TaskResult {
+        let running = self.running();
+        let expected: Vec<String> =
+            running.iter().map(|id| format!("node {id}: {expected}")).collect();
+        self.expect_cluster_state(name, expected.join(", "), |cluster| {
+            let told = |id: &i32| Ok(format!("node {id}: {}", ask(cluster, *id)?));
+            Ok(running.iter().map(told).collect::<TaskResult<Vec<_>>>()?.join(", "))
+        })
+    }
+
+    /// Writes a file with this text; returns its path.
+    ///
+    /// # Errors
+    /// When it cannot be written.
+    pub fn file(&self, name: &str, text: &str) -> TaskResult<String> {
+        let path = self.scratch.path().join(name);
+        std::fs::write(&path, text)
+            .map_err(TaskError::context(format!("cannot write {}", path.display())))?;
+        Ok(path.display().to_string())
+    }
+
+    /// Starts several nodes and waits until they serve.
+    ///
+    /// # Errors
+    /// When one does not start.
+    pub fn start(&mut self, ids: &[i32]) -> TaskResult {
+        let started = |node: &&mut MixedNode| ids.contains(&node.id);
+        for node in self.nodes.iter_mut().filter(started) {
+            node.spawn(self.place, self.tools, &self.voters)?;
+        }
+        for node in self.nodes.iter_mut().filter(started) {
+            node.wait_until_ready()?;
+        }
+        Ok(())
+    }
+
+    /// Kills these nodes with SIGKILL.
+    ///
+    /// # Errors
+    /// When a node has exited on its own.
+    pub fn kill(&mut self, ids: &[i32]) -> TaskResult {
+        self.nodes.iter_mut().filter(|node| ids.contains(&node.id)).try_for_each(MixedNode::kill)
+    }
+
+    /// Returns the ids of the running nodes.
+    pub fn running(&self) -> Vec<i32> {
+        self.nodes.iter().filter(|node| node.is_running()).map(|node| node.id).collect()
+    }
+
+    /// Returns the bootstrap servers of the running nodes.
+    pub fn addresses(&self) -> String {
+        let running = self.nodes.iter().filter(|node| node.is_running());
+        running.map(MixedNode::address).collect::<Vec<_>>().join(",")
+    }
+
+    /// Runs one of Kafka's tools, which must succeed, and returns its stdout and stderr.
+    ///
+    /// # Errors
+    /// When it fails.
+    pub fn run_kafka_tool(&self, class: &str, arguments: &[&str]) -> TaskResult<String> {
+        self.run_kafka_tool_at(&["--bootstrap-server", &self.addresses()], class, arguments, "")
+    }
+
+    /// Runs one of Kafka's tools with input on stdin.
+    ///
+    /// # Errors
+    /// When it fails.
+    pub fn run_kafka_tool_with_input(
+        &self,
+        class: &str,
+        arguments: &[&str],
+        input: &str,
+    ) -> TaskResult<String> {
+        self.run_kafka_tool_at(&["--bootstrap-server", &self.addresses()], class, arguments, input)
+    }
+
+    /// Runs one of Kafka's tools with explicit arguments that select the server.
+    ///
+    /// # Errors
+    /// When it fails.
+    pub fn run_kafka_tool_at(
+        &self,
+        whom: &[&str],
+        class: &str,
+        arguments: &[&str],
+        input: &str,
+    ) -> TaskResult<String> {
+        let words = self.tools.tool(class).args(whom).args(arguments).output_with_input(input)?;
+        if words.is_success {
+            return Ok(words.stdout + &words.stderr);
+        }
+        Err(TaskError::new(format!("{class} {arguments:?} failed:\n{}", words.summary())))
+    }
+
+    /// Runs one of Kafka's tools, which must fail, and returns its stdout and stderr.
+    ///
+    /// # Errors
+    /// When it succeeds.
+    pub fn run_kafka_tool_expecting_failure(
+        &self,
+        class: &str,
+        arguments: &[&str],
+    ) -> TaskResult<String> {
+        let whom = ["--bootstrap-server", &self.addresses()];
+        let words = self.tools.tool(class).args(whom).args(arguments).output()?;
+        if !words.is_success {
+            return Ok(words.stdout + &words.stderr);
+        }
+        Err(TaskError::new(format!("{class} {arguments:?} did not fail:\n{}", words.summary())))
+    }
+
+    /// Runs a `milena` command, which must succeed, and returns its output.
+    ///
+    /// # Errors
+    /// When it fails.
+    pub fn run_milena(&self, line: &str) -> TaskResult<String> {
+        self.run_milena_at(&self.addresses(), line, "")
+    }
+
+    /// Runs a `milena` command against the broker at this address, with input on stdin.
+    ///
+    /// # Errors
+    /// When it fails.
+    pub fn run_milena_at(&self, whom: &str, line: &str, input: &str) -> TaskResult<String> {
+        let words = ExternalProgram::new(&self.place.binary, LIMIT)
+            .args(line.split_whitespace())
+            .env("MILENA_BOOTSTRAP", whom)
+            .output_with_input(input)?;
+        if words.is_success {
+            return Ok(words.stdout);
+        }
+        Err(TaskError::new(format!("milena {line} failed:\n{}", words.summary())))
+    }
+
+    /// Returns a field from the JSON output of a `milena` command.
+    ///
+    /// # Errors
+    /// When the command fails, or its output has no such field.
+    pub fn query_json(&self, whom: &str, line: &str, pointer: &str) -> TaskResult<Value> {
+        let said = self.run_milena_at(whom, &format!("{line} --json"), "")?;
+        let told: Value = serde_json::from_str(&said)
+            .map_err(TaskError::context(format!("milena {line} told no JSON")))?;
+        let field = told.pointer(pointer).cloned();
+        field.ok_or_else(|| {
+            TaskError::new(format!("milena {line} has no field {pointer} in its output"))
+        })
+    }
+
+    /// Returns a field of a partition, as a node reports it.
+    ///
+    /// # Errors
+    /// When the node does not know the partition.
+    pub fn partition_field(&self, id: i32, topic: &str, field: &str) -> TaskResult<String> {
+        let line = format!("topic describe {topic}");
+        let pointer = format!("/0/partitions/0/{field}");
+        Ok(self.query_json(&self.node(id)?.address(), &line, &pointer)?.to_string())
+    }
+
+    /// Returns the quorum leader, as the running nodes report it.
+    ///
+    /// # Errors
+    /// When there is none.
+    pub fn quorum_leader(&self) -> TaskResult<i32> {
+        let told = self.query_json(&self.addresses(), "cluster voters", "/leader_id")?;
+        let id = told.as_i64().and_then(|id| i32::try_from(id).ok());
+        id.filter(|id| IDS.contains(id)).ok_or_else(|| TaskError::new(format!("{told} leads")))
+    }
+
+    /// Returns each running voter's lag behind the leader, in records.
+    ///
+    /// # Errors
+    /// When there is no leader.
+    pub fn voter_lags(&self) -> TaskResult<String> {
+        let told = self.query_json(&self.addresses(), "cluster voters", "/voters")?;
+        let running = self.running();
+        let rows = told.as_array().into_iter().flatten();
+        let mut lags: Vec<String> = rows
+            .filter(|voter| running.iter().any(|id| voter["node_id"] == *id))
+            .map(|voter| format!("{}: {}", voter["node_id"], voter["lag"]))
+            .collect();
+        lags.sort();
+        Ok(lags.join(", "))
+    }
+
+    /// Returns the topics that a node knows, without internal ones.
+    ///
+    /// # Errors
+    /// When the node does not respond.
+    pub fn topics(&self, id: i32) -> TaskResult<String> {
+        let told = self.query_json(&self.node(id)?.address(), "topic list", "")?;
+        let names =
+            told.as_array().into_iter().flatten().filter_map(|topic| topic["name"].as_str());
+        let mut names: Vec<&str> = names.filter(|name| !name.starts_with("__")).collect();
+        names.sort_unstable();
+        Ok(names.join(" "))
+    }
+}

@@ -1,0 +1,379 @@
+//! Suite `librdkafka-own`: librdkafka's own tests against three nodes.
+//!
+//! Every topic has three replicas. The crate `rdkafka-sys` contains the tests, in the version of
+//! `Cargo.lock`. Some tests call Apache Kafka's tools and Java clients, which are linked to the
+//! paths that they expect. Tests with librdkafka's mock broker are left out.
+//!
+//! Most tests run in the runner's quick mode, which sends fewer records. In this mode some tests
+//! skip parts, or everything, and still count as passed; these run without it.
+
+use std::fmt::{self, Display};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use milena_programs::program::{ExternalProgram, ProgramOutput};
+use milena_programs::environment::TestEnvironment;
+use milena_programs::packages;
+use milena_programs::check::{CheckReporter, TaskError, TaskResult, abbreviate};
+use serde_json::Value;
+
+use super::server::{TestServer, TestedBroker};
+
+/// How long one run may take.
+const LIMIT: Duration = Duration::from_secs(2400);
+/// How long each step of the compilation may take.
+const BUILD_LIMIT: Duration = Duration::from_secs(600);
+/// The version of Apache Kafka that the tests assume.
+const VERSION: &str = "4.4.0";
+/// Options that build librdkafka without TLS and the like.
+const WITHOUT: [&str; 5] =
+    ["--disable-ssl", "--disable-gssapi", "--disable-sasl", "--disable-curl", "--disable-zstd"];
+/// The functions with which the tests create a topic; see `three_copies.c`.
+const WRAPPED: [&str; 3] =
+    ["test_create_topic", "test_create_topic_wait_exists", "test_admin_create_topic"];
+/// The settings of the nodes, as in librdkafka's own scripts.
+const SETTINGS: [&str; 3] = [
+    "num.partitions=4",
+    "log.retention.bytes=1000000000",
+    "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector",
+];
+/// The scenario of most tests.
+const DEFAULT: &str = "default";
+/// The scenario in which a topic must be created before it is used, and the setting for it.
+const WITHOUT_CREATION: (&str, &str) = ("noautocreate", "auto.create.topics.enable=false");
+/// The configuration of the clients, with longer timeouts for a busy machine.
+const CONFIGURATION: &str = "broker.address.family=v4\ntest.timeout.multiplier=2\n";
+/// The name of the older group protocol.
+const CLASSIC: &str = "classic";
+/// The package with the source.
+const PACKAGE: &str = "rdkafka-sys";
+/// The first row of the runner's summary, which is not a test.
+const WHOLE_RUN: &str = "<MAIN>";
+
+/// Tests that are excluded, by number, with the reason.
+const EXCLUDED_TESTS: [(&str, &str); 8] = [
+    ("0055", "measures the milliseconds that its own client waits, for topics with one copy"),
+    ("0077", "its segments are smaller than Apache Kafka allows since 4.1"),
+    ("0109", "needs an authorizer"),
+    ("0115", "needs an authorizer"),
+    ("0119", "needs an authorizer"),
+    ("0129", "its segments are smaller than Apache Kafka allows since 4.1"),
+    ("0139", "asks a mock broker"),
+    ("0150", "asks a mock broker"),
+];
+/// Tests that may skip themselves, with the reason.
+const SKIPPED: [(&str, &str); 8] = [
+    ("0084", "unfinished for consumer groups"),
+    ("0092", "its record format is gone since Apache Kafka 4.0"),
+    ("0097", "needs TLS"),
+    ("0126", "needs SASL"),
+    ("0132", "is of classic groups"),
+    ("0135", "needs SASL"),
+    ("0142", "needs SASL"),
+    ("0153", "is of consumer groups"),
+];
+/// Tests that are incomplete in quick mode.
+const WHOLE: &str = "0018,0019,0022,0026,0030,0050,0061,0082,0089,0098,0102,0113,0122,0132,0137";
+/// A test that is complete only with classic groups. With a consumer group it expects topics by
+/// name before those that match a regular expression, which Apache Kafka resolves later. Milena
+/// assigns all at once.
+const WHOLE_IF_CLASSIC: &str = "0045";
+/// Tests that run alone: some manipulate sockets, including those of other tests, and others are
+/// timing-sensitive. They are incomplete in quick mode too.
+const ALONE: &str = "0049,0068,0075,0076,0086,0088,0094,0127";
+/// The test of the Admin client. Only parts of it run: the others need an authorizer, or
+/// credentials in the metadata.
+const ADMIN: &str = "0081";
+/// The name prefixes of the parts that run.
+const ADMIN_PARTS: [&str; 18] = [
+    "test_unclean_destroy",
+    "test_CreateTopics",
+    "test_DeleteTopics",
+    "test_CreatePartitions",
+    "test_AlterConfigs",
+    "test_IncrementalAlterConfigs",
+    "test_DescribeConfigs:",
+    "test_DescribeConfigs_groups",
+    "test_DeleteRecords",
+    "test_ListConsumerGroups:",
+    "test_DescribeConsumerGroups:",
+    "test_DescribeTopics",
+    "test_DescribeCluster",
+    "test_DeleteGroups",
+    "test_DeleteConsumerGroupOffsets",
+    "test_ListOffsets",
+    "test_AlterConsumerGroupOffsets",
+    "test_ListConsumerGroupOffsets",
+];
+/// The runner's status for a test that passed.
+const PASSED: &str = "PASSED";
+/// The prefix of the runner's failure message.
+const COMPLAINT: &str = "### Test ";
+/// The runner's status for a test that did not run.
+const LEFT_OUT: &str = "SKIPPED";
+/// The skip reason for a test that needs no broker, which `-L` excludes.
+const NEEDS_NO_BROKER: &str = "negative test flags";
+/// The skip reason for a test that runs separately.
+const ELSEWHERE: &str = "included in TESTS_SKIP list";
+
+/// One run of the tests.
+struct LibrdkafkaTestRun {
+    /// The prefix of its checks.
+    name: &'static str,
+    /// The runner's name for the scenario.
+    scenario: &'static str,
+    /// The group protocol.
+    groups: &'static str,
+    /// The number of tests that must pass.
+    expected_passes: usize,
+}
+
+const ROUNDS: [LibrdkafkaTestRun; 3] = [
+    LibrdkafkaTestRun {
+        name: "classic groups",
+        scenario: DEFAULT,
+        groups: CLASSIC,
+        expected_passes: 104,
+    },
+    LibrdkafkaTestRun {
+        name: "consumer groups",
+        scenario: DEFAULT,
+        groups: "consumer",
+        expected_passes: 103,
+    },
+    LibrdkafkaTestRun {
+        name: "no creation by use",
+        scenario: WITHOUT_CREATION.0,
+        groups: CLASSIC,
+        expected_passes: 4,
+    },
+];
+
+/// Runs all tests.
+///
+/// # Errors
+/// When one fails, is skipped without a known reason, or does not exist.
+pub fn run(place: &TestEnvironment, _: TestedBroker, checks: &mut CheckReporter) -> TaskResult {
+    let tests = build_tests(place)?;
+    let scratch = place.scratch("librdkafka-own-tools")?;
+    link_tools(place, scratch.path())?;
+    let rounds = ROUNDS.iter().map(|round| round.run(place, &tests, scratch.path(), checks));
+    let failures: Vec<String> =
+        rounds.filter_map(Result::err).map(|failure| failure.to_string()).collect();
+    if failures.is_empty() {
+        return Ok(());
+    }
+    Err(TaskError::new(failures.join("\n")))
+}
+
+impl LibrdkafkaTestRun {
+    /// Executes the run on a new cluster.
+    fn run(
+        &self,
+        place: &TestEnvironment,
+        tests: &Path,
+        tools: &Path,
+        checks: &mut CheckReporter,
+    ) -> TaskResult {
+        let mut settings = SETTINGS.to_vec();
+        if self.scenario == WITHOUT_CREATION.0 {
+            settings.push(WITHOUT_CREATION.1);
+        }
+        let server =
+            TestServer::start_with(place, TestedBroker::Cluster, "librdkafka-own", &settings)?;
+        let configuration = tools.join("test.conf");
+        let address = server.address();
+        write(&configuration, &format!("bootstrap.servers={address}\n{CONFIGURATION}"))?;
+        let runner = || {
+            ExternalProgram::new(tests.join("test-runner"), LIMIT)
+                .arg("-L")
+                .env("RDKAFKA_TEST_CONF", &configuration)
+                .env("TEST_KAFKA_VERSION", VERSION)
+                .env("TEST_SCENARIO", self.scenario)
+                .env("TEST_CONSUMER_GROUP_PROTOCOL", self.groups)
+                .env("KAFKA_PATH", tools)
+                .env("BROKERS", address)
+                .env("LD_LIBRARY_PATH", "../src:../src-cpp")
+                .current_dir(tests)
+                .display_name("librdkafka's tests")
+        };
+        let mut whole = vec![WHOLE];
+        if self.groups == CLASSIC {
+            whole.push(WHOLE_IF_CLASSIC);
+        }
+        let mut apart: Vec<&str> = EXCLUDED_TESTS.iter().map(|(number, _)| *number).collect();
+        apart.extend([ALONE, ADMIN]);
+        apart.extend(&whole);
+        let quick = runner().args(["-Q", "-p5"]).env("TESTS_SKIP", apart.join(","));
+        let mut said = quick.output()?;
+        said += runner().arg("-p5").env("TESTS", whole.join(",")).output()?;
+        let alone = |tests: &str| runner().arg("-p1").env("TESTS", tests);
+        if self.scenario == DEFAULT {
+            said += alone(ALONE).output()?;
+            for part in ADMIN_PARTS {
+                said += alone(ADMIN).env("SUBTESTS", part).output()?;
+            }
+        }
+        self.check_summary(&said, checks)
+    }
+
+    /// Counts the tests that passed, and reports the others.
+    fn check_summary(&self, said: &ProgramOutput, checks: &mut CheckReporter) -> TaskResult {
+        let asked = said
+            .stdout
+            .lines()
+            .filter_map(TestSummaryRow::read)
+            .filter(|it| !it.is_expected_to_skip());
+        let (held, rest): (Vec<TestSummaryRow>, Vec<TestSummaryRow>) =
+            asked.partition(|it| it.state == PASSED);
+        for verdict in &held {
+            checks.pass(&format!("librdkafka, {}: {}", self.name, verdict.name));
+        }
+        if rest.is_empty() && held.len() == self.expected_passes {
+            return Ok(());
+        }
+        let rest: Vec<String> = rest.iter().map(TestSummaryRow::to_string).collect();
+        // The runner aborts when a test has failed, so its summary may be incomplete.
+        let complaints: Vec<&str> =
+            said.stderr.lines().skip_while(|line| !line.contains(COMPLAINT)).collect();
+        let (name, count, wanted) = (self.name, held.len(), self.expected_passes);
+        let (rest, complaints) = (rest.join("\n"), abbreviate(&complaints.join("\n")));
+        Err(TaskError::new(format!("{name}: {count} of {wanted} held\n{rest}\n{complaints}")))
+    }
+}
+
+/// A row of the runner's summary.
+#[derive(Debug, PartialEq, Eq)]
+struct TestSummaryRow<'a> {
+    name: &'a str,
+    state: &'a str,
+    /// Why the test failed or was skipped, if the runner reports it.
+    why: &'a str,
+}
+
+impl<'a> TestSummaryRow<'a> {
+    /// Parses a row, `| NAME | STATE | SECONDS | WHY`, which may contain colour codes.
+    fn read(line: &'a str) -> Option<Self> {
+        let mut cells = line.strip_prefix('|')?.split('|');
+        let mut cell = || Some(cells.next()?.trim());
+        let name = cell()?.rsplit(' ').next()?;
+        let state = cell()?;
+        let _seconds = cell()?;
+        let why = cell().unwrap_or_default();
+        (name != WHOLE_RUN).then_some(Self { name, state, why })
+    }
+
+    fn is_expected_to_skip(&self) -> bool {
+        let is_known = || SKIPPED.iter().any(|(number, _)| self.name.starts_with(number));
+        let is_apart = || self.why.contains(ELSEWHERE);
+        let needs_no_broker = || self.why.contains(NEEDS_NO_BROKER);
+        self.state == LEFT_OUT && (is_known() || is_apart() || needs_no_broker())
+    }
+}
+
+impl Display for TestSummaryRow<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {} {}", self.name, self.state, self.why)
+    }
+}
+
+/// Compiles the tests; returns the directory of their runner.
+fn build_tests(place: &TestEnvironment) -> TaskResult<PathBuf> {
+    let sources = sources(place)?;
+    let copy = place.installed.join("librdkafka");
+    let mark = copy.join("compiled");
+    let wanted = sources.display().to_string();
+    let tests = copy.join("tests");
+    if fs::read_to_string(&mark).is_ok_and(|found| found == wanted) {
+        return Ok(tests);
+    }
+    if copy.exists() {
+        fs::remove_dir_all(&copy).map_err(TaskError::context("cannot clear librdkafka"))?;
+    }
+    packages::rapidjson(place)?;
+    step("cp").arg("--recursive").arg(&sources).arg(&copy).run_for_stdout()?;
+    step("./configure").args(WITHOUT).current_dir(&copy).run_for_stdout()?;
+    step("make").args(["-j2", "libs"]).current_dir(&copy).run_for_stdout()?;
+    let three_copies = copy.join("three_copies.o");
+    let own = place.sources("librdkafka").join("three_copies.c");
+    step("cc").args(["-O2", "-c", "-o"]).arg(&three_copies).arg(own).run_for_stdout()?;
+    let wraps: Vec<String> = WRAPPED.iter().map(|name| format!("-Wl,--wrap={name}")).collect();
+    step("make")
+        .args(["-j2", "build"])
+        .env("LDFLAGS", wraps.join(" "))
+        .env("LIBS", &three_copies)
+        // A plugin is linked from another directory than the one to which its paths are relative.
+        .env("LIBRARY_PATH", format!("{0}/src:{0}/src-cpp", copy.display()))
+        .current_dir(&tests)
+        .run_for_stdout()?;
+    write(&mark, &wanted)?;
+    Ok(tests)
+}
+
+/// Prepares one step of the compilation.
+fn step(program: &str) -> ExternalProgram {
+    ExternalProgram::new(program, BUILD_LIMIT)
+}
+
+/// Returns the directory in which Cargo keeps librdkafka's source, downloading it if necessary.
+fn sources(place: &TestEnvironment) -> TaskResult<PathBuf> {
+    let described = ExternalProgram::new("cargo", BUILD_LIMIT)
+        .args(["metadata", "--locked", "--format-version", "1"])
+        .current_dir(&place.root)
+        .run_for_stdout()?;
+    let described: Value = serde_json::from_str(&described)
+        .map_err(TaskError::context("cannot read Cargo's list of packages"))?;
+    let packages = described["packages"].as_array().into_iter().flatten();
+    let manifest = packages
+        .filter(|package| package["name"] == PACKAGE)
+        .find_map(|package| package["manifest_path"].as_str());
+    let directory = manifest.and_then(|manifest| Path::new(manifest).parent());
+    let directory = directory.ok_or_else(|| TaskError::new(format!("there is no {PACKAGE}")))?;
+    Ok(directory.join("librdkafka"))
+}
+
+/// Links Apache Kafka's tools and jars to the paths that the tests expect.
+fn link_tools(place: &TestEnvironment, directory: &Path) -> TaskResult {
+    let class_path = packages::kafka(place)?;
+    let jars = Path::new(class_path.trim_end_matches("/*"));
+    for (target, name) in
+        [(place.sources("librdkafka").join("bin").as_path(), "bin"), (jars, "libs")]
+    {
+        std::os::unix::fs::symlink(target, directory.join(name))
+            .map_err(TaskError::context(format!("cannot link {}", target.display())))?;
+    }
+    Ok(())
+}
+
+fn write(path: &Path, text: &str) -> TaskResult {
+    fs::write(path, text).map_err(TaskError::context(format!("cannot write {}", path.display())))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_test_that_failed_or_never_ended_is_no_test_that_held() {
+        let said = "| <MAIN>                     |     PASSED |  65.799s |\n\
+                    |\u{1b}[32m 0001_multiobj  |     PASSED |   1.150s \u{1b}[0m|\n\
+                    |\u{1b}[31m 0005_order     |     FAILED |   0.137s \u{1b}[0m| too late\n\
+                    |\u{1b}[35m 0007_autotopic |    RUNNING |   9.000s \u{1b}[0m|\n\
+                    |\u{1b}[36m 0009_mock      |    SKIPPED |   0.000s \u{1b}[0m| Filtered due to \
+                    negative test flags\n";
+        let round = LibrdkafkaTestRun {
+            name: "a round",
+            scenario: DEFAULT,
+            groups: CLASSIC,
+            expected_passes: 1,
+        };
+        let mut checks = CheckReporter::default();
+        let said =
+            ProgramOutput { is_success: false, stdout: said.to_owned(), stderr: String::new() };
+        let failure = round.check_summary(&said, &mut checks).unwrap_err().to_string();
+        assert_eq!(checks.passed(), 1);
+        let complaints: Vec<&str> = failure.lines().skip(1).map(str::trim_end).collect();
+        assert_eq!(complaints, ["0005_order FAILED too late", "0007_autotopic RUNNING"]);
+    }
+}

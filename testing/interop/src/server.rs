@@ -1,0 +1,88 @@
+//! The server under test: a Milena node, three of them, or Apache Kafka for comparison.
+
+use milena_programs::environment::{ScratchDirectory, TestEnvironment};
+use milena_programs::check::TaskResult;
+
+use super::cluster::MilenaCluster;
+use super::java;
+use super::kafka::KafkaNode;
+use super::milena::MilenaNode;
+
+/// The kind of server under test.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TestedBroker {
+    /// One Milena node.
+    Milena,
+    /// A cluster of three Milena nodes, with three replicas by default.
+    Cluster,
+    Kafka,
+}
+
+/// A server with a new directory. Both are removed when it is dropped.
+#[derive(Debug)]
+pub struct TestServer {
+    process: ServerProcess,
+    _scratch: ScratchDirectory,
+}
+
+#[derive(Debug)]
+enum ServerProcess {
+    Milena(MilenaNode),
+    Cluster(MilenaCluster),
+    Kafka(KafkaNode),
+}
+
+impl TestServer {
+    /// Starts a server.
+    ///
+    /// # Errors
+    /// When it does not start.
+    pub fn start(place: &TestEnvironment, subject: TestedBroker, suite: &str) -> TaskResult<Self> {
+        Self::start_with(place, subject, suite, &[])
+    }
+
+    /// Starts a server with settings that both brokers know.
+    ///
+    /// # Errors
+    /// When it does not start.
+    pub fn start_with(
+        place: &TestEnvironment,
+        subject: TestedBroker,
+        suite: &str,
+        settings: &[&str],
+    ) -> TaskResult<Self> {
+        let scratch = place.scratch(suite)?;
+        let data = scratch.path().join("data");
+        let process = match subject {
+            TestedBroker::Milena => {
+                ServerProcess::Milena(MilenaNode::start(place, &data, 0, settings)?)
+            }
+            TestedBroker::Cluster => {
+                ServerProcess::Cluster(MilenaCluster::start(place, &data, settings)?)
+            }
+            TestedBroker::Kafka => {
+                let tools = java::tools(place)?;
+                ServerProcess::Kafka(KafkaNode::start(&tools, &data, settings)?)
+            }
+        };
+        Ok(Self { process, _scratch: scratch })
+    }
+
+    #[must_use]
+    pub fn default_replication_factor(&self) -> usize {
+        match &self.process {
+            ServerProcess::Cluster(cluster) => cluster.node_count(),
+            ServerProcess::Milena(_) | ServerProcess::Kafka(_) => 1,
+        }
+    }
+
+    /// Returns the bootstrap servers.
+    #[must_use]
+    pub fn address(&self) -> &str {
+        match &self.process {
+            ServerProcess::Milena(milena) => &milena.address,
+            ServerProcess::Cluster(cluster) => &cluster.addresses,
+            ServerProcess::Kafka(kafka) => &kafka.address,
+        }
+    }
+}

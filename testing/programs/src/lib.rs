@@ -1,0 +1,8 @@
+//! Installs and runs other programs, for `cargo xtask`, the interop suites and the test harness.
+
+pub mod check;
+pub mod environment;
+pub mod packages;
+pub mod parallel;
+pub mod ports;
+pub mod program;

@@ -1,0 +1,229 @@
+//! Installs the programs that suites need.
+//!
+//! Pinned packages are installed under `target/interop`, and tools come from the distribution.
+//! Existing installations are reused.
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use crate::check::{TaskError, TaskResult};
+use crate::environment::TestEnvironment;
+use crate::program::ExternalProgram;
+
+/// How long an installation may take.
+const LIMIT: Duration = Duration::from_secs(600);
+
+/// Installs Apache Kafka's jars and returns their class path.
+///
+/// # Errors
+/// When Maven is missing or cannot fetch them.
+pub fn kafka(place: &TestEnvironment) -> TaskResult<String> {
+    let jars = place.installed.join("kafka");
+    let pom = pom(place);
+    install_if_changed(place, &jars, &read(&pom)?, || {
+        ExternalProgram::new("mvn", LIMIT)
+            .args(["--quiet", "--batch-mode", "--file"])
+            .arg(&pom)
+            .arg("dependency:copy-dependencies")
+            .arg(format!("-DoutputDirectory={}", jars.display()))
+            .run_for_stdout()
+    })?;
+    Ok(format!("{}/*", jars.display()))
+}
+
+/// Returns the file that pins the versions of Kafka and its jars.
+#[must_use]
+pub fn pom(place: &TestEnvironment) -> PathBuf {
+    place.sources("kafka").join("pom.xml")
+}
+
+/// Installs a Python environment with the client libraries.
+///
+/// # Errors
+/// When there is no Python with `venv`, or the packages cannot be fetched.
+pub fn python(place: &TestEnvironment) -> TaskResult<PathBuf> {
+    let environment = place.installed.join("python");
+    let requirements = place.sources("python").join("requirements.txt");
+    let python = environment.join("bin/python");
+    install_if_changed(place, &environment, &read(&requirements)?, || {
+        ExternalProgram::new("python3", LIMIT)
+            .args(["-m", "venv"])
+            .arg(&environment)
+            .run_for_stdout()?;
+        ExternalProgram::new(&python, LIMIT)
+            .args(["-m", "pip", "install", "--quiet", "--requirement"])
+            .arg(&requirements)
+            .run_for_stdout()
+    })?;
+    Ok(python)
+}
+
+/// Installs kcat from the distribution if it is missing.
+///
+/// # Errors
+/// When it cannot be installed.
+pub fn kcat(place: &TestEnvironment) -> TaskResult {
+    let _alone = lock(place)?;
+    let is_there =
+        ExternalProgram::new("kcat", LIMIT).arg("-V").output().is_ok_and(|it| it.is_success);
+    if is_there { Ok(()) } else { apt_install("kcat") }
+}
+
+/// Installs the RapidJSON headers, without which some of librdkafka's tests are not compiled.
+///
+/// # Errors
+/// When they cannot be installed.
+pub fn rapidjson(place: &TestEnvironment) -> TaskResult {
+    let _alone = lock(place)?;
+    let is_there = Path::new("/usr/include/rapidjson/rapidjson.h").exists();
+    if is_there { Ok(()) } else { apt_install("rapidjson-dev") }
+}
+
+/// Installs the C compiler for static binaries from the distribution if it is missing.
+///
+/// # Errors
+/// When it cannot be installed.
+pub fn musl() -> TaskResult {
+    ensure_program("musl-gcc", "musl-tools")
+}
+
+/// Installs the tools that unpack and run images, and boot a system from a directory.
+///
+/// # Errors
+/// When it cannot be installed.
+pub fn container_tools() -> TaskResult {
+    ensure_program("systemd-nspawn", "systemd-container")?;
+    ensure_program("umoci", "umoci")?;
+    ensure_program("crun", "crun")?;
+    ensure_program("jq", "jq")
+}
+
+/// Installs a package of the distribution unless its program exists.
+fn ensure_program(program: &str, package: &str) -> TaskResult {
+    let is_there = ExternalProgram::new(program, LIMIT).arg("--version").output().is_ok();
+    if is_there { Ok(()) } else { apt_install(package) }
+}
+
+/// Installs a package of the distribution.
+fn apt_install(package: &str) -> TaskResult {
+    ExternalProgram::new("apt-get", LIMIT).args(["update", "-qq"]).run_for_stdout()?;
+    ExternalProgram::new("apt-get", LIMIT)
+        .args(["install", "-y", "-qq", package])
+        .run_for_stdout()?;
+    Ok(())
+}
+
+/// Compiles a directory of Java sources; returns the class path with Kafka's jars.
+///
+/// # Errors
+/// When there is no Java compiler or compilation fails.
+pub fn java_classes(place: &TestEnvironment, folder: &str) -> TaskResult<String> {
+    let jars = kafka(place)?;
+    let classes = place.installed.join("classes").join(folder);
+    let sources: Vec<PathBuf> = files(&place.sources(folder))?
+        .into_iter()
+        .filter(|path| path.extension().is_some_and(|extension| extension == "java"))
+        .collect();
+    let wanted = [pom(place)];
+    let texts = sources.iter().chain(&wanted).map(|file| read(file));
+    let texts = texts.collect::<TaskResult<Vec<_>>>()?;
+    install_if_changed(place, &classes, &texts.concat(), || {
+        ExternalProgram::new("javac", LIMIT)
+            .args(["-Xlint:all,-classfile", "-Werror", "-cp", &jars, "-d"])
+            .arg(&classes)
+            .args(&sources)
+            .run_for_stdout()
+    })?;
+    // Java uses its class archive only if the jars come first.
+    Ok(format!("{jars}:{}", classes.display()))
+}
+
+/// Compiles the program in a directory of the Go module.
+///
+/// # Errors
+/// When there is no Go, or its modules cannot be fetched.
+pub fn go_program(place: &TestEnvironment, folder: &str) -> TaskResult<PathBuf> {
+    let program = place.installed.join(format!("go-{folder}"));
+    ExternalProgram::new("go", LIMIT)
+        .args(["build", "-mod=readonly", "-o"])
+        .arg(&program)
+        .arg(format!("./{folder}"))
+        .current_dir(&place.sources("go"))
+        .run_for_stdout()?;
+    Ok(program)
+}
+
+/// Prepares a directory with our Node.js programs and their dependencies.
+///
+/// # Errors
+/// When there is no npm, or the packages cannot be fetched.
+pub fn node(place: &TestEnvironment) -> TaskResult<PathBuf> {
+    let folder = place.installed.join("node");
+    let sources = files(&place.sources("node"))?;
+    let texts = sources.iter().map(|file| read(file)).collect::<TaskResult<Vec<_>>>()?;
+    install_if_changed(place, &folder, &texts.concat(), || {
+        let copying = || TaskError::context(format!("cannot fill {}", folder.display()));
+        fs::create_dir_all(&folder).map_err(copying())?;
+        for source in &sources {
+            let target = folder.join(source.file_name().unwrap_or_default());
+            fs::copy(source, target).map_err(copying())?;
+        }
+        ExternalProgram::new("npm", LIMIT)
+            .args(["ci", "--no-audit", "--no-fund"])
+            .current_dir(&folder)
+            .run_for_stdout()
+    })?;
+    Ok(folder)
+}
+
+/// Installs into a directory, unless its marker shows that the same versions or sources (`wanted`)
+/// are installed. Installations are serialised, since suites may run concurrently.
+///
+/// # Errors
+/// When it cannot be installed.
+pub fn install_if_changed(
+    place: &TestEnvironment,
+    target: &Path,
+    wanted: &[u8],
+    install: impl FnOnce() -> TaskResult<String>,
+) -> TaskResult {
+    let doing = |what: &str| TaskError::context(format!("cannot {what} {}", target.display()));
+    let _alone = lock(place)?;
+    let mark = target.join("installed");
+    if fs::read(&mark).is_ok_and(|found| found == wanted) {
+        return Ok(());
+    }
+    if target.exists() {
+        fs::remove_dir_all(target).map_err(doing("clear"))?;
+    }
+    install().map_err(TaskError::context(format!("cannot install {}", target.display())))?;
+    fs::write(&mark, wanted).map_err(doing("mark"))
+}
+
+/// Lists the files of a directory, sorted by name.
+fn files(folder: &Path) -> TaskResult<Vec<PathBuf>> {
+    let listing = fs::read_dir(folder)
+        .map_err(TaskError::context(format!("cannot list {}", folder.display())))?;
+    let mut files: Vec<PathBuf> = listing
+        .filter_map(|entry| Some(entry.ok()?.path()))
+        .filter(|path| path.is_file())
+        .collect();
+    files.sort();
+    Ok(files)
+}
+
+/// Prevents other installations until the result is dropped.
+fn lock(place: &TestEnvironment) -> TaskResult<File> {
+    let path = place.installed.join("lock");
+    let locked = File::create(&path).and_then(|file| file.lock().map(|()| file));
+    locked.map_err(TaskError::context(format!("cannot lock {}", path.display())))
+}
+
+/// Reads a file.
+///
+/// # Errors
+/// When it cannot be read.
+pub fn read(path: &Path) -> TaskResult<Vec<u8>> {
+    fs::read(path).map_err(TaskError::context(format!("cannot read {}", path.display())))
+}

@@ -1,0 +1,37 @@
+//! Chooses free ports for programs whose settings need them before they start.
+
+use std::net::{Ipv4Addr, TcpListener};
+use std::sync::atomic::{AtomicU16, Ordering};
+
+use crate::check::{TaskError, TaskResult};
+
+/// The first port. The range is below the ephemeral range, which connections and port 0 use, since
+/// a program may take seconds to start listening.
+const FIRST: u16 = 20_000;
+const COUNT: u16 = 12_000;
+
+/// Returns a free port that no other suite in this process gets.
+///
+/// # Errors
+/// When all are taken.
+pub fn free_port() -> TaskResult<u16> {
+    static GIVEN: AtomicU16 = AtomicU16::new(0);
+    // Spread the starting points of processes, even if they start at the same time.
+    let begin = (std::process::id().wrapping_mul(1009) % u32::from(COUNT)) as u16;
+    for _ in 0..COUNT {
+        let place = GIVEN.fetch_add(1, Ordering::Relaxed) % COUNT;
+        let port = FIRST + (begin + place) % COUNT;
+        if TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok() {
+            return Ok(port);
+        }
+    }
+    Err(TaskError::new("no free port"))
+}
+
+/// Returns `count` free ports.
+///
+/// # Errors
+/// When all are taken.
+pub fn free_ports(count: usize) -> TaskResult<Vec<u16>> {
+    (0..count).map(|_| free_port()).collect()
+}
