@@ -75,10 +75,12 @@ struct SourceFile {
 pub fn find_violations(root: &Path) -> io::Result<Vec<String>> {
     let mut faults = dependency_violations(root)?;
     let sources = sources(root)?;
-    for source in &sources {
+    // The rules quote what they forbid.
+    for source in sources.iter().filter(|source| source.name != "xtask/src/tidy.rs") {
         file_violations(source, &mut faults);
     }
-    for (folder, _) in ALLOWED_DEPENDENCIES {
+    let crates = sources.iter().filter_map(|source| Some(source.name.split_once("/src/")?.0));
+    for folder in crates.filter(|folder| *folder != "benches").collect::<BTreeSet<_>>() {
         let mut modules = ModuleGraph::default();
         let below = format!("{folder}/src/");
         for source in &sources {
@@ -232,7 +234,7 @@ impl TestRegion {
 fn sources(root: &Path) -> io::Result<Vec<SourceFile>> {
     let folders = [
         "protocol", "storage", "cluster", "auth", "schemas", "client", "admin", "broker", "http",
-        "cli", "benches", "testing",
+        "cli", "benches", "testing", "xtask",
     ];
     let mut found = Vec::new();
     for folder in folders {

@@ -19,9 +19,9 @@ use milena_storage::disk::{FaultDisk, OpenMode};
 use tokio::sync::watch;
 use turmoil::Sim;
 
-use crate::clients::PARTITIONS;
 use crate::disk::SimulatedDisk;
 use crate::history::RunHistory;
+use crate::layout::PARTITIONS;
 use crate::plan::NODES;
 use crate::planted::PlantedBug;
 

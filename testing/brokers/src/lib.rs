@@ -7,6 +7,7 @@
 //! | [`plan`] | the fault schedule of a seed |
 //! | [`host`] | one node with its disk, starts and crashes |
 //! | [`clients`] | writers, readers and the health watcher |
+//! | [`layout`], [`progress`] | the topics and clients, and the phase of a run |
 //! | [`history`] | what clients observed |
 //! | [`check`] | invariants between the history and the logs |
 //! | [`planted`] | bugs that must be found |
@@ -21,6 +22,8 @@ pub mod clients;
 mod disk;
 pub mod history;
 pub mod host;
+pub mod layout;
 pub mod plan;
 pub mod planted;
+pub mod progress;
 pub mod run;

@@ -13,11 +13,13 @@ use milena_storage::disk::InjectedFault as DiskFault;
 use turmoil::{Builder, Sim};
 
 use crate::check::{self, InvariantViolation};
-use crate::clients::{self, COPIERS, READERS, RunPhase, RunProgress, WRITERS};
+use crate::clients;
 use crate::history::{ClientObservations, RunHistory};
 use crate::host::{ProcessExit, SimulatedHost, name};
+use crate::layout::{COPIERS, READERS, WRITERS};
 use crate::plan::{self, FAULT_PERIOD, Fault, NODES, ScheduledFault};
 use crate::planted::PlantedBug;
+use crate::progress::{RunPhase, RunProgress};
 
 /// The interval between two network deliveries.
 const TICK: Duration = Duration::from_millis(2);

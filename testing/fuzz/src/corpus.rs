@@ -3,7 +3,8 @@
 //! Each line of `corpus/<target>.txt` is an input: the index of the message, a space, and the bytes
 //! in hex. Lines that begin with `#` are comments.
 
-use crate::target::{FuzzInput, TargetKind};
+use crate::input::FuzzInput;
+use crate::target::TargetKind;
 
 /// Returns the corpus of a target.
 #[must_use]

@@ -12,6 +12,7 @@
 #![forbid(unsafe_code)]
 
 pub mod corpus;
+pub mod input;
 pub mod login;
 pub mod mutate;
 pub mod runner;

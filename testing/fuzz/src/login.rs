@@ -12,7 +12,7 @@ use milena_auth::sasl::scram::{
 use milena_auth::tls::{CertificateStore, Identity, subject};
 use milena_auth::token::{KeySet, TokenRules, UnsafeUnsignedTokens};
 
-use crate::target::FuzzInput;
+use crate::input::FuzzInput;
 
 /// A key set, and tokens that were signed with its keys.
 const TOKENS: &str = include_str!("../../../auth/tests/fixtures/jose4j-tokens.txt");

@@ -4,9 +4,10 @@ use std::cell::RefCell;
 use std::fmt::Write;
 use std::time::{Duration, Instant};
 
+use crate::input::FuzzInput;
 use crate::mutate::mutate;
 use crate::sample::Random;
-use crate::target::{FuzzInput, FuzzTarget, TargetKind};
+use crate::target::{FuzzTarget, TargetKind};
 
 /// The maximum number of inputs that a pool keeps in addition to the initial ones.
 const POOL_GROWTH: usize = 1000;

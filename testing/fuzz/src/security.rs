@@ -7,8 +7,8 @@ use milena_auth::join_token::{JoinSecret, JoinToken, SECRET_BYTES};
 use milena_auth::tls::{CertificateStore, distinguished_name, parse_store};
 use milena_auth::{authority, properties};
 
+use crate::input::FuzzInput;
 use crate::login::{self, LoginState};
-use crate::target::FuzzInput;
 
 const MAX_ITERATIONS: u32 = 8;
 /// A key and a certificate that are encrypted with the empty password, in one iteration.

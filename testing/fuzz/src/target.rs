@@ -16,6 +16,7 @@ use milena_protocol::record::run::Batches;
 use milena_protocol::record::validate::{Rules, Scratch, validate};
 use milena_protocol::{consumer_protocol, control_record, coordinator_record};
 
+use crate::input::FuzzInput;
 use crate::login::{self, LoginState};
 use crate::sample::{self, Random};
 use crate::security::{self, SecurityParser};
@@ -43,14 +44,6 @@ const CLIENT_METRICS: &[u8] = b"\
     \x0a\x091\x07\x00\x00\x00\x00\x00\x00\x00\x10\x01\x18\x01";
 /// One in this many accepted inputs is also re-encoded.
 const RECODE_EVERY: usize = 4;
-
-/// An input: bytes, and the message type to decode them as.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FuzzInput {
-    /// An index into the target's messages.
-    pub message_index: usize,
-    pub bytes: Vec<u8>,
-}
 
 /// What a target fuzzes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,9 +4,10 @@
 use std::process::Command;
 
 use bytes::Bytes;
+use milena_fuzz::input::FuzzInput;
 use milena_fuzz::runner::{replay, run};
 use milena_fuzz::sample::{self, Random};
-use milena_fuzz::target::{FuzzInput, TargetKind};
+use milena_fuzz::target::TargetKind;
 use milena_fuzz::{corpus, runner};
 use milena_protocol::api;
 use milena_protocol::codec::{MEMORY_FACTOR, MEMORY_SLACK_BYTES};

@@ -4,6 +4,7 @@
 
 mod binary;
 pub mod group_client;
+mod poll;
 pub mod process;
 pub mod rest_client;
 

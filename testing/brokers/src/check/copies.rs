@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 
 use milena_protocol::ids::ProducerId;
 
-use super::{InvariantViolation, NodeLogs, RecordKind, StoredRecord};
-use crate::clients::{AUDITORS, PARTITIONS};
+use super::logs::{NodeLogs, RecordKind, StoredRecord};
+use super::violation::InvariantViolation;
 use crate::history::{ClientObservations, PartitionNumber};
+use crate::layout::{AUDITORS, PARTITIONS};
 
 /// Compares a node's copies, and the records that auditors received, with the node's source topic.
 pub(super) fn every_record_is_copied_once(

@@ -9,9 +9,11 @@ use milena_seeds::Rng;
 
 use tokio::time::sleep;
 
-use super::{CLIENT_TOPICS, COPIES, PARTITIONS, REST, RunPhase, RunProgress, connect};
+use super::bootstrap::connect;
 use crate::history::{PartitionNumber, RunHistory};
+use crate::layout::{CLIENT_TOPICS, COPIES, PARTITIONS};
 use crate::plan::NODES;
+use crate::progress::{REST, RunPhase, RunProgress};
 
 /// The maximum interval between two commands, in milliseconds.
 const MAX_INTERVAL: u64 = 3_000;

@@ -16,15 +16,14 @@ use milena_protocol::record::record::Records;
 use milena_protocol::record::run::Batches;
 use tokio::time::sleep;
 
-use super::{
-    COPIES, MAX_EMPTY_POLLS, PARTITIONS, REST, RunPhase, RunProgress, connect, read_topic,
-};
+use super::bootstrap::connect;
+use super::records::{MAX_EMPTY_POLLS, read_topic};
 use crate::history::RunHistory;
+use crate::layout::{COPIES, PARTITIONS};
 use crate::plan::NODES;
 use crate::planted::PlantedBug;
+use crate::progress::{REST, RunPhase, RunProgress};
 
-/// The number of auditors.
-pub const AUDITORS: usize = 2;
 /// The index of the auditor that reads from leaders.
 const AT_LEADERS: usize = 0;
 /// The index of the auditor that reads from any replica.

@@ -17,13 +17,13 @@ use milena_client::producer::{NewRecord, Producer, ProducerOptions};
 use milena_protocol::ids::{Offset, PartitionIndex};
 use tokio::time::sleep;
 
-use super::{COPIES, PARTITIONS, REST, RunPhase, RunProgress, TOPIC, connect};
+use super::bootstrap::connect;
 use crate::history::RunHistory;
+use crate::layout::{COPIES, PARTITIONS, TOPIC};
+use crate::progress::{REST, RunPhase, RunProgress};
 
 /// The copiers' group id.
 pub const GROUP: &str = "copiers";
-/// The number of copiers.
-pub const COPIERS: usize = 2;
 
 /// The maximum number of records per transaction.
 const MAX_BATCH: usize = 20;

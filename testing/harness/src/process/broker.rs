@@ -1,7 +1,5 @@
 //! A broker with its own directory, and the requests that most tests need.
 
-use std::time::{Duration, Instant};
-
 use bytes::Bytes;
 use milena_protocol::api::create_topics::{
     CreateTopicsConfig, CreateTopicsRequest, CreateTopicsTopic,
@@ -31,6 +29,7 @@ use milena_protocol::ids::{
 use milena_protocol::record::{BatchBuilder, BatchOptions};
 
 use super::{Connection, Process};
+pub use crate::poll::{POLL_PAUSE, until};
 
 /// The resource type of a topic.
 pub const TOPIC: i8 = 2;
@@ -131,18 +130,6 @@ pub fn alter(
         validate_only: false,
     };
     connection.ask(&request, 1).responses[0].error_code
-}
-
-/// The pause between two checks of a condition, which leaves the CPU to the brokers.
-pub const POLL_PAUSE: Duration = Duration::from_millis(5);
-
-/// Polls until a condition holds. Panics with `what` on timeout.
-pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(20);
-    while !holds() {
-        assert!(Instant::now() < deadline, "never came: {what}");
-        std::thread::sleep(POLL_PAUSE);
-    }
 }
 
 pub fn create(

@@ -11,7 +11,6 @@ use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
-use broker::until;
 use bytes::Bytes;
 use milena_protocol::api::api_versions::ApiVersionsRequest;
 use milena_protocol::api::header::{RequestHeader, ResponseHeader};
@@ -20,6 +19,7 @@ use milena_protocol::codec::{Reader, Writer};
 use milena_protocol::message::Message;
 
 use crate::binary::milena;
+use crate::poll::until;
 
 /// How long to wait for a response.
 const PATIENCE: Duration = Duration::from_secs(20);

@@ -1,6 +1,6 @@
 //! The configuration files in Apache Kafka's `config`, including the older ones in `config/kraft`.
 
-use super::{KafkaConfiguration, NONE, SettingsTemplate};
+use super::template::{KafkaConfiguration, NONE, SettingsTemplate};
 
 /// The settings common to all these files.
 const COMMON: SettingsTemplate = &[

@@ -3,7 +3,7 @@
 //! They come from the compose files of Apache Kafka, Confluent and Bitnami, and from
 //! Testcontainers.
 
-use super::{KafkaConfiguration, NONE, SettingsTemplate};
+use super::template::{KafkaConfiguration, NONE, SettingsTemplate};
 
 /// The variables in nearly every compose file.
 const COMMON: SettingsTemplate = &[

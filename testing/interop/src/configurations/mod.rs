@@ -10,29 +10,6 @@ mod images;
 mod node;
 mod strimzi;
 mod suite;
+mod template;
 
 pub use suite::run;
-
-/// Keys or variables with their values. `{data}` is the node's directory, `{9092}` the port that
-/// replaces 9092 on this node, and `{2:9092}` the one on the second node.
-type SettingsTemplate = &'static [(&'static str, &'static str)];
-
-/// A configuration. Its settings come in parts, since several nodes or configurations share most of
-/// them.
-#[derive(Clone, Copy)]
-struct KafkaConfiguration {
-    /// The source of the configuration.
-    name: &'static str,
-    /// The settings file of every node; if it is empty, there is none.
-    file: &'static [SettingsTemplate],
-    /// The environment of every node.
-    environment: &'static [SettingsTemplate],
-    /// Additional settings of each node, in its file if there is one, or else in its environment.
-    nodes: &'static [&'static [SettingsTemplate]],
-    /// The key that the startup error names, if the configuration needs keystores or users.
-    refusal: Option<&'static str>,
-}
-
-/// One node without settings.
-const NONE: KafkaConfiguration =
-    KafkaConfiguration { name: "", file: &[], environment: &[], nodes: &[&[]], refusal: None };

@@ -2,7 +2,7 @@
 //!
 //! Controllers and brokers reach each other over TLS only.
 
-use super::{KafkaConfiguration, NONE, SettingsTemplate};
+use super::template::{KafkaConfiguration, NONE, SettingsTemplate};
 
 const COMMON: SettingsTemplate = &[
     ("process.roles", "broker,controller"),

@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use milena_programs::program::ExternalProgram;
-use milena_programs::ports::free_port;
-use milena_programs::environment::TestEnvironment;
 use milena_programs::check::{CheckReporter, TaskError, TaskResult};
+use milena_programs::environment::TestEnvironment;
+use milena_programs::ports::free_port;
+use milena_programs::program::ExternalProgram;
 
 use super::node::{ResolvedSettings, ServingNode, StartedNode};
-use super::{KafkaConfiguration, SettingsTemplate, files, images, strimzi};
+use super::template::{KafkaConfiguration, SettingsTemplate};
+use super::{files, images, strimzi};
 use crate::server::TestedBroker;
 
 /// How long a command may take.

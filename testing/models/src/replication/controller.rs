@@ -2,7 +2,7 @@
 //!
 //! It never fails, since the metadata quorum has a model of its own.
 
-use super::model::{ReplicationDesign, ReplicationMessage, ReplicationScope};
+use super::design::{ReplicationDesign, ReplicationMessage, ReplicationScope};
 
 /// A set of replicas, one bit each.
 pub(super) type ReplicaSet = u8;

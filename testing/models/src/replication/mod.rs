@@ -2,10 +2,9 @@
 //! (KIP-966) and the loss witness.
 
 mod controller;
+mod design;
 mod model;
 mod replica;
 
-pub use model::{
-    ReplicationAction, ReplicationDesign, ReplicationMessage, ReplicationModel, ReplicationScope,
-    ReplicationState,
-};
+pub use design::{ReplicationDesign, ReplicationMessage, ReplicationScope};
+pub use model::{ReplicationAction, ReplicationModel, ReplicationState};

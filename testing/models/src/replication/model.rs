@@ -14,6 +14,7 @@ use std::collections::BTreeSet;
 use stateright::{Model, Property};
 
 use super::controller::{Controller, ReplicationRules, contains_replica};
+use super::design::{ReplicationDesign, ReplicationMessage, ReplicationScope};
 use super::replica::Replica;
 use crate::check::DesignModel;
 use crate::log::{Log, Record};
@@ -28,60 +29,6 @@ const SOME_RETURN: &str = "a replica that lost records is in sync again";
 const SOME_SUCCESSOR: &str = "a replica leads in place of one that has lost records";
 const SOME_ELIGIBLE: &str = "a replica is eligible but not in sync";
 
-/// The correct rules, and designs that break one of them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ReplicationDesign {
-    /// The rules of Milena.
-    Right,
-    /// A follower truncates its log to its high watermark instead of where the epochs diverge.
-    TruncateToHighWatermark,
-    /// A follower joins the ISR before it has all records from before the leader's epoch.
-    NoEpochStart,
-    /// The controller does not check the broker epoch of a replica that joins the ISR.
-    JoinWithoutBrokerEpoch,
-    /// The high watermark does not wait for replicas that a proposed change adds or removes.
-    SmallerIsrCounts,
-    /// Records are acknowledged with fewer replicas than `min.insync.replicas`.
-    AcknowledgeBelowMinInsync,
-    /// A leader counts the fetch of a follower with an older leader epoch.
-    OldEpochCounts,
-    /// A leader counts a fetch that a follower sent before a restart.
-    OldIncarnationCounts,
-    /// A leader drops a rejected proposal although a duplicate of the request was accepted.
-    RefusedProposalForgotten,
-    /// A broker stays in the ISR although it restarted after a kernel crash.
-    LossyRestartKept,
-    /// The last replica in sync stays in the ISR, and no other one is eligible.
-    NoEligibleLeaders,
-    /// A replica whose log has lost records leads when it is elected.
-    IncompleteLeads,
-    /// The last replica in sync leads with a log that has lost records, without comparing it.
-    LogsNotCompared,
-}
-
-/// The limits of an exploration.
-#[derive(Clone, Copy, Debug)]
-pub struct ReplicationScope {
-    /// The number of replicas: two or three.
-    pub replicas: u8,
-    /// `min.insync.replicas`.
-    pub min_insync: u8,
-    /// The number of records produced.
-    pub records: u8,
-    /// The number of leader epochs.
-    pub epochs: u8,
-    /// The number of partition epochs.
-    pub changes: u8,
-    pub crashes: u8,
-    /// The number of logs that lose records while their broker is down and another replica is
-    /// intact.
-    pub damages: u8,
-    /// Whether records are synced before they are acknowledged. If so, power may fail at all
-    /// replicas at once. Otherwise it fails at fewer than `min.insync.replicas` until they have
-    /// caught up again.
-    pub is_durable: bool,
-}
-
 /// The partition with one design, within a scope.
 #[derive(Clone, Debug)]
 pub struct ReplicationModel {
@@ -89,36 +36,6 @@ pub struct ReplicationModel {
     pub scope: ReplicationScope,
     /// The steps that every run starts with, to reach states that would otherwise be too deep.
     pub opening: Vec<ReplicationAction>,
-}
-
-/// A request. It stays in the network for ever.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum ReplicationMessage {
-    /// A follower fetches.
-    Fetch {
-        /// The follower.
-        from: u8,
-        /// The leader.
-        to: u8,
-        /// The follower's broker epoch.
-        broker_epoch: u8,
-        /// The leader epoch known to the follower.
-        epoch: u8,
-        /// The last epoch and end offset of the follower's log.
-        log_end: (u8, u8),
-    },
-    /// A leader proposes a new ISR.
-    Alter {
-        /// The leader.
-        from: u8,
-        leader_epoch: u8,
-        /// The partition epoch known to the leader.
-        partition_epoch: u8,
-        /// The proposed ISR, one bit each.
-        isr: u8,
-        /// The broker epoch of each replica; 0 if unknown.
-        broker_epochs: [u8; 3],
-    },
 }
 
 /// The controller, all replicas and messages, and the acknowledged records.

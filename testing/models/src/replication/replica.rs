@@ -1,7 +1,7 @@
 //! A replica of the partition on a broker.
 
 use super::controller::{Controller, ReplicaSet, ReplicationRules, contains_replica};
-use super::model::{ReplicationDesign, ReplicationMessage};
+use super::design::{ReplicationDesign, ReplicationMessage};
 use crate::log::Log;
 
 /// The state of a replica. Only the log survives a crash, and a power cut can remove records that

@@ -1,7 +1,7 @@
 //! The coordinator of the transactional id. It decides on one record at a time, which a crash keeps
 //! or loses as a whole.
 
-use super::model::{TransactionDesign, TransactionMessage};
+use super::design::{TransactionDesign, TransactionMessage};
 
 /// The state of a transaction: `cluster::transaction::State`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -2,10 +2,9 @@
 //! partitions, a producer, and a second one that replaces it.
 
 mod coordinator;
+mod design;
 mod model;
 mod partition;
 
-pub use model::{
-    TransactionAction, TransactionDesign, TransactionMessage, TransactionModel, TransactionScope,
-    TransactionState,
-};
+pub use design::{TransactionDesign, TransactionMessage};
+pub use model::{TransactionAction, TransactionModel, TransactionScope, TransactionState};

@@ -17,6 +17,7 @@ use std::collections::BTreeSet;
 use stateright::{Model, Property};
 
 use super::coordinator::{TransactionCoordinator, TransactionStatus};
+use super::design::{TransactionDesign, TransactionMessage};
 use super::partition::{PartitionState, TransactionRecords};
 use crate::check::DesignModel;
 
@@ -28,25 +29,6 @@ const DECIDED: &str = "every transaction is decided in the end";
 const SOME_COMMIT: &str = "two partitions commit a transaction";
 const SOME_ABORT: &str = "a record is aborted";
 const SOME_TAKE_OVER: &str = "the second producer commits";
-
-/// The correct rules, and designs that break one of them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TransactionDesign {
-    /// The rules of version 2.
-    Right,
-    /// A producer that replaces another one gets the same epoch.
-    NoBumpOnFence,
-    /// The next transaction keeps the epoch, as in version 1.
-    NoBumpOnEnd,
-    /// Markers are sent before the decision is committed.
-    MarkersBeforeDecision,
-    /// A partition does not verify with the coordinator that the transaction is open.
-    NoVerification,
-    /// A partition accepts a marker of any epoch.
-    OlderMarkerAccepted,
-    /// A new coordinator does not send the markers that are still missing.
-    MarkersNotResumed,
-}
 
 /// The limits of an exploration.
 #[derive(Clone, Copy, Debug)]
@@ -64,31 +46,6 @@ pub struct TransactionScope {
 pub struct TransactionModel {
     pub design: TransactionDesign,
     pub scope: TransactionScope,
-}
-
-/// A request or a response. It stays in the network for ever.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum TransactionMessage {
-    /// Producer to partition: a record.
-    Write { producer: u8, transaction: u8, partition: u8, epoch: u8 },
-    /// Partition to coordinator: is this partition part of the transaction?
-    Verify { partition: u8, epoch: u8, nonce: u8 },
-    /// Coordinator to partition: yes, it is.
-    Added { partition: u8, epoch: u8, nonce: u8 },
-    /// Partition to producer: the record is in the log.
-    Appended { producer: u8, transaction: u8, partition: u8 },
-    /// Producer to coordinator: commit or abort.
-    End { producer: u8, epoch: u8, is_commit: bool },
-    /// Coordinator to producer: the decision is committed; this is the next epoch.
-    Ended { producer: u8, epoch: u8, next_epoch: u8, is_commit: bool },
-    /// Producer to coordinator: requests an epoch.
-    Init { producer: u8 },
-    /// Coordinator to producer: its epoch.
-    Initialized { producer: u8, epoch: u8 },
-    /// Coordinator to partition: the marker that ends the transaction.
-    Marker { partition: u8, epoch: u8, coordinator_epoch: u8, is_commit: bool },
-    /// Partition to coordinator: the marker is in the log.
-    Marked { partition: u8, epoch: u8, coordinator_epoch: u8 },
 }
 
 /// A producer, which has one transaction at a time.

@@ -1,7 +1,7 @@
 //! A partition to which the producer writes: the producer state of `storage`, and the broker's
 //! verification of transactions.
 
-use super::model::{TransactionDesign, TransactionMessage};
+use super::design::{TransactionDesign, TransactionMessage};
 
 /// A record of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

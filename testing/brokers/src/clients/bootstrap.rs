@@ -1,0 +1,28 @@
+//! Connects a client to the simulated cluster.
+
+use std::time::Duration;
+
+use milena_client::client::{Client, ClientOptions};
+use tokio::time::sleep;
+
+use crate::host::{PORT, name};
+use crate::plan::NODES;
+use crate::progress::REST;
+
+pub(crate) fn options() -> ClientOptions {
+    let brokers: Vec<String> = (0..NODES).map(|node| format!("{}:{PORT}", name(node))).collect();
+    let mut options = ClientOptions::new(&brokers.join(","));
+    options.patience = Duration::from_secs(10);
+    options.connection.connect_timeout = Duration::from_secs(2);
+    options.connection.request_timeout = Duration::from_secs(4);
+    options
+}
+
+pub(crate) async fn connect() -> Client {
+    loop {
+        match Client::connect(options()).await {
+            Ok(client) => return client,
+            Err(_) => sleep(REST).await,
+        }
+    }
+}

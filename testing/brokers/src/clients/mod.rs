@@ -1,0 +1,16 @@
+//! The simulated clients, each on its own host: writers and readers of a topic, copiers that copy
+//! it to a second topic in transactions, auditors that read the second topic, an administrator, and
+//! a watcher that waits for the cluster to become healthy.
+
+mod administrator;
+mod auditor;
+mod bootstrap;
+mod copier;
+mod records;
+mod watcher;
+
+pub use administrator::administer;
+pub use auditor::{audit_leaders, audit_replicas};
+pub use copier::copy;
+pub use records::{read, write};
+pub use watcher::{monitor_isr, watch};

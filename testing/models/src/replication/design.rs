@@ -1,0 +1,85 @@
+//! The variants of the protocol, and the messages that its parties exchange.
+
+/// The correct rules, and designs that break one of them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReplicationDesign {
+    /// The rules of Milena.
+    Right,
+    /// A follower truncates its log to its high watermark instead of where the epochs diverge.
+    TruncateToHighWatermark,
+    /// A follower joins the ISR before it has all records from before the leader's epoch.
+    NoEpochStart,
+    /// The controller does not check the broker epoch of a replica that joins the ISR.
+    JoinWithoutBrokerEpoch,
+    /// The high watermark does not wait for replicas that a proposed change adds or removes.
+    SmallerIsrCounts,
+    /// Records are acknowledged with fewer replicas than `min.insync.replicas`.
+    AcknowledgeBelowMinInsync,
+    /// A leader counts the fetch of a follower with an older leader epoch.
+    OldEpochCounts,
+    /// A leader counts a fetch that a follower sent before a restart.
+    OldIncarnationCounts,
+    /// A leader drops a rejected proposal although a duplicate of the request was accepted.
+    RefusedProposalForgotten,
+    /// A broker stays in the ISR although it restarted after a kernel crash.
+    LossyRestartKept,
+    /// The last replica in sync stays in the ISR, and no other one is eligible.
+    NoEligibleLeaders,
+    /// A replica whose log has lost records leads when it is elected.
+    IncompleteLeads,
+    /// The last replica in sync leads with a log that has lost records, without comparing it.
+    LogsNotCompared,
+}
+
+/// A request. It stays in the network for ever.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum ReplicationMessage {
+    /// A follower fetches.
+    Fetch {
+        /// The follower.
+        from: u8,
+        /// The leader.
+        to: u8,
+        /// The follower's broker epoch.
+        broker_epoch: u8,
+        /// The leader epoch known to the follower.
+        epoch: u8,
+        /// The last epoch and end offset of the follower's log.
+        log_end: (u8, u8),
+    },
+    /// A leader proposes a new ISR.
+    Alter {
+        /// The leader.
+        from: u8,
+        leader_epoch: u8,
+        /// The partition epoch known to the leader.
+        partition_epoch: u8,
+        /// The proposed ISR, one bit each.
+        isr: u8,
+        /// The broker epoch of each replica; 0 if unknown.
+        broker_epochs: [u8; 3],
+    },
+}
+
+/// The limits of an exploration.
+#[derive(Clone, Copy, Debug)]
+pub struct ReplicationScope {
+    /// The number of replicas: two or three.
+    pub replicas: u8,
+    /// `min.insync.replicas`.
+    pub min_insync: u8,
+    /// The number of records produced.
+    pub records: u8,
+    /// The number of leader epochs.
+    pub epochs: u8,
+    /// The number of partition epochs.
+    pub changes: u8,
+    pub crashes: u8,
+    /// The number of logs that lose records while their broker is down and another replica is
+    /// intact.
+    pub damages: u8,
+    /// Whether records are synced before they are acknowledged. If so, power may fail at all
+    /// replicas at once. Otherwise it fails at fewer than `min.insync.replicas` until they have
+    /// caught up again.
+    pub is_durable: bool,
+}
