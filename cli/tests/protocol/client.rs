@@ -1,7 +1,6 @@
 //! The client crate against a real broker process: behaviour that applications rely on when things
 //! go wrong.
 
-use std::net::TcpListener;
 use std::path::Path;
 use std::time::Duration;
 
@@ -11,6 +10,7 @@ use milena_client::client::{Client, ClientOptions};
 use milena_client::consumer::{Consumer, ConsumerOptions, Isolation, Reset, Start};
 use milena_client::producer::{Acks, NewRecord, Producer, ProducerOptions};
 use milena_harness::process::Process;
+use milena_harness::process::cluster::free_ports;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex};
 use milena_protocol::record::Compression;
@@ -24,10 +24,6 @@ async fn connect(broker: &Process) -> Client {
 /// Starts a broker on a fixed port, so that it can be restarted there.
 fn start_at(directory: &Path, port: u16) -> Process {
     Process::start(directory, &[&format!("listeners=PLAINTEXT://127.0.0.1:{port}")])
-}
-
-fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
 
 async fn values(client: &Client, topic: &str, count: usize) -> Vec<String> {
@@ -47,7 +43,7 @@ async fn values(client: &Client, topic: &str, count: usize) -> Vec<String> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn kill_9_under_a_producer_loses_nothing() {
     let directory = tempfile::tempdir().unwrap();
-    let port = free_port();
+    let port = free_ports(1)[0];
     let mut broker = start_at(directory.path(), port);
     let client = connect(&broker).await;
     let options =

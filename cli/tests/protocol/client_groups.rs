@@ -1,7 +1,6 @@
 //! Consumer groups of the client crate against a real broker process, with both protocols.
 
 use std::collections::BTreeSet;
-use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -15,6 +14,7 @@ use milena_client::group::{
 };
 use milena_client::producer::{NewRecord, Producer, ProducerOptions};
 use milena_harness::process::Process;
+use milena_harness::process::cluster::free_ports;
 use milena_protocol::api::leave_group::{LeaveGroupMember, LeaveGroupRequest};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex};
@@ -288,7 +288,7 @@ async fn expressions_follow_topics() {
 async fn members_live_through_a_restart_of_the_broker() {
     for (name, options) in kinds() {
         let directory = tempfile::tempdir().unwrap();
-        let port = free_port();
+        let port = free_ports(1)[0];
         let start = || {
             let listener = format!("listeners=PLAINTEXT://127.0.0.1:{port}");
             Process::start(directory.path(), &[QUICK, &listener])
@@ -310,10 +310,6 @@ async fn members_live_through_a_restart_of_the_broker() {
         assert_eq!(world.committed(name).await, [20; 4], "{name}");
         assert!(!reader.news.contains(&"lost"), "{name}: its session survived");
     }
-}
-
-fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
 
 /// A consumer without a reset policy must fail instead of silently skipping or repeating records.

@@ -1,17 +1,22 @@
 //! Runs single Milena nodes.
 
 use std::fs::File;
-use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
 
-use milena_programs::environment::TestEnvironment;
 use milena_programs::check::{TaskError, TaskResult};
+use milena_programs::environment::TestEnvironment;
+use milena_programs::node::{NodeProcess, add_serve_arguments};
+
+const STOP_LIMIT: Duration = Duration::from_secs(60);
+const POLL_PAUSE: Duration = Duration::from_millis(50);
 
 /// A running broker; killed when it is dropped.
 #[derive(Debug)]
 pub struct MilenaNode {
-    child: Child,
+    process: NodeProcess,
+    is_ready: bool,
     /// The address for clients.
     pub address: String,
     /// The data directory.
@@ -46,13 +51,9 @@ impl MilenaNode {
         settings: &[&str],
     ) -> TaskResult<Self> {
         let mut command = Command::new(&place.binary);
-        command
-            .args(["serve", "--set", &format!("log.dirs={}", data.display())])
-            .args(["--set", &format!("listeners=PLAINTEXT://127.0.0.1:{port}")])
-            .args(["--set", "http.listeners=", "--log-level", "warn"]);
-        for setting in settings {
-            command.args(["--set", setting]);
-        }
+        let listener = format!("listeners=PLAINTEXT://127.0.0.1:{port}");
+        add_serve_arguments(&mut command, data, &[&[listener.as_str()], settings].concat());
+        command.args(["--log-level", "warn"]);
         Self::run(command, data)
     }
 
@@ -78,13 +79,9 @@ impl MilenaNode {
     fn run(mut command: Command, data: &Path) -> TaskResult<Self> {
         let log = File::options().create(true).append(true).open(data.with_extension("log"));
         let log = log.map_err(TaskError::context("cannot write the broker's log"))?;
-        let child = command
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(log)
-            .spawn()
+        let process = NodeProcess::spawn(command.stdin(Stdio::null()).stderr(log))
             .map_err(TaskError::context("cannot run the broker"))?;
-        Ok(Self { child, address: String::new(), data: data.to_owned() })
+        Ok(Self { process, is_ready: false, address: String::new(), data: data.to_owned() })
     }
 
     /// Waits until the broker prints its listener and that it has started.
@@ -92,19 +89,15 @@ impl MilenaNode {
     /// # Errors
     /// When it exits first.
     pub fn wait_until_ready(&mut self) -> TaskResult {
-        let Some(screen) = self.child.stdout.take() else {
+        if self.is_ready {
             return Ok(());
-        };
-        let mut lines = BufReader::new(screen).lines().map_while(Result::ok);
-        while let Some(line) = lines.next() {
-            if let Some((_, address)) = line.split_once("PLAINTEXT://") {
-                address.trim().clone_into(&mut self.address);
-            } else if line.contains("started") {
-                // The rest of the output is read too, so that the broker never writes to a closed
-                // pipe.
-                std::thread::spawn(move || lines.for_each(drop));
-                return Ok(());
-            }
+        }
+        if let Some(addresses) = self.process.wait_until_ready() {
+            let mut listeners = addresses.listeners.into_iter();
+            let plaintext = listeners.find(|(name, _)| name.ends_with("PLAINTEXT"));
+            self.address = plaintext.map(|(_, address)| address).unwrap_or_default();
+            self.is_ready = true;
+            return Ok(());
         }
         let log = std::fs::read_to_string(self.data.with_extension("log")).unwrap_or_default();
         Err(TaskError::new(format!("the broker did not start:\n{log}")))
@@ -112,7 +105,7 @@ impl MilenaNode {
 
     #[must_use]
     pub fn process_id(&self) -> u32 {
-        self.child.id()
+        self.process.id()
     }
 
     /// Stops the broker gracefully.
@@ -120,7 +113,15 @@ impl MilenaNode {
     /// # Errors
     /// When it does not exit.
     pub fn stop(mut self) -> TaskResult {
-        super::kafka::terminate(&mut self.child, "the broker")
+        self.process.signal("TERM").map_err(TaskError::context("cannot stop the broker"))?;
+        let deadline = Instant::now() + STOP_LIMIT;
+        while self.process.exit_status().is_ok_and(|status| status.is_none()) {
+            if Instant::now() > deadline {
+                return Err(TaskError::new("the broker did not stop"));
+            }
+            std::thread::sleep(POLL_PAUSE);
+        }
+        Ok(())
     }
 
     /// Kills the broker with SIGKILL and waits for it to exit.
@@ -129,22 +130,12 @@ impl MilenaNode {
     /// When it has already exited on its own, which is a bug.
     pub fn kill(mut self) -> TaskResult {
         let ended = self
-            .child
-            .try_wait()
+            .process
+            .exit_status()
             .map_err(TaskError::context("cannot get the state of the broker"))?;
         if let Some(status) = ended {
             return Err(TaskError::new(format!("the broker ended by itself: {status}")));
         }
-        self.child.kill().map_err(TaskError::context("cannot kill the broker"))?;
-        self.child.wait().map_err(TaskError::context("cannot wait for the broker"))?;
-        Ok(())
-    }
-}
-
-impl Drop for MilenaNode {
-    fn drop(&mut self) {
-        // It may have been killed already.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        self.process.kill().map_err(TaskError::context("cannot kill the broker"))
     }
 }

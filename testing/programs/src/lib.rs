@@ -2,6 +2,7 @@
 
 pub mod check;
 pub mod environment;
+pub mod node;
 pub mod packages;
 pub mod parallel;
 pub mod ports;

@@ -1,5 +1,6 @@
 //! Chooses free ports for programs whose settings need them before they start.
 
+use std::io::ErrorKind;
 use std::net::{Ipv4Addr, TcpListener};
 use std::sync::atomic::{AtomicU16, Ordering};
 
@@ -10,7 +11,7 @@ use crate::check::{TaskError, TaskResult};
 const FIRST: u16 = 20_000;
 const COUNT: u16 = 12_000;
 
-/// Returns a free port that no other suite in this process gets.
+/// Returns a free port that no other caller in this process gets.
 ///
 /// # Errors
 /// When all are taken.
@@ -21,7 +22,9 @@ pub fn free_port() -> TaskResult<u16> {
     for _ in 0..COUNT {
         let place = GIVEN.fetch_add(1, Ordering::Relaxed) % COUNT;
         let port = FIRST + (begin + place) % COUNT;
-        if TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok() {
+        // In a new network namespace loopback is still down, and every port is free.
+        let bound = TcpListener::bind((Ipv4Addr::LOCALHOST, port));
+        if !bound.is_err_and(|error| error.kind() == ErrorKind::AddrInUse) {
             return Ok(port);
         }
     }

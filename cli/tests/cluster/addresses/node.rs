@@ -5,22 +5,13 @@ use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Output};
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use milena_client::connection::{Connection, ConnectionOptions};
 use milena_harness::milena;
 use milena_harness::process::broker::until;
+use milena_harness::process::cluster::free_ports;
 use milena_protocol::api::create_topics::{CreateTopicsRequest, CreateTopicsTopic};
-
-/// Returns free ports that no other node in these tests gets. They are below the ephemeral range,
-/// so they stay free while a node is down.
-fn free_ports(count: usize) -> Vec<u16> {
-    static NEXT: AtomicU32 = AtomicU32::new(0);
-    let next = || (std::process::id() + NEXT.fetch_add(1, Ordering::Relaxed)) % 1000;
-    let ports = std::iter::repeat_with(|| 26_000 + next() as u16).take(1000);
-    ports.filter(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok()).take(count).collect()
-}
 
 pub struct Node {
     root: tempfile::TempDir,

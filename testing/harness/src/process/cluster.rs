@@ -1,6 +1,5 @@
 //! A multi-node cluster. Each node is a process with its own directory.
 
-use std::net::{Ipv4Addr, TcpListener};
 use std::path::Path;
 use std::process::{Command, ExitStatus};
 use std::time::{Duration, Instant};
@@ -47,10 +46,7 @@ pub enum FindBy {
 
 /// Finds `count` free ports.
 pub fn free_ports(count: usize) -> Vec<u16> {
-    let held: Vec<TcpListener> = (0..count)
-        .map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port"))
-        .collect();
-    held.iter().map(|socket| socket.local_addr().expect("an address").port()).collect()
+    milena_programs::ports::free_ports(count).expect("free ports")
 }
 
 impl Node {

@@ -5,13 +5,14 @@ pub mod cluster;
 pub mod small_disk;
 
 use std::collections::BTreeMap;
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
 use bytes::Bytes;
+use milena_programs::node::{NodeAddresses, NodeProcess, add_serve_arguments};
 use milena_protocol::api::api_versions::ApiVersionsRequest;
 use milena_protocol::api::header::{RequestHeader, ResponseHeader};
 use milena_protocol::api::{Request, request_header_version, response_header_version};
@@ -29,7 +30,7 @@ const FULL_AFTER: Duration = Duration::from_millis(300);
 
 /// A broker process, killed on drop.
 pub struct Process {
-    child: Child,
+    node: NodeProcess,
     pub address: String,
     /// The HTTP address, if HTTP is enabled.
     pub http: Option<String>,
@@ -44,44 +45,28 @@ impl Process {
     }
 
     /// Starts a broker using a command whose last word is the broker binary.
-    pub fn launch(mut command: Command, directory: &Path, settings: &[&str]) -> Self {
-        Self::arguments(&mut command, directory, settings);
-        let mut child = command.stdout(Stdio::piped()).spawn().expect("the broker starts");
-        let screen = BufReader::new(child.stdout.take().expect("a pipe"));
-        let mut listeners = BTreeMap::new();
-        let mut http = None;
-        for line in screen.lines().map_while(Result::ok) {
-            let is_http = line.trim_start().starts_with("http ");
-            if let Some((_, rest)) = line.split_once("://").filter(|_| is_http) {
-                http = Some(rest.trim().to_owned());
-            } else if line.contains("started") {
-                break;
-            } else if let Some((name, address)) = line.split_once("://") {
-                let name = name.split_whitespace().last().unwrap_or_default();
-                listeners.insert(name.to_owned(), address.trim().to_owned());
-            }
-        }
+    pub fn launch(command: Command, directory: &Path, settings: &[&str]) -> Self {
+        let mut process = Self::attempt(command, directory, settings);
+        let NodeAddresses { listeners, http } =
+            process.node.wait_until_ready().expect("the broker starts");
         // A controller-only node has no client listener.
         let address = listeners.get("PLAINTEXT").or_else(|| listeners.get("CONTROLLER"));
         let address = address.expect("the screen names the listener").clone();
-        Self { child, address, http, listeners }
+        Self { address, http, listeners, ..process }
     }
 
     /// Starts a broker that is expected to fail.
     pub fn attempt(mut command: Command, directory: &Path, settings: &[&str]) -> Self {
         Self::arguments(&mut command, directory, settings);
-        let child = command.stdout(Stdio::null()).spawn().expect("the broker starts");
-        Self { child, address: String::new(), http: None, listeners: BTreeMap::new() }
+        let node = NodeProcess::spawn(&mut command).expect("the binary runs");
+        Self { node, address: String::new(), http: None, listeners: BTreeMap::new() }
     }
 
     /// Starts a broker and kills it after a delay.
     pub fn interrupted(directory: &Path, settings: &[&str], after: Duration) {
-        let mut command = Command::new(milena());
-        Self::arguments(&mut command, directory, settings);
-        let mut child = command.stdout(Stdio::null()).spawn().expect("the broker starts");
+        let process = Self::attempt(Command::new(milena()), directory, settings);
         moment(after);
-        child.kill().expect("the process is ours");
-        child.wait().expect("it ends");
+        process.kill();
     }
 
     /// Starts a broker that may fail to start. Its output goes to a file.
@@ -92,30 +77,23 @@ impl Process {
     }
 
     fn arguments(command: &mut Command, directory: &Path, settings: &[&str]) {
-        command
-            .arg("serve")
-            .args(["--set", &format!("log.dirs={}", directory.display())])
-            .args(["--set", "listeners=PLAINTEXT://127.0.0.1:0", "--set", "http.listeners="])
-            .args(["--log-level", "error"]);
-        for setting in settings {
-            command.args(["--set", setting]);
-        }
+        add_serve_arguments(command, directory, settings);
+        command.args(["--log-level", "error"]);
     }
 
     /// Returns the process id.
     pub fn id(&self) -> u32 {
-        self.child.id()
+        self.node.id()
     }
 
     /// Kills the process with SIGKILL.
     pub fn kill(mut self) {
-        self.child.kill().expect("the process is ours");
-        self.child.wait().expect("it ends");
+        self.node.kill().expect("the process is ours");
     }
 
     /// Stops the process with SIGTERM and waits for its exit status.
     pub fn stop(mut self) -> ExitStatus {
-        self.signal("-TERM");
+        self.signal("TERM");
         let mut ended = None;
         until("it ends", || {
             ended = self.ended();
@@ -126,22 +104,21 @@ impl Process {
 
     /// Pauses the process with SIGSTOP until it is resumed or killed.
     pub fn pause(&self) {
-        self.signal("-STOP");
+        self.signal("STOP");
     }
 
     /// Resumes the process with SIGCONT.
     pub fn resume(&self) {
-        self.signal("-CONT");
+        self.signal("CONT");
     }
 
     fn signal(&self, name: &str) {
-        let sent = Command::new("kill").args([name, &self.id().to_string()]).status();
-        assert!(sent.is_ok_and(|status| status.success()), "the process is ours");
+        self.node.signal(name).expect("the process is ours");
     }
 
     /// Returns the exit status if the process has exited.
     pub fn ended(&mut self) -> Option<ExitStatus> {
-        self.child.try_wait().expect("the process is ours")
+        self.node.exit_status().expect("the process is ours")
     }
 
     /// Opens a connection.
@@ -162,20 +139,9 @@ impl Process {
     }
 }
 
-/// Busy-waits for a duration, to time kills randomly. Do not use it to wait for a condition.
+/// Lets time pass, to time a kill or outlast a protocol's interval. Use `until` for a condition.
 pub fn moment(moment: Duration) {
-    let until = std::time::Instant::now() + moment;
-    while std::time::Instant::now() < until {
-        std::thread::yield_now();
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        // It may have been killed already.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
+    std::thread::sleep(moment);
 }
 
 /// A raw connection.

@@ -1,16 +1,8 @@
 //! The nodes of a cluster: their ids, directories and ports.
 
 use std::io;
-use std::net::{Ipv4Addr, SocketAddrV4, TcpListener};
+use std::net::{Ipv4Addr, SocketAddrV4};
 use std::path::{Path, PathBuf};
-
-use crate::random::SeededRng;
-
-/// The port range. It is below Linux's ephemeral range, so that no outgoing connection takes a
-/// node's port while the node is down.
-const PORTS: (u16, u16) = (20_000, 32_000);
-/// How many ports are tried.
-const MAX_ATTEMPTS: usize = 1_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize)]
 #[serde(transparent)]
@@ -94,18 +86,16 @@ impl ClusterNode {
 /// # Errors
 /// When there are no free ports.
 pub fn nodes(count: usize, below: &Path, is_behind_proxies: bool) -> io::Result<Vec<ClusterNode>> {
-    let mut ports =
-        PortAllocator { random: SeededRng::of(u64::from(std::process::id())), taken: Vec::new() };
     let mut planned = Vec::new();
     for id in (1..).take(count) {
         let mut endpoint = || -> io::Result<NodeEndpoint> {
-            let port = ports.next()?;
-            let advertised = if is_behind_proxies { ports.next()? } else { port };
+            let port = free_port()?;
+            let advertised = if is_behind_proxies { free_port()? } else { port };
             Ok(NodeEndpoint { port, advertised })
         };
         let (clients, controllers) = (endpoint()?, endpoint()?);
         let directory = below.join(format!("node-{id}"));
-        let http_port = ports.next()?;
+        let http_port = free_port()?;
         planned.push(ClusterNode {
             id: NodeId(id),
             directory,
@@ -126,36 +116,11 @@ pub fn nodes(count: usize, below: &Path, is_behind_proxies: bool) -> io::Result<
 /// # Errors
 /// When there are no free ports.
 pub fn add_gateways(nodes: &mut [ClusterNode]) -> io::Result<()> {
-    let taken = nodes.iter().flat_map(|ClusterNode { clients, controllers, http_port, .. }| {
-        [clients.port, clients.advertised, controllers.port, controllers.advertised, *http_port]
-    });
-    let random = SeededRng::of(u64::from(std::process::id()));
-    let mut ports = PortAllocator { random, taken: taken.collect() };
-    nodes.iter_mut().try_for_each(|node| ports.next().map(|port| node.gateway_port = Some(port)))
+    nodes.iter_mut().try_for_each(|node| free_port().map(|port| node.gateway_port = Some(port)))
 }
 
-/// Hands out free ports, each once.
-struct PortAllocator {
-    random: SeededRng,
-    taken: Vec<u16>,
-}
-
-impl PortAllocator {
-    fn next(&mut self) -> io::Result<u16> {
-        let (first, end) = PORTS;
-        for _ in 0..MAX_ATTEMPTS {
-            let port =
-                first + u16::try_from(self.random.below(u64::from(end - first))).unwrap_or(0);
-            // Bind to the wildcard address, because loopback is not up yet in a new network
-            // namespace.
-            let is_free = || TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).is_ok();
-            if !self.taken.contains(&port) && is_free() {
-                self.taken.push(port);
-                return Ok(port);
-            }
-        }
-        Err(io::Error::new(io::ErrorKind::AddrInUse, "no free port"))
-    }
+fn free_port() -> io::Result<u16> {
+    milena_programs::ports::free_port().map_err(|error| io::Error::other(error.to_string()))
 }
 
 #[cfg(test)]
