@@ -189,11 +189,10 @@ mod tests {
     fn it_is_a_map() {
         let mut map = SortedMap::default();
         let mut model = BTreeMap::new();
-        let mut number = 1u64;
+        let mut random = milena_seeds::Rng::new(1);
         for step in 0..20_000u64 {
-            number = number.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            let key = (number >> 33) % 1500;
-            if number >> 62 == 0 {
+            let key = random.below(1500);
+            if random.one_in(4) {
                 assert_eq!(map.remove(&key), model.remove(&key));
             } else {
                 assert_eq!(map.insert(key, step), model.insert(key, step));

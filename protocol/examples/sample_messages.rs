@@ -8,7 +8,7 @@ mod sample;
 use milena_protocol::message::Shape;
 use milena_protocol::metadata_record::MetadataRecord;
 use milena_protocol::{api, consumer_protocol, control_record, coordinator_record};
-use sample::Random;
+use milena_seeds::Rng;
 
 /// The number of random messages from which the longest that fits is chosen.
 const DRAWS: u64 = 40;
@@ -30,7 +30,8 @@ fn main() {
 
 fn print(file: &str, shape: &Shape) {
     for version in shape.versions.min..=shape.versions.max {
-        let draws = (0..DRAWS).map(|seed| sample::message(shape, version, &mut Random(seed)));
+        let draws =
+            (0..DRAWS).map(|seed| sample::message(shape, version, &mut Rng::from_state(seed)));
         let (fits, large): (Vec<_>, Vec<_>) = draws.partition(|bytes| bytes.len() <= MAX_BYTES);
         let longest = fits.into_iter().max_by_key(Vec::len);
         let bytes = longest.or_else(|| large.into_iter().min_by_key(Vec::len)).unwrap_or_default();

@@ -10,6 +10,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use milena_schemas::payload::VALUE_HEADER;
 use milena_schemas::registry::{Decoded, Encoded, LogPart, SchemaLog, SchemaRegistry, TOPIC};
+use milena_seeds::Rng;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -170,14 +171,11 @@ async fn the_registry_follows_its_topic() {
 }
 
 /// A seeded mutator that corrupts texts or bytes.
-struct Damage(u64);
+struct Damage(Rng);
 
 impl Damage {
     fn next(&mut self, below: usize) -> usize {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        (self.0 % below.max(1) as u64) as usize
+        self.0.index(below)
     }
 
     /// Replaces, removes or repeats a part.
@@ -200,7 +198,7 @@ impl Damage {
 /// No malformed schema or record may crash the broker.
 #[tokio::test]
 async fn damaged_schemas_and_records_do_no_harm() {
-    let mut damage = Damage(7);
+    let mut damage = Damage(Rng::new(7));
     let mut decoded = 0;
     for round in 0..400 {
         let (mut log, registry) = (Log(Vec::new()), SchemaRegistry::default());

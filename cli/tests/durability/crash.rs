@@ -19,6 +19,7 @@ use milena_protocol::ids::{Offset, Timestamp};
 use milena_protocol::record::batch::patch;
 use milena_protocol::record::run::Batches;
 use milena_protocol::record::{BatchBuilder, BatchOptions};
+use milena_seeds::Rng;
 
 /// Files are deleted at once, so that a kill can come between any two of them.
 const SETTINGS: &[&str] = &["log.segment.delete.delay.ms=0"];
@@ -90,20 +91,6 @@ const NAMES: [&str; 5] = ["a", "b", "c", "d", "e"];
 const VALUE_BYTES: usize = 300_000;
 const ROUNDS: usize = 25;
 
-/// A seeded PRNG.
-struct SeededRandom(u64);
-
-impl SeededRandom {
-    fn below(&mut self, end: u64) -> u64 {
-        self.0 = self.0.wrapping_mul(0x5851_f42d_4c95_7f2d).wrapping_add(0x1405_7b7e_f767_814f);
-        (self.0 >> 33) % end
-    }
-
-    fn moment(&mut self, below: Duration) -> Duration {
-        Duration::from_micros(self.below(below.as_micros() as u64))
-    }
-}
-
 /// The expected state of a topic.
 #[derive(Clone, Copy, Debug)]
 struct TopicHistory {
@@ -130,7 +117,7 @@ struct CrashHistory {
 }
 
 impl CrashHistory {
-    fn choose(&self, random: &mut SeededRandom) -> ClientAction {
+    fn choose(&self, random: &mut Rng) -> ClientAction {
         let name = NAMES[random.below(NAMES.len() as u64) as usize];
         match self.topics.contains_key(name) {
             false => ClientAction::Create(name),
@@ -262,12 +249,12 @@ fn assert_holds(connection: &mut Connection, name: &str, end: i64) {
 fn kills_at_random_moments_lose_nothing() {
     let seed = std::env::var("SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or(1);
     println!("SEED={seed}");
-    let mut random = SeededRandom(seed);
+    let mut random = Rng::new(seed);
     let directory = tempfile::tempdir().unwrap();
     let mut history = CrashHistory::default();
     for _ in 0..ROUNDS {
         while random.below(3) == 0 {
-            let after = random.moment(Duration::from_millis(40));
+            let after = Duration::from_micros(random.below(40_000));
             Process::interrupted(directory.path(), SETTINGS, after);
         }
         let process = Process::start(directory.path(), SETTINGS);
@@ -280,7 +267,7 @@ fn kills_at_random_moments_lose_nothing() {
         }
         let last = history.choose(&mut random);
         history.send(&mut connection, last);
-        moment(random.moment(Duration::from_millis(3)));
+        moment(Duration::from_micros(random.below(3_000)));
         process.kill();
     }
     let process = Process::start(directory.path(), SETTINGS);

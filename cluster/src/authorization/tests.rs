@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use milena_protocol::acl::{AclOperation, AclPatternType, AclPermission, AclResourceType};
 use milena_protocol::ids::Uuid;
 use milena_protocol::metadata_record::AccessControlEntryRecord;
+use milena_seeds::{Rng, quick_or_long};
 
 use super::*;
 
@@ -23,13 +24,12 @@ const HOSTS: [&str; 10] = [
     "::/64",
 ];
 
-/// A seeded PRNG.
-struct Random(u64);
+/// Generates ACLs and requests.
+struct Random(Rng);
 
 impl Random {
     fn below(&mut self, end: usize) -> usize {
-        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695);
-        (self.0 >> 33) as usize % end
+        self.0.index(end)
     }
 
     fn one_of<T: Copy>(&mut self, all: &[T]) -> T {
@@ -213,9 +213,10 @@ fn compare_selection(acls: &AclIndex, random: &mut Random) {
 /// Compares the indexed authorizer with the reference authorizer under random ACL changes.
 #[test]
 fn decisions_equal_those_of_a_look_at_all_entries() {
+    let rounds = quick_or_long(1_500, 25_000);
     std::thread::scope(|scope| {
         for seed in 0..4 {
-            scope.spawn(move || change_and_compare(Random(seed), 25_000));
+            scope.spawn(move || change_and_compare(Random(Rng::new(seed)), rounds));
         }
     });
 }

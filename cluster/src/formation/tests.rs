@@ -7,6 +7,7 @@
 use std::collections::HashSet;
 
 use milena_protocol::ids::Uuid;
+use milena_seeds::Rng;
 
 use super::machine::{BootstrapResponse, ClusterFormation, FormationOutput, FormationVote};
 
@@ -244,11 +245,8 @@ fn three_nodes_form_one_cluster_in_every_order() {
 #[test]
 fn five_nodes_form_one_cluster_in_random_orders() {
     let all: &[usize] = &[0, 1, 2, 3, 4];
-    let mut state = 1_u64;
-    let mut chance = |count: usize| {
-        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-        (state >> 33) as usize % count
-    };
+    let mut random = Rng::new(1);
+    let mut chance = |count| random.index(count);
     let mut formed = 0;
     for _ in 0..200 {
         let mut world = FormationModel::new(&[all; 5]);

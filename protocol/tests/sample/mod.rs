@@ -5,45 +5,10 @@
 
 use milena_protocol::message::Kind;
 use milena_protocol::message::{Field, Schema, Shape};
-
-/// A seeded PRNG (SplitMix64).
-#[derive(Clone, Debug)]
-pub struct Random(pub u64);
-
-impl Random {
-    /// Returns the next 64 bits.
-    pub fn word(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
-    }
-
-    /// Returns a number below `bound`.
-    pub fn below(&mut self, bound: usize) -> usize {
-        (self.word() % bound.max(1) as u64) as usize
-    }
-
-    /// Returns true once in `times` calls on average.
-    pub fn one_in(&mut self, times: usize) -> bool {
-        self.below(times) == 0
-    }
-
-    fn integer(&mut self) -> i64 {
-        match self.below(6) {
-            0 => 0,
-            1 => -1,
-            2 => i64::MAX,
-            3 => i64::MIN,
-            4 => self.below(1000) as i64,
-            _ => self.word() as i64,
-        }
-    }
-}
+use milena_seeds::Rng;
 
 /// Encodes a random message.
-pub fn message(shape: &Shape, version: i16, random: &mut Random) -> Vec<u8> {
+pub fn message(shape: &Shape, version: i16, random: &mut Rng) -> Vec<u8> {
     let mut sample = Sample { version, flexible: shape.is_flexible(version), random };
     let mut bytes = Vec::new();
     sample.fields(shape.schema, &mut bytes);
@@ -53,7 +18,7 @@ pub fn message(shape: &Shape, version: i16, random: &mut Random) -> Vec<u8> {
 struct Sample<'a> {
     version: i16,
     flexible: bool,
-    random: &'a mut Random,
+    random: &'a mut Rng,
 }
 
 impl Sample<'_> {
@@ -102,27 +67,27 @@ impl Sample<'_> {
     fn value(&mut self, kind: Kind, nullable: bool, out: &mut Vec<u8>) {
         let is_null = nullable && self.random.one_in(4);
         match kind {
-            Kind::Bool => out.push(self.random.below(2) as u8),
-            Kind::Int8 => out.push(self.random.integer() as u8),
+            Kind::Bool => out.push(self.random.index(2) as u8),
+            Kind::Int8 => out.push(integer(self.random) as u8),
             Kind::Int16 | Kind::Uint16 => {
-                out.extend((self.random.integer() as i16).to_be_bytes());
+                out.extend((integer(self.random) as i16).to_be_bytes());
             }
             Kind::Int32 | Kind::Uint32 => {
-                out.extend((self.random.integer() as i32).to_be_bytes());
+                out.extend((integer(self.random) as i32).to_be_bytes());
             }
-            Kind::Int64 => out.extend(self.random.integer().to_be_bytes()),
+            Kind::Int64 => out.extend(integer(self.random).to_be_bytes()),
             Kind::Float64 => {
                 // Whole numbers only, because NaN is not equal to itself.
-                let value = self.random.below(1 << 40) as f64;
+                let value = self.random.index(1 << 40) as f64;
                 out.extend(value.to_be_bytes());
             }
             Kind::Uuid => {
-                out.extend(self.random.word().to_be_bytes());
-                out.extend(self.random.word().to_be_bytes());
+                out.extend(self.random.draw().to_be_bytes());
+                out.extend(self.random.draw().to_be_bytes());
             }
             Kind::String => {
                 let words = ["", "a", "topic-1", "größe", "0123456789", "値"];
-                let mut text = words[self.random.below(words.len())].to_owned();
+                let mut text = words[self.random.index(words.len())].to_owned();
                 if self.random.one_in(16) {
                     text = text.repeat(40);
                 }
@@ -133,14 +98,14 @@ impl Sample<'_> {
             }
             Kind::Bytes | Kind::Records => {
                 let length = if self.random.one_in(16) { 700 } else { 5 };
-                let length = self.random.below(length);
+                let length = self.random.index(length);
                 self.counted(if is_null { None } else { Some(length) }, false, out);
                 if !is_null {
-                    out.extend((0..length).map(|_| self.random.word() as u8));
+                    out.extend((0..length).map(|_| self.random.draw() as u8));
                 }
             }
             Kind::Array(item) => {
-                let count = self.random.below(4);
+                let count = self.random.index(4);
                 self.counted(if is_null { None } else { Some(count) }, false, out);
                 if !is_null {
                     (0..count).for_each(|_| self.value(*item, false, out));
@@ -171,4 +136,15 @@ fn uvarint(mut value: usize, out: &mut Vec<u8>) {
         value >>= 7;
     }
     out.push(value as u8);
+}
+
+fn integer(random: &mut Rng) -> i64 {
+    match random.index(6) {
+        0 => 0,
+        1 => -1,
+        2 => i64::MAX,
+        3 => i64::MIN,
+        4 => random.below(1000) as i64,
+        _ => random.draw() as i64,
+    }
 }

@@ -13,6 +13,7 @@ use crate::support::keyed::*;
 use crate::support::*;
 use milena_protocol::ids::{Offset, ProducerId, Timestamp};
 use milena_protocol::record::control::ControlType;
+use milena_seeds::Rng;
 use milena_storage::disk::{FaultDisk, InjectedFault};
 use milena_storage::{
     CompactError, CompactionBudget, Log, LogConfig, LogDirectory, RealDisk, StorageError,
@@ -50,7 +51,7 @@ fn seen(log: &Log) -> LogFingerprint {
 const ROUNDS: i64 = 3;
 
 fn prepare(directory: &LogDirectory, log: &mut Log) {
-    let mut random = Random(7);
+    let mut random = Rng::from_state(7);
     let mut sequences = [0; 4];
     for round in 0..16 {
         let producer = random.below(4) as i64;

@@ -12,6 +12,7 @@ use milena_protocol::ids::{Offset, Timestamp};
 use milena_protocol::record::batch::Batch;
 use milena_protocol::record::compression::Compression;
 use milena_protocol::record::control::ControlType;
+use milena_seeds::Rng;
 use milena_storage::{CompactionBudget, Log, LogConfig, LogDirectory, RealDisk};
 
 const KEYS: u64 = 20;
@@ -136,7 +137,7 @@ impl ModelFixture {
     }
 
     /// Reopens the log, optionally without its derived files.
-    fn restart(&mut self, from_batches: bool, random: &mut Random) {
+    fn restart(&mut self, from_batches: bool, random: &mut Rng) {
         let before = producers(self.log());
         if from_batches {
             self.directory.as_ref().unwrap().maintain().unwrap();
@@ -159,7 +160,7 @@ impl ModelFixture {
         assert_eq!(producers(self.log()), before, "from batches: {from_batches}");
     }
 
-    fn write(&mut self, random: &mut Random) {
+    fn write(&mut self, random: &mut Rng) {
         let number = random.below(PRODUCERS as u64) as usize;
         let producer = &mut self.producers[number];
         let is_transactional = number >= FIRST_TRANSACTIONAL;
@@ -204,7 +205,7 @@ impl ModelFixture {
         }
     }
 
-    fn end_transaction(&mut self, random: &mut Random) {
+    fn end_transaction(&mut self, random: &mut Rng) {
         let range = (PRODUCERS - FIRST_TRANSACTIONAL) as u64;
         let number = FIRST_TRANSACTIONAL + random.below(range) as usize;
         let producer = &mut self.producers[number];
@@ -229,7 +230,7 @@ impl ModelFixture {
         self.model.end += 1;
     }
 
-    fn compact(&mut self, random: &mut Random) {
+    fn compact(&mut self, random: &mut Rng) {
         if random.below(2) == 0 {
             self.log().roll(NOW).unwrap();
         }
@@ -256,7 +257,7 @@ impl ModelFixture {
         }
     }
 
-    fn delete_records(&mut self, random: &mut Random) {
+    fn delete_records(&mut self, random: &mut Rng) {
         let model = &mut self.model;
         model.start += random.below((model.end - model.start) as u64 / 5 + 1) as i64;
         let start = Offset(model.start);
@@ -264,7 +265,7 @@ impl ModelFixture {
         self.log().apply_retention(NOW).unwrap();
     }
 
-    fn operate(&mut self, random: &mut Random) -> &'static str {
+    fn operate(&mut self, random: &mut Rng) -> &'static str {
         match random.below(40) {
             0 => {
                 self.log().roll(NOW).unwrap();
@@ -305,7 +306,7 @@ impl ModelFixture {
         }
     }
 
-    fn check(&mut self, random: &mut Random, at: &str) {
+    fn check(&mut self, random: &mut Rng, at: &str) {
         let (log, model) = (self.log.as_ref().unwrap(), &self.model);
         assert_eq!(log.log_start_offset(), Offset(model.start), "{at}");
         assert_eq!(log.log_end_offset(), Offset(model.end), "{at}");
@@ -390,7 +391,7 @@ fn producers(log: &Log) -> Vec<(i64, i16, i32, Option<Offset>)> {
 }
 
 fn run(seed: u64, operations: usize) {
-    let mut random = Random(seed);
+    let mut random = Rng::from_state(seed);
     let config = LogConfig {
         segment_bytes: 1000 + random.below(3000) as u32,
         index_interval_bytes: 64 + random.below(500) as u32,

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use crate::support::*;
 use milena_protocol::ids::Offset;
 use milena_protocol::record::run::Batches;
+use milena_seeds::Rng;
 use milena_storage::{LogConfig, OpenLogError, ReadError, ReadLimit, RealDisk};
 
 fn config() -> LogConfig {
@@ -21,10 +22,10 @@ type LogRecords = Vec<(Offset, Vec<u8>)>;
 fn build(root: &Path) -> LogRecords {
     let directory = open_directory(root, Arc::new(RealDisk));
     let mut log = open_log(&directory, config());
-    let mut random = Random(5);
+    let mut random = Rng::from_state(5);
     let mut records = Vec::new();
     for number in 0..60 {
-        let values = random.values(4, 150);
+        let values = random_values(&mut random, 4, 150);
         let context = context(number / 20);
         let appended = if number % 4 == 0 {
             log.append_as_leader(&idempotent(i64::from(number), 0, 0, &values), context).unwrap()
@@ -125,10 +126,10 @@ fn copy(from: &Path, to: &Path) {
 }
 
 /// Damages each file of a prepared log and checks the result.
-fn damage(way: &str, rounds: u64, change: impl Fn(&Path, &mut Random) -> bool) {
+fn damage(way: &str, rounds: u64, change: impl Fn(&Path, &mut Rng) -> bool) {
     let original = tempfile::tempdir().unwrap();
     let written = build(original.path());
-    let mut random = Random(11);
+    let mut random = Rng::from_state(11);
     for file in files(original.path()) {
         let name = file.strip_prefix(original.path()).unwrap();
         for round in 0..rounds {
@@ -217,9 +218,9 @@ fn discarded_records_are_reported() {
         open_log(&directory, config())
     };
     let mut log = open();
-    let mut random = Random(5);
+    let mut random = Rng::from_state(5);
     for _ in 0..60 {
-        append(&mut log, &random.values(4, 150)).unwrap();
+        append(&mut log, &random_values(&mut random, 4, 150)).unwrap();
     }
     let end = log.log_end_offset();
     let segments = files(root.path()).iter().filter(|path| is_segment(path)).count();

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use crate::support::*;
 use milena_protocol::ids::{Offset, Uuid};
+use milena_seeds::Rng;
 use milena_storage::disk::{FaultDisk, InjectedFault};
 use milena_storage::{
     AppendError, Log, LogConfig, LogDirectory, OpenLogError, ReadLimit, RealDisk, StorageError,
@@ -67,7 +68,7 @@ fn script(
     log: &mut Log,
     acknowledged: &mut AcknowledgedLog,
 ) -> Result<(), ScriptStopped> {
-    let mut random = Random(99);
+    let mut random = Rng::from_state(99);
     append_some(log, acknowledged, &mut random, 14)?;
     log.flush()?;
     acknowledged.flushed = log.flushed_offset();
@@ -126,11 +127,11 @@ fn maintain(
 fn append_some(
     log: &mut Log,
     acknowledged: &mut AcknowledgedLog,
-    random: &mut Random,
+    random: &mut Rng,
     count: usize,
 ) -> Result<(), ScriptStopped> {
     for number in 0..count {
-        let values = random.values(3, 200);
+        let values = random_values(random, 3, 200);
         let appended = if number % 3 == 0 {
             let sequence = acknowledged.end().0 as i32;
             let batch = idempotent(sequence.into(), 0, 0, &values);

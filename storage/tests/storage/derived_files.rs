@@ -9,6 +9,7 @@ use crate::support::*;
 use milena_protocol::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 use milena_protocol::record::control::{ControlType, end_transaction_marker};
 use milena_protocol::record::run::Batches;
+use milena_seeds::Rng;
 use milena_storage::{
     AppendContext, AppendOrigin, CompactionBudget, FoundOffset, Log, LogConfig, LogDirectory,
     ReadError, ReadLimit, RealDisk,
@@ -35,21 +36,21 @@ fn compact(log: &Log, directory: &LogDirectory, now: Timestamp) {
 
 /// One idempotent and three transactional producers.
 struct Workload {
-    random: Random,
+    random: Rng,
     epoch: i32,
     sequences: [i32; 4],
 }
 
 impl Workload {
     fn new(seed: u64) -> Self {
-        Self { random: Random(seed), epoch: 1, sequences: [0; 4] }
+        Self { random: Rng::from_state(seed), epoch: 1, sequences: [0; 4] }
     }
 
     fn write(&mut self, log: &mut Log, producer: usize) {
         let random = &mut self.random;
         let pairs: Vec<Pair> = (0..=random.below(3))
             .map(|_| {
-                let value = random.next().to_string();
+                let value = random.draw().to_string();
                 pair(&format!("k{}", random.below(60)), (random.below(6) > 0).then_some(&value[..]))
             })
             .collect();
@@ -202,7 +203,7 @@ enum Damage {
 }
 
 impl Damage {
-    fn apply(self, path: &Path, random: &mut Random) {
+    fn apply(self, path: &Path, random: &mut Rng) {
         let Ok(mut bytes) = std::fs::read(path) else { return };
         let at = random.below(bytes.len().max(1) as u64) as usize;
         match self {
@@ -225,7 +226,7 @@ fn check_each_file(seed: u64) {
     let original = tempfile::tempdir().unwrap();
     build(original.path(), seed);
     let expected = results(copy_of(original.path()).path());
-    let mut random = Random(seed);
+    let mut random = Rng::from_state(seed);
     for file in files(original.path()).iter().filter(|file| is_derived(file)) {
         for damage in [Damage::Delete, Damage::Empty, Damage::CutAtEntry, Damage::FlipBit] {
             let root = copy_of(original.path());

@@ -9,6 +9,7 @@ use milena_protocol::record::batch::{Batch, TimestampType};
 use milena_protocol::record::builder::{BatchBuilder, BatchOptions};
 use milena_protocol::record::compression::Compression;
 use milena_protocol::record::control::{ControlType, end_transaction_marker};
+use milena_seeds::Rng;
 use milena_storage::{
     AppendContext, AppendError, AppendOrigin, LogCompression, LogConfig, LogTimestamps, ReadError,
     ReadLimit, RealDisk, RetentionReason,
@@ -566,7 +567,7 @@ fn large_and_small_batches_mix() {
     let mut log =
         open_log(&directory, LogConfig { segment_bytes: 3 << 20, ..LogConfig::default() });
     let mut expected = Vec::new();
-    let mut random = Random(7);
+    let mut random = Rng::from_state(7);
     for number in 0..40usize {
         let bytes =
             if number.is_multiple_of(3) { 900_000 } else { 1 + random.below(3000) as usize };

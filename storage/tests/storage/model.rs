@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use crate::support::*;
 use milena_protocol::ids::{LeaderEpoch, Offset};
+use milena_seeds::Rng;
 use milena_storage::{Log, LogConfig, LogDirectory, RealDisk};
 
 /// The expected contents of a log.
@@ -81,7 +82,7 @@ impl RestartableLog {
 }
 
 fn run(seed: u64, operations: usize) {
-    let mut random = Random(seed);
+    let mut random = Rng::from_state(seed);
     let config = LogConfig {
         segment_bytes: 2000 + random.below(6000) as u32,
         index_interval_bytes: 64 + random.below(1000) as u32,
@@ -101,7 +102,7 @@ fn run(seed: u64, operations: usize) {
 fn operate(
     world: &mut RestartableLog,
     model: &mut LogModel,
-    random: &mut Random,
+    random: &mut Rng,
     epoch: &mut i32,
 ) -> &'static str {
     match random.below(40) {
@@ -156,7 +157,7 @@ fn operate(
             "new epoch"
         }
         _ => {
-            let values = random.values(5, 400);
+            let values = random_values(random, 5, 400);
             let context = context(*epoch);
             world.log().append_as_leader(&batch(&values), context).unwrap();
             model.append(&values, *epoch);
@@ -165,7 +166,7 @@ fn operate(
     }
 }
 
-fn check(world: &mut RestartableLog, model: &LogModel, random: &mut Random, at: &str) {
+fn check(world: &mut RestartableLog, model: &LogModel, random: &mut Rng, at: &str) {
     let log = world.log();
     assert_eq!(log.log_start_offset(), Offset(model.start), "{at}");
     assert_eq!(log.log_end_offset(), Offset(model.end), "{at}");

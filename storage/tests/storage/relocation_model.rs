@@ -8,6 +8,7 @@ use crate::support::keyed::*;
 use crate::support::*;
 use milena_protocol::ids::{Offset, Timestamp};
 use milena_protocol::record::control::ControlType;
+use milena_seeds::Rng;
 use milena_storage::disk::FaultDisk;
 use milena_storage::{CompactionBudget, Log, LogConfig, LogDirectory, LogRelocation, locate_log};
 
@@ -23,10 +24,10 @@ fn open_both(root: &Path) -> Vec<Arc<LogDirectory>> {
 /// Moves a log, calling `change` after each copy step and once the copy is renamed. Returns the
 /// directories and the moved log.
 fn relocate(
-    random: &mut Random,
+    random: &mut Rng,
     (directories, mut log): (Vec<Arc<LogDirectory>>, Log),
     steps: usize,
-    mut change: impl FnMut(&mut Random, &mut Log),
+    mut change: impl FnMut(&mut Rng, &mut Log),
 ) -> (Vec<Arc<LogDirectory>>, Log) {
     let (from, to) = (Arc::clone(&directories[0]), Arc::clone(&directories[1]));
     let mut moving = LogRelocation::begin(&log.reader(), from, to).unwrap();
@@ -66,13 +67,13 @@ fn reopen(root: &Path, moved: (Vec<Arc<LogDirectory>>, Log), config: LogConfig) 
 fn compaction_goes_on_during_a_move() {
     let mut passes = 0;
     for seed in (0..8).chain([seed()]) {
-        let mut random = Random(seed);
+        let mut random = Rng::from_state(seed);
         let root = tempfile::tempdir().unwrap();
         let config = LogConfig { delete_retention_ms: 0, segment_bytes: 700, ..compacted() };
         let directories = open_both(root.path());
         let log = directories[0].open_log(TOPIC, TOPIC_ID, PARTITION, config.clone()).unwrap();
         let (mut table, mut now, mut sequence) = (Table::new(), NOW.0, 0);
-        let mut change = |random: &mut Random, log: &mut Log| match random.below(8) {
+        let mut change = |random: &mut Rng, log: &mut Log| match random.below(8) {
             0 | 1 => {
                 now += 10;
                 log.roll(Timestamp(now)).unwrap();
@@ -92,7 +93,7 @@ fn compaction_goes_on_during_a_move() {
             }
             _ => {
                 let key = format!("k{}", random.below(9));
-                let value = (random.below(3) > 0).then(|| format!("{}", random.next()));
+                let value = (random.below(3) > 0).then(|| format!("{}", random.draw()));
                 let pair = pair(&key, value.as_deref());
                 write(log, NO_PRODUCER, std::slice::from_ref(&pair));
                 match pair {
@@ -118,7 +119,7 @@ fn compaction_goes_on_during_a_move() {
 #[test]
 fn a_copy_follows_what_is_cut_and_deleted() {
     for seed in (0..12).chain([seed()]) {
-        let mut random = Random(seed);
+        let mut random = Rng::from_state(seed);
         let root = tempfile::tempdir().unwrap();
         let config = LogConfig {
             segment_bytes: 700,
@@ -129,7 +130,7 @@ fn a_copy_follows_what_is_cut_and_deleted() {
         let directories = open_both(root.path());
         let mut log = directories[0].open_log(TOPIC, TOPIC_ID, PARTITION, config.clone()).unwrap();
         let mut epoch = 0;
-        let mut change = |random: &mut Random, log: &mut Log| {
+        let mut change = |random: &mut Rng, log: &mut Log| {
             let (start, end) = (log.log_start_offset(), log.log_end_offset());
             let length = (end.0 - start.0).unsigned_abs();
             match random.below(12) {
@@ -149,7 +150,7 @@ fn a_copy_follows_what_is_cut_and_deleted() {
                     log.apply_retention(NOW).unwrap();
                 }
                 _ => {
-                    let values = random.values(4, 90);
+                    let values = random_values(random, 4, 90);
                     log.append_as_leader(&batch(&values), context(epoch)).unwrap();
                     log.update_high_watermark(log.log_end_offset());
                 }

@@ -12,6 +12,7 @@ use crate::support::keyed::*;
 use crate::support::*;
 use milena_protocol::ids::{Offset, Timestamp};
 use milena_protocol::record::run::Batches;
+use milena_seeds::Rng;
 use milena_storage::disk::{FaultDisk, InjectedFault};
 use milena_storage::{
     CompactionBudget, Log, LogConfig, LogDirectory, LogRepair, ReadLimit, RepairError, RepairRules,
@@ -150,7 +151,7 @@ impl Replica {
     }
 }
 
-fn records(random: &mut Random) -> Vec<Pair> {
+fn records(random: &mut Rng) -> Vec<Pair> {
     let record = |_| {
         let (key, value) = (format!("k{:02}", random.below(14)), 1000 + random.below(9000));
         pair(&key, (random.below(4) > 0).then_some(&value.to_string()))
@@ -158,7 +159,7 @@ fn records(random: &mut Random) -> Vec<Pair> {
     (0..RECORDS).map(record).collect()
 }
 
-fn damage(segments: &[PathBuf], random: &mut Random) {
+fn damage(segments: &[PathBuf], random: &mut Rng) {
     let path = &segments[random.below(segments.len() as u64) as usize];
     let mut bytes = std::fs::read(path).unwrap();
     let sizes: Vec<usize> = Batches::new(&bytes).map(|batch| batch.total_bytes()).collect();
@@ -180,9 +181,9 @@ fn damage(segments: &[PathBuf], random: &mut Random) {
 }
 
 fn run<R: RepairRules>(seed: u64, bug: Bug) -> Result<(), String> {
-    let mut random = Random(seed);
+    let mut random = Rng::from_state(seed);
     let written = records(&mut random);
-    let (passes, damage_seed) = (random.below(2) * 3, random.next());
+    let (passes, damage_seed) = (random.below(2) * 3, random.draw());
     let source_passes = random.below(2) * 3;
     let source = Replica::with(&written, 1, source_passes);
     let diverged = Replica::with(&records(&mut random), 2, 0);
@@ -191,7 +192,7 @@ fn run<R: RepairRules>(seed: u64, bug: Bug) -> Result<(), String> {
         let (expected, segments) = (replica.table(), replica.segments());
         let manifest = replica.log.path().join("milena-segments");
         let replica = replica.restart(|| {
-            damage(&segments, &mut Random(damage_seed));
+            damage(&segments, &mut Rng::from_state(damage_seed));
             if bug == Bug::NoManifest {
                 std::fs::remove_file(manifest).unwrap();
             }

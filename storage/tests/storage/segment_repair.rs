@@ -8,6 +8,7 @@ use crate::support::*;
 use milena_protocol::ids::{Offset, Timestamp};
 use milena_protocol::record::control::ControlType;
 use milena_protocol::record::run::Batches;
+use milena_seeds::Rng;
 use milena_storage::disk::{FaultDisk, InjectedFault};
 use milena_storage::{
     CompactionBudget, DamageKind, DamagedRange, Disk, Log, LogConfig, LogDirectory, LogReader,
@@ -38,10 +39,13 @@ impl Replica {
     /// A log of several segments and three leader epochs, no two of which differ by one bit.
     fn filled() -> Self {
         let mut replica = Self::new(config());
-        let mut random = Random(5);
+        let mut random = Rng::from_state(5);
         for number in 0..45 {
             let context = context([0, 3, 5][number / 15]);
-            replica.log.append_as_leader(&batch(&random.values(4, 100)), context).unwrap();
+            replica
+                .log
+                .append_as_leader(&batch(&random_values(&mut random, 4, 100)), context)
+                .unwrap();
         }
         replica.settle();
         replica
@@ -205,7 +209,7 @@ fn assert_contained(replica: &Replica, written: &[Vec<u8>], case: &str) {
 
 #[test]
 fn any_flipped_bit_is_contained_found_and_repaired() {
-    let mut random = Random(seed());
+    let mut random = Rng::from_state(seed());
     let source = Replica::filled();
     let written = batches(&source.log);
     for round in 0..120 {
@@ -353,7 +357,13 @@ fn a_raised_epoch_in_the_last_batch_is_restored() {
         let case = format!("{count} batches, tail mark: {has_tail_mark}");
         let mut replica = Replica::new(config());
         for _ in 0..count {
-            replica.log.append_as_leader(&batch(&Random(1).values(2, 20)), context(1)).unwrap();
+            replica
+                .log
+                .append_as_leader(
+                    &batch(&random_values(&mut Rng::from_state(1), 2, 20)),
+                    context(1),
+                )
+                .unwrap();
         }
         replica.settle();
         let written = batches(&replica.log);
@@ -377,7 +387,10 @@ fn a_raised_epoch_in_the_last_batch_is_restored() {
         assert_eq!(kinds, [DamageKind::LeaderEpoch], "{case}");
         assert_eq!(replica.repair_from(&Replica::new(config())), Ok(()), "{case}");
         assert_eq!(batches(&replica.log), written, "{case}");
-        replica.log.append_as_leader(&batch(&Random(1).values(2, 20)), context(2)).unwrap();
+        replica
+            .log
+            .append_as_leader(&batch(&random_values(&mut Rng::from_state(1), 2, 20)), context(2))
+            .unwrap();
     }
 }
 

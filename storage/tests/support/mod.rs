@@ -13,6 +13,7 @@ use milena_protocol::record::batch::Batch;
 use milena_protocol::record::builder::{BatchBuilder, BatchOptions};
 use milena_protocol::record::record::Records;
 use milena_protocol::record::run::Batches;
+use milena_seeds::Rng;
 use milena_storage::{
     AppendContext, AppendError, AppendInfo, AppendOrigin, DirectoryOptions, Disk, Log, LogConfig,
     LogDirectory, ReadLimit,
@@ -100,32 +101,16 @@ fn collect(batch: &Batch<'_>, from: Offset, records: &mut Vec<(Offset, Vec<u8>)>
     }
 }
 
-/// A seeded PRNG.
-pub struct Random(pub u64);
-
-impl Random {
-    pub fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
-    }
-
-    pub fn below(&mut self, end: u64) -> u64 {
-        self.next() % end
-    }
-
-    pub fn values(&mut self, records: u64, bytes: u64) -> Vec<Vec<u8>> {
-        let count = 1 + self.below(records);
-        (0..count)
-            .map(|_| {
-                let len = 1 + self.below(bytes);
-                let fill = self.next() as u8;
-                (0..len).map(|index| fill.wrapping_add(index as u8)).collect()
-            })
-            .collect()
-    }
+/// Returns up to `records` values of up to `bytes` bytes.
+pub fn random_values(random: &mut Rng, records: u64, bytes: u64) -> Vec<Vec<u8>> {
+    let count = 1 + random.below(records);
+    (0..count)
+        .map(|_| {
+            let len = 1 + random.below(bytes);
+            let fill = random.draw() as u8;
+            (0..len).map(|index| fill.wrapping_add(index as u8)).collect()
+        })
+        .collect()
 }
 
 /// The seeds of a test: these, or only `SEED` if that is set.

@@ -8,7 +8,8 @@ use std::time::Instant;
 use clap::Parser;
 use milena_fuzz::runner::{self, FuzzFinding, FuzzReport};
 use milena_fuzz::target::TargetKind;
-use milena_fuzz::{corpus, sample::Random, security};
+use milena_fuzz::{corpus, security};
+use milena_seeds::Rng;
 
 /// The number of executions within which a canary's bug must be found.
 const CANARY_EXECUTIONS: u64 = 200_000;
@@ -138,12 +139,12 @@ fn run(kind: TargetKind, arguments: &Arguments, executions: u64) -> Result<u64, 
         .threads
         .or_else(|| std::thread::available_parallelism().ok().map(usize::from))
         .unwrap_or(1);
-    let mut seeds = Random(arguments.seed);
+    let mut seeds = Rng::from_state(arguments.seed);
     let started = Instant::now();
     let reports: Vec<Result<FuzzReport, FuzzFinding>> = std::thread::scope(|scope| {
         let runs: Vec<_> = (0..threads)
             .map(|_| {
-                let seed = seeds.word();
+                let seed = seeds.draw();
                 scope.spawn(move || runner::run(kind, seed, executions.div_ceil(threads as u64)))
             })
             .collect();

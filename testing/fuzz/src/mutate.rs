@@ -1,7 +1,7 @@
 //! Mutates inputs: flips bits, writes extreme numbers and wrong lengths, and removes or repeats
 //! chunks.
 
-use crate::sample::Random;
+use milena_seeds::Rng;
 
 /// The maximum size of an input.
 const MAX_BYTES: usize = 4096;
@@ -28,35 +28,35 @@ const EXTREMES: &[&[u8]] = &[
 ];
 
 /// Applies one to four mutations to `bytes`. Chunks of `other`, another input, may be spliced in.
-pub fn mutate(bytes: &mut Vec<u8>, other: &[u8], random: &mut Random) {
-    for _ in 0..=random.below(4) {
+pub fn mutate(bytes: &mut Vec<u8>, other: &[u8], random: &mut Rng) {
+    for _ in 0..=random.index(4) {
         mutate_once(bytes, other, random);
     }
     bytes.truncate(MAX_BYTES);
 }
 
-fn mutate_once(bytes: &mut Vec<u8>, other: &[u8], random: &mut Random) {
-    let at = random.below(bytes.len());
-    match random.below(9) {
+fn mutate_once(bytes: &mut Vec<u8>, other: &[u8], random: &mut Rng) {
+    let at = random.index(bytes.len());
+    match random.index(9) {
         0 | 1 => {
             if let Some(byte) = bytes.get_mut(at) {
-                *byte ^= 1 << random.below(8);
+                *byte ^= 1 << random.index(8);
             }
         }
         2 => {
             if let Some(byte) = bytes.get_mut(at) {
-                *byte = random.word() as u8;
+                *byte = random.draw() as u8;
             }
         }
         3 => {
             if let Some(byte) = bytes.get_mut(at) {
-                *byte = byte.wrapping_add(random.below(9) as u8).wrapping_sub(4);
+                *byte = byte.wrapping_add(random.index(9) as u8).wrapping_sub(4);
             }
         }
-        4 | 5 => overwrite(bytes, at, EXTREMES[random.below(EXTREMES.len())]),
+        4 | 5 => overwrite(bytes, at, EXTREMES[random.index(EXTREMES.len())]),
         6 => bytes.truncate(at),
         7 => {
-            let end = (at + 1 + random.below(8)).min(bytes.len());
+            let end = (at + 1 + random.index(8)).min(bytes.len());
             if random.one_in(2) {
                 bytes.drain(at.min(end)..end);
             } else {
@@ -65,8 +65,8 @@ fn mutate_once(bytes: &mut Vec<u8>, other: &[u8], random: &mut Random) {
             }
         }
         _ => {
-            let from = random.below(other.len());
-            let end = (from + 1 + random.below(16)).min(other.len());
+            let from = random.index(other.len());
+            let end = (from + 1 + random.index(16)).min(other.len());
             overwrite(bytes, at, &other[from.min(end)..end]);
         }
     }

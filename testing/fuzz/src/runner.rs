@@ -4,15 +4,16 @@ use std::cell::RefCell;
 use std::fmt::Write;
 use std::time::{Duration, Instant};
 
+use milena_seeds::Rng;
+
 use crate::input::FuzzInput;
 use crate::mutate::mutate;
-use crate::sample::Random;
 use crate::target::{FuzzTarget, TargetKind};
 
 /// The maximum number of inputs that a pool keeps in addition to the initial ones.
 const POOL_GROWTH: usize = 1000;
 /// One in this many executions does not mutate its input.
-const UNCHANGED_EVERY: usize = 64;
+const UNCHANGED_EVERY: u64 = 64;
 
 /// The statistics of a run.
 #[derive(Clone, Copy, Debug, Default)]
@@ -96,18 +97,18 @@ pub fn run(kind: TargetKind, seed: u64, executions: u64) -> Result<FuzzReport, F
     let mut target = FuzzTarget::new(kind);
     let mut pool = target.seeds(seed);
     let seeds = pool.len();
-    let mut random = Random(seed);
+    let mut random = Rng::from_state(seed);
     let mut report = FuzzReport::default();
     let mut input = FuzzInput { message_index: 0, bytes: Vec::new() };
     while report.executions < executions {
         // Half of the executions start from the valid initial inputs, however large the pool grows.
         let choice = if random.one_in(2) { seeds } else { pool.len() };
-        let Some(parent) = pool.get(random.below(choice)) else { break };
+        let Some(parent) = pool.get(random.index(choice)) else { break };
         input.message_index = parent.message_index;
         input.bytes.clear();
         input.bytes.extend_from_slice(&parent.bytes);
         if !random.one_in(UNCHANGED_EVERY) {
-            let other = &pool[random.below(pool.len())];
+            let other = &pool[random.index(pool.len())];
             mutate(&mut input.bytes, &other.bytes, &mut random);
         }
         let accepted = execute(&mut target, kind, &input)?;
@@ -122,7 +123,7 @@ pub fn run(kind: TargetKind, seed: u64, executions: u64) -> Result<FuzzReport, F
             if pool.len() < seeds + POOL_GROWTH {
                 pool.push(input.clone());
             } else {
-                let slot = seeds + random.below(POOL_GROWTH);
+                let slot = seeds + random.index(POOL_GROWTH);
                 pool[slot] = input.clone();
             }
         }

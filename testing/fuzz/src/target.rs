@@ -15,10 +15,11 @@ use milena_protocol::record::record::Records;
 use milena_protocol::record::run::Batches;
 use milena_protocol::record::validate::{Rules, Scratch, validate};
 use milena_protocol::{consumer_protocol, control_record, coordinator_record};
+use milena_seeds::Rng;
 
 use crate::input::FuzzInput;
 use crate::login::{self, LoginState};
-use crate::sample::{self, Random};
+use crate::sample;
 use crate::security::{self, SecurityParser};
 
 /// The memory that a decoder may allocate besides its arrays.
@@ -170,7 +171,7 @@ impl FuzzTarget {
     /// Returns the initial inputs, which are all valid.
     #[must_use]
     pub fn seeds(&self, seed: u64) -> Vec<FuzzInput> {
-        let mut random = Random(seed);
+        let mut random = Rng::from_state(seed);
         let plain = |bytes: Vec<u8>| FuzzInput { message_index: 0, bytes };
         match self.kind {
             TargetKind::Frame => frames(api::ALL, &mut random),
@@ -207,7 +208,7 @@ impl FuzzTarget {
                 let messages = self.messages.iter().enumerate();
                 messages
                     .flat_map(|(which, (shape, version))| {
-                        let mut random = Random(random.word());
+                        let mut random = Rng::from_state(random.draw());
                         (0..SAMPLES).map(move |_| FuzzInput {
                             message_index: which,
                             bytes: sample::message(shape, *version, &mut random),
@@ -321,7 +322,7 @@ fn check_round_trip(
     if once == twice { Ok(()) } else { Err(format!("{once:02x?} becomes {twice:02x?}")) }
 }
 
-fn frames<'a>(apis: impl IntoIterator<Item = &'a Api>, random: &mut Random) -> Vec<FuzzInput> {
+fn frames<'a>(apis: impl IntoIterator<Item = &'a Api>, random: &mut Rng) -> Vec<FuzzInput> {
     let mut inputs = Vec::new();
     for api in apis {
         for version in api.request.versions.min..=api.request.versions.max {
@@ -353,7 +354,7 @@ fn frame(bytes: &[u8]) -> Result<bool, String> {
     })
 }
 
-fn metadata_records(random: &mut Random) -> Vec<FuzzInput> {
+fn metadata_records(random: &mut Rng) -> Vec<FuzzInput> {
     let mut inputs = Vec::new();
     for (id, shape) in MetadataRecord::ALL {
         for version in shape.versions.min..=shape.versions.max {
@@ -383,7 +384,7 @@ fn metadata_record(bytes: &[u8]) -> Result<bool, String> {
     Ok(true)
 }
 
-fn batches(random: &mut Random) -> Vec<Vec<u8>> {
+fn batches(random: &mut Rng) -> Vec<Vec<u8>> {
     let mut inputs = Vec::new();
     for id in 0..5 {
         for count in [1, 2, 5] {
@@ -391,7 +392,7 @@ fn batches(random: &mut Random) -> Vec<Vec<u8>> {
             let options = BatchOptions { compression, ..Default::default() };
             let mut builder = BatchBuilder::new(options);
             for index in 0..count {
-                let value = random.word().to_be_bytes();
+                let value = random.draw().to_be_bytes();
                 let headers: &[(&str, Option<&[u8]>)] = &[("header", Some(b"1")), ("header", None)];
                 let headers = if random.one_in(2) { headers } else { &[] };
                 builder.append(Timestamp(1000 + index), Some(b"key"), Some(&value), headers);

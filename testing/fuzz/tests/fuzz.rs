@@ -6,11 +6,12 @@ use std::process::Command;
 use bytes::Bytes;
 use milena_fuzz::input::FuzzInput;
 use milena_fuzz::runner::{replay, run};
-use milena_fuzz::sample::{self, Random};
+use milena_fuzz::sample;
 use milena_fuzz::target::TargetKind;
 use milena_fuzz::{corpus, runner};
 use milena_protocol::api;
 use milena_protocol::codec::{MEMORY_FACTOR, MEMORY_SLACK_BYTES};
+use milena_seeds::Rng;
 
 #[test]
 fn planted_bugs_are_found() {
@@ -82,7 +83,7 @@ fn hostile_lengths_do_not_allocate() {
     let mut frames = 0;
     for api in api::ALL {
         for version in api.request.versions.min..=api.request.versions.max {
-            let bytes = sample::message(&api.request, version, &mut Random(3));
+            let bytes = sample::message(&api.request, version, &mut Rng::from_state(3));
             for at in 0..bytes.len() {
                 for length in LENGTHS {
                     let mut hostile = bytes.clone();

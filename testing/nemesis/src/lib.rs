@@ -20,7 +20,6 @@ pub mod history;
 pub mod kill9;
 pub mod namespace;
 pub mod network;
-pub mod random;
 pub mod report;
 pub mod run;
 pub mod runner;

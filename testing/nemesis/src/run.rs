@@ -5,6 +5,7 @@ use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use milena_seeds::Rng;
 use tokio::runtime::Handle;
 
 use crate::cluster::broker::BrokerProgram;
@@ -31,7 +32,6 @@ use crate::namespace;
 use crate::network::faults::FaultyNetwork;
 use crate::network::proxies::ProxyNetwork;
 use crate::network::wires::VethNetwork;
-use crate::random::SeededRng;
 use crate::report::figures::AcknowledgementTimes;
 use crate::report::outcome::{self, RunOutcome, RunParameters};
 use crate::report::rounds::FaultRound;
@@ -131,7 +131,7 @@ pub struct RunPlan {
 pub fn run(plan: &RunPlan) -> Result<RunOutcome, RunError> {
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
-    let mut random = SeededRng::of(plan.seed);
+    let mut random = Rng::from_state(plan.seed);
     let mut injector = prepare(plan, runtime.handle(), &mut random)?;
     let bootstrap = injector.members.bootstrap();
     let settings = ClientSettings { bootstrap, partitions: plan.partitions, size: plan.size };
@@ -215,11 +215,7 @@ pub fn run(plan: &RunPlan) -> Result<RunOutcome, RunError> {
 }
 
 /// Creates the nodes and their network, without starting any node.
-fn prepare(
-    plan: &RunPlan,
-    runtime: &Handle,
-    random: &mut SeededRng,
-) -> Result<FaultInjector, RunError> {
+fn prepare(plan: &RunPlan, runtime: &Handle, random: &mut Rng) -> Result<FaultInjector, RunError> {
     check_secure(plan)?;
     let is_behind_proxies = plan.wiring == NetworkMode::Proxies;
     let has_spare = plan.faults.contains(&Kind::Address);
@@ -311,7 +307,7 @@ fn upgrade_all(runner: &mut FaultRunner) -> Result<(), RunError> {
 fn run_schedule(
     plan: &RunPlan,
     runner: &mut FaultRunner,
-    random: SeededRng,
+    random: Rng,
 ) -> Result<Vec<FaultRound>, RunError> {
     let mut schedule: Box<dyn Iterator<Item = Vec<PlannedFault>>> = match plan.pace {
         FaultPace::Rapid => Box::new(KillSchedule::from_seed(plan.seed).map(|kill| vec![kill])),

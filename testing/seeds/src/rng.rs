@@ -3,7 +3,7 @@
 const INCREMENT: u64 = 0x9e37_79b9_7f4a_7c15;
 
 /// SplitMix64.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Rng(u64);
 
 impl Rng {

@@ -1,6 +1,8 @@
 //! Random schedules of commits, deletions, transactions, crashes and compaction around a migration.
 //! The target must load the same offset as a log that got every request and never moved.
 
+use milena_seeds::{Rng, quick_or_long};
+
 use super::*;
 
 const SEEDS: u64 = 2000;
@@ -17,7 +19,7 @@ enum Bug {
 
 #[derive(Default)]
 struct World {
-    random: u64,
+    random: Rng,
     now: i64,
     bug: Option<Bug>,
     source: Log,
@@ -28,8 +30,7 @@ struct World {
 
 impl World {
     fn below(&mut self, bound: usize) -> usize {
-        self.random = self.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-        (self.random >> 33) as usize % bound
+        self.random.index(bound)
     }
 
     fn request(&mut self, is_moved: bool) {
@@ -84,7 +85,7 @@ impl World {
     }
 
     fn run(seed: u64, bug: Option<Bug>) -> Result<(), String> {
-        let mut world = Self { random: seed, bug, ..Self::default() };
+        let mut world = Self { random: Rng::new(seed), bug, ..Self::default() };
         // Under 132bc03, and then under 48073fed.
         for (is_moved, most) in [(false, 8), (true, 3)] {
             (0..world.below(most)).for_each(|_| world.request(is_moved));
@@ -138,7 +139,10 @@ fn compact(log: &mut Log) {
 
 #[test]
 fn a_migrated_group_has_the_offset_of_one_that_never_moved() {
-    assert_eq!((0..SEEDS).try_for_each(|seed| World::run(seed, None)), Ok(()));
+    assert_eq!(
+        (0..quick_or_long(SEEDS / 5, SEEDS)).try_for_each(|seed| World::run(seed, None)),
+        Ok(())
+    );
 }
 
 /// Whether a bug is found. Prints the result for `cargo xtask mutants`, which sets the number of

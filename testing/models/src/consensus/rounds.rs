@@ -1,5 +1,7 @@
 //! Measures how many rounds Ben-Or's consensus takes, by seeded random runs of the model.
 
+use milena_seeds::Rng;
+
 use super::model::{
     CoinKind, ConsensusDesign, ConsensusModel, ConsensusScope, ConsensusState, MessageTally,
 };
@@ -40,7 +42,7 @@ pub fn mean_rounds(
 ) -> RoundStatistics {
     let scope = ConsensusScope { voters, faults: voters.div_ceil(2) - 1, rounds: ENDLESS };
     let model = ConsensusModel { design: ConsensusDesign::Right, coin, scope };
-    let mut dice = SeededDice(u64::from(voters));
+    let mut dice = Rng::from_state(u64::from(voters));
     let rounds: Vec<usize> = (0..runs).map(|_| run(&model, schedule, &mut dice)).collect();
     let longest = rounds.iter().copied().max().unwrap_or(0);
     let all: usize = rounds.iter().sum();
@@ -48,7 +50,7 @@ pub fn mean_rounds(
 }
 
 /// Runs the model once. Returns the 1-based round in which the last voter decided.
-fn run(model: &ConsensusModel, schedule: MessageScheduler, dice: &mut SeededDice) -> usize {
+fn run(model: &ConsensusModel, schedule: MessageScheduler, dice: &mut Rng) -> usize {
     let values: Vec<bool> = (0..model.scope.voters).map(|at| at % 2 == 1).collect();
     let mut state = model.begin(&values);
     let mut turn = 0;
@@ -57,7 +59,7 @@ fn run(model: &ConsensusModel, schedule: MessageScheduler, dice: &mut SeededDice
             return round + 1;
         }
         let id = match schedule {
-            MessageScheduler::Chance => dice.below(model.scope.voters),
+            MessageScheduler::Chance => roll(dice, model.scope.voters),
             // Voters take turns, so that none proceeds before all have sent their messages.
             MessageScheduler::Adversary => turn % model.scope.voters,
         };
@@ -71,7 +73,7 @@ fn step(
     state: &mut ConsensusState,
     id: u8,
     schedule: MessageScheduler,
-    dice: &mut SeededDice,
+    dice: &mut Rng,
 ) {
     let Some(sent) = model.available_messages(state, id) else { return };
     let is_everyone_heard = sent.zeros + sent.ones + sent.nothing == model.scope.voters;
@@ -85,11 +87,11 @@ fn step(
 }
 
 /// Selects `awaited` messages at random.
-fn random_messages(sent: MessageTally, awaited: u8, dice: &mut SeededDice) -> MessageTally {
+fn random_messages(sent: MessageTally, awaited: u8, dice: &mut Rng) -> MessageTally {
     let mut left = sent;
     let mut heard = MessageTally { zeros: 0, ones: 0, nothing: 0 };
     for _ in 0..awaited {
-        let drawn = dice.below(left.zeros + left.ones + left.nothing);
+        let drawn = roll(dice, left.zeros + left.ones + left.nothing);
         let (from, to) = if drawn < left.zeros {
             (&mut left.zeros, &mut heard.zeros)
         } else if drawn < left.zeros + left.ones {
@@ -111,15 +113,6 @@ fn least_decisive_messages(sent: MessageTally, awaited: u8) -> MessageTally {
     MessageTally { zeros, ones: rest - zeros, nothing }
 }
 
-/// A seeded PRNG.
-struct SeededDice(u64);
-
-impl SeededDice {
-    fn below(&mut self, bound: u8) -> u8 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        let number = (mixed ^ (mixed >> 31)) % u64::from(bound.max(1));
-        u8::try_from(number).unwrap_or(0)
-    }
+fn roll(dice: &mut Rng, sides: u8) -> u8 {
+    dice.below(sides.into()) as u8
 }

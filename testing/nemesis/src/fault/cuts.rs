@@ -1,10 +1,11 @@
 //! Which links a network fault disturbs.
 
+use milena_seeds::Rng;
+
 use super::kind::Kind;
 use crate::cluster::plan::NodeId;
 use crate::network::disturbance::NetworkDisturbance;
 use crate::network::link::LinkQuality;
-use crate::random::SeededRng;
 
 /// Returns the network disturbance for a fault on a node. Cuts do not affect clients; loss and
 /// delay do.
@@ -13,7 +14,7 @@ pub fn disturbance(
     kind: Kind,
     victim: NodeId,
     nodes: &[NodeId],
-    random: &mut SeededRng,
+    random: &mut Rng,
 ) -> NetworkDisturbance {
     let others: Vec<NodeId> = nodes.iter().copied().filter(|node| *node != victim).collect();
     let mut cuts = Vec::new();
@@ -52,7 +53,7 @@ mod tests {
     /// Returns the cut links as sorted pairs of sender and receiver.
     fn cuts(kind: Kind, nodes: i32, seed: u64) -> Vec<(i32, i32)> {
         let nodes: Vec<NodeId> = (1..=nodes).map(NodeId).collect();
-        match disturbance(kind, VICTIM, &nodes, &mut SeededRng::of(seed)) {
+        match disturbance(kind, VICTIM, &nodes, &mut Rng::from_state(seed)) {
             NetworkDisturbance::Cuts(cuts) => {
                 let mut cuts: Vec<_> = cuts.iter().map(|(from, to)| (from.0, to.0)).collect();
                 cuts.sort_unstable();
@@ -87,7 +88,7 @@ mod tests {
     /// Packet loss must not delay packets, which only proxies can do.
     #[test]
     fn loss_holds_nothing() {
-        let around = |kind| match disturbance(kind, VICTIM, &[VICTIM], &mut SeededRng::of(1)) {
+        let around = |kind| match disturbance(kind, VICTIM, &[VICTIM], &mut Rng::from_state(1)) {
             NetworkDisturbance::NodeQuality(VICTIM, quality) => quality,
             other => panic!("{kind:?} is {other:?}"),
         };

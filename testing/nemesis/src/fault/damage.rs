@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 
 use clap::ValueEnum;
 use milena_protocol::record::batch::{Batch, HEADER_BYTES};
+use milena_seeds::Rng;
 
-use crate::random::SeededRng;
 use crate::workload::settings::TOPIC;
 
 /// The files that a node can rebuild from its segments, by their extension or name.
@@ -56,7 +56,7 @@ pub struct DamagedReplica {
 pub fn inject(
     data: &Path,
     damages: &[Damage],
-    random: &mut SeededRng,
+    random: &mut Rng,
 ) -> io::Result<Option<DamagedReplica>> {
     let mut replicas = Vec::new();
     for directory in list(data)?.into_iter().filter(|path| is_target(path)) {
@@ -71,12 +71,12 @@ pub fn inject(
             replicas.push((directory, written));
         }
     }
-    let Some((directory, written)) = replicas.get(random.position(replicas.len())) else {
+    let Some((directory, written)) = replicas.get(random.index(replicas.len())) else {
         return Ok(None);
     };
-    let Some(damage) = damages.get(random.position(damages.len())) else { return Ok(None) };
+    let Some(damage) = damages.get(random.index(damages.len())) else { return Ok(None) };
     // Favour the last segment, which has its own code path: recovery reads it on startup.
-    let index = if random.one_in(3) { written.len() - 1 } else { random.position(written.len()) };
+    let index = if random.one_in(3) { written.len() - 1 } else { random.index(written.len()) };
     let (segment, positions) = &written[index];
     let detail = apply(*damage, directory, segment, positions, random)?;
     let description = format!("{damage:?} {} {detail}", file_name(directory));
@@ -89,10 +89,10 @@ fn apply(
     directory: &Path,
     segment: &Path,
     positions: &[u64],
-    random: &mut SeededRng,
+    random: &mut Rng,
 ) -> io::Result<String> {
     let end = positions.last().copied().unwrap_or(0);
-    let batch = positions[random.position(positions.len() - 1)];
+    let batch = positions[random.index(positions.len() - 1)];
     let cut = |length| File::options().write(true).open(segment)?.set_len(length);
     match damage {
         Damage::FlipBit => return flip_bit(segment, random.below(end), random),
@@ -105,13 +105,13 @@ fn apply(
         Damage::FlipDerived => {
             let mut files = derived_files(directory)?;
             files.retain(|file| fs::metadata(file).is_ok_and(|it| it.len() > 0));
-            if let Some(file) = files.get(random.position(files.len())) {
+            if let Some(file) = files.get(random.index(files.len())) {
                 return flip_bit(file, random.below(fs::metadata(file)?.len()), random);
             }
         }
         Damage::LinkDirectory => {
             let data = directory.parent().unwrap_or(directory);
-            let elsewhere = data.with_file_name(format!("linked-{}", random.number()));
+            let elsewhere = data.with_file_name(format!("linked-{}", random.draw()));
             fs::rename(directory, &elsewhere)?;
             std::os::unix::fs::symlink(&elsewhere, directory)?;
         }
@@ -119,7 +119,7 @@ fn apply(
     Ok(file_name(segment).to_owned())
 }
 
-fn flip_bit(path: &Path, position: u64, random: &mut SeededRng) -> io::Result<String> {
+fn flip_bit(path: &Path, position: u64, random: &mut Rng) -> io::Result<String> {
     let file = File::options().read(true).write(true).open(path)?;
     let (mut byte, bit) = ([0], random.below(8));
     file.read_exact_at(&mut byte, position)?;
@@ -232,7 +232,7 @@ mod tests {
             };
             fs::create_dir(&directory).unwrap();
             write(0);
-            let damaged = inject(data.path(), &[damage], &mut SeededRng::of(1)).unwrap().unwrap();
+            let damaged = inject(data.path(), &[damage], &mut Rng::from_state(1)).unwrap().unwrap();
             write(2);
             assert!(damaged.verify().is_err(), "{}", damaged.description);
             write(0);

@@ -4,6 +4,8 @@ use std::io;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use milena_seeds::Rng;
+
 use super::cuts::disturbance;
 use super::damage::{self, Damage, DamagedReplica};
 use super::kind::Kind;
@@ -15,7 +17,6 @@ use crate::cluster::members::NodeProcesses;
 use crate::cluster::plan::NodeId;
 use crate::cluster::process::ChildProcess;
 use crate::network::faults::FaultyNetwork;
-use crate::random::SeededRng;
 
 /// The latest point during startup at which a node is killed, in milliseconds.
 const STARTING_MS: u64 = 40;
@@ -90,7 +91,7 @@ impl FaultInjector {
     /// # Errors
     /// When the fault cannot be injected on this machine.
     pub fn inject(&mut self, planned: &PlannedFault, victim: NodeId) -> io::Result<String> {
-        let mut random = SeededRng::of(planned.random_seed);
+        let mut random = Rng::from_state(planned.random_seed);
         let node = self.members.node(victim)?.clone();
         match planned.kind {
             Kind::Kill => self.kill(victim)?,
@@ -135,7 +136,7 @@ impl FaultInjector {
             }
             Kind::NodeRemove => self.removing = Some(self.start_removal(victim)?),
             Kind::Clock => {
-                let seconds = CLOCK_JUMPS[random.position(CLOCK_JUMPS.len())];
+                let seconds = CLOCK_JUMPS[random.index(CLOCK_JUMPS.len())];
                 clock::set_offset(&node, seconds)?;
                 return Ok(format!("by {seconds} s"));
             }
@@ -188,9 +189,9 @@ impl FaultInjector {
         self.members.kill(victim)
     }
 
-    fn change_address(&mut self, victim: NodeId, random: &mut SeededRng) -> io::Result<String> {
+    fn change_address(&mut self, victim: NodeId, random: &mut Rng) -> io::Result<String> {
         let nodes = self.node_ids();
-        let other = nodes.get(random.position(nodes.len())).copied().filter(|id| *id != victim);
+        let other = nodes.get(random.index(nodes.len())).copied().filter(|id| *id != victim);
         [victim].into_iter().chain(other).try_for_each(|id| self.kill(id))?;
         self.members.swap_addresses(victim, other);
         Ok(other.map_or("to an unused one".into(), |it| format!("swapped with node {}", it.0)))

@@ -3,9 +3,10 @@
 
 use std::time::Duration;
 
+use milena_seeds::Rng;
+
 use super::kind::Kind;
 use super::schedule::{FaultTarget, PlannedFault};
-use crate::random::SeededRng;
 
 /// The minimum and maximum time that a node serves before it is killed, in milliseconds.
 const SERVING_MS: (u64, u64) = (50, 600);
@@ -15,13 +16,13 @@ const STARTS_IN: u64 = 4;
 /// An endless sequence of kills; the same seed gives the same ones.
 #[derive(Clone, Debug)]
 pub struct KillSchedule {
-    random: SeededRng,
+    random: Rng,
 }
 
 impl KillSchedule {
     #[must_use]
     pub fn from_seed(seed: u64) -> Self {
-        Self { random: SeededRng::of(seed) }
+        Self { random: Rng::from_state(seed) }
     }
 }
 
@@ -31,7 +32,7 @@ impl Iterator for KillSchedule {
     fn next(&mut self) -> Option<PlannedFault> {
         let (shortest, longest) = SERVING_MS;
         let is_start = self.random.one_in(STARTS_IN);
-        let random_seed = self.random.number();
+        let random_seed = self.random.draw();
         let (kind, rest) = if is_start {
             (Kind::KillStart, Duration::ZERO)
         } else {

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use milena_seeds::Rng;
+
 use super::kind::Kind;
-use crate::random::SeededRng;
 
 /// The node that a fault hits. Leaders are looked up when the fault starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,11 +52,11 @@ pub struct FaultSchedule {
     pub fault_duration: DurationRange,
     /// The fault-free interval before each fault.
     pub rest: DurationRange,
-    pub random: SeededRng,
+    pub random: Rng,
 }
 
 impl DurationRange {
-    fn choose(self, random: &mut SeededRng) -> Duration {
+    fn choose(self, random: &mut Rng) -> Duration {
         let width = self.most.saturating_sub(self.least).as_millis();
         let width = u64::try_from(width).unwrap_or(u64::MAX - 1);
         self.least + Duration::from_millis(random.below(width + 1))
@@ -81,7 +82,7 @@ impl Iterator for FaultSchedule {
 
     fn next(&mut self) -> Option<PlannedFault> {
         let random = &mut self.random;
-        let kind = *self.kinds.get(random.position(self.kinds.len()))?;
+        let kind = *self.kinds.get(random.index(self.kinds.len()))?;
         // Target leaders more often, because a fault can do more harm there.
         let target = match random.below(4) {
             0 | 1 => {
@@ -89,10 +90,10 @@ impl Iterator for FaultSchedule {
                 FaultTarget::Leader(u32::try_from(partition).unwrap_or(0))
             }
             2 => FaultTarget::Controller,
-            _ => FaultTarget::Node(random.position(self.nodes)),
+            _ => FaultTarget::Node(random.index(self.nodes)),
         };
         let (lasting, rest) = (self.fault_duration.choose(random), self.rest.choose(random));
-        Some(PlannedFault { kind, target, duration: lasting, rest, random_seed: random.number() })
+        Some(PlannedFault { kind, target, duration: lasting, rest, random_seed: random.draw() })
     }
 }
 
@@ -111,7 +112,7 @@ mod tests {
             partitions: 6,
             fault_duration: span(100, 200),
             rest: span(0, 0),
-            random: SeededRng::of(seed),
+            random: Rng::from_state(seed),
         }
     }
 

@@ -1,7 +1,7 @@
 //! Generates histories of a correct log, with transactions, consumers that restart, and operations
 //! of unknown outcome. The checker must find nothing in them, however long they are.
 
-use crate::random::SeededRng;
+use milena_seeds::Rng;
 
 use super::operation::{
     ClientAction, ClientOperation, ClientProcess, HistoryInstant, Offset, OperationOutcome,
@@ -24,7 +24,7 @@ const BEHIND: usize = 500;
 #[must_use]
 pub fn history(seed: u64, operations: usize) -> Vec<ClientOperation> {
     let mut world = HistoryGenerator {
-        random: SeededRng::of(seed),
+        random: Rng::from_state(seed),
         logs: vec![Vec::new(); KEYS as usize],
         next_value: 0,
         history: Vec::with_capacity(operations + 100),
@@ -46,7 +46,7 @@ pub fn history(seed: u64, operations: usize) -> Vec<ClientOperation> {
 }
 
 struct HistoryGenerator {
-    random: SeededRng,
+    random: Rng,
     /// The values of each key by offset; none for control records and aborted ones.
     logs: Vec<Vec<Option<RecordValue>>>,
     next_value: u64,
@@ -76,7 +76,7 @@ impl HistoryGenerator {
     fn append(&mut self, is_visible: bool) -> SentRecord {
         let value = RecordValue(self.next_value);
         self.next_value += 1;
-        let key = self.random.position(KEYS as usize);
+        let key = self.random.index(KEYS as usize);
         let log = &mut self.logs[key];
         log.push(is_visible.then_some(value));
         let offset = i64::try_from(log.len() - 1).unwrap_or(i64::MAX);
@@ -121,7 +121,7 @@ impl HistoryGenerator {
     }
 
     fn poll(&mut self) {
-        let reader = self.random.position(self.readers.len());
+        let reader = self.random.index(self.readers.len());
         self.poll_with(reader);
     }
 
@@ -142,7 +142,7 @@ impl HistoryGenerator {
     }
 
     fn restart_reader(&mut self) {
-        let reader = self.random.position(self.readers.len());
+        let reader = self.random.index(self.readers.len());
         self.readers[reader] = ModelReader::new(ClientProcess(self.next_process));
         for (position, log) in self.readers[reader].positions.iter_mut().zip(&self.logs) {
             *position = log.len().saturating_sub(BEHIND);

@@ -6,7 +6,7 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use crate::random::SeededRng;
+use milena_seeds::Rng;
 
 /// The minimum and maximum burst length in milliseconds. Both are below Linux's retransmission
 /// timeout.
@@ -21,7 +21,7 @@ struct LossBurst {
 
 impl LossBurst {
     /// Draws a burst. Bursts take up this percentage of the time.
-    fn choose(percent: u64, random: &mut SeededRng) -> Self {
+    fn choose(percent: u64, random: &mut Rng) -> Self {
         let (least, most) = SILENCE_MILLIS;
         let silent = Duration::from_millis(least + random.below(most - least + 1));
         let percent = u32::try_from(percent.clamp(1, 100)).unwrap_or(100);
@@ -43,7 +43,7 @@ impl LossInjector {
     #[must_use]
     pub fn begin(
         percent: u64,
-        random: SeededRng,
+        random: Rng,
         open: impl Fn(bool) -> io::Result<()> + Send + 'static,
     ) -> Self {
         let (over, listening) = mpsc::channel();
@@ -67,7 +67,7 @@ impl LossInjector {
 
 fn run_loss_bursts(
     percent: u64,
-    mut random: SeededRng,
+    mut random: Rng,
     open: &dyn Fn(bool) -> io::Result<()>,
     listening: &Receiver<()>,
 ) -> io::Result<()> {
@@ -97,7 +97,7 @@ mod tests {
 
     #[test]
     fn bursts_take_their_share_of_the_time() {
-        let mut random = SeededRng::of(1);
+        let mut random = Rng::from_state(1);
         for percent in [5, 17, 30] {
             let bursts: Vec<LossBurst> =
                 (0..100).map(|_| LossBurst::choose(percent, &mut random)).collect();
@@ -114,7 +114,7 @@ mod tests {
     fn there_is_a_burst_and_its_end() {
         let seen = Arc::new(Mutex::new(Vec::new()));
         let told = Arc::clone(&seen);
-        let bursts = LossInjector::begin(30, SeededRng::of(1), move |is_open| {
+        let bursts = LossInjector::begin(30, Rng::from_state(1), move |is_open| {
             told.lock().push(is_open);
             Ok(())
         });

@@ -2,11 +2,12 @@
 
 use std::io;
 
+use milena_seeds::Rng;
+
 use super::disturbance::NetworkDisturbance;
 use super::proxies::ProxyNetwork;
 use super::wires::VethNetwork;
 use crate::cluster::plan::NodeId;
-use crate::random::SeededRng;
 
 /// A network that can be disturbed.
 #[derive(Debug)]
@@ -36,11 +37,7 @@ impl FaultyNetwork {
     ///
     /// # Errors
     /// When this kind of network does not support the disturbance.
-    pub fn disturb(
-        &mut self,
-        disturbance: &NetworkDisturbance,
-        random: SeededRng,
-    ) -> io::Result<()> {
+    pub fn disturb(&mut self, disturbance: &NetworkDisturbance, random: Rng) -> io::Result<()> {
         match self {
             Self::Proxies(proxies) => {
                 proxies.disturb(disturbance);

@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_seeds::Rng;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::cluster::plan::NodeId;
-use crate::random::SeededRng;
 
 /// The retransmission timeout: Linux's minimum.
 const RETRANSMISSION: Duration = Duration::from_millis(200);
@@ -47,20 +47,20 @@ impl LinkQuality {
 
     /// Returns a link with 5 to 30 percent loss.
     #[must_use]
-    pub fn lossy(random: &mut SeededRng) -> Self {
+    pub fn lossy(random: &mut Rng) -> Self {
         Self { loss_percent: 5 + random.below(26), ..Self::default() }
     }
 
     /// Returns a link with a delay of 20 to 200 ms, and up to as much jitter.
     #[must_use]
-    pub fn slow(random: &mut SeededRng) -> Self {
+    pub fn slow(random: &mut Rng) -> Self {
         let delay = Duration::from_millis(20 + random.below(181));
         Self { delay, jitter: delay, ..Self::default() }
     }
 
     /// Draws the latency of one packet.
     #[must_use]
-    pub fn latency(&self, random: &mut SeededRng) -> Duration {
+    pub fn latency(&self, random: &mut Rng) -> Duration {
         let jitter = u64::try_from(self.jitter.as_micros()).unwrap_or(u64::MAX);
         let mut latency = self.delay + Duration::from_micros(random.below(jitter));
         let mut wait = RETRANSMISSION;
@@ -113,8 +113,8 @@ mod tests {
     /// Loss delays packets, but each one eventually arrives.
     #[test]
     fn loss_makes_packets_late() {
-        let mut random = SeededRng::of(1);
-        let latencies = |quality: LinkQuality, random: &mut SeededRng| -> Vec<Duration> {
+        let mut random = Rng::from_state(1);
+        let latencies = |quality: LinkQuality, random: &mut Rng| -> Vec<Duration> {
             (0..1_000).map(|_| quality.latency(random)).collect()
         };
         assert!(latencies(LinkQuality::default(), &mut random).iter().all(Duration::is_zero));

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use milena_seeds::Rng;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
@@ -10,7 +11,6 @@ use super::link::{LinkEnd, LinkQuality, LinkTable};
 use super::proxy::ListenerProxy;
 use crate::cluster::members::NodeProcesses;
 use crate::cluster::plan::NodeId;
-use crate::random::SeededRng;
 
 /// A network of proxies.
 #[derive(Debug)]
@@ -22,7 +22,7 @@ pub struct ProxyNetwork {
 impl ProxyNetwork {
     /// Starts a proxy in front of each listener, for as long as the runtime lives.
     #[must_use]
-    pub fn begin(runtime: &Handle, members: &NodeProcesses, random: &mut SeededRng) -> Self {
+    pub fn begin(runtime: &Handle, members: &NodeProcesses, random: &mut Rng) -> Self {
         let links = LinkTable::default();
         let mut is_up = BTreeMap::new();
         for node in members.nodes() {

@@ -6,6 +6,7 @@ use std::io;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
+use milena_seeds::Rng;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
@@ -14,7 +15,6 @@ use super::owner;
 use super::pump::carry;
 use crate::cluster::members::NodePids;
 use crate::cluster::plan::{NodeEndpoint, NodeId};
-use crate::random::SeededRng;
 
 /// How often the proxy checks whether a starting node is listening.
 const PERIOD: Duration = Duration::from_millis(10);
@@ -29,7 +29,7 @@ pub struct ListenerProxy {
     pub links: LinkTable,
     /// The process ids of the nodes.
     pub ids: NodePids,
-    pub random: SeededRng,
+    pub random: Rng,
 }
 
 impl ListenerProxy {
@@ -79,7 +79,7 @@ async fn connect(
     port: u16,
     links: LinkTable,
     ends: (LinkEnd, LinkEnd),
-    mut random: SeededRng,
+    mut random: Rng,
 ) {
     let Ok(behind) = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await else { return };
     // Without this option, small responses are delayed. It can only fail on a broken connection.

@@ -3,12 +3,12 @@
 use std::io;
 
 use bytes::{Bytes, BytesMut};
+use milena_seeds::Rng;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
 use super::link::LinkQuality;
-use crate::random::SeededRng;
 
 /// The maximum chunk size in bytes.
 const PIECE: usize = 64 << 10;
@@ -27,7 +27,7 @@ pub async fn carry(
     from: impl AsyncRead + Unpin,
     to: impl AsyncWrite + Unpin,
     link: watch::Receiver<LinkQuality>,
-    random: SeededRng,
+    random: Rng,
 ) {
     let (pieces, arriving) = mpsc::channel(WINDOW);
     // An error means that the connection broke, which both ends see for themselves.
@@ -41,7 +41,7 @@ async fn read_chunks(
     mut from: impl AsyncRead + Unpin,
     pieces: mpsc::Sender<DelayedChunk>,
     link: watch::Receiver<LinkQuality>,
-    mut random: SeededRng,
+    mut random: Rng,
 ) -> io::Result<()> {
     let mut last = Instant::now();
     loop {
@@ -93,7 +93,7 @@ mod tests {
         links.set(ENDS.0, ENDS.1, LinkQuality::cut());
         let (mut client, from) = tokio::io::duplex(100);
         let (to, mut server) = tokio::io::duplex(100);
-        let carrying = tokio::spawn(carry(from, to, links.get(ENDS.0, ENDS.1), SeededRng::of(1)));
+        let carrying = tokio::spawn(carry(from, to, links.get(ENDS.0, ENDS.1), Rng::from_state(1)));
         client.write_all(b"one").await.unwrap();
         drop(client);
         let mut received = Vec::new();

@@ -16,12 +16,13 @@ use std::io;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 
+use milena_seeds::Rng;
+
 use super::bursts::LossInjector;
 use super::disturbance::NetworkDisturbance;
 use super::link::LinkEnd;
 use crate::cluster::plan::{ClusterNode, NodeId};
 use crate::namespace;
-use crate::random::SeededRng;
 
 /// The clients' network device.
 const BRIDGE: &str = "nemesis";
@@ -70,11 +71,7 @@ impl VethNetwork {
     ///
     /// # Errors
     /// When a network change fails, or the disturbance delays packets, which only proxies can do.
-    pub fn disturb(
-        &mut self,
-        disturbance: &NetworkDisturbance,
-        random: SeededRng,
-    ) -> io::Result<()> {
+    pub fn disturb(&mut self, disturbance: &NetworkDisturbance, random: Rng) -> io::Result<()> {
         match disturbance {
             NetworkDisturbance::Cuts(cuts) => {
                 self.is_cut = true;

@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 
+use milena_seeds::Rng;
+
 use super::compacted::CompactedTable;
 use super::foreign::ProducerCommand;
 use super::queue::member;
@@ -12,7 +14,6 @@ use super::settings::ClientSettings;
 use super::{consumer, foreign, group, producer, transaction};
 use crate::history::queue::QueueRecorder;
 use crate::history::recorder::HistoryRecorder;
-use crate::random::SeededRng;
 
 /// The number of clients of each kind.
 #[derive(Clone, Debug)]
@@ -50,7 +51,7 @@ impl ClientThreads {
         queue: &QueueRecorder,
         counts: &ClientCounts,
         rate: u64,
-        random: &mut SeededRng,
+        random: &mut Rng,
     ) -> Self {
         let mut clients = Self { is_over: Arc::default(), threads: Vec::new() };
         let each = rate / (counts.producers + counts.foreign.len() as u64).max(1);
@@ -93,7 +94,7 @@ impl ClientThreads {
         &mut self,
         settings: &ClientSettings,
         recorder: &HistoryRecorder,
-        random: SeededRng,
+        random: Rng,
     ) -> CompactedTable {
         let table = CompactedTable::default();
         let (writer, auditor) = (table.clone(), table.clone());

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use milena_seeds::Rng;
 use parking_lot::Mutex;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::KafkaResult;
@@ -18,7 +19,6 @@ use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 
 use super::settings::{COMPACTED_PARTITIONS, COMPACTED_TOPIC, ClientSettings};
 use crate::history::check::table::{TableContents, TableModel, TableVerdict};
-use crate::random::SeededRng;
 
 /// The key that every transaction sets to its number in each partition.
 const PROGRESS_KEY: u64 = 0;
@@ -52,7 +52,7 @@ impl CompactedTable {
     pub fn write(
         &self,
         settings: &ClientSettings,
-        mut random: SeededRng,
+        mut random: Rng,
         is_over: &AtomicBool,
     ) -> KafkaResult<()> {
         let mut unchanged = VecDeque::new();

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use milena_seeds::Rng;
 use parking_lot::Mutex;
 use rdkafka::ClientContext;
 use rdkafka::consumer::BaseConsumer;
@@ -21,7 +22,6 @@ use crate::history::operation::{
     ClientAction, Offset, OperationOutcome, PartitionKey, RecordValue, SentRecord, TransactionStep,
 };
 use crate::history::recorder::{ClientRecorder, HistoryRecorder};
-use crate::random::SeededRng;
 
 /// The pause between two transactions.
 const PAUSE: Duration = Duration::from_millis(20);
@@ -41,7 +41,7 @@ const MAX_READ: usize = 20;
 pub fn run(
     settings: &ClientSettings,
     history: &HistoryRecorder,
-    mut random: SeededRng,
+    mut random: Rng,
     is_over: &AtomicBool,
 ) -> KafkaResult<()> {
     let name = format!("nemesis-{}", random.below(u64::MAX));
@@ -118,7 +118,7 @@ impl TransactionalClient {
         Ok(Some(Self { producer, consumer, recorder, partitions, size, next }))
     }
 
-    fn transact(&mut self, random: &mut SeededRng) -> ClientHealth {
+    fn transact(&mut self, random: &mut Rng) -> ClientHealth {
         let invoked = self.recorder.invoke();
         if self.producer.begin_transaction().is_err() {
             return ClientHealth::MustRecreate;
@@ -165,7 +165,7 @@ impl TransactionalClient {
         records
     }
 
-    fn send(&mut self, random: &mut SeededRng, offsets: &DeliveredOffsets) -> Option<SentRecord> {
+    fn send(&mut self, random: &mut Rng, offsets: &DeliveredOffsets) -> Option<SentRecord> {
         let value = RecordValue(self.next);
         self.next += 1;
         let key =

@@ -2,12 +2,13 @@
 
 use std::time::{Duration, Instant};
 
+use milena_seeds::Rng;
+
 use super::{letters, member};
 use crate::history::check::facts::HistoryIndex;
 use crate::history::check::queue::QueueVerdict;
 use crate::history::queue::QueueRecorder;
 use crate::history::recorder::HistoryRecorder;
-use crate::random::SeededRng;
 use crate::workload::settings::ClientSettings;
 
 /// How long members work between two checks.
@@ -26,7 +27,7 @@ pub async fn run(
     history: &HistoryRecorder,
     queue: &QueueRecorder,
     facts: &HistoryIndex<'_>,
-    mut random: SeededRng,
+    mut random: Rng,
 ) -> Result<QueueVerdict, String> {
     let (mut left, mut moved) = (u64::MAX, Instant::now());
     loop {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use milena_client::ClientError;
 use milena_client::client::{Client, ClientOptions};
 use milena_client::share::{Acknowledgement, ShareConsumer, ShareOptions, SharedRecord};
+use milena_seeds::Rng;
 use tokio::time::{Instant, sleep};
 
 use super::GROUP;
@@ -14,7 +15,6 @@ use crate::history::operation::{
 };
 use crate::history::queue::{QueueRecorder, RecordDelivery, RecordFate};
 use crate::history::recorder::{ClientRecorder, HistoryRecorder};
-use crate::random::SeededRng;
 use crate::workload::payload;
 use crate::workload::settings::{ClientSettings, TOPIC};
 
@@ -40,7 +40,7 @@ pub async fn run(
     settings: &ClientSettings,
     history: &HistoryRecorder,
     queue: &QueueRecorder,
-    mut random: SeededRng,
+    mut random: Rng,
     is_over: impl Fn() -> bool,
 ) {
     while !is_over() {
@@ -82,7 +82,7 @@ pub async fn run(
 struct QueueMember<'a> {
     consumer: ShareConsumer,
     recorder: ClientRecorder,
-    random: SeededRng,
+    random: Rng,
     history: &'a HistoryRecorder,
     queue: &'a QueueRecorder,
     /// When the last poll started. The next poll may return records fetched at any time since then.
@@ -156,7 +156,7 @@ impl QueueMember<'_> {
     /// Decides how to acknowledge a record. All members treat some records alike.
     fn fate(&mut self, record: &SharedRecord) -> (RecordFate, Acknowledgement) {
         // Values are sequential, with a per-producer number in the high bits.
-        let value = SeededRng::of(payload::value(record.value.as_deref()).0).number();
+        let value = Rng::from_state(payload::value(record.value.as_deref()).0).draw();
         if value.checked_rem(REJECTED_IN) == Some(0) {
             (RecordFate::Reject, Acknowledgement::Reject)
         } else if value.checked_rem(POISONED_IN) == Some(1)
