@@ -11,7 +11,7 @@ use kafka_protocol::messages::{self as theirs, ApiKey, RequestKind, ResponseKind
 use kafka_protocol::protocol::{Decodable, Encodable, Message};
 use milena_protocol::message::Shape;
 use milena_protocol::{api, consumer_protocol, control_record};
-use milena_seeds::Rng;
+use milena_seeds::{Rng, quick_or_long};
 
 /// The number of random messages for each message type and version.
 const ROUNDS: u64 = 200;
@@ -28,7 +28,7 @@ fn compare(
         let written = shape.recode(bytes, version).map_err(|error| error.to_string())?;
         written.map_err(|error| error.to_string())
     };
-    for seed in 0..ROUNDS {
+    for seed in 0..quick_or_long(40, ROUNDS) {
         let mut random = Rng::from_state(seed << 16 | version as u64);
         let bytes = Bytes::from(sample::message(shape, version, &mut random));
         let one = ours(bytes.clone());

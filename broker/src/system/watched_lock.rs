@@ -113,6 +113,8 @@ mod tests {
 
     use super::*;
 
+    const POLL_PAUSE: Duration = Duration::from_millis(2);
+
     #[test]
     fn holder_and_waiting_threads_are_known() {
         let lock = WatchedLock::new(0);
@@ -127,7 +129,7 @@ mod tests {
         std::thread::scope(|scope| {
             scope.spawn(|| *lock.lock(Work::Delete) += 1);
             while seen() != ["append", "wait for it"] {
-                std::thread::yield_now();
+                std::thread::sleep(POLL_PAUSE);
             }
             assert!(lock.try_lock(Work::Describe).is_none());
             drop(guard);
@@ -149,7 +151,7 @@ mod tests {
         let is_waiting =
             |it: &thread_work::ThreadWork| it.subject == lock.number() && it.work == Work::Wait;
         while !thread_work::now().iter().any(is_waiting) {
-            std::thread::yield_now();
+            std::thread::sleep(POLL_PAUSE);
         }
         let other = runtime.spawn(async {});
         let limit = Duration::from_secs(30);

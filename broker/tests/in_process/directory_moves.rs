@@ -13,6 +13,8 @@ use milena_client::producer::{NewRecord, Producer, ProducerOptions};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, PartitionIndex};
 
+const POLL_PAUSE: Duration = Duration::from_millis(2);
+
 const NODE: NodeId = NodeId(1);
 
 struct Fixture {
@@ -86,7 +88,7 @@ async fn place(admin: &Admin, topic: &str) -> (PathBuf, Option<PathBuf>) {
 async fn until_settled(admin: &Admin, topic: &str, expected: &Path) {
     let settled = async {
         while place(admin, topic).await != (expected.to_owned(), None) {
-            tokio::task::yield_now().await;
+            tokio::time::sleep(POLL_PAUSE).await;
         }
     };
     tokio::time::timeout(Duration::from_secs(60), settled).await.expect("it moves");
@@ -175,7 +177,7 @@ async fn a_move_can_be_taken_back_and_redirected() {
     // After a restart the move resumes where it was.
     assert_eq!(ask(&admin, "t", &second).await, ErrorCode::NONE);
     while fixture.logs("t-0").len() < 2 {
-        tokio::task::yield_now().await;
+        tokio::time::sleep(POLL_PAUSE).await;
     }
     fixture.restart(&[]);
     let admin = Admin::new(fixture.client().await);
@@ -214,7 +216,7 @@ async fn moves_that_wait_for_their_turn_survive_a_restart() {
     let deadline = std::time::Instant::now() + Duration::from_secs(60);
     while ["a", "b", "c"].into_iter().any(has_old_log) {
         assert!(std::time::Instant::now() < deadline, "the old logs are still there");
-        tokio::task::yield_now().await;
+        tokio::time::sleep(POLL_PAUSE).await;
     }
 }
 

@@ -145,7 +145,7 @@ fn a_kill_at_any_step_leaves_the_old_or_the_new() {
     for (fault, rounds) in
         [(InjectedFault::Crash, 1), (InjectedFault::Crash, ROUNDS), (InjectedFault::Torn, 2)]
     {
-        for step in 1.. {
+        for step in fault_steps() {
             let root = tempfile::tempdir().unwrap();
             let disk = FaultDisk::new();
             let (before, result) = run(root.path(), &disk, rounds, step, fault);
@@ -162,7 +162,7 @@ fn a_kill_at_any_step_leaves_the_old_or_the_new() {
 #[test]
 fn a_power_cut_at_any_step_leaves_the_old_or_the_new() {
     for rounds in [1, ROUNDS] {
-        for step in 1.. {
+        for step in fault_steps() {
             let root = tempfile::tempdir().unwrap();
             let disk = FaultDisk::new();
             let (before, result) = run(root.path(), &disk, rounds, step, InjectedFault::Crash);
@@ -180,7 +180,7 @@ fn a_power_cut_at_any_step_leaves_the_old_or_the_new() {
 /// A full disk must not take the log offline, and an interrupted pass must not count as done.
 #[test]
 fn a_full_disk_leaves_the_old_and_is_tried_again() {
-    for step in 1.. {
+    for step in fault_steps() {
         let root = tempfile::tempdir().unwrap();
         let disk = FaultDisk::new();
         let directory = open_directory(root.path(), Arc::new(disk.clone()));

@@ -12,7 +12,7 @@ use milena_protocol::ids::{Offset, Timestamp};
 use milena_protocol::record::batch::Batch;
 use milena_protocol::record::compression::Compression;
 use milena_protocol::record::control::ControlType;
-use milena_seeds::Rng;
+use milena_seeds::{Rng, quick_or_long};
 use milena_storage::{CompactionBudget, Log, LogConfig, LogDirectory, RealDisk};
 
 const KEYS: u64 = 20;
@@ -409,7 +409,7 @@ fn run(seed: u64, operations: usize) {
 /// expose an aborted one, change an offset or lose a producer.
 #[test]
 fn any_order_of_operations_matches_a_list() {
-    for seed in [1, 2, 3, 4, 5, 6] {
+    for seed in 1..=quick_or_long(1, 6) {
         run(seed, 400);
     }
     run(seed(), 400);

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use crate::support::*;
 use milena_protocol::ids::Offset;
 use milena_protocol::record::run::Batches;
-use milena_seeds::Rng;
+use milena_seeds::{Rng, quick_or_long};
 use milena_storage::{LogConfig, OpenLogError, ReadError, ReadLimit, RealDisk};
 
 fn config() -> LogConfig {
@@ -132,7 +132,7 @@ fn damage(way: &str, rounds: u64, change: impl Fn(&Path, &mut Rng) -> bool) {
     let mut random = Rng::from_state(11);
     for file in files(original.path()) {
         let name = file.strip_prefix(original.path()).unwrap();
-        for round in 0..rounds {
+        for round in 0..quick_or_long(1, rounds) {
             // Once as the same kernel would find it, once as another one.
             for is_lossless in [true, false] {
                 let root = tempfile::tempdir().unwrap();

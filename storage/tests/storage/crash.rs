@@ -224,7 +224,7 @@ fn check(root: &Path, acknowledged: &AcknowledgedLog, must_keep: Offset, at: &st
 #[test]
 fn a_kill_after_any_write_loses_nothing_acknowledged() {
     for fault in [InjectedFault::Crash, InjectedFault::Torn] {
-        for step in 1.. {
+        for step in fault_steps() {
             let root = tempfile::tempdir().unwrap();
             let disk = FaultDisk::new();
             let (acknowledged, stopped) = run(root.path(), &disk, step, fault);
@@ -240,7 +240,7 @@ fn a_kill_after_any_write_loses_nothing_acknowledged() {
 
 #[test]
 fn a_power_cut_after_any_write_loses_nothing_flushed() {
-    for step in 1.. {
+    for step in fault_steps() {
         let root = tempfile::tempdir().unwrap();
         let disk = FaultDisk::new();
         let (acknowledged, stopped) = run(root.path(), &disk, step, InjectedFault::Crash);
@@ -258,7 +258,7 @@ fn a_power_cut_after_any_write_loses_nothing_flushed() {
 /// A failed write or sync must not be retried and then trusted.
 #[test]
 fn the_first_failure_takes_the_directory_offline() {
-    for step in 1.. {
+    for step in fault_steps() {
         let root = tempfile::tempdir().unwrap();
         let disk = FaultDisk::new();
         let fault = InjectedFault::Error(Errno::IO);

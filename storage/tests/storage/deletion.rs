@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use crate::support::*;
 use milena_protocol::ids::{NodeId, Offset, PartitionIndex, Uuid};
+use milena_seeds::quick_or_long;
 use milena_storage::{
     DirectoryOptions, LogConfig, LogDirectory, ReadError, ReadLimit, RealDisk, StorageError,
 };
@@ -22,7 +23,7 @@ fn a_log_may_be_deleted_at_any_moment() {
         file_delete_delay_ms: 0,
         ..LogConfig::default()
     };
-    for round in 1..200u128 {
+    for round in 1..quick_or_long(45, 200u128) {
         let id = Uuid::from_u128(round << 64 | round);
         let opened = directory.open_log("again", id, PartitionIndex(0), config.clone());
         let mut log = opened.unwrap();

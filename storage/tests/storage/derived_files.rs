@@ -9,7 +9,7 @@ use crate::support::*;
 use milena_protocol::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 use milena_protocol::record::control::{ControlType, end_transaction_marker};
 use milena_protocol::record::run::Batches;
-use milena_seeds::Rng;
+use milena_seeds::{Rng, quick_or_long};
 use milena_storage::{
     AppendContext, AppendOrigin, CompactionBudget, FoundOffset, Log, LogConfig, LogDirectory,
     ReadError, ReadLimit, RealDisk,
@@ -252,7 +252,7 @@ fn assert_same(found: &Results, expected: &Results, case: &str) {
 #[test]
 fn damage_to_any_derived_file_changes_no_result() {
     // With the second seed, a flipped bit moves the start of an epoch into a gap of compaction.
-    for seed in seeds(&[3, 921_889]) {
+    for seed in seeds(quick_or_long::<&[u64]>(&[921_889], &[3, 921_889])) {
         check_each_file(seed);
     }
 }
@@ -266,7 +266,7 @@ fn deleting_whole_kinds_of_derived_files_changes_no_result() {
         &["index", "snapshot", "producers", "txncheck", "checkpoint"],
     ];
     // With seed 25, compaction removes the first batch while the log has one epoch.
-    for seed in seeds(&[0, 1, 2, 3, 25, 183]) {
+    for seed in seeds(quick_or_long::<&[u64]>(&[25, 183], &[0, 1, 2, 3, 25, 183])) {
         let original = tempfile::tempdir().unwrap();
         build(original.path(), seed);
         let expected = results(copy_of(original.path()).path());

@@ -7,6 +7,8 @@ use crate::support::*;
 use milena_protocol::ids::NodeId;
 use milena_storage::{DirectoryOptions, Log, LogConfig, LogDirectory, RealDisk};
 
+const POLL_PAUSE: Duration = Duration::from_millis(2);
+
 /// Enough rounds that the one-second periodic sync would take far longer than [`IN_TIME`].
 const ROUNDS: usize = 20;
 const IN_TIME: Duration = Duration::from_secs(10);
@@ -21,7 +23,7 @@ fn wait_synced(log: &Log) {
     let deadline = Instant::now() + IN_TIME;
     while log.flushed_offset() < log.log_end_offset() {
         assert!(Instant::now() < deadline, "never synced");
-        std::thread::yield_now();
+        std::thread::sleep(POLL_PAUSE);
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::support::*;
 use milena_protocol::ids::{LeaderEpoch, Offset};
-use milena_seeds::Rng;
+use milena_seeds::{Rng, quick_or_long};
 use milena_storage::{Log, LogConfig, LogDirectory, RealDisk};
 
 /// The expected contents of a log.
@@ -185,7 +185,7 @@ fn check(world: &mut RestartableLog, model: &LogModel, random: &mut Rng, at: &st
 /// No sequence of operations may lose, duplicate or move a record.
 #[test]
 fn any_order_of_operations_matches_a_vector() {
-    for seed in [1, 2, 3, 4, 5, 6, 7, 8] {
+    for seed in 1..=quick_or_long(1, 8) {
         run(seed, 250);
     }
     run(seed(), 250);

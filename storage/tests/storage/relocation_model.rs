@@ -8,7 +8,7 @@ use crate::support::keyed::*;
 use crate::support::*;
 use milena_protocol::ids::{Offset, Timestamp};
 use milena_protocol::record::control::ControlType;
-use milena_seeds::Rng;
+use milena_seeds::{Rng, quick_or_long};
 use milena_storage::disk::FaultDisk;
 use milena_storage::{CompactionBudget, Log, LogConfig, LogDirectory, LogRelocation, locate_log};
 
@@ -66,7 +66,7 @@ fn reopen(root: &Path, moved: (Vec<Arc<LogDirectory>>, Log), config: LogConfig) 
 #[test]
 fn compaction_goes_on_during_a_move() {
     let mut passes = 0;
-    for seed in (0..8).chain([seed()]) {
+    for seed in (0..quick_or_long(1, 8)).chain([seed()]) {
         let mut random = Rng::from_state(seed);
         let root = tempfile::tempdir().unwrap();
         let config = LogConfig { delete_retention_ms: 0, segment_bytes: 700, ..compacted() };
@@ -118,7 +118,7 @@ fn compaction_goes_on_during_a_move() {
 /// A copy must not keep truncated records or expose deleted ones.
 #[test]
 fn a_copy_follows_what_is_cut_and_deleted() {
-    for seed in (0..12).chain([seed()]) {
+    for seed in (0..quick_or_long(2, 12)).chain([seed()]) {
         let mut random = Rng::from_state(seed);
         let root = tempfile::tempdir().unwrap();
         let config = LogConfig {

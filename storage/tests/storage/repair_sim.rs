@@ -12,7 +12,7 @@ use crate::support::keyed::*;
 use crate::support::*;
 use milena_protocol::ids::{Offset, Timestamp};
 use milena_protocol::record::run::Batches;
-use milena_seeds::Rng;
+use milena_seeds::{Rng, quick_or_long};
 use milena_storage::disk::{FaultDisk, InjectedFault};
 use milena_storage::{
     CompactionBudget, Log, LogConfig, LogDirectory, LogRepair, ReadLimit, RepairError, RepairRules,
@@ -250,7 +250,8 @@ fn number(name: &str) -> Option<u64> {
 
 #[test]
 fn a_repaired_log_has_the_same_table() {
-    for seed in seeds(&Vec::from_iter(0..number("REPAIR_SEEDS").unwrap_or(SEEDS))) {
+    for seed in seeds(&Vec::from_iter(0..number("REPAIR_SEEDS").unwrap_or(quick_or_long(8, SEEDS))))
+    {
         assert_eq!(run::<SafeRepairRules>(seed, Bug::None), Ok(()), "SEED={seed}");
     }
 }

@@ -8,7 +8,7 @@ use crate::support::*;
 use milena_protocol::ids::{Offset, Timestamp};
 use milena_protocol::record::control::ControlType;
 use milena_protocol::record::run::Batches;
-use milena_seeds::Rng;
+use milena_seeds::{Rng, quick_or_long};
 use milena_storage::disk::{FaultDisk, InjectedFault};
 use milena_storage::{
     CompactionBudget, DamageKind, DamagedRange, Disk, Log, LogConfig, LogDirectory, LogReader,
@@ -212,7 +212,7 @@ fn any_flipped_bit_is_contained_found_and_repaired() {
     let mut random = Rng::from_state(seed());
     let source = Replica::filled();
     let written = batches(&source.log);
-    for round in 0..120 {
+    for round in 0..quick_or_long(18, 120) {
         let replica = source.follower();
         let segments = replica.segments();
         let path = &segments[random.below(segments.len() as u64) as usize];
@@ -603,7 +603,7 @@ fn compaction_does_not_erase_a_hole() {
 #[test]
 fn a_repair_survives_a_crash_at_every_step() {
     let source = transactional();
-    for step in 1.. {
+    for step in fault_steps() {
         let disk = FaultDisk::new();
         let replica = source.follower();
         let replica = replica.restart_on(Arc::new(disk.clone()), |it| damage_batch(&it[0], 2));
@@ -751,7 +751,7 @@ fn a_crash_at_any_step_of_a_change_causes_no_false_alarm() {
         }),
     ];
     for (cuts_power, (name, change)) in [false, true].map(|it| changes.map(|c| (it, c))).concat() {
-        for step in 1.. {
+        for step in fault_steps() {
             let disk = FaultDisk::new();
             let mut replica = small_segments_on(Arc::new(disk.clone()));
             let (root, config) = (replica.root.path().to_owned(), replica.log.config());

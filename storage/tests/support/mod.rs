@@ -13,7 +13,7 @@ use milena_protocol::record::batch::Batch;
 use milena_protocol::record::builder::{BatchBuilder, BatchOptions};
 use milena_protocol::record::record::Records;
 use milena_protocol::record::run::Batches;
-use milena_seeds::Rng;
+use milena_seeds::{Rng, quick_or_long};
 use milena_storage::{
     AppendContext, AppendError, AppendInfo, AppendOrigin, DirectoryOptions, Disk, Log, LogConfig,
     LogDirectory, ReadLimit,
@@ -111,6 +111,11 @@ pub fn random_values(random: &mut Rng, records: u64, bytes: u64) -> Vec<Vec<u8>>
             (0..len).map(|index| fill.wrapping_add(index as u8)).collect()
         })
         .collect()
+}
+
+/// Returns the steps at which to inject a fault: all in a long run, and otherwise every seventh.
+pub fn fault_steps() -> impl Iterator<Item = u64> {
+    (1..).step_by(quick_or_long(7, 1))
 }
 
 /// The seeds of a test: these, or only `SEED` if that is set.

@@ -9,6 +9,8 @@ use milena_protocol::ids::PartitionIndex;
 use super::QueueNode;
 use super::member::{ACCEPT, Member, REJECT, RELEASE, configure, configure_resource};
 
+const POLL_PAUSE: std::time::Duration = std::time::Duration::from_millis(2);
+
 const LETTERS: &str = "dlq.jobs";
 const TOPICS: i8 = 2;
 const BROKERS: i8 = 4;
@@ -28,7 +30,7 @@ async fn start(group: &str, settings: &[&str]) -> QueueNode {
 async fn letters(node: &QueueNode, count: usize) -> Vec<Letter> {
     let client = node.client().await;
     while client.topic(LETTERS, false).await.is_err() {
-        tokio::task::yield_now().await;
+        tokio::time::sleep(POLL_PAUSE).await;
     }
     let mut consumer = Consumer::new(&client, ConsumerOptions::default());
     consumer.assign(LETTERS, PartitionIndex(0), Start::Beginning);

@@ -2,6 +2,7 @@
 
 use milena_cluster::quorum::{KraftRules, QuorumRules};
 use milena_protocol::ids::NodeId;
+use milena_seeds::quick_or_long;
 
 use crate::quorum_sim::checks::Violation;
 use crate::quorum_sim::figures::begin;
@@ -47,7 +48,7 @@ pub fn lagging_candidate<R: QuorumRules>(seed: u64) -> Result<(), Violation> {
 }
 
 fn holds(script: impl Fn(u64) -> Result<(), Violation>) {
-    for seed in 0..SEEDS {
+    for seed in 0..quick_or_long(4, SEEDS) {
         assert_eq!(quietly(|| script(seed)), Ok(()), "seed {seed}");
     }
 }

@@ -12,6 +12,7 @@ mod plan;
 mod world;
 
 use milena_cluster::quorum::{KraftRules, QuorumRules};
+use milena_seeds::quick_or_long;
 
 use crate::simulation;
 use crate::simulation::script;
@@ -63,7 +64,7 @@ fn safety_does_not_depend_on_addresses() {
 
 #[test]
 fn wrong_verdicts_of_the_failure_detector_lose_nothing() {
-    for seed in 0..SEEDS / 2 {
+    for seed in 0..quick_or_long(10, SEEDS / 2) {
         let mut world = World::<KraftRules>::new(seed, DriverBug::None, false);
         world.has_false_verdicts = true;
         assert_eq!(quietly(|| world.run()), Ok(()), "seed {seed}");

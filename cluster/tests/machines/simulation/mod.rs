@@ -1,5 +1,4 @@
-//! Shared parts of all simulations: seeded random numbers, the choice of seeds, and assertions that
-//! count as violations.
+//! Shared parts of all simulations: the choice of seeds, and assertions that count as violations.
 //!
 //! For a simulation NAME, `NAME_SEEDS=N` runs that many seeds, starting from `NAME_FIRST_SEED`;
 //! `NAME_SEED=S` shows one; and `NAME_BUG_SEEDS=N` counts in how many a planted bug is found.
@@ -10,6 +9,8 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Once;
+
+use milena_seeds::quick_or_long;
 
 /// The number of seeds in which every planted bug has to be found.
 const SEEDS_PER_BUG: u64 = 300;
@@ -66,8 +67,9 @@ pub fn number(simulation: &str, what: &str) -> Option<u64> {
     Some(text.parse().unwrap_or_else(|_| panic!("{name} is not a number: {text}")))
 }
 
-/// Runs the requested seeds, or `seeds` of them. There must be no violation, and all `expected`
-/// situations, which are in alphabetical order, must occur.
+/// Runs the requested seeds, or `seeds` of them in a long run and a tenth otherwise. There must
+/// be no violation, and with enough seeds all `expected` situations, in alphabetical order, must
+/// occur.
 pub fn holds(
     simulation: &str,
     seeds: u64,
@@ -80,7 +82,7 @@ pub fn holds(
         assert_eq!(violation, None);
         return;
     }
-    let seeds = number(simulation, "SEEDS").unwrap_or(seeds);
+    let seeds = number(simulation, "SEEDS").unwrap_or(quick_or_long(seeds.div_ceil(10), seeds));
     let first = number(simulation, "FIRST_SEED").unwrap_or(0);
     let mut met: BTreeMap<&str, u64> = BTreeMap::new();
     let (mut steps, mut millis, mut violations) = (0, 0, 0);
@@ -103,7 +105,7 @@ pub fn holds(
 
 /// Checks that a seed gives the same run twice, so that violations can be reproduced.
 pub fn repeats(run: impl Fn(u64, bool) -> Outcome) {
-    for seed in 0..10 {
+    for seed in 0..quick_or_long(2, 10) {
         let ((one, _), (other, _)) = (run(seed, true), run(seed, true));
         assert_eq!(one.transcript, other.transcript, "seed {seed}");
         assert_eq!(one.digest, other.digest, "seed {seed}");
