@@ -8,4 +8,3 @@ mod internal_topics;
 mod join;
 mod roles;
 mod three_nodes;
-mod transactions;

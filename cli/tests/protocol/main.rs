@@ -13,7 +13,6 @@ mod fetch;
 mod fetch_sessions;
 mod groups;
 mod idempotence;
-mod librdkafka;
 mod metadata;
 mod misuse;
 mod offsets;

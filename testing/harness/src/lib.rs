@@ -7,5 +7,6 @@ pub mod group_client;
 mod poll;
 pub mod process;
 pub mod rest_client;
+pub mod strict_topic;
 
 pub use binary::milena;

@@ -1,0 +1,6 @@
+//! librdkafka, linked into the test, against real nodes.
+
+mod client_config;
+mod cluster;
+mod rejected_batches;
+mod single_node;
