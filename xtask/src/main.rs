@@ -4,13 +4,15 @@ use std::fmt::Display;
 use std::path::Path;
 use std::process::{Command, ExitCode};
 
+use milena_programs::check::{TaskError, TaskResult};
 use milena_programs::environment::TestEnvironment;
 use milena_programs::packages;
-use milena_programs::check::{TaskError, TaskResult};
 use xtask::{dist, elections, mutants, sim, tidy, upgrade};
 
 const USAGE: &str = "usage: cargo xtask COMMAND
 
+  test-long  all tests with all their seeds, crash points and models, and with librdkafka
+             [ARGUMENTS OF cargo test]
   tidy       rules of the source tree that a program can check
   models     all models at their larger scope, as a table
              [--small] [--only TEXT] [--threads N] [--json] [--paths]
@@ -39,6 +41,7 @@ fn main() -> ExitCode {
         None => ("", [].as_slice()),
     };
     match command {
+        "test-long" => exit_code(test_long(root, rest)),
         "tidy" => tidy(root),
         "models" => exit_code(models(root, rest)),
         "interop" => exit_code(interop(root, rest)),
@@ -84,16 +87,17 @@ fn interop(root: &Path, arguments: &[String]) -> TaskResult {
 fn nemesis(root: &Path, arguments: &[String]) -> TaskResult {
     let place = TestEnvironment::of(root)?;
     packages::kafka(&place)?;
-    // For one package alone cargo would choose other features and compile all dependencies again.
-    run(Command::new(env!("CARGO")).current_dir(root).args([
-        "build",
-        "--quiet",
-        "--workspace",
-        "--bins",
-    ]))?;
-    let this = std::env::current_exe().map_err(TaskError::context("cannot find the nemesis"))?;
-    let mut nemesis = Command::new(this.with_file_name("nemesis"));
-    run(nemesis.current_dir(root).env("MILENA_BIN", &place.binary).args(arguments))
+    let mut cargo = Command::new(env!("CARGO"));
+    cargo.current_dir(root).args(["run", "--quiet", "--release", "-p", "milena-nemesis"]);
+    cargo.args(["--features", "librdkafka", "--"]).env("MILENA_BIN", &place.binary);
+    run(cargo.args(arguments))
+}
+
+/// Runs the whole of every test of which `cargo test` runs a sample, and the librdkafka tests.
+fn test_long(root: &Path, arguments: &[String]) -> TaskResult {
+    let mut cargo = Command::new(env!("CARGO"));
+    cargo.current_dir(root).args(["test", "--workspace", "--features", "librdkafka"]);
+    run(cargo.env("MILENA_LONG_TESTS", "1").args(arguments))
 }
 
 fn run(command: &mut Command) -> TaskResult {

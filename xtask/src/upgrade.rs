@@ -6,9 +6,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use milena_programs::check::{TaskError, TaskResult};
 use milena_programs::environment::TestEnvironment;
 use milena_programs::packages;
-use milena_programs::check::{TaskError, TaskResult};
 
 /// The commits that were released, oldest first.
 const RELEASES: [&str; 2] = ["132bc03", "48073fed"];

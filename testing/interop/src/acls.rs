@@ -1,8 +1,8 @@
 //! Suite `acls`: runs `kafka-acls` against a broker with an authorizer, and checks the permissions
 //! that its ACLs grant.
 
-use milena_programs::environment::TestEnvironment;
 use milena_programs::check::{CheckReporter, TaskResult};
+use milena_programs::environment::TestEnvironment;
 
 use super::classes::ACLS;
 use super::java;

@@ -4,9 +4,9 @@
 
 use std::time::Duration;
 
-use milena_programs::program::{ExternalProgram, ProgramOutput};
-use milena_programs::environment::TestEnvironment;
 use milena_programs::check::{CheckReporter, TaskError, TaskResult};
+use milena_programs::environment::TestEnvironment;
+use milena_programs::program::{ExternalProgram, ProgramOutput};
 
 use super::server::{TestServer, TestedBroker};
 

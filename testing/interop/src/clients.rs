@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
-use milena_programs::packages;
-use milena_programs::program::ExternalProgram;
-use milena_programs::ports::free_port;
-use milena_programs::environment::TestEnvironment;
 use milena_programs::check::{CheckReporter, TaskResult};
+use milena_programs::environment::TestEnvironment;
+use milena_programs::packages;
+use milena_programs::ports::free_port;
+use milena_programs::program::ExternalProgram;
 
 use super::cluster::MilenaCluster;
-use super::server::{TestServer, TestedBroker};
 use super::java;
+use super::server::{TestServer, TestedBroker};
 
 /// How long a suite may take.
 const LIMIT: Duration = Duration::from_secs(180);

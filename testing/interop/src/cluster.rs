@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use milena_programs::ports::free_ports;
-use milena_programs::environment::TestEnvironment;
 use milena_programs::check::{TaskError, TaskResult};
+use milena_programs::environment::TestEnvironment;
+use milena_programs::ports::free_ports;
 
 use super::milena::MilenaNode;
 

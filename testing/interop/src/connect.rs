@@ -10,10 +10,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 use std::time::Duration;
 
-use milena_programs::program::ExternalProgram;
-use milena_programs::ports::free_port;
-use milena_programs::environment::TestEnvironment;
 use milena_programs::check::{CheckReporter, TaskError, TaskResult};
+use milena_programs::environment::TestEnvironment;
+use milena_programs::ports::free_port;
+use milena_programs::program::ExternalProgram;
 
 use super::classes::{CONSUMER, TOPICS};
 use super::java;

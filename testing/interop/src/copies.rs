@@ -5,9 +5,9 @@
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
-use milena_programs::ports::free_port;
-use milena_programs::environment::TestEnvironment;
 use milena_programs::check::{CheckReporter, TaskError, TaskResult};
+use milena_programs::environment::TestEnvironment;
+use milena_programs::ports::free_port;
 
 use super::java;
 use super::milena::MilenaNode;

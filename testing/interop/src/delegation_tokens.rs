@@ -3,17 +3,17 @@
 use std::path::Path;
 use std::time::Duration;
 
-use milena_programs::packages;
-use milena_programs::program::ExternalProgram;
-use milena_programs::ports::free_port;
-use milena_programs::environment::TestEnvironment;
 use milena_programs::check::{CheckReporter, TaskError, TaskResult};
+use milena_programs::environment::TestEnvironment;
+use milena_programs::packages;
+use milena_programs::ports::free_port;
+use milena_programs::program::ExternalProgram;
 use serde_json::json;
 
 use super::classes::{CONFIGS, DELEGATION_TOKENS, TOPICS};
+use super::java;
 use super::server::{TestServer, TestedBroker};
 use super::tools::KafkaToolSession;
-use super::java;
 
 /// How long franz-go may take.
 const LIMIT: Duration = Duration::from_secs(60);

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use milena_programs::environment::TestEnvironment;
 use milena_programs::check::{CheckReporter, TaskResult, poll_until};
+use milena_programs::environment::TestEnvironment;
 
 use super::classes::{LOG_DIRS, OFFSETS, PERFORMANCE, REASSIGNMENT, TOPICS};
 use super::java;

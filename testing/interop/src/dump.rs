@@ -4,8 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use milena_programs::environment::{ScratchDirectory, TestEnvironment};
 use milena_programs::check::{CheckReporter, TaskError, TaskResult};
+use milena_programs::environment::{ScratchDirectory, TestEnvironment};
 
 use super::classes::DUMP;
 use super::kafka::KafkaTools;

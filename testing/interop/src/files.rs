@@ -8,9 +8,9 @@
 use std::fs;
 use std::path::Path;
 
+use milena_programs::check::{CheckReporter, TaskError, TaskResult};
 use milena_programs::environment::TestEnvironment;
 use milena_programs::packages;
-use milena_programs::check::{CheckReporter, TaskError, TaskResult};
 
 use super::dump::{self, IdleBroker};
 use super::java;

@@ -6,9 +6,9 @@
 
 use std::time::Duration;
 
-use milena_programs::program::ExternalProgram;
-use milena_programs::environment::TestEnvironment;
 use milena_programs::check::{CheckReporter, TaskError, TaskResult};
+use milena_programs::environment::TestEnvironment;
+use milena_programs::program::ExternalProgram;
 
 use super::server::{TestServer, TestedBroker};
 

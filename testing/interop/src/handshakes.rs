@@ -7,9 +7,9 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use milena_programs::ports::free_ports;
-use milena_programs::environment::TestEnvironment;
 use milena_programs::check::{CheckReporter, TaskResult};
+use milena_programs::environment::TestEnvironment;
+use milena_programs::ports::free_ports;
 
 use super::java;
 use super::milena::MilenaNode;

@@ -9,13 +9,13 @@
 use std::thread;
 use std::time::Duration;
 
+use milena_programs::check::{CheckReporter, TaskError, TaskResult};
+use milena_programs::environment::TestEnvironment;
 use milena_programs::packages;
 use milena_programs::program::ExternalProgram;
-use milena_programs::environment::TestEnvironment;
-use milena_programs::check::{CheckReporter, TaskError, TaskResult};
 
-use super::server::{TestServer, TestedBroker};
 use super::java;
+use super::server::{TestServer, TestedBroker};
 
 /// How long the creation of the logs may take, and how long all clients may read.
 const LIMIT: Duration = Duration::from_secs(120);

@@ -8,10 +8,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use milena_programs::program::ExternalProgram;
+use milena_programs::check::{TaskError, TaskResult};
 use milena_programs::environment::TestEnvironment;
 use milena_programs::packages;
-use milena_programs::check::{TaskError, TaskResult};
+use milena_programs::program::ExternalProgram;
 
 use super::classes::{CONFIGS, CONSUMER, GROUPS, PRODUCER, QUORUM, TOPICS};
 use super::kafka::{KafkaNode, KafkaTools};

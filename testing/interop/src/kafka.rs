@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use milena_programs::program::ExternalProgram;
-use milena_programs::ports::free_port;
 use milena_programs::check::{TaskError, TaskResult};
+use milena_programs::ports::free_port;
+use milena_programs::program::ExternalProgram;
 
 use super::classes::STORAGE;
 

@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use milena_programs::program::ExternalProgram;
-use milena_programs::environment::TestEnvironment;
 use milena_programs::check::{CheckReporter, TaskResult};
+use milena_programs::environment::TestEnvironment;
+use milena_programs::program::ExternalProgram;
 
 use super::java;
 use super::server::TestedBroker;

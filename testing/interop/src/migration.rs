@@ -6,10 +6,10 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use milena_programs::ports::free_port;
+use milena_programs::check::{CheckReporter, TaskError, TaskResult};
 use milena_programs::environment::TestEnvironment;
 use milena_programs::packages;
-use milena_programs::check::{CheckReporter, TaskError, TaskResult};
+use milena_programs::ports::free_port;
 
 use super::classes::{CONFIGS, CONSUMER, FEATURES, GROUPS, PRODUCER, STORAGE};
 use super::java;

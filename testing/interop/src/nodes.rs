@@ -7,8 +7,8 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use milena_programs::environment::TestEnvironment;
 use milena_programs::check::{CheckReporter, TaskError, TaskResult, poll_until};
+use milena_programs::environment::TestEnvironment;
 
 use super::classes::QUORUM;
 use super::java;

@@ -4,8 +4,8 @@ use std::fs::{self, File};
 use std::process::{Child, Stdio};
 use std::time::Duration;
 
-use milena_programs::environment::TestEnvironment;
 use milena_programs::check::{CheckReporter, TaskError, TaskResult, poll_until};
+use milena_programs::environment::TestEnvironment;
 
 use super::classes::{
     CONSUMER, CONSUMER_PERFORMANCE, COPIER, GROUP_LIST, GROUPS, PRODUCER, REPLICA_VERIFICATION,

@@ -12,10 +12,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use milena_programs::program::{ExternalProgram, ProgramOutput};
+use milena_programs::check::{CheckReporter, TaskError, TaskResult, abbreviate};
 use milena_programs::environment::TestEnvironment;
 use milena_programs::packages;
-use milena_programs::check::{CheckReporter, TaskError, TaskResult, abbreviate};
+use milena_programs::program::{ExternalProgram, ProgramOutput};
 use serde_json::Value;
 
 use super::server::{TestServer, TestedBroker};

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use milena_programs::program::ExternalProgram;
 use milena_programs::check::{TaskError, TaskResult};
+use milena_programs::program::ExternalProgram;
 
 use super::classes::{PRODUCER, TOPICS};
 use super::kafka::KafkaTools;

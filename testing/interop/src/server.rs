@@ -1,7 +1,7 @@
 //! The server under test: a Milena node, three of them, or Apache Kafka for comparison.
 
-use milena_programs::environment::{ScratchDirectory, TestEnvironment};
 use milena_programs::check::TaskResult;
+use milena_programs::environment::{ScratchDirectory, TestEnvironment};
 
 use super::cluster::MilenaCluster;
 use super::java;

@@ -4,9 +4,9 @@ use std::num::NonZero;
 use std::path::Path;
 use std::time::Instant;
 
-use milena_programs::parallel;
-use milena_programs::environment::TestEnvironment;
 use milena_programs::check::{CheckReporter, TaskError, TaskResult};
+use milena_programs::environment::TestEnvironment;
+use milena_programs::parallel;
 
 use super::server::TestedBroker;
 use super::{

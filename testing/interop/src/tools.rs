@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use milena_programs::environment::TestEnvironment;
 use milena_programs::check::{CheckReporter, TaskError, TaskResult, poll_until};
+use milena_programs::environment::TestEnvironment;
 
 use super::classes::{
     API_VERSIONS, CLUSTER, CONFIGS, CONSUMER, DELETE_RECORDS, ELECTION, FEATURES, GROUPS, LOG_DIRS,

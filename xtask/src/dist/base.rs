@@ -4,8 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use milena_programs::program::ExternalProgram;
 use milena_programs::check::{TaskError, TaskResult};
+use milena_programs::program::ExternalProgram;
 
 use super::product::ReleaseBuild;
 use super::tree::FileTree;

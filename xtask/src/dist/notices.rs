@@ -6,8 +6,8 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use milena_programs::program::ExternalProgram;
 use milena_programs::check::{TaskError, TaskResult};
+use milena_programs::program::ExternalProgram;
 use serde::Deserialize;
 
 const LIMIT: Duration = Duration::from_secs(120);

@@ -5,9 +5,9 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use milena_programs::program::ExternalProgram;
-use milena_programs::packages;
 use milena_programs::check::{TaskError, TaskResult};
+use milena_programs::packages;
+use milena_programs::program::ExternalProgram;
 
 use super::notices;
 

@@ -5,8 +5,8 @@ use std::fs;
 use std::io::Write;
 use std::path::Path;
 
-use milena_programs::check::{TaskError, TaskResult};
 use flate2::{Compression, GzBuilder};
+use milena_programs::check::{TaskError, TaskResult};
 use tar::{Builder, EntryType, Header};
 
 /// The owner of most files: root.

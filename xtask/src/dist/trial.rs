@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use milena_programs::program::ExternalProgram;
-use milena_programs::packages;
 use milena_programs::check::{CheckReporter, TaskResult};
+use milena_programs::packages;
+use milena_programs::program::ExternalProgram;
 
 /// How long one package may take.
 const LIMIT: Duration = Duration::from_secs(120);

@@ -7,8 +7,8 @@ use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{self, Receiver};
 use std::time::Duration;
 
-use milena_programs::environment::TestEnvironment;
 use milena_programs::check::{TaskError, TaskResult};
+use milena_programs::environment::TestEnvironment;
 
 /// How long a node may take to start or to reject its configuration.
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -5,10 +5,10 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use milena_programs::program::ExternalProgram;
-use milena_programs::ports::free_ports;
-use milena_programs::environment::TestEnvironment;
 use milena_programs::check::{CheckReporter, TaskError, TaskResult};
+use milena_programs::environment::TestEnvironment;
+use milena_programs::ports::free_ports;
+use milena_programs::program::ExternalProgram;
 use serde::Serialize;
 
 use super::table::{BY_PASSWORD, FORBIDDEN, LOGINS, Login, PASSWORD, TOPIC, USER};

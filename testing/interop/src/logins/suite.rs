@@ -6,15 +6,15 @@ use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
+use milena_programs::check::{CheckReporter, TaskError, TaskResult};
+use milena_programs::environment::TestEnvironment;
 use milena_programs::packages;
 use milena_programs::program::ExternalProgram;
-use milena_programs::environment::TestEnvironment;
-use milena_programs::check::{CheckReporter, TaskError, TaskResult};
 
 use super::server::SecureServer;
 use super::table::{CLIENTS, LOGINS, Login};
-use crate::server::TestedBroker;
 use crate::java;
+use crate::server::TestedBroker;
 
 /// How long a client may take for all cases.
 const LIMIT: Duration = Duration::from_secs(120);

@@ -3,10 +3,10 @@
 use std::fmt::Display;
 use std::time::Duration;
 
-use milena_programs::program::ExternalProgram;
-use milena_programs::ports::free_ports;
-use milena_programs::environment::{ScratchDirectory, TestEnvironment};
 use milena_programs::check::{CheckReporter, TaskError, TaskResult, poll_until};
+use milena_programs::environment::{ScratchDirectory, TestEnvironment};
+use milena_programs::ports::free_ports;
+use milena_programs::program::ExternalProgram;
 use serde_json::Value;
 
 use super::node::{BrokerKind, MixedNode, NodePorts};

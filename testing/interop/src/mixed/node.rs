@@ -3,8 +3,8 @@
 use std::fmt::{Display, Formatter};
 use std::path::{Path, PathBuf};
 
-use milena_programs::environment::TestEnvironment;
 use milena_programs::check::{TaskError, TaskResult};
+use milena_programs::environment::TestEnvironment;
 
 use crate::kafka::{CLUSTER_ID, KafkaNode, KafkaTools};
 use crate::milena::MilenaNode;

@@ -1,7 +1,7 @@
 //! Runs all tests on two clusters: one has two Milena nodes, the other two of Apache Kafka.
 
-use milena_programs::environment::TestEnvironment;
 use milena_programs::check::{CheckReporter, TaskResult};
+use milena_programs::environment::TestEnvironment;
 
 use super::cluster::MixedCluster;
 use super::node::BrokerKind;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use milena_programs::environment::TestEnvironment;
 use milena_programs::check::TaskResult;
+use milena_programs::environment::TestEnvironment;
 
 use super::cluster::MixedCluster;
 use super::partitions::expect_all_in_sync;

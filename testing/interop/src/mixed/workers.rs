@@ -4,8 +4,8 @@
 use std::io::{BufRead, BufReader, Lines, Write};
 use std::process::{Child, ChildStdin, ChildStdout, Stdio};
 
-use milena_programs::environment::TestEnvironment;
 use milena_programs::check::{TaskError, TaskResult};
+use milena_programs::environment::TestEnvironment;
 
 use super::cluster::{IDS, MixedCluster};
 use super::partitions::expect_all_in_sync;
