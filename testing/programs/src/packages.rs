@@ -100,7 +100,10 @@ pub fn container_tools() -> TaskResult {
 }
 
 /// Installs a package of the distribution unless its program exists.
-fn ensure_program(program: &str, package: &str) -> TaskResult {
+///
+/// # Errors
+/// When it cannot be installed.
+pub fn ensure_program(program: &str, package: &str) -> TaskResult {
     let is_there = ExternalProgram::new(program, LIMIT).arg("--version").output().is_ok();
     if is_there { Ok(()) } else { apt_install(package) }
 }

@@ -1,8 +1,10 @@
 //! Writes the Debian package, which runs `milena` as a service with its own user and directories.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use milena_programs::check::TaskResult;
+use milena_programs::program::ExternalProgram;
 
 use super::documents;
 use super::product::{ReleaseBuild, architecture};
@@ -13,13 +15,17 @@ const SOURCES: &str = "packaging/debian";
 /// The directory of the documents in the package.
 const DOCUMENTS: &str = "usr/share/doc/milena";
 
+/// The maintainer's address unless `DEBEMAIL` is set.
+const PLACEHOLDER_ADDRESS: &str = "packages@milena.example";
+const LIMIT: Duration = Duration::from_secs(10);
+
 /// Writes the package.
 ///
 /// # Errors
 /// When a file is missing.
 pub fn write(product: &ReleaseBuild) -> TaskResult<PathBuf> {
     let files = files(product)?;
-    let control = control(product, files.bytes())?;
+    let control = control(product, &files)?;
     let at = product.changed_at;
     let mut package = b"!<arch>\n".to_vec();
     append_ar_member(&mut package, "debian-binary", at, b"2.0\n");
@@ -36,22 +42,27 @@ fn files(product: &ReleaseBuild) -> TaskResult<FileTree> {
     tree.copy("etc/milena/server.properties", 0o644, &source("server.properties"))?;
     tree.copy("etc/default/milena", 0o644, &source("debian/default"))?;
     documents::add(&mut tree, product, DOCUMENTS)?;
-    // Debian expects the licence at this path.
-    tree.link(&format!("{DOCUMENTS}/copyright"), "LICENSE");
+    tree.copy(&format!("{DOCUMENTS}/copyright"), 0o644, &source("debian/copyright"))?;
+    let changelog = gzip(template(product, "changelog")?.as_bytes())?;
+    tree.file(&format!("{DOCUMENTS}/changelog.gz"), 0o644, changelog);
+    let manual_page = gzip(product.text("packaging/milena.1")?.as_bytes())?;
+    tree.file("usr/share/man/man1/milena.1.gz", 0o644, manual_page);
+    tree.copy("usr/share/lintian/overrides/milena", 0o644, &source("debian/lintian-overrides"))?;
     Ok(tree)
 }
 
-fn control(product: &ReleaseBuild, bytes: usize) -> TaskResult<FileTree> {
+fn control(product: &ReleaseBuild, files: &FileTree) -> TaskResult<FileTree> {
     let mut tree = FileTree::default();
-    let text = product
-        .text(&format!("{SOURCES}/control"))?
-        .replace("@VERSION@", &product.version)
-        .replace("@ARCHITECTURE@", architecture())
-        .replace("@INSTALLED_SIZE@", &bytes.div_ceil(1024).to_string());
-    tree.file("control", 0o644, text);
+    let size = files.bytes().div_ceil(1024).to_string();
+    tree.file("control", 0o644, template(product, "control")?.replace("@INSTALLED_SIZE@", &size));
+    // dpkg keeps the checksums of configuration files elsewhere.
+    let checked = files.files().filter(|(path, _)| !path.starts_with("etc/"));
+    let sums = checked.map(|(path, bytes)| format!("{:x}  {path}\n", md5::compute(bytes)));
+    tree.file("md5sums", 0o644, sums.collect::<String>());
     for (name, mode) in [
         ("conffiles", 0o644),
         ("templates", 0o644),
+        ("config", 0o755),
         ("postinst", 0o755),
         ("prerm", 0o755),
         ("postrm", 0o755),
@@ -59,6 +70,20 @@ fn control(product: &ReleaseBuild, bytes: usize) -> TaskResult<FileTree> {
         tree.copy(name, mode, &product.root.join(SOURCES).join(name))?;
     }
     Ok(tree)
+}
+
+/// Reads a file of the package and fills in its placeholders.
+fn template(product: &ReleaseBuild, name: &str) -> TaskResult<String> {
+    let maintainer = std::env::var("DEBEMAIL").unwrap_or_else(|_| PLACEHOLDER_ADDRESS.to_owned());
+    let date = ExternalProgram::new("date", LIMIT)
+        .args(["--utc", "--rfc-email", &format!("--date=@{}", product.changed_at)])
+        .run_for_stdout()?;
+    Ok(product
+        .text(&format!("{SOURCES}/{name}"))?
+        .replace("@VERSION@", &product.version)
+        .replace("@ARCHITECTURE@", architecture())
+        .replace("@MAINTAINER@", &format!("The Milena project <{maintainer}>"))
+        .replace("@DATE@", date.trim()))
 }
 
 /// Adds a member to an `ar` archive, the format of Debian packages.

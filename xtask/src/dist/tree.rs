@@ -84,14 +84,18 @@ impl FileTree {
         }
     }
 
+    /// Returns the path and content of each regular file.
+    pub fn files(&self) -> impl Iterator<Item = (&str, &[u8])> {
+        self.entries.iter().filter_map(|(path, entry)| match &entry.content {
+            EntryContent::File(bytes) => Some((path.as_str(), bytes.as_slice())),
+            EntryContent::Directory | EntryContent::Link(_) => None,
+        })
+    }
+
     /// Returns the total size of all files.
     #[must_use]
     pub fn bytes(&self) -> usize {
-        let size = |entry: &TreeEntry| match &entry.content {
-            EntryContent::File(bytes) => bytes.len(),
-            EntryContent::Directory | EntryContent::Link(_) => 0,
-        };
-        self.entries.values().map(size).sum()
+        self.files().map(|(_, bytes)| bytes.len()).sum()
     }
 
     /// Builds the tar archive. All files get this modification time, in seconds since the Unix

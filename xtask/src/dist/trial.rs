@@ -9,6 +9,7 @@ use milena_programs::program::ExternalProgram;
 
 /// How long one package may take.
 const LIMIT: Duration = Duration::from_secs(120);
+const LINT_LIMIT: Duration = Duration::from_secs(600);
 
 /// Tests packages, each given with the name of its trial, in separate namespaces. The kernel
 /// removes their mounts, networks and processes afterwards.
@@ -20,6 +21,10 @@ pub fn run(root: &Path, packages: &[(&str, PathBuf)]) -> TaskResult {
     for (kind, package) in packages {
         println!("== {kind}");
         let mut checks = CheckReporter::default();
+        if *kind == "debian" {
+            lint(package)?;
+            checks.pass("lintian reports no error and no warning");
+        }
         ExternalProgram::new("unshare", LIMIT)
             .args(["--mount", "--pid", "--fork", "--kill-child", "--mount-proc", "--"])
             .arg(root.join("packaging/trial/run"))
@@ -29,4 +34,10 @@ pub fn run(root: &Path, packages: &[(&str, PathBuf)]) -> TaskResult {
             .run_checks(&mut checks)?;
     }
     Ok(())
+}
+
+fn lint(package: &Path) -> TaskResult {
+    packages::ensure_program("lintian", "lintian")?;
+    let lintian = ExternalProgram::new("lintian", LINT_LIMIT).args(["--fail-on", "error,warning"]);
+    lintian.arg(package).run_for_stdout().map(drop)
 }
