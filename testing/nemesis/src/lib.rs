@@ -6,22 +6,28 @@
 //! | [`cluster`] | node processes, and the cluster state that they report |
 //! | [`network`] | proxies or virtual cables between the nodes |
 //! | [`fault`] | the faults and their schedules |
-//! | [`workload`] | the clients |
+//! | `workload` | the clients |
 //! | [`report`] | the outcome of a run |
-//! | [`run`] | a run from cluster startup to the verdict |
+//! | `run` | a run from cluster startup to the verdict |
 //! | [`runner`] | one round of faults, and the recovery from it |
-//! | [`kill9`] | the `nemesis kill9` run |
+//! | `kill9` | the `nemesis kill9` run |
 //! | [`namespace`], [`tool`] | kernel namespaces and system tools |
+//!
+//! The workload, and the runs that use it, need the feature `librdkafka`.
 #![forbid(unsafe_code)]
 
 pub mod cluster;
 pub mod fault;
 pub mod history;
+#[cfg(feature = "librdkafka")]
 pub mod kill9;
 pub mod namespace;
 pub mod network;
 pub mod report;
+#[cfg(feature = "librdkafka")]
 pub mod run;
 pub mod runner;
 pub mod tool;
+pub mod topic_names;
+#[cfg(feature = "librdkafka")]
 pub mod workload;

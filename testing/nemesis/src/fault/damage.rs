@@ -9,7 +9,7 @@ use clap::ValueEnum;
 use milena_protocol::record::batch::{Batch, HEADER_BYTES};
 use milena_seeds::Rng;
 
-use crate::workload::settings::TOPIC;
+use crate::topic_names::TOPIC;
 
 /// The files that a node can rebuild from its segments, by their extension or name.
 const DERIVED_FILES: [&str; 6] =

@@ -2,8 +2,8 @@
 
 use rdkafka::ClientConfig;
 
-/// The topic under test.
-pub const TOPIC: &str = "nemesis";
+pub use crate::topic_names::TOPIC;
+
 /// The topic whose config is changed to probe the controller.
 pub const PROBE_TOPIC: &str = "nemesis-probe";
 
