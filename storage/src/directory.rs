@@ -138,9 +138,8 @@ impl LogDirectory {
         let found_kernel = kernel_of(path);
         let is_kernel_known = found_kernel.is_some();
         // A new one each time, so that the next process does not rely on unsynced pages.
-        let unknown =
-            || new_uuid().map(|id| KernelIdentity { boot: format!("unknown-{id}"), mount: 0 });
-        let kernel = found_kernel.map_or_else(unknown, Ok).map_err(at(path))?;
+        let unknown = || KernelIdentity { boot: format!("unknown-{}", new_uuid()), mount: 0 };
+        let kernel = found_kernel.unwrap_or_else(unknown);
         let previous = LossWitness::read(&path.join(WITNESS));
         let now = LossWitness {
             boot_id: kernel.boot.clone(),

@@ -87,7 +87,7 @@ impl LogDirectory {
         partition: PartitionIndex,
     ) -> Result<(), StorageError> {
         let environment = &self.registry.environment;
-        let path = self.new_future_path(topic, partition)?;
+        let path = self.new_future_path(topic, partition);
         let renamed = environment.disk.rename(&self.log_path(topic, partition), &path);
         environment.check_io("rename a copy", renamed)?;
         let key = (topic.to_owned(), partition);
@@ -143,16 +143,11 @@ impl LogDirectory {
         self.futures.lock().get(&(topic.to_owned(), partition)).cloned()
     }
 
-    fn new_future_path(
-        &self,
-        topic: &str,
-        partition: PartitionIndex,
-    ) -> Result<PathBuf, StorageError> {
+    fn new_future_path(&self, topic: &str, partition: PartitionIndex) -> PathBuf {
         let environment = &self.registry.environment;
-        let unique = random().map(u128::from_be_bytes);
-        let unique = environment.check_io("draw a random name", unique)?;
+        let unique = random();
         let name = format!("{topic}-{partition}.{unique:032x}{FUTURE_SUFFIX}");
-        Ok(environment.root.join(name))
+        environment.root.join(name)
     }
 
     /// Creates the directory of a future log.
@@ -166,7 +161,7 @@ impl LogDirectory {
         environment.health.ensure_online()?;
         debug_assert!(is_valid_name(topic), "{topic} has a log");
         self.forget_checkpoints(topic, partition)?;
-        let path = self.new_future_path(topic, partition)?;
+        let path = self.new_future_path(topic, partition);
         environment.check_io("create a copy", environment.disk.create_directory(&path))?;
         self.write_topic_id(&path, topic_id)?;
         self.futures.lock().insert((topic.to_owned(), partition), path.clone());

@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
-use std::io::{self, Read};
+use std::hash::{BuildHasher, RandomState};
+use std::io;
 use std::path::Path;
 
 use milena_protocol::ids::{NodeId, Uuid};
 use rustix::fs::FlockOperation;
-use rustix::rand::GetRandomFlags;
 
 use crate::disk::Disk;
 use crate::disk::checkpoint::{self, DurabilityLevel};
@@ -63,7 +63,7 @@ impl MetaProperties {
         }
         let cluster_id = expected_cluster.or(found).map(str::to_owned);
         let directory_id = match properties.get("directory.id") {
-            None => new_uuid().map_err(io)?,
+            None => new_uuid(),
             Some(text) => Uuid::parse(text).ok_or_else(|| OpenDirectoryError::Malformed {
                 path: path.clone(),
                 reason: format!("directory.id {text} is no id"),
@@ -102,19 +102,17 @@ pub(super) fn lock(root: &Path) -> Result<File, OpenDirectoryError> {
     }
 }
 
-pub(super) fn random() -> io::Result<[u8; 16]> {
-    let mut bytes = [0; 16];
-    let filled = rustix::rand::getrandom(&mut bytes[..], GetRandomFlags::empty());
-    if filled != Ok(bytes.len()) {
-        File::open("/dev/urandom")?.read_exact(&mut bytes)?;
-    }
-    Ok(bytes)
+/// Returns a number for a unique name or id; not for secrets. The entropy comes from the keys of
+/// the standard hasher, which a simulation seeds.
+pub(super) fn random() -> u128 {
+    let keys = RandomState::new();
+    (u128::from(keys.hash_one(0_u8)) << 64) | u128::from(keys.hash_one(1_u8))
 }
 
-pub(super) fn new_uuid() -> io::Result<Uuid> {
+pub(super) fn new_uuid() -> Uuid {
     loop {
-        if let Some(id) = Uuid::from_random(random()?) {
-            return Ok(id);
+        if let Some(id) = Uuid::from_random(random().to_be_bytes()) {
+            return id;
         }
     }
 }

@@ -264,8 +264,7 @@ impl LogDirectory {
             state.set_deleted();
             state.config.load().file_delete_delay_ms
         });
-        let unique = random().map(u128::from_be_bytes);
-        let unique = environment.check_io("draw a random name", unique)?;
+        let unique = random();
         let ending = format!("-{partition}.{unique:032x}-{suffix}");
         // File names are limited to 255 bytes, which a long topic name would exceed.
         let kept = topic.get(..topic.len().min(255 - ending.len())).unwrap_or(topic);
