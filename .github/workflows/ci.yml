@@ -4,18 +4,22 @@ on:
   push:
     branches: [main]
   pull_request:
+  # The long suites and the packages.
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
 
 permissions:
   contents: read
 
 concurrency:
-  group: ${{ github.workflow }}-${{ github.ref }}
+  group: ${{ github.workflow }}-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 360
     # The package tests install the packages into clean root file systems, which requires root.
     container:
       image: rust:1.95-bookworm
@@ -43,6 +47,10 @@ jobs:
           apt-get install -y --no-install-recommends \
             default-jdk-headless libssl-dev maven pkg-config procps python3-venv
       - run: .ci/run
+        if: github.event_name == 'push' || github.event_name == 'pull_request'
+        timeout-minutes: 60
+      - run: .ci/nightly
+        if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
 
   dependencies:
     runs-on: ubuntu-24.04
