@@ -80,7 +80,7 @@ pub fn find_violations(root: &Path) -> io::Result<Vec<String>> {
         file_violations(source, &mut faults);
     }
     let crates = sources.iter().filter_map(|source| Some(source.name.split_once("/src/")?.0));
-    for folder in crates.filter(|folder| *folder != "benches").collect::<BTreeSet<_>>() {
+    for folder in crates.collect::<BTreeSet<_>>() {
         let mut modules = ModuleGraph::default();
         let below = format!("{folder}/src/");
         for source in &sources {
