@@ -138,7 +138,9 @@ pub fn run(arguments: &Compare, out: &mut impl Write) -> Result<(), CliError> {
             span: Duration::from_secs_f64(arguments.seconds),
             warm_up_runs: arguments.warm_up as usize,
             rounds: arguments.rounds,
-            deadline: end.map(|end| now + end.saturating_duration_since(now) / loads_left as u32),
+            deadline: end,
+            planned_end: end
+                .map(|end| now + end.saturating_duration_since(now) / loads_left as u32),
         }
     };
     // Longer runs, because a JIT compiler makes little visible progress in its first seconds.

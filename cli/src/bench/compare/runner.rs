@@ -27,7 +27,9 @@ pub struct Schedule {
     /// The maximum number of warm-up runs on each broker.
     pub warm_up_runs: usize,
     pub rounds: u32,
-    /// When the last round should end. The first round always runs.
+    /// When the workload should end. The warm-up leaves time for the rounds.
+    pub planned_end: Option<Instant>,
+    /// When the comparison should end. After that, only the first round runs.
     pub deadline: Option<Instant>,
 }
 
@@ -70,7 +72,7 @@ impl Runner<'_> {
     fn warm_up(&mut self, results: &mut LoadResults, schedule: Schedule) {
         // A run takes longer than its span, because of its preparation.
         let reserved = schedule.span.mul_f64(1.3) * schedule.rounds * self.stages.len() as u32;
-        let is_late = || schedule.deadline.is_some_and(|end| Instant::now() + reserved >= end);
+        let is_late = || schedule.planned_end.is_some_and(|end| Instant::now() + reserved >= end);
         let needs_run = |runs: &BrokerRuns| {
             runs.warm_up.len() < schedule.warm_up_runs && runs.error.is_none() && !runs.is_warm()
         };

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_client::ClientError;
 use milena_client::admin::{Admin, NewTopic, OffsetSpec};
 use milena_client::client::{Client, Topics};
 use milena_client::consumer::Isolation;
@@ -169,6 +170,8 @@ impl Stage {
         kind: ToolKind,
         programs: &ToolPrograms,
     ) -> Result<ToolProcess, CliError> {
+        // A broker may need many seconds until it serves all partitions of a large topic.
+        worker::until_ready(async || self.count_records(topic).await).await?;
         let mut tool = ToolProcess::start(programs, kind, &self.address, topic)?;
         let deadline = Instant::now() + TOOL_START_TIMEOUT;
         while self.count_records(topic).await? == 0 {
@@ -182,7 +185,7 @@ impl Stage {
         Ok(tool)
     }
 
-    async fn count_records(&self, topic: &str) -> Result<u64, CliError> {
+    async fn count_records(&self, topic: &str) -> Result<u64, ClientError> {
         let admin = Admin::new(self.client.clone());
         let ends = admin.list_offsets(topic, OffsetSpec::Latest, Isolation::default()).await?;
         Ok(ends.iter().map(|end| u64::try_from(end.offset.0).unwrap_or(0)).sum())

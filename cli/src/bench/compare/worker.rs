@@ -45,7 +45,7 @@ const TRANSACTIONAL_ID: &str = "milena-bench-transactions";
 /// The maximum number of unacknowledged records per producer.
 const MAX_UNACKNOWLEDGED: usize = 100_000;
 /// How long to wait for a new partition to become ready, and the retry interval.
-const READY_TIMEOUT: Duration = Duration::from_secs(30);
+const READY_TIMEOUT: Duration = Duration::from_secs(45);
 const READY_INTERVAL: Duration = Duration::from_millis(20);
 /// How long a consumer waits for the last records.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -292,7 +292,7 @@ impl PreparedLoad {
 }
 
 /// Retries a request until the broker knows that it leads the new partition.
-async fn until_ready<T>(
+pub async fn until_ready<T>(
     attempt: impl AsyncFn() -> Result<T, ClientError>,
 ) -> Result<T, ClientError> {
     let deadline = Instant::now() + READY_TIMEOUT;
