@@ -7,6 +7,7 @@ use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, Offset, Uuid};
 use milena_protocol::metadata_record::{
     FeatureLevelRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord,
 };
+use milena_seeds::quick_or_long;
 
 use super::*;
 use crate::controller::isr::IsrChange;
@@ -258,7 +259,8 @@ fn patterns(graph: &StateGraph, key: &ElectionState, is_returning: bool) -> u64 
 #[test]
 fn the_first_complete_replica_leads_in_every_order_of_failures() {
     let (mut states, mut steps, mut ways) = (0, 0, 0);
-    for count in 1..=5 {
+    let (replicas, of_five) = quick_or_long((4, 0), (5, 5 * 17_686));
+    for count in 1..=replicas {
         for min_in_sync in 1..=count as usize {
             for has_eligible in [false, true] {
                 let begin = ElectionModel::new(count, min_in_sync, has_eligible);
@@ -271,5 +273,5 @@ fn the_first_complete_replica_leads_in_every_order_of_failures() {
         }
     }
     println!("{states} states, {steps} steps, {ways} orders of failures and returns");
-    assert_eq!(ways, 2 * (2 + 2 * 7 + 3 * 52 + 4 * 749 + 5 * 17_686));
+    assert_eq!(ways, 2 * (2 + 2 * 7 + 3 * 52 + 4 * 749 + of_five));
 }

@@ -9,7 +9,7 @@ use milena_protocol::ids::{Offset, PartitionIndex};
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
-use super::bootstrap::{connect, options};
+use super::bootstrap::connect;
 use crate::history::{PartitionNumber, RecordId, RunHistory};
 use crate::layout::{PARTITIONS, TOPIC};
 use crate::planted::PlantedBug;

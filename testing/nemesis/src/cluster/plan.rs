@@ -88,7 +88,7 @@ impl ClusterNode {
 pub fn nodes(count: usize, below: &Path, is_behind_proxies: bool) -> io::Result<Vec<ClusterNode>> {
     let mut planned = Vec::new();
     for id in (1..).take(count) {
-        let mut endpoint = || -> io::Result<NodeEndpoint> {
+        let endpoint = || -> io::Result<NodeEndpoint> {
             let port = free_port()?;
             let advertised = if is_behind_proxies { free_port()? } else { port };
             Ok(NodeEndpoint { port, advertised })
