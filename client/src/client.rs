@@ -432,7 +432,7 @@ impl Client {
                     _ => sleep(FALLBACK_DIAL_DELAY).await,
                 }
             };
-            let ended = crate::select! {
+            let ended = tokio::select! {
                 ended = dialled.join_next() => ended,
                 () = head_start => continue,
             };

@@ -24,10 +24,6 @@ pub(crate) struct JitterSource(RandomState);
 impl JitterSource {
     /// Returns the random number for index `place`. Different sources return different numbers.
     pub fn draw(&self, place: u64) -> u64 {
-        #[cfg(feature = "simulation")]
-        if let Some(number) = crate::simulation::draw() {
-            return number;
-        }
         self.0.hash_one(place)
     }
 }

@@ -47,19 +47,11 @@
 #![warn(missing_docs)]
 #![forbid(unsafe_code)]
 
-/// `tokio::select!`, which polls its branches in random order. In a simulation every random choice
-/// must follow from the seed, so there the branches are polled in the order written.
-#[cfg(not(feature = "simulation"))]
+/// An alias of `tokio::select!`, which earlier releases exported.
+#[doc(hidden)]
 #[macro_export]
 macro_rules! select {
     ($($branch:tt)*) => { ::tokio::select! { $($branch)* } };
-}
-/// `tokio::select!`, which polls its branches in random order. In a simulation every random choice
-/// must follow from the seed, so there the branches are polled in the order written.
-#[cfg(feature = "simulation")]
-#[macro_export]
-macro_rules! select {
-    ($($branch:tt)*) => { ::tokio::select! { biased; $($branch)* } };
 }
 
 pub mod access_tokens;

@@ -72,7 +72,7 @@ pub async fn watch_peers(broker: Arc<Broker>) {
         let is_other_leader =
             |now: &QuorumView| (now.leader, now.epoch) != (quorum.leader, quorum.epoch);
         let leader_changes = async { view.wait_for(is_other_leader).await.is_ok() };
-        milena_client::select! {
+        tokio::select! {
             () = tick => {}
             is_running = leader_changes => if !is_running { return },
             () = broker.metadata.until(|image| image.offset() != offset) => {}

@@ -163,7 +163,7 @@ impl MarkerWriter {
         let asked = self.request(awaited.keys());
         let mut answer = pin!(self.broker.broker_clients.markers.ask(leader, asked));
         let answer = loop {
-            milena_client::select! {
+            tokio::select! {
                 answer = &mut answer => break answer,
                 () = self.any_moved(leader, &awaited) => {
                     self.report_moved(leader, &mut awaited).await;

@@ -141,7 +141,7 @@ async fn call_remote_coordinator(
     let id = &transaction.transactional_id;
     let moved =
         broker.metadata.until(|image| broker.transactions.leader_in(image, id) != Some(leader));
-    milena_client::select! {
+    tokio::select! {
         answer = broker.broker_clients.txn_partitions.ask(leader, transaction.clone()) => {
             answer.map_err(|silence| match silence {
                 MissingResponse::NotSent => ErrorCode::COORDINATOR_NOT_AVAILABLE,

@@ -322,7 +322,7 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
                     if effects.is_empty() {
                         return;
                     }
-                    milena_client::select! {
+                    tokio::select! {
                         committed = committed => (effects, committed),
                         () = shard.ended() => return,
                     }
@@ -407,7 +407,7 @@ async fn run_timers<M: CoordinatorMachine>(shard: Arc<CoordinatorShard<M>>) {
             None => shard.changed.notified().await,
             Some(at) => {
                 let at = shard.context.started_at + Duration::from_millis(at.0);
-                milena_client::select! {
+                tokio::select! {
                     () = tokio::time::sleep_until(at) => {
                         shard.run(|machine, now, outputs| machine.tick(now, outputs));
                     }

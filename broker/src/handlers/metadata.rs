@@ -127,7 +127,7 @@ async fn wait_for_new_leaders(metadata: &MetadataCache, absent: &UnreachableLead
         if is_known(&metadata.image()) {
             return;
         }
-        milena_client::select! {
+        tokio::select! {
             () = metadata.until(is_known) => return,
             () = found => {}
         }

@@ -223,7 +223,7 @@ impl ShareFetchOperation<'_> {
             waiting.pass_on();
             let retry_at = Instant::now() + RETRY_AFTER;
             let until = if has_failed { retry_at.min(deadline) } else { deadline };
-            milena_client::select! {
+            tokio::select! {
                 () = waiting.moved() => {}
                 () = settled => {}
                 () = sleep_until(until) => {}

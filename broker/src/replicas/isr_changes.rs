@@ -65,7 +65,7 @@ async fn keep_time(replicas: &ReplicaManager) {
                 next = next.min(shared.clock().at(at));
             }
         }
-        milena_client::select! {
+        tokio::select! {
             () = tokio::time::sleep_until(next.max(now + MIN_TICK)) => {}
             () = shared.retried() => {}
         }

@@ -162,7 +162,7 @@ impl TokenVerifier {
                 let wait_ms = due_at_ms.saturating_sub(verifier.elapsed_ms());
                 if let Ok(wait_ms @ 1..) = u64::try_from(wait_ms) {
                     drop(verifier);
-                    milena_client::select! {
+                    tokio::select! {
                         () = tokio::time::sleep(Duration::from_millis(wait_ms)) => {}
                         () = demand.notified() => {}
                     }

@@ -449,7 +449,7 @@ impl LiveSharePartition {
                     None => std::future::pending().await,
                 }
             };
-            milena_client::select! {
+            tokio::select! {
                 () = self.changed.notified() => {}
                 () = timeout => drop(self.step(ShareInput::Tick)),
                 () = moved => {

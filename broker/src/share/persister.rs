@@ -162,7 +162,7 @@ impl SharePersister {
                 let request = ShareStateRequest { key: key.clone(), ask: A::ask(ask) };
                 coordinator.ask(request).await?.map(A::answer)
             }
-            Some(other) => milena_client::select! {
+            Some(other) => tokio::select! {
                 answer = others.ask(other, (key.clone(), ask)) => {
                     answer.unwrap_or(Err(ErrorCode::COORDINATOR_NOT_AVAILABLE))
                 }

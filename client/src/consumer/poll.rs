@@ -238,7 +238,7 @@ impl Consumer {
             // Wakes when the next metadata request is allowed, if a partition needs one.
             let waits = !self.is_refreshing && self.partitions.values().any(|one| one.is_stale);
             let until = if waits { deadline.min(self.refresh_at) } else { deadline };
-            crate::select! {
+            tokio::select! {
                 Some(event) = self.tasks.join_next(), if !self.tasks.is_empty() => {
                     // A task that panicked returns no result.
                     if let Ok(event) = event {

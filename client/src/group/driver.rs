@@ -128,7 +128,7 @@ impl MembershipDriver {
                     None => std::future::pending().await,
                 }
             };
-            let input = crate::select! {
+            let input = tokio::select! {
                 wish = self.wished.recv(), if !is_left => {
                     is_left = matches!(wish, None | Some(MemberInput::Leave));
                     wish.unwrap_or(MemberInput::Leave)

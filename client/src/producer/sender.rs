@@ -42,7 +42,7 @@ pub async fn run(shared: Arc<ProducerShared>) {
     loop {
         let again = sender.send_ready();
         let again_at = again.unwrap_or_else(|| Instant::now() + METADATA_AGE);
-        crate::select! {
+        tokio::select! {
             () = sender.shared.wake.notified() => {}
             Some(event) = sender.tasks.join_next(), if !sender.tasks.is_empty() => {
                 // A task that panicked has dropped its batches, which settles their outcomes.

@@ -124,7 +124,7 @@ impl ShareConsumer {
                 return Ok(self.ready.drain(..).collect());
             }
             let until = retry_at.map_or(deadline, |at| at.min(deadline));
-            crate::select! {
+            tokio::select! {
                 Some(event) = self.tasks.join_next(), if !self.tasks.is_empty() => {
                     // A task that panicked returns no result.
                     if let Ok(event) = event {

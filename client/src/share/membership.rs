@@ -113,7 +113,7 @@ impl ShareMember {
             let leaves = async {
                 let _ = left.wait_for(|leaves| *leaves).await;
             };
-            let next = crate::select! {
+            let next = tokio::select! {
                 answer = self.beat() => match answer {
                     Ok(interval) => {
                         backoff.reset();
@@ -136,7 +136,7 @@ impl ShareMember {
             let leaves = async {
                 let _ = left.wait_for(|leaves| *leaves).await;
             };
-            crate::select! {
+            tokio::select! {
                 () = sleep(next) => {}
                 () = leaves => return self.leave().await,
             }

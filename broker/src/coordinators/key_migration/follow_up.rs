@@ -39,7 +39,7 @@ pub fn spawn_follow_up<M: CoordinatorMachine>(
                 clean_up(&migration).await;
             }
         };
-        milena_client::select! {
+        tokio::select! {
             () = steps => {}
             () = shard.ended() => {}
         }

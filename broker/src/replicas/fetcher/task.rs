@@ -68,7 +68,7 @@ pub async fn run<N: LeaderConnector>(
 ) {
     let mut tasks = JoinSet::new();
     loop {
-        let opened = milena_client::select! {
+        let opened = tokio::select! {
             opened = lanes.opened() => opened,
             Some(ended) = tasks.join_next() => {
                 if let Err(error) = ended {
@@ -265,7 +265,7 @@ async fn wait(
     loosened: impl Future<Output = ()>,
     until: Option<tokio::time::Instant>,
 ) {
-    milena_client::select! {
+    tokio::select! {
         () = changed => {}
         () = loosened => {}
         () = reached(until) => {}

@@ -150,7 +150,7 @@ impl PreparedQueue {
     /// Waits for the record. Returns the time at which it was released, if it was.
     pub async fn take(&mut self) -> Result<Option<Instant>, ClientError> {
         let [one, other] = &mut *self.consumers else { return Err(ClientError::Closed) };
-        (self.holder, self.held) = milena_client::select! {
+        (self.holder, self.held) = tokio::select! {
             records = one.poll(PATIENCE) => (0, records?),
             records = other.poll(PATIENCE) => (1, records?),
         };
