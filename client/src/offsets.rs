@@ -1,5 +1,7 @@
 //! Requests offsets from partition leaders, by position or by time.
 
+use std::collections::BTreeMap;
+
 use milena_protocol::api::list_offsets::{
     ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsRequest, ListOffsetsTopic,
 };
@@ -82,8 +84,7 @@ pub(crate) async fn ask_offset(
     isolation: Isolation,
 ) -> Result<FoundOffset, ClientError> {
     let leader = client.leader(topic, partition).await?;
-    let wanted = std::iter::once((partition, leader.epoch));
-    let request = request(topic, wanted, spec, isolation);
+    let request = request(std::iter::once((topic, partition, leader.epoch, spec)), isolation);
     let response = leader.connection.ask(&request).await?;
     let answer = response.topics.first().and_then(|topic| topic.partitions.first());
     let answer = answer.ok_or_else(|| missing().of(format!("offsets of {topic} {partition}")))?;
@@ -95,22 +96,21 @@ pub(crate) fn missing() -> Refused {
     Refused { code: ErrorCode::UNKNOWN_SERVER_ERROR, message }
 }
 
-pub(crate) fn request(
-    topic: &str,
-    partitions: impl Iterator<Item = (PartitionIndex, LeaderEpoch)>,
-    spec: OffsetSpec,
+pub(crate) fn request<'a>(
+    lookups: impl Iterator<Item = (&'a str, PartitionIndex, LeaderEpoch, OffsetSpec)>,
     isolation: Isolation,
 ) -> ListOffsetsRequest {
-    let partition = |(partition_index, current_leader_epoch)| ListOffsetsPartition {
-        partition_index,
-        current_leader_epoch,
-        timestamp: spec.timestamp(),
-    };
-    let partitions = partitions.map(partition).collect();
+    let mut topics: BTreeMap<&str, Vec<ListOffsetsPartition>> = BTreeMap::new();
+    for (topic, partition_index, current_leader_epoch, spec) in lookups {
+        let timestamp = spec.timestamp();
+        let partition = ListOffsetsPartition { partition_index, current_leader_epoch, timestamp };
+        topics.entry(topic).or_default().push(partition);
+    }
+    let topic = |(name, partitions): (&str, _)| ListOffsetsTopic { name: name.into(), partitions };
     ListOffsetsRequest {
         replica_id: NodeId::NONE,
         isolation_level: isolation.number(),
-        topics: vec![ListOffsetsTopic { name: topic.into(), partitions }],
+        topics: topics.into_iter().map(topic).collect(),
         ..Default::default()
     }
 }

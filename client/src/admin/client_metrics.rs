@@ -3,7 +3,7 @@
 use milena_protocol::api::list_config_resources::ListConfigResourcesRequest;
 
 use super::ask::Admin;
-use super::configs::{ConfigChange, ConfigEntry, NamedResource};
+use super::configs::{ConfigChange, ConfigEntry, ConfigResource};
 use crate::error::{ClientError, Refused};
 
 /// The resource type of subscriptions in requests.
@@ -49,7 +49,7 @@ impl Admin {
     }
 }
 
-fn subscription(name: &str) -> NamedResource {
+fn subscription(name: &str) -> ConfigResource {
     let shown = format!("subscription {name}");
-    NamedResource { kind: CLIENT_METRICS, name: name.to_owned(), shown }
+    ConfigResource { kind: CLIENT_METRICS, name: name.to_owned(), shown }
 }

@@ -1,6 +1,8 @@
 //! Configurations of topics, brokers and groups.
 
 use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
 
 use milena_protocol::api::describe_configs::{
     DescribeConfigsConfig, DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResult,
@@ -32,55 +34,80 @@ pub enum Resource {
     AllBrokers,
 }
 
-impl Resource {
-    fn named(&self) -> NamedResource {
-        let (kind, name, shown) = match self {
-            Self::Topic(name) => (TOPIC, name.clone(), format!("topic {name}")),
-            Self::Broker(node_id) => (BROKER, node_id.to_string(), format!("broker {node_id}")),
-            Self::AllBrokers => (BROKER, String::new(), "all brokers".to_owned()),
+/// Anything that has a configuration: a [`Resource`], or a group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ConfigResource {
+    pub(super) kind: i8,
+    pub(super) name: String,
+    /// The name for use in messages.
+    pub(super) shown: String,
+}
+
+impl From<&Resource> for ConfigResource {
+    fn from(resource: &Resource) -> Self {
+        let (kind, name, shown) = match resource {
+            Resource::Topic(name) => (TOPIC, name.clone(), format!("topic {name}")),
+            Resource::Broker(id) => (BROKER, id.to_string(), format!("broker {id}")),
+            Resource::AllBrokers => (BROKER, String::new(), "all brokers".to_owned()),
         };
-        NamedResource { kind, name, shown }
+        Self { kind, name, shown }
     }
 }
 
-/// A resource as it is identified in requests.
-pub(super) struct NamedResource {
-    /// The resource type.
-    pub kind: i8,
-    /// The resource name.
-    pub name: String,
-    /// The name for use in messages.
-    pub shown: String,
+impl fmt::Display for ConfigResource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.shown)
+    }
 }
 
-impl NamedResource {
-    /// Requests the settings of this resource from a broker.
-    pub async fn describe(
+impl ConfigResource {
+    /// The settings of a group, which need not exist.
+    #[must_use]
+    pub fn group(id: &str) -> Self {
+        Self { kind: GROUP, name: id.to_owned(), shown: format!("group {id}") }
+    }
+
+    /// Returns the broker, if these are the settings of a single one.
+    fn broker(&self) -> Option<NodeId> {
+        self.name.parse().ok().filter(|_| self.kind == BROKER).map(NodeId)
+    }
+
+    /// Builds the request for one setting of this resource, or for all.
+    fn request(&self, key: Option<&str>) -> DescribeConfigsRequest {
+        let resource = DescribeConfigsResource {
+            resource_type: self.kind,
+            resource_name: self.name.as_str().into(),
+            configuration_keys: key.map(|key| vec![key.into()]),
+        };
+        DescribeConfigsRequest { resources: vec![resource], ..Default::default() }
+    }
+
+    async fn send(
         &self,
         connection: &Connection,
-        documented: bool,
-    ) -> Result<Vec<ConfigEntry>, ClientError> {
-        let request = DescribeConfigsRequest {
-            resources: vec![DescribeConfigsResource {
-                resource_type: self.kind,
-                resource_name: self.name.as_str().into(),
-                configuration_keys: None,
-            }],
-            include_synonyms: false,
-            include_documentation: documented,
-        };
-        let response = connection.ask(&request).await?;
-        let mut entries = Vec::new();
-        for result in &response.results {
+        request: &DescribeConfigsRequest,
+    ) -> Result<Vec<DescribeConfigsConfig>, ClientError> {
+        let mut configs = Vec::new();
+        for result in connection.ask(request).await?.results {
             Refused::check(result.error_code, result.error_message.as_deref())
                 .map_err(|refused| refused.of(&self.shown))?;
-            entries.extend(result.configs.iter().map(entry));
+            configs.extend(result.configs);
         }
-        Ok(entries)
+        Ok(configs)
+    }
+
+    /// Requests the settings of this resource from a broker.
+    pub(super) async fn describe(
+        &self,
+        connection: &Connection,
+        include_documentation: bool,
+    ) -> Result<Vec<ConfigEntry>, ClientError> {
+        let request = DescribeConfigsRequest { include_documentation, ..self.request(None) };
+        Ok(self.send(connection, &request).await?.iter().map(entry).collect())
     }
 
     /// Requests an atomic change of this resource's settings from a broker.
-    pub async fn alter(
+    pub(super) async fn alter(
         &self,
         connection: &Connection,
         changes: &[ConfigChange],
@@ -121,7 +148,10 @@ pub enum ConfigSource {
 }
 
 impl ConfigSource {
-    fn from_number(number: i8) -> Self {
+    /// Set for this group.
+    pub const GROUP: Self = Self::Other(8);
+
+    pub(super) fn from_number(number: i8) -> Self {
         match number {
             1 => Self::Topic,
             2 => Self::Broker,
@@ -141,6 +171,7 @@ impl ConfigSource {
             Self::AllBrokers => "all brokers",
             Self::Static => "static",
             Self::Default => "default",
+            Self::GROUP => "group",
             Self::Other(_) => "other",
         }
     }
@@ -161,6 +192,28 @@ pub struct ConfigEntry {
     pub is_sensitive: bool,
     /// The documentation of the setting, if it was requested.
     pub documentation: Option<String>,
+}
+
+/// A setting with the values that it overrides.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ConfigDetails {
+    /// The effective value.
+    pub entry: ConfigEntry,
+    /// Every source that has a value, the effective one first.
+    pub synonyms: Vec<ConfigSynonym>,
+}
+
+/// The value that one source has for a setting.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ConfigSynonym {
+    /// The name of the setting at this source.
+    pub name: String,
+    /// The value; `None` if it is secret.
+    pub value: Option<String>,
+    /// Where the value is set.
+    pub source: ConfigSource,
 }
 
 /// A change of one setting.
@@ -186,12 +239,33 @@ impl Admin {
         resource: &Resource,
         documented: bool,
     ) -> Result<Vec<ConfigEntry>, ClientError> {
-        // Only the broker itself knows its static configuration.
-        let connection = match resource {
-            Resource::Broker(node_id) => self.client.broker(*node_id).await?,
-            _ => self.client.any().await?,
-        };
-        resource.named().describe(&connection, documented).await
+        let resource = ConfigResource::from(resource);
+        resource.describe(&*self.describing_broker(&resource).await?, documented).await
+    }
+
+    /// Describes one setting of a resource, or all of them, with the values that they override.
+    ///
+    /// # Errors
+    /// As [`Admin::describe_configs`].
+    pub async fn config_details(
+        &self,
+        resource: &ConfigResource,
+        key: Option<&str>,
+    ) -> Result<Vec<ConfigDetails>, ClientError> {
+        let request = DescribeConfigsRequest { include_synonyms: true, ..resource.request(key) };
+        let connection = self.describing_broker(resource).await?;
+        Ok(resource.send(&connection, &request).await?.iter().map(details).collect())
+    }
+
+    /// Only a broker itself knows its static configuration.
+    async fn describing_broker(
+        &self,
+        resource: &ConfigResource,
+    ) -> Result<Arc<Connection>, ClientError> {
+        match resource.broker() {
+            Some(node_id) => self.client.broker(node_id).await,
+            None => self.client.any().await,
+        }
     }
 
     /// Returns the value of one setting of a broker, or `None` if the broker does not have it.
@@ -203,20 +277,12 @@ impl Admin {
         node_id: NodeId,
         key: &str,
     ) -> Result<Option<String>, ClientError> {
-        let resource = DescribeConfigsResource {
-            resource_type: BROKER,
-            resource_name: node_id.to_string().into(),
-            configuration_keys: Some(vec![key.into()]),
-        };
-        let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
-        let response = self.client.broker(node_id).await?.ask(&request).await?;
-        for result in &response.results {
-            Refused::check(result.error_code, result.error_message.as_deref())
-                .map_err(|refused| refused.of(format!("broker {node_id}")))?;
-        }
-        let found = response.results.iter().flat_map(|result| &result.configs);
+        let resource = ConfigResource::from(&Resource::Broker(node_id));
+        let connection = self.client.broker(node_id).await?;
+        let found = resource.send(&connection, &resource.request(Some(key))).await?;
         // A long value is split across several entries.
         let parts = found
+            .iter()
             .filter(|config| *config.name == *key)
             .filter_map(|config| config.value.as_ref().map(ToString::to_string));
         Ok(parts.reduce(|text, part| text + &part))
@@ -273,15 +339,28 @@ impl Admin {
         changes: &[ConfigChange],
         validate_only: bool,
     ) -> Result<(), ClientError> {
+        self.change_configs(&resource.into(), changes, validate_only).await
+    }
+
+    /// Like [`Admin::alter_configs`], for any kind of resource.
+    ///
+    /// # Errors
+    /// As [`Admin::alter_configs`].
+    pub async fn change_configs(
+        &self,
+        resource: &ConfigResource,
+        changes: &[ConfigChange],
+        validate_only: bool,
+    ) -> Result<(), ClientError> {
         // Apache Kafka accepts the settings of one broker only at that broker.
-        let connection = match resource {
-            Resource::Broker(node_id) => match self.client.broker(*node_id).await {
+        let connection = match resource.broker() {
+            Some(node_id) => match self.client.broker(node_id).await {
                 Err(ClientError::Unreachable { .. }) => self.client.controller().await?,
                 reached => reached?,
             },
-            _ => self.client.controller().await?,
+            None => self.client.controller().await?,
         };
-        resource.named().alter(&connection, changes, validate_only).await
+        resource.alter(&connection, changes, validate_only).await
     }
 
     /// Returns the settings of a group, including defaults. The group need not exist.
@@ -290,7 +369,7 @@ impl Admin {
     /// When no broker responds, or the request is rejected.
     pub async fn describe_group_configs(&self, id: &str) -> Result<Vec<ConfigEntry>, ClientError> {
         let connection = self.client.any().await?;
-        group(id).describe(&connection, false).await
+        ConfigResource::group(id).describe(&connection, false).await
     }
 
     /// Changes settings of a group atomically. The group need not exist.
@@ -302,13 +381,17 @@ impl Admin {
         id: &str,
         changes: &[ConfigChange],
     ) -> Result<(), ClientError> {
-        let connection = self.client.controller().await?;
-        group(id).alter(&connection, changes, false).await
+        self.change_configs(&ConfigResource::group(id), changes, false).await
     }
 }
 
-fn group(id: &str) -> NamedResource {
-    NamedResource { kind: GROUP, name: id.to_owned(), shown: format!("group {id}") }
+fn details(config: &DescribeConfigsConfig) -> ConfigDetails {
+    let synonyms = config.synonyms.iter().map(|synonym| ConfigSynonym {
+        name: synonym.name.to_string(),
+        value: synonym.value.as_ref().map(ToString::to_string),
+        source: ConfigSource::from_number(synonym.source),
+    });
+    ConfigDetails { entry: entry(config), synonyms: synonyms.collect() }
 }
 
 fn entry(config: &DescribeConfigsConfig) -> ConfigEntry {

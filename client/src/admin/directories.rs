@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use milena_protocol::api::alter_replica_log_dirs::{
     AlterReplicaLogDirsDirectory, AlterReplicaLogDirsRequest, AlterReplicaLogDirsTopic,
 };
-use milena_protocol::api::describe_log_dirs::{DescribeLogDirsRequest, DescribeLogDirsResult};
+use milena_protocol::api::describe_log_dirs::{DescribeLogDirsRequest, DescribeLogDirsRequestTopic, DescribeLogDirsResult};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, PartitionIndex};
 
 use super::ask::Admin;
-use super::described_group::TopicPartition;
+use super::described_group::{TopicPartition, by_topic};
 use crate::error::{ClientError, Refused};
 
 /// A log directory of a broker.
@@ -93,7 +93,25 @@ impl Admin {
     /// # Errors
     /// When the broker does not exist or does not respond.
     pub async fn all_log_dirs(&self, node_id: NodeId) -> Result<Vec<LogDirStatus>, ClientError> {
-        let request = DescribeLogDirsRequest { topics: None };
+        self.log_dirs_with(node_id, None).await
+    }
+
+    /// Like [`Self::all_log_dirs`], with only the replicas of the given partitions, or of all with
+    /// `None`.
+    ///
+    /// # Errors
+    /// When the broker does not exist or does not respond.
+    pub async fn log_dirs_with(
+        &self,
+        node_id: NodeId,
+        partitions: Option<&[TopicPartition]>,
+    ) -> Result<Vec<LogDirStatus>, ClientError> {
+        let topics = partitions.map(|partitions| {
+            let topics = by_topic(partitions).into_iter();
+            let topic = |(topic, partitions)| DescribeLogDirsRequestTopic { topic, partitions };
+            topics.map(topic).collect()
+        });
+        let request = DescribeLogDirsRequest { topics };
         let response = self.client.broker(node_id).await?.ask(&request).await?;
         let refused = |refused: Refused| refused.of(format!("log directories of {node_id}"));
         Refused::check(response.error_code, None).map_err(refused)?;

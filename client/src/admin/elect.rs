@@ -1,12 +1,9 @@
 //! Leader elections of partitions on an operator's request (KIP-183, KIP-460).
 
-use std::collections::BTreeMap;
-
 use milena_protocol::api::elect_leaders::{ElectLeadersRequest, ElectLeadersTopicPartitions};
-use milena_protocol::ids::PartitionIndex;
 
 use super::ask::Admin;
-use super::described_group::TopicPartition;
+use super::described_group::{TopicPartition, by_topic};
 use crate::error::{ClientError, Refused};
 
 /// Which replica may be elected.
@@ -42,9 +39,13 @@ impl Admin {
         election: Election,
         partitions: Option<&[TopicPartition]>,
     ) -> Result<ElectedPartitions, ClientError> {
+        let topic_partitions = partitions.map(|partitions| {
+            let topic = |(topic, partitions)| ElectLeadersTopicPartitions { topic, partitions };
+            by_topic(partitions).into_iter().map(topic).collect()
+        });
         let request = ElectLeadersRequest {
             election_type: election.number(),
-            topic_partitions: partitions.map(by_topic),
+            topic_partitions,
             timeout_ms: self.timeout_ms(),
         };
         let connection = self.client.controller().await?;
@@ -63,15 +64,4 @@ impl Admin {
         });
         Ok(results.collect())
     }
-}
-
-fn by_topic(partitions: &[TopicPartition]) -> Vec<ElectLeadersTopicPartitions> {
-    let mut topics: BTreeMap<&str, Vec<PartitionIndex>> = BTreeMap::new();
-    for (topic, partition) in partitions {
-        topics.entry(topic).or_default().push(*partition);
-    }
-    let topics = topics.into_iter();
-    topics
-        .map(|(topic, partitions)| ElectLeadersTopicPartitions { topic: topic.into(), partitions })
-        .collect()
 }

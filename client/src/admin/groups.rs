@@ -1,31 +1,27 @@
-//! Groups: members, committed offsets, resets and deletion.
+//! Groups: listing, members and deletion.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use milena_protocol::api::consumer_group_describe::ConsumerGroupDescribeRequest;
 use milena_protocol::api::delete_groups::DeleteGroupsRequest;
 use milena_protocol::api::describe_groups::DescribeGroupsRequest;
 use milena_protocol::api::list_groups::ListGroupsRequest;
-use milena_protocol::api::offset_commit::{
-    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
-use milena_protocol::api::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestGroup};
 use milena_protocol::api::share_group_describe::ShareGroupDescribeRequest;
 use milena_protocol::codec::Reader;
 use milena_protocol::consumer_protocol::ConsumerProtocolAssignment;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{NodeId, Offset, PartitionIndex};
+use milena_protocol::ids::{NodeId, PartitionIndex};
 use milena_protocol::message::Message;
 
 use super::ask::Admin;
-use super::described_group::{DescribedGroup, GroupMember, TopicPartition, not_found};
+use super::described_group::{DescribedGroup, GroupDetails, GroupMember, TopicPartition, is_found, not_found};
 use super::streams_groups;
 use crate::client::Topics;
 use crate::connection::Connection;
 use crate::error::{ClientError, Refused};
 
-/// The highest version that identifies topics by name; later ones use topic ids.
-const LAST_VERSION_WITH_NAMES: i16 = 9;
+/// The member type of a classic member in a group of the consumer protocol.
+const CLASSIC_MEMBER: i8 = 0;
 
 /// An entry in the list of groups.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -60,17 +56,29 @@ impl Admin {
     /// # Errors
     /// When the broker does not respond.
     pub async fn groups_of(&self, node_id: NodeId) -> Result<Vec<ListedGroup>, ClientError> {
+        let (groups, completeness) = self.available_groups_of(node_id).await?;
+        completeness.map_err(|refused| refused.of(format!("groups of {node_id}")))?;
+        Ok(groups)
+    }
+
+    /// Like [`Admin::groups_of`]. If some of the broker's coordinators are unavailable, returns the
+    /// groups of the others, and the error.
+    ///
+    /// # Errors
+    /// When the broker does not respond.
+    pub async fn available_groups_of(
+        &self,
+        node_id: NodeId,
+    ) -> Result<(Vec<ListedGroup>, Result<(), Refused>), ClientError> {
         let connection = self.client.broker(node_id).await?;
         let response = connection.ask(&ListGroupsRequest::default()).await?;
-        Refused::check(response.error_code, None)
-            .map_err(|refused| refused.of(format!("groups of {node_id}")))?;
         let groups = response.groups.iter().map(|group| ListedGroup {
             group: group.group_id.to_string(),
             state: group.group_state.to_string(),
             kind: group.group_type.to_lowercase(),
             protocol_type: group.protocol_type.to_string(),
         });
-        Ok(groups.collect())
+        Ok((groups.collect(), Refused::check(response.error_code, None)))
     }
 
     /// Describes a group and its members.
@@ -78,10 +86,18 @@ impl Admin {
     /// # Errors
     /// When the group does not exist, or its coordinator does not respond.
     pub async fn describe_group(&self, group: &str) -> Result<DescribedGroup, ClientError> {
+        Ok(self.group_details(group).await?.group)
+    }
+
+    /// Like [`Admin::describe_group`], with the protocols that the members use.
+    ///
+    /// # Errors
+    /// As [`Admin::describe_group`].
+    pub async fn group_details(&self, group: &str) -> Result<GroupDetails, ClientError> {
         self.retry_on_coordinator(|| self.try_describe_group(group)).await
     }
 
-    async fn try_describe_group(&self, group: &str) -> Result<DescribedGroup, ClientError> {
+    async fn try_describe_group(&self, group: &str) -> Result<GroupDetails, ClientError> {
         let (coordinator, connection) = self.client.coordinator(group).await?;
         if connection.version_of::<ConsumerGroupDescribeRequest>().is_ok() {
             let request = ConsumerGroupDescribeRequest {
@@ -89,9 +105,10 @@ impl Admin {
                 ..Default::default()
             };
             let response = connection.ask(&request).await?;
-            if let Some(found) =
-                response.groups.into_iter().find(|found| found.error_code.is_none())
+            if let Some(found) = response.groups.into_iter().next()
+                && is_found(group, found.error_code, found.error_message.as_deref())?
             {
+                let is_mixed = found.members.iter().any(|it| it.member_type == CLASSIC_MEMBER);
                 let members =
                     found.members.into_iter().map(|member| GroupMember {
                         member_id: member.member_id.to_string(),
@@ -102,14 +119,15 @@ impl Admin {
                             (topic.topic_name.to_string(), topic.partitions.as_slice())
                         })),
                     });
-                return Ok(DescribedGroup {
+                let described = DescribedGroup {
                     group: group.to_owned(),
                     state: found.group_state.to_string(),
                     kind: "consumer",
                     assignor: found.assignor_name.to_string(),
                     coordinator,
                     members: members.collect(),
-                });
+                };
+                return Ok(GroupDetails { is_mixed, ..described.into() });
             }
         }
         let request = DescribeGroupsRequest { groups: vec![group.into()], ..Default::default() };
@@ -122,10 +140,10 @@ impl Admin {
             found.error_code == ErrorCode::GROUP_ID_NOT_FOUND || *found.group_state == *"Dead";
         if is_missing {
             if let Some(found) = describe_share_group(&connection, coordinator, group).await? {
-                return Ok(found);
+                return Ok(found.into());
             }
             if let Some(found) = streams_groups::describe(&connection, coordinator, group).await? {
-                return Ok(found.into());
+                return Ok(DescribedGroup::from(found).into());
             }
         }
         Refused::check(found.error_code, found.error_message.as_deref()).map_err(refused)?;
@@ -139,102 +157,15 @@ impl Admin {
             host: member.client_host.to_string(),
             assigned: assignment(&member.member_assignment).unwrap_or_default(),
         });
-        Ok(DescribedGroup {
+        let described = DescribedGroup {
             group: group.to_owned(),
             state: found.group_state.to_string(),
             kind: "classic",
             assignor: found.protocol_data.to_string(),
             coordinator,
             members: members.collect(),
-        })
-    }
-
-    /// Returns the group's committed offset in each partition.
-    ///
-    /// # Errors
-    /// When its coordinator does not respond.
-    pub async fn group_offsets(
-        &self,
-        group: &str,
-    ) -> Result<BTreeMap<TopicPartition, Offset>, ClientError> {
-        self.retry_on_coordinator(|| self.try_group_offsets(group)).await
-    }
-
-    async fn try_group_offsets(
-        &self,
-        group: &str,
-    ) -> Result<BTreeMap<TopicPartition, Offset>, ClientError> {
-        let (_, connection) = self.client.coordinator(group).await?;
-        let version = connection.version_of::<OffsetFetchRequest>()?.min(LAST_VERSION_WITH_NAMES);
-        let request = if version >= 8 {
-            let asked = OffsetFetchRequestGroup { group_id: group.into(), ..Default::default() };
-            OffsetFetchRequest { groups: vec![asked], ..Default::default() }
-        } else {
-            OffsetFetchRequest { group_id: group.into(), ..Default::default() }
         };
-        let response = connection.submit(&request, version)?.wait().await?;
-        let refused = |refused: Refused| refused.of(format!("offsets of group {group}"));
-        Refused::check(response.error_code, None).map_err(refused)?;
-        let mut offsets = BTreeMap::new();
-        for topic in &response.topics {
-            for found in &topic.partitions {
-                Refused::check(found.error_code, None).map_err(refused)?;
-                let place = (topic.name.to_string(), found.partition_index);
-                offsets.insert(place, found.committed_offset);
-            }
-        }
-        for answer in &response.groups {
-            Refused::check(answer.error_code, None).map_err(refused)?;
-            for topic in &answer.topics {
-                for found in &topic.partitions {
-                    Refused::check(found.error_code, None).map_err(refused)?;
-                    let place = (topic.name.to_string(), found.partition_index);
-                    offsets.insert(place, found.committed_offset);
-                }
-            }
-        }
-        offsets.retain(|_, offset| *offset != Offset::NONE);
-        Ok(offsets)
-    }
-
-    /// Sets the committed offsets of a group without members.
-    ///
-    /// # Errors
-    /// When its coordinator does not respond. Errors of individual partitions are in the result,
-    /// such as UNKNOWN_MEMBER_ID if the group has members.
-    pub async fn set_group_offsets(
-        &self,
-        group: &str,
-        offsets: &BTreeMap<TopicPartition, Offset>,
-    ) -> Result<Vec<(TopicPartition, Result<(), Refused>)>, ClientError> {
-        let (_, connection) = self.client.coordinator(group).await?;
-        let mut topics: BTreeMap<&str, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
-        for ((topic, partition_index), offset) in offsets {
-            topics.entry(topic).or_default().push(OffsetCommitRequestPartition {
-                partition_index: *partition_index,
-                committed_offset: *offset,
-                ..Default::default()
-            });
-        }
-        let named = topics.into_iter().map(|(name, partitions)| OffsetCommitRequestTopic {
-            name: name.into(),
-            partitions,
-            ..Default::default()
-        });
-        let request = OffsetCommitRequest {
-            group_id: group.into(),
-            topics: named.collect(),
-            ..Default::default()
-        };
-        let version = connection.version_of::<OffsetCommitRequest>()?.min(LAST_VERSION_WITH_NAMES);
-        let response = connection.submit(&request, version)?.wait().await?;
-        let each = response.topics.iter().flat_map(|topic| {
-            topic.partitions.iter().map(|answer| {
-                let place = (topic.name.to_string(), answer.partition_index);
-                (place, Refused::check(answer.error_code, None))
-            })
-        });
-        Ok(each.collect())
+        Ok(GroupDetails { protocol_type: found.protocol_type.to_string(), ..described.into() })
     }
 
     /// Deletes an empty group and its committed offsets.
@@ -266,8 +197,9 @@ async fn describe_share_group(
     }
     let request = ShareGroupDescribeRequest { group_ids: vec![group.into()], ..Default::default() };
     let response = connection.ask(&request).await?;
-    let found = response.groups.into_iter().find(|found| found.error_code.is_none());
-    Ok(found.map(|found| {
+    let Some(found) = response.groups.into_iter().next() else { return Ok(None) };
+    let is_found = is_found(group, found.error_code, found.error_message.as_deref())?;
+    Ok(is_found.then(|| {
         let members = found.members.into_iter().map(|member| GroupMember {
             member_id: member.member_id.to_string(),
             instance_id: None,

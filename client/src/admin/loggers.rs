@@ -3,7 +3,7 @@
 use milena_protocol::ids::NodeId;
 
 use super::ask::Admin;
-use super::configs::{ConfigChange, NamedResource};
+use super::configs::{ConfigChange, ConfigResource};
 use crate::error::ClientError;
 
 /// The resource type of a broker's loggers in requests.
@@ -46,7 +46,7 @@ impl Admin {
     }
 }
 
-fn of(node_id: NodeId) -> NamedResource {
+fn of(node_id: NodeId) -> ConfigResource {
     let (name, shown) = (node_id.to_string(), format!("the loggers of broker {node_id}"));
-    NamedResource { kind: BROKER_LOGGER, name, shown }
+    ConfigResource { kind: BROKER_LOGGER, name, shown }
 }

@@ -12,6 +12,7 @@ mod described_group;
 mod directories;
 mod elect;
 mod features;
+mod group_offsets;
 mod groups;
 mod loggers;
 mod members;
@@ -34,15 +35,15 @@ pub use ask::{Admin, Each};
 pub use cluster::{
     ClusterDescription, DescribedBroker, KnownVoters, Listener, QuorumReplica, QuorumStatus,
 };
-pub use configs::{ConfigChange, ConfigEntry, ConfigSource, Resource};
-pub use described_group::{DescribedGroup, GroupMember, TopicPartition};
+pub use configs::{ConfigChange, ConfigDetails, ConfigEntry, ConfigResource, ConfigSource, ConfigSynonym, Resource};
+pub use described_group::{DescribedGroup, GroupDetails, GroupMember, TopicPartition};
 pub use directories::{DirectoryMove, LogDir, LogDirStatus, ReplicaSize};
 pub use elect::{ElectedPartitions, Election};
 pub use features::LevelChange;
 pub use groups::ListedGroup;
 pub use loggers::Logger;
 pub use quotas::{QuotaEntity, QuotaSubject, Quotas};
-pub use reassign::{Move, Reassignment};
+pub use reassign::{ChangedPartition, Move, Reassignment};
 pub use records::PartitionOffsets;
 pub use share_groups::SharePosition;
 pub use streams_groups::{StreamsGroup, StreamsMember, StreamsTask, Subtopology, TopologyNode};

@@ -10,6 +10,7 @@ use milena_protocol::api::list_partition_reassignments::ListPartitionReassignmen
 use milena_protocol::ids::{NodeId, PartitionIndex};
 
 use super::ask::Admin;
+use super::described_group::TopicPartition;
 use crate::error::{ClientError, Refused};
 
 /// The replicas that a partition should have.
@@ -54,9 +55,6 @@ impl Reassignment {
 
 /// A partition, and whether the controller has accepted its change.
 pub type ChangedPartition = (String, PartitionIndex, Result<(), Refused>);
-
-/// The log size of each replica, in bytes.
-type ReplicaLogSizes = BTreeMap<(NodeId, String, PartitionIndex), i64>;
 
 impl Admin {
     /// Starts reassignments. The result says for each partition whether it was accepted.
@@ -145,19 +143,32 @@ impl Admin {
         let led: Vec<(&Reassignment, NodeId)> = led.collect();
         let new = led.iter().flat_map(|(one, _)| one.adding.iter().copied());
         let asked: BTreeSet<NodeId> = led.iter().map(|(_, leader)| *leader).chain(new).collect();
-        let mut sizes = ReplicaLogSizes::new();
+        let partitions: Vec<TopicPartition> =
+            led.iter().map(|(one, _)| (one.topic.clone(), one.partition)).collect();
+        let mut sizes = BTreeMap::new();
         for node_id in asked {
-            let Ok(directories) = self.describe_log_dirs(node_id).await else { continue };
-            for replica in directories.into_iter().flat_map(|directory| directory.replicas) {
-                sizes.insert((node_id, replica.topic, replica.partition), replica.bytes);
-            }
+            sizes.insert(node_id, self.replica_sizes(node_id, &partitions).await.unwrap_or_default());
         }
         let missing = |(one, leader): &(&Reassignment, NodeId)| {
-            one.missing_bytes(*leader, |id| {
-                sizes.get(&(id, one.topic.clone(), one.partition)).copied().unwrap_or(0)
-            })
+            let partition = (one.topic.clone(), one.partition);
+            let size = |id| sizes.get(&id)?.get(&partition).copied();
+            one.missing_bytes(*leader, |id| size(id).unwrap_or(0))
         };
         led.iter().map(missing).sum()
+    }
+
+    /// Returns the size in bytes of each replica that a broker has of the given partitions.
+    ///
+    /// # Errors
+    /// When the broker does not exist or does not respond.
+    pub async fn replica_sizes(
+        &self,
+        node_id: NodeId,
+        partitions: &[TopicPartition],
+    ) -> Result<BTreeMap<TopicPartition, i64>, ClientError> {
+        let directories = self.log_dirs_with(node_id, Some(partitions)).await?;
+        let replicas = directories.into_iter().flat_map(|directory| directory.replicas);
+        Ok(replicas.map(|replica| ((replica.topic, replica.partition), replica.bytes)).collect())
     }
 }
 

@@ -11,7 +11,7 @@ use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex};
 use tokio::task::JoinSet;
 
 use super::ask::Admin;
-use crate::client::Client;
+use super::described_group::TopicPartition;
 use crate::error::{ClientError, Refused};
 use crate::metadata::Topic;
 use crate::offsets::{FoundOffset, Isolation, OffsetSpec, missing, read, request};
@@ -51,9 +51,7 @@ impl Admin {
         }
         let mut found = BTreeMap::new();
         for (node_id, partitions) in of_leaders {
-            for (index, answer) in
-                ask_leader(&self.client, node_id, topic, &partitions, spec, isolation).await?
-            {
+            for (index, answer) in self.ask_leader(node_id, topic, &partitions, spec, isolation).await {
                 found.insert(index, answer?);
             }
         }
@@ -73,11 +71,9 @@ impl Admin {
         let (of_leaders, mut found) = by_leader(topic, partitions);
         let mut asked = JoinSet::new();
         for (node_id, partitions) in of_leaders {
-            let (client, name) = (self.client.clone(), Arc::clone(&topic.name));
+            let (admin, name) = (self.clone(), Arc::clone(&topic.name));
             asked.spawn(async move {
-                let answers =
-                    ask_leader(&client, node_id, &name, &partitions, spec, isolation).await;
-                answers.unwrap_or_else(|error| error_for_each(&partitions, &error))
+                admin.ask_leader(node_id, &name, &partitions, spec, isolation).await
             });
         }
         // A task that panicked returns no result.
@@ -85,6 +81,49 @@ impl Admin {
             found.extend(answers);
         }
         found
+    }
+
+    /// Looks up one offset in each of the given partitions, which one broker leads, with a single
+    /// request and without retries. The result covers all of them.
+    pub async fn offsets_at_broker(
+        &self,
+        node_id: NodeId,
+        lookups: &BTreeMap<TopicPartition, OffsetSpec>,
+        isolation: Isolation,
+    ) -> BTreeMap<TopicPartition, Result<FoundOffset, ClientError>> {
+        let request = request(
+            lookups.iter().map(|((topic, index), spec)| (&**topic, *index, LeaderEpoch::NONE, *spec)),
+            isolation,
+        );
+        let response = async { self.client.broker(node_id).await?.ask(&request).await }.await;
+        let mut found = BTreeMap::new();
+        for topic in response.iter().flat_map(|response| &response.topics) {
+            for result in &topic.partitions {
+                let partition = (topic.name.to_string(), result.partition_index);
+                found.insert(partition, read(&topic.name, result));
+            }
+        }
+        for partition @ (topic, index) in lookups.keys() {
+            if !found.contains_key(partition) {
+                let omitted = || missing().of(format!("offsets of {topic} {index}"));
+                let error = response.as_ref().err().cloned().unwrap_or_else(omitted);
+                found.insert(partition.clone(), Err(error));
+            }
+        }
+        found
+    }
+
+    async fn ask_leader(
+        &self,
+        node_id: NodeId,
+        topic: &str,
+        partitions: &[PartitionIndex],
+        spec: OffsetSpec,
+        isolation: Isolation,
+    ) -> PartitionOffsets {
+        let lookups = partitions.iter().map(|index| ((topic.to_owned(), *index), spec)).collect();
+        let found = self.offsets_at_broker(node_id, &lookups, isolation).await;
+        found.into_iter().map(|((_, index), offset)| (index, offset)).collect()
     }
 
     /// Deletes the records below an offset in each of the given partitions; `None` deletes all
@@ -146,28 +185,6 @@ impl Admin {
         })
         .await
     }
-}
-
-/// Requests the offsets of several partitions of a topic from one leader. The result covers all of
-/// them.
-async fn ask_leader(
-    client: &Client,
-    node_id: NodeId,
-    topic: &str,
-    partitions: &[PartitionIndex],
-    spec: OffsetSpec,
-    isolation: Isolation,
-) -> Result<PartitionOffsets, ClientError> {
-    let wanted = partitions.iter().map(|index| (*index, LeaderEpoch::NONE));
-    let request = request(topic, wanted, spec, isolation);
-    let response = client.broker(node_id).await?.ask(&request).await?;
-    let unanswered =
-        |index: &PartitionIndex| (*index, Err(missing().of(format!("offsets of {topic} {index}"))));
-    let mut found: PartitionOffsets = partitions.iter().map(unanswered).collect();
-    for answer in response.topics.iter().flat_map(|topic| &topic.partitions) {
-        found.insert(answer.partition_index, read(topic, answer));
-    }
-    Ok(found)
 }
 
 /// The result for each partition.

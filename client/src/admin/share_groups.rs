@@ -33,13 +33,26 @@ impl Admin {
         &self,
         group: &str,
     ) -> Result<BTreeMap<TopicPartition, SharePosition>, ClientError> {
+        let all = self.share_group_partitions(group).await?.into_iter();
+        Ok(all.filter_map(|(partition, position)| Some((partition, position?))).collect())
+    }
+
+    /// Like [`Admin::share_group_offsets`], with `None` for each partition that the group has not
+    /// started to consume, or whose state is unavailable.
+    ///
+    /// # Errors
+    /// When its coordinator does not respond.
+    pub async fn share_group_partitions(
+        &self,
+        group: &str,
+    ) -> Result<BTreeMap<TopicPartition, Option<SharePosition>>, ClientError> {
         self.retry_on_coordinator(|| self.try_share_group_offsets(group)).await
     }
 
     async fn try_share_group_offsets(
         &self,
         group: &str,
-    ) -> Result<BTreeMap<TopicPartition, SharePosition>, ClientError> {
+    ) -> Result<BTreeMap<TopicPartition, Option<SharePosition>>, ClientError> {
         let (_, connection) = self.client.coordinator(group).await?;
         let asked = DescribeShareGroupOffsetsRequestGroup { group_id: group.into(), topics: None };
         let request = DescribeShareGroupOffsetsRequest { groups: vec![asked] };
@@ -49,11 +62,11 @@ impl Admin {
         for found in &response.groups {
             Refused::check(found.error_code, found.error_message.as_deref()).map_err(refused)?;
             for topic in &found.topics {
-                let known = topic.partitions.iter().filter(|it| it.start_offset >= Offset::ZERO);
-                for partition in known {
+                for partition in &topic.partitions {
                     let place = (topic.topic_name.to_string(), partition.partition_index);
                     let lag = Some(partition.lag).filter(|lag| *lag >= 0);
-                    offsets.insert(place, SharePosition { start: partition.start_offset, lag });
+                    let start = Some(partition.start_offset).filter(|start| *start >= Offset::ZERO);
+                    offsets.insert(place, start.map(|start| SharePosition { start, lag }));
                 }
             }
         }

@@ -10,7 +10,7 @@ use milena_protocol::codec::Text;
 use milena_protocol::ids::{NodeId, PartitionIndex};
 
 use super::ask::Admin;
-use super::described_group::{DescribedGroup, GroupMember, TopicPartition, not_found};
+use super::described_group::{DescribedGroup, GroupMember, TopicPartition, is_found, not_found};
 use crate::connection::Connection;
 use crate::error::ClientError;
 
@@ -118,8 +118,9 @@ pub(super) async fn describe(
         ..Default::default()
     };
     let response = connection.ask(&request).await?;
-    let found = response.groups.into_iter().find(|found| found.error_code.is_none());
-    Ok(found.map(|found| streams_group(found, coordinator)))
+    let Some(found) = response.groups.into_iter().next() else { return Ok(None) };
+    let is_found = is_found(group, found.error_code, found.error_message.as_deref())?;
+    Ok(is_found.then(|| streams_group(found, coordinator)))
 }
 
 fn streams_group(found: StreamsGroupDescribeGroup, coordinator: NodeId) -> StreamsGroup {

@@ -11,6 +11,7 @@ use milena_protocol::api::delete_topics::{DeleteTopicsRequest, DeleteTopicsTopic
 use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
 
 use super::ask::{Admin, Each};
+use super::configs::{ConfigEntry, ConfigSource};
 use crate::client::Topics;
 use crate::error::{ClientError, Refused};
 use crate::metadata::Topic;
@@ -86,12 +87,7 @@ impl Admin {
         topics: &[NewTopic],
         validate_only: bool,
     ) -> Result<Each<CreatedTopic>, ClientError> {
-        let request = CreateTopicsRequest {
-            topics: topics.iter().map(wanted).collect(),
-            timeout_ms: self.timeout_ms(),
-            validate_only,
-        };
-        let response = self.client.ask_controller(&request).await?;
+        let results = self.send_create_topics(topics, validate_only).await?;
         let created = |result: &CreateTopicsTopicResult| {
             Refused::check(result.error_code, result.error_message.as_deref())?;
             Ok(CreatedTopic {
@@ -100,8 +96,43 @@ impl Admin {
                 replication_factor: result.replication_factor,
             })
         };
-        let each = response.topics.iter().map(|result| (result.name.to_string(), created(result)));
+        let each = results.iter().map(|result| (result.name.to_string(), created(result)));
         Ok(each.collect())
+    }
+
+    /// Returns the settings that a topic would get if it were created now. They are empty without
+    /// the permission to describe its settings.
+    ///
+    /// # Errors
+    /// When there is no response, or the topic could not be created.
+    pub async fn new_topic_configs(&self, topic: NewTopic) -> Result<Vec<ConfigEntry>, ClientError> {
+        let mut entries = Vec::new();
+        for result in self.send_create_topics(&[topic], true).await? {
+            Refused::check(result.error_code, result.error_message.as_deref())
+                .map_err(|refused| refused.of(format!("topic {}", result.name)))?;
+            entries.extend(result.configs.into_iter().flatten().map(|config| ConfigEntry {
+                name: config.name.to_string(),
+                value: config.value.map(|value| value.to_string()),
+                source: ConfigSource::from_number(config.config_source),
+                is_read_only: config.read_only,
+                is_sensitive: config.is_sensitive,
+                documentation: None,
+            }));
+        }
+        Ok(entries)
+    }
+
+    async fn send_create_topics(
+        &self,
+        topics: &[NewTopic],
+        validate_only: bool,
+    ) -> Result<Vec<CreateTopicsTopicResult>, ClientError> {
+        let request = CreateTopicsRequest {
+            topics: topics.iter().map(wanted).collect(),
+            timeout_ms: self.timeout_ms(),
+            validate_only,
+        };
+        Ok(self.client.ask_controller(&request).await?.topics)
     }
 
     /// Deletes topics with all their records.
@@ -130,11 +161,24 @@ impl Admin {
     /// # Errors
     /// When there is no response, or the controller rejects the request.
     pub async fn create_partitions(&self, topic: &str, count: i32) -> Result<(), ClientError> {
+        self.grow_topic(topic, count, false).await
+    }
+
+    /// Like [`Admin::create_partitions`]. With `validate_only`, only validates the change.
+    ///
+    /// # Errors
+    /// As [`Admin::create_partitions`].
+    pub async fn grow_topic(
+        &self,
+        topic: &str,
+        count: i32,
+        validate_only: bool,
+    ) -> Result<(), ClientError> {
         let wanted = CreatePartitionsTopic { name: topic.into(), count, assignments: None };
         let request = CreatePartitionsRequest {
             topics: vec![wanted],
             timeout_ms: self.timeout_ms(),
-            validate_only: false,
+            validate_only,
         };
         let response = self.client.ask_controller(&request).await?;
         self.client.forget(&[topic]);

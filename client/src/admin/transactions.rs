@@ -21,7 +21,7 @@ use milena_protocol::ids::{
 };
 use tokio::time::{Instant, sleep};
 
-use super::ask::Admin;
+use super::ask::{Admin, Each};
 use super::described_group::TopicPartition;
 use crate::backoff::Backoff;
 use crate::client::Topics;
@@ -171,26 +171,40 @@ impl Admin {
         &self,
         id: &str,
     ) -> Result<DescribedTransaction, ClientError> {
-        let (coordinator, connection) = self.client.transaction_coordinator(id).await?;
-        let request = DescribeTransactionsRequest { transactional_ids: vec![id.into()] };
-        let response = connection.ask(&request).await?;
-        let refused = |refused: Refused| refused.of(format!("transactional id {id}"));
-        let code = ErrorCode::TRANSACTIONAL_ID_NOT_FOUND;
-        let found = response.transaction_states.first();
-        let found = found.ok_or_else(|| refused(Refused { code, message: None }))?;
-        Refused::check(found.error_code, None).map_err(refused)?;
-        Ok(DescribedTransaction {
-            transactional_id: found.transactional_id.to_string(),
-            state: found.transaction_state.to_string(),
-            producer_id: found.producer_id,
-            producer_epoch: found.producer_epoch,
-            timeout: Duration::from_millis(
-                u64::try_from(found.transaction_timeout_ms).unwrap_or_default(),
-            ),
-            began_at: found.transaction_start_time_ms,
-            partitions: partitions(found),
-            coordinator,
-        })
+        let (coordinator, _) = self.client.transaction_coordinator(id).await?;
+        let found = self.describe_transactions_at(coordinator, &[id]).await?.into_iter().next();
+        let missing = Refused { code: ErrorCode::TRANSACTIONAL_ID_NOT_FOUND, message: None };
+        let found = found.map_or(Err(missing), |(_, described)| described);
+        found.map_err(|refused| refused.of(format!("transactional id {id}")))
+    }
+
+    /// Describes transactional ids that one broker coordinates, without retries.
+    ///
+    /// # Errors
+    /// When the broker does not respond.
+    pub async fn describe_transactions_at(
+        &self,
+        coordinator: NodeId,
+        ids: &[&str],
+    ) -> Result<Each<DescribedTransaction>, ClientError> {
+        let transactional_ids = ids.iter().map(|&id| id.into()).collect();
+        let request = DescribeTransactionsRequest { transactional_ids };
+        let response = self.client.broker(coordinator).await?.ask(&request).await?;
+        let each = response.transaction_states.iter().map(|found| {
+            let timeout_ms = u64::try_from(found.transaction_timeout_ms).unwrap_or_default();
+            let described = Refused::check(found.error_code, None).map(|()| DescribedTransaction {
+                transactional_id: found.transactional_id.to_string(),
+                state: found.transaction_state.to_string(),
+                producer_id: found.producer_id,
+                producer_epoch: found.producer_epoch,
+                timeout: Duration::from_millis(timeout_ms),
+                began_at: found.transaction_start_time_ms,
+                partitions: partitions(found),
+                coordinator,
+            });
+            (found.transactional_id.to_string(), described)
+        });
+        Ok(each.collect())
     }
 
     /// Returns the producers that have written to a partition, as its leader knows them.

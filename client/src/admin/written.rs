@@ -1,5 +1,6 @@
 //! The first record at or after an offset, for its timestamp.
 
+use milena_protocol::error_code::ErrorCode;
 use milena_protocol::api::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use milena_protocol::codec::Records as RecordBytes;
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Timestamp, Uuid};
@@ -10,9 +11,10 @@ use milena_protocol::record::run::Batches;
 use milena_protocol::record::{Batch, Compression};
 
 use super::ask::Admin;
+use crate::consumer::AbortedProducers;
 use crate::client::Leader;
 use crate::error::{ClientError, Refused};
-use crate::offsets::{FoundOffset, missing};
+use crate::offsets::{FoundOffset, Isolation, missing};
 
 /// The highest version of Fetch that identifies topics by name, for brokers that report no topic
 /// ids.
@@ -38,9 +40,25 @@ impl Admin {
         from: Offset,
     ) -> Result<Option<FoundOffset>, ClientError> {
         self.retry_on_leader(topic, partition, async |leader| {
-            self.try_first_record(&leader, topic, partition, from).await
+            self.try_first_record(&leader, topic, partition, from, Isolation::ReadUncommitted).await
         })
         .await
+    }
+
+    /// Like [`Admin::first_record`], for the record that a consumer with this isolation level
+    /// receives first, and without retries.
+    ///
+    /// # Errors
+    /// As [`Admin::first_record`], and when many batches in a row have no such record.
+    pub async fn first_readable_record(
+        &self,
+        topic: &str,
+        partition: PartitionIndex,
+        from: Offset,
+        isolation: Isolation,
+    ) -> Result<Option<FoundOffset>, ClientError> {
+        let leader = self.client.leader(topic, partition).await?;
+        self.try_first_record(&leader, topic, partition, from, isolation).await
     }
 
     async fn try_first_record(
@@ -49,6 +67,7 @@ impl Admin {
         topic: &str,
         partition: PartitionIndex,
         from: Offset,
+        isolation: Isolation,
     ) -> Result<Option<FoundOffset>, ClientError> {
         let what = || format!("reading {topic} {partition}");
         let topic_id = self.client.metadata().topic(topic).map_or(Uuid::ZERO, |topic| topic.id);
@@ -58,21 +77,24 @@ impl Admin {
         }
         let mut next = from;
         for _ in 0..MAX_FETCHES {
-            let request = one_batch((topic, topic_id), (partition, leader.epoch), next);
+            let mut request = one_batch((topic, topic_id), (partition, leader.epoch), next);
+            request.isolation_level = isolation.number();
             let response = leader.connection.submit(&request, version)?.wait().await?;
             Refused::check(response.error_code, None).map_err(|refused| refused.of(what()))?;
             let answer = response.responses.iter().flat_map(|topic| &topic.partitions).next();
             let answer = answer.ok_or_else(|| missing().of(what()))?;
             Refused::check(answer.error_code, None).map_err(|refused| refused.of(what()))?;
             let before = next;
-            match answer.records.as_ref().and_then(|records| first(records, &mut next)) {
+            let aborted = AbortedProducers::new(answer, isolation);
+            match answer.records.as_ref().and_then(|records| first(records, aborted, &mut next)) {
                 Some(found) => return Ok(Some(found)),
                 // The response was empty.
                 None if next == before => return Ok(None),
                 None => {}
             }
         }
-        Ok(None)
+        let message = Some(format!("{MAX_FETCHES} batches from offset {from} have no record"));
+        Err(Refused { code: ErrorCode::RESOURCE_NOT_FOUND, message }.of(what()))
     }
 }
 
@@ -98,11 +120,11 @@ fn one_batch(
     }
 }
 
-/// Returns the first record at or after `next` that is not a marker. Advances `next` past the
-/// skipped ones.
-fn first(records: &RecordBytes, next: &mut Offset) -> Option<FoundOffset> {
+/// Returns the first record at or after `next` that is neither a marker nor aborted. Advances
+/// `next` past the skipped ones.
+fn first(records: &RecordBytes, mut aborted: AbortedProducers, next: &mut Offset) -> Option<FoundOffset> {
     for batch in Batches::new(&records.0) {
-        if !batch.attributes().is_control()
+        if !aborted.is_filtered(&batch)
             && let Some((offset, timestamp)) = first_of(&batch, *next)
         {
             let leader_epoch = batch.leader_epoch();

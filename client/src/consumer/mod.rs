@@ -16,7 +16,7 @@ mod start;
 pub use options::{ConsumerOptions, Reset, Start};
 pub use place::{Ends, Key};
 pub use poll::Consumer;
-pub(crate) use record::read_records;
+pub(crate) use record::{AbortedProducers, read_records};
 pub use record::{ConsumedRecord, TimestampKind};
 
 pub use crate::offsets::Isolation;

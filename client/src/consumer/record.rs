@@ -200,14 +200,14 @@ impl RecordCollector<'_> {
 }
 
 /// The producers with an aborted transaction at the current offset.
-struct AbortedProducers {
+pub(crate) struct AbortedProducers {
     /// Aborted transactions that begin later, sorted by first offset in descending order.
     ahead: Vec<FetchAbortedTransaction>,
     open: BTreeSet<ProducerId>,
 }
 
 impl AbortedProducers {
-    fn new(answer: &FetchPartitionResponse, isolation: Isolation) -> Self {
+    pub(crate) fn new(answer: &FetchPartitionResponse, isolation: Isolation) -> Self {
         let mut ahead = match isolation {
             Isolation::ReadCommitted => answer.aborted_transactions.clone().unwrap_or_default(),
             Isolation::ReadUncommitted => Vec::new(),
@@ -218,7 +218,7 @@ impl AbortedProducers {
 
     /// Returns whether a batch's records are filtered out. Must be called for every batch, in
     /// order.
-    fn is_filtered(&mut self, batch: &Batch<'_>) -> bool {
+    pub(crate) fn is_filtered(&mut self, batch: &Batch<'_>) -> bool {
         while self.ahead.last().is_some_and(|one| one.first_offset <= batch.last_offset()) {
             self.open.extend(self.ahead.pop().map(|one| one.producer_id));
         }
