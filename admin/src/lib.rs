@@ -6,6 +6,16 @@
 
 #![forbid(unsafe_code)]
 
+pub mod acls;
+pub mod brokers;
+mod error;
 pub mod format;
+pub mod groups;
 pub mod health;
+pub mod offsets;
 pub mod reassignment;
+pub mod transactions;
+pub mod users;
+pub mod voters;
+
+pub use error::OperationError;

@@ -7,7 +7,6 @@
 
 mod acl;
 mod address;
-mod all_brokers;
 mod bench;
 mod client;
 mod cluster;
@@ -19,7 +18,6 @@ mod group;
 mod local_node;
 mod log_dump;
 mod observations;
-mod offsets;
 mod outage;
 mod output;
 mod profile;

@@ -4,10 +4,13 @@ use std::fmt;
 use std::io::{self, Write};
 
 use milena_client::ClientError;
+use milena_protocol::ids::NodeId;
 use milena_protocol::error_code::ErrorCode;
 use serde::Serialize;
 
 pub use milena_admin::format::counts::{counted, format_count};
+use milena_admin::brokers::format_broker_error;
+use milena_admin::OperationError;
 use milena_admin::reassignment::MigrationError;
 
 /// Why a command failed.
@@ -46,6 +49,16 @@ impl From<MigrationError> for CliError {
     }
 }
 
+impl From<OperationError> for CliError {
+    fn from(error: OperationError) -> Self {
+        match error {
+            OperationError::Client(error) => Self::Client(error),
+            OperationError::NotFound(text) | OperationError::Invalid(text) => Self::Cannot(text),
+            OperationError::Incomplete(error, done) => Self::Client(error).with_left_behind(done),
+        }
+    }
+}
+
 impl From<io::Error> for CliError {
     fn from(error: io::Error) -> Self {
         Self::Io(error)
@@ -73,6 +86,15 @@ impl CliError {
         Self::LeftBehind(Box::new(self), left)
     }
 
+    /// Adds the next step to a command that is not possible in the current state.
+    #[must_use]
+    pub fn with_next_step(self, step: &str) -> Self {
+        match self {
+            Self::Cannot(text) => Self::Cannot(format!("{text}; {step}")),
+            other => other,
+        }
+    }
+
     /// Returns whether the error has already been printed.
     #[must_use]
     pub fn is_reported(&self) -> bool {
@@ -97,7 +119,7 @@ impl fmt::Display for CliError {
                 "{error}\n        `milena` starts one here; --bootstrap HOST:PORT names another"
             ),
             Self::Client(error) => {
-                f.write_str(&of_one_broker(error))?;
+                f.write_str(&format_broker_error(error))?;
                 match next_step(error) {
                     Some(step) => write!(f, "\n        {step}"),
                     None => Ok(()),
@@ -123,11 +145,13 @@ pub fn print_failure(what: impl fmt::Display) {
     print_stderr(format_args!("milena: {what}"));
 }
 
-/// Formats the error of a single broker, for when the others respond.
-pub fn of_one_broker(error: &ClientError) -> String {
-    let ClientError::Unreachable { tried } = error else { return error.to_string() };
-    let each = tried.iter().map(|(address, why)| format!("{address} cannot be reached: {why}"));
-    each.collect::<Vec<_>>().join("; ")
+/// Reports the brokers that did not respond, and fails if there are any. `missing` describes what
+/// the output lacks.
+pub fn ensure_complete(failures: &[(NodeId, String)], missing: &str) -> Result<(), CliError> {
+    for (node_id, why) in failures {
+        print_failure(format_args!("broker {node_id} does not answer, so {missing}: {why}"));
+    }
+    if failures.is_empty() { Ok(()) } else { Err(CliError::PartialFailure) }
 }
 
 /// What to do if the cluster does not work as expected.

@@ -14,6 +14,7 @@ use milena_protocol::ids::NodeId;
 use tokio::time::{sleep, timeout};
 
 use super::quorum::LAGGING_VOTER_AFTER;
+use crate::error::OperationError;
 use crate::format::counts::counted;
 
 /// How long to wait for a controller's decision before checking whether one is active.
@@ -29,6 +30,15 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 pub trait RequestFailure {
     /// The error of the request.
     fn client_error(&self) -> Option<&ClientError>;
+}
+
+impl RequestFailure for OperationError {
+    fn client_error(&self) -> Option<&ClientError> {
+        match self {
+            Self::Client(error) => Some(error),
+            _ => None,
+        }
+    }
 }
 
 impl RequestFailure for ClientError {

@@ -2,10 +2,11 @@
 
 use std::io::Write;
 
+use milena_admin::acls::parse_principal;
 use clap::Args;
 use milena_client::admin::Admin;
 
-use super::arguments::{Rights, principal};
+use super::arguments::{Rights};
 use crate::connect::{Connect, block_on};
 use crate::output::{CliError, next_step_of, print_failure, print_stderr};
 
@@ -13,7 +14,7 @@ use crate::output::{CliError, next_step_of, print_failure, print_stderr};
 #[derive(Args, Clone, Debug)]
 pub struct Add {
     /// The user, as `alice` or `User:alice`; `*` for all users.
-    #[arg(value_name = "USER", value_parser = principal)]
+    #[arg(value_name = "USER", value_parser = parse_principal)]
     principal: String,
     #[command(flatten)]
     rights: Rights,

@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::io::Write;
-use std::net::IpAddr;
 
+use milena_admin::acls::{Grant, parse_host, parse_principal};
 use clap::Args;
 use milena_client::admin::{Acl, AclOperation, AclPatternType, AclPermission, AclResourceType};
-use milena_cluster::authorization::StandardAuthorizer;
-use milena_protocol::acl::{CLUSTER_NAME, WILDCARD};
+use milena_protocol::acl::CLUSTER_NAME;
 use serde_json::{Value, json};
 
 use crate::output::{CliError, write_json};
@@ -29,7 +28,7 @@ pub struct Resources {
     #[arg(long)]
     cluster: bool,
     /// A user resource, which controls access to that user's delegation tokens.
-    #[arg(long, value_name = "USER", value_parser = principal)]
+    #[arg(long, value_name = "USER", value_parser = parse_principal)]
     user: Vec<String>,
     /// A delegation token id.
     #[arg(long, value_name = "ID")]
@@ -76,7 +75,7 @@ pub struct Rights {
     #[arg(long, conflicts_with_all = ["producer", "consumer"])]
     pub deny: bool,
     /// The client's IP address. By default ACLs apply to all addresses.
-    #[arg(long, value_name = "ADDRESS", value_parser = host)]
+    #[arg(long, value_name = "ADDRESS", value_parser = parse_host)]
     pub host: Option<String>,
 }
 
@@ -94,88 +93,18 @@ impl Rights {
     /// # Errors
     /// When a resource is missing or does not support an operation.
     pub fn entries(&self, principal: &str) -> Result<Vec<Acl>, CliError> {
-        use AclOperation::{Create, Describe, Read, Write};
-        let resources = self.resources.named();
-        let of = |wanted: AclResourceType| {
-            resources.iter().filter(move |(resource_type, _)| *resource_type == wanted)
+        let grant = Grant {
+            principal,
+            resources: self.resources.named(),
+            operations: &self.operations,
+            producer: self.producer,
+            consumer: self.consumer,
+            is_prefixed: self.prefixed,
+            denies: self.deny,
+            host: self.host.as_deref(),
         };
-        let has = |wanted| of(wanted).next().is_some();
-        let mut entries = Vec::new();
-        let mut add = |(resource_type, name): &(AclResourceType, &str), operations: &[_]| {
-            entries.extend(operations.iter().map(|operation| Acl {
-                resource_type: *resource_type,
-                resource_name: (*name).to_owned(),
-                pattern: match resource_type {
-                    AclResourceType::Cluster => AclPatternType::Literal,
-                    _ => self.pattern(),
-                },
-                principal: principal.to_owned(),
-                host: self.host.clone().unwrap_or_else(|| WILDCARD.to_owned()),
-                operation: *operation,
-                permission: self.permission(),
-            }));
-        };
-        if (self.producer || self.consumer) && !has(AclResourceType::Topic) {
-            return Err(usage("name the topics with --topic"));
-        }
-        if self.consumer && !has(AclResourceType::Group) {
-            return Err(usage("name the consumer's group with --group"));
-        }
-        if self.producer {
-            of(AclResourceType::Topic).for_each(|topic| add(topic, &[Write, Describe, Create]));
-            of(AclResourceType::TransactionalId).for_each(|id| add(id, &[Write, Describe]));
-        }
-        if self.consumer {
-            of(AclResourceType::Topic).for_each(|topic| add(topic, &[Read, Describe]));
-            of(AclResourceType::Group).for_each(|group| add(group, &[Read]));
-        }
-        if !self.operations.is_empty() && resources.is_empty() {
-            return Err(usage("name the resource, such as --topic NAME or --cluster"));
-        }
-        for resource in &resources {
-            check_operations(resource.0, &self.operations)?;
-            add(resource, &self.operations);
-        }
-        entries.sort();
-        entries.dedup();
-        Ok(entries)
-    }
-}
-
-fn usage(message: impl Into<String>) -> CliError {
-    CliError::Usage(message.into())
-}
-
-/// Returns the operations that a resource type supports.
-pub fn operations_of(resource_type: AclResourceType) -> impl Iterator<Item = AclOperation> {
-    let bits = StandardAuthorizer::all_operations(resource_type);
-    AclOperation::ALL.iter().copied().filter(move |operation| bits & 1 << operation.code() != 0)
-}
-
-/// Rejects operations that this resource type does not support, since such an ACL would have no
-/// effect.
-pub fn check_operations(
-    resource_type: AclResourceType,
-    operations: &[AclOperation],
-) -> Result<(), CliError> {
-    let has = |operation: &AclOperation| {
-        *operation == AclOperation::All || operations_of(resource_type).any(|it| it == *operation)
-    };
-    let Some(unknown) = operations.iter().find(|operation| !has(operation)) else { return Ok(()) };
-    let known: Vec<&str> = operations_of(resource_type).map(AclOperation::name).collect();
-    Err(usage(format!(
-        "{unknown} is no operation on a {resource_type}; it has {}, ALL",
-        known.join(", ")
-    )))
-}
-
-/// Parses a principal: `alice` means `User:alice`.
-pub fn principal(text: &str) -> Result<String, String> {
-    match text.split_once(':') {
-        _ if text.is_empty() => Err("a user has a name".to_owned()),
-        None => Ok(format!("User:{text}")),
-        Some((kind, name)) if !kind.is_empty() && !name.is_empty() => Ok(text.to_owned()),
-        Some(_) => Err("write it as User:NAME".to_owned()),
+        let options = "name resources with --topic NAME, --group NAME, --txn ID or --cluster";
+        grant.acls().map_err(|why| CliError::Usage(format!("{why}; {options}")))
     }
 }
 
@@ -185,15 +114,6 @@ pub fn operation(text: &str) -> Result<AclOperation, String> {
         let names: Vec<&str> = AclOperation::ALL.iter().map(|it| it.name()).collect();
         format!("the operations are {}", names.join(", "))
     })
-}
-
-fn host(text: &str) -> Result<String, String> {
-    let address = text.split_once('/').map_or(text, |(address, _)| address);
-    if text == WILDCARD || address.parse::<IpAddr>().is_ok() {
-        return Ok(text.to_owned());
-    }
-    Err("write an IP address or a network such as 10.0.0.0/8: names of hosts never apply"
-        .to_owned())
 }
 
 /// Prints ACLs as a table. ACLs that differ only in their operation share a row.
@@ -223,18 +143,20 @@ pub fn write_table(acls: &[Acl], out: &mut impl Write) -> Result<(), CliError> {
 
 /// Prints ACLs as JSON, with the same fields as the REST API.
 pub fn write_acls_json(acls: &[Acl], out: &mut impl Write) -> Result<(), CliError> {
-    let entry = |acl: &Acl| -> Value {
-        json!({
-            "resource_type": acl.resource_type.name(),
-            "resource_name": acl.resource_name,
-            "pattern_type": acl.pattern.name(),
-            "principal": acl.principal,
-            "host": acl.host,
-            "operation": acl.operation.name(),
-            "permission": acl.permission.name(),
-        })
-    };
-    Ok(write_json(&acls.iter().map(entry).collect::<Vec<_>>(), out)?)
+    Ok(write_json(&acls.iter().map(acl_json).collect::<Vec<_>>(), out)?)
+}
+
+/// Converts an ACL to JSON.
+pub fn acl_json(acl: &Acl) -> Value {
+    json!({
+        "resource_type": acl.resource_type.name(),
+        "resource_name": acl.resource_name,
+        "pattern_type": acl.pattern.name(),
+        "principal": acl.principal,
+        "host": acl.host,
+        "operation": acl.operation.name(),
+        "permission": acl.permission.name(),
+    })
 }
 
 #[cfg(test)]
@@ -292,7 +214,7 @@ mod tests {
             let error = entries(line).unwrap_err();
             assert!(error.contains(expected), "{line}: {error}");
         }
-        assert_eq!(principal("alice").as_deref(), Ok("User:alice"));
-        assert!(principal("User:").is_err());
+        assert_eq!(parse_principal("alice").as_deref(), Ok("User:alice"));
+        assert!(parse_principal("User:").is_err());
     }
 }

@@ -2,32 +2,26 @@
 
 use std::collections::BTreeSet;
 use std::io::Write;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 
 use clap::Args;
-use milena_client::admin::{
-    Acl, AclFilter, AclOperation, AclPatternFilter, AclResourceType, Admin, Resource,
+use milena_admin::acls::{
+    AccessRules, Explanation, Reason, check_operations, operations_of, parse_principal,
 };
-use milena_cluster::authorization::{
-    AclIndex, AclRequest, AclSubject, AuthorizationReason, StandardAuthorizer,
-};
-use milena_protocol::ids::Uuid;
-use milena_protocol::metadata_record::AccessControlEntryRecord;
+use milena_client::admin::{AclOperation, AclResourceType, Admin, Resource};
+use milena_cluster::authorization::StandardAuthorizer;
 use serde_json::json;
 
-use super::arguments::{Resources, check_operations, operation, operations_of, principal};
+use super::arguments::{Resources, acl_json, operation};
 use crate::connect::{Connect, block_on};
 use crate::output::{CliError, print_stderr, write_json};
 use crate::table::Table;
-
-/// An address that no client has, so that it matches only ACLs for all addresses.
-const NO_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
 
 /// The arguments of `milena acl check`.
 #[derive(Args, Clone, Debug)]
 pub struct Check {
     /// The user to check. By default, every user named in an ACL.
-    #[arg(value_name = "USER", value_parser = principal)]
+    #[arg(value_name = "USER", value_parser = parse_principal)]
     principal: Option<String>,
     /// The operations to check. By default, all that the resource supports.
     #[arg(value_name = "OPERATION", value_parser = operation)]
@@ -49,8 +43,7 @@ struct CheckedRight<'a> {
     principal: &'a str,
     operation: AclOperation,
     resource: (AclResourceType, &'a str),
-    is_allowed: bool,
-    rule: String,
+    decision: Explanation,
 }
 
 /// Reads `super.users` and `allow.everyone.if.no.acl.found` from a broker.
@@ -84,92 +77,62 @@ pub fn run(arguments: &Check, out: &mut impl Write) -> Result<(), CliError> {
         return Err(CliError::Usage(message.to_owned()));
     }
     for (resource_type, _) in &resources {
-        check_operations(*resource_type, &arguments.operations)?;
+        check_operations(*resource_type, &arguments.operations).map_err(CliError::Usage)?;
     }
-    let (entries, (rules, super_users)) = block_on(async {
+    let (all_rules, super_users) = block_on(async {
         let admin = Admin::new(arguments.connect.client().await?);
-        let mut entries = Vec::new();
-        for (resource_type, name) in &resources {
-            let filter = AclFilter {
-                resource_type: Some(*resource_type),
-                resource_name: Some((*name).to_owned()),
-                pattern: AclPatternFilter::Match,
-                ..Default::default()
-            };
-            entries.extend(admin.describe_acls(&filter).await?);
+        let (authorizer, super_users) = rules(&admin).await?;
+        let mut all_rules = Vec::new();
+        for resource in &resources {
+            all_rules.push(AccessRules::load(&admin, authorizer.clone(), *resource).await?);
         }
-        Ok((entries, rules(&admin).await?))
+        Ok((all_rules, super_users))
     })?;
-    let index = index(&entries);
     let principals: BTreeSet<&str> = match &arguments.principal {
         Some(principal) => BTreeSet::from([principal.as_str()]),
         None => {
             let super_users = super_users.split(';').map(str::trim).filter(|it| !it.is_empty());
-            super_users.chain(entries.iter().map(|acl| acl.principal.as_str())).collect()
+            let acls = all_rules.iter().flat_map(AccessRules::acls);
+            super_users.chain(acls.map(|acl| acl.principal.as_str())).collect()
         }
     };
     let mut rights = Vec::new();
-    for resource in &resources {
-        for principal in &principals {
-            rights.extend(arguments.rights(&rules, &index, principal, *resource));
-        }
-    }
-    if arguments.json {
-        write_permissions_json(&rights, out)
-    } else {
-        write_permissions(&rights, out)
-    }
-}
-
-impl Check {
-    fn rights<'a>(
-        &self,
-        rules: &StandardAuthorizer,
-        acls: &AclIndex,
-        principal: &'a str,
-        resource: (AclResourceType, &'a str),
-    ) -> Vec<CheckedRight<'a>> {
-        let (kind, name) = principal.split_once(':').unwrap_or(("User", principal));
-        let subject = AclSubject { kind, name, address: self.host.unwrap_or(NO_ADDRESS) };
-        let operations = match &*self.operations {
+    for (&resource, rules) in resources.iter().zip(&all_rules) {
+        let operations = match &*arguments.operations {
             [] | [AclOperation::All] => operations_of(resource.0).collect(),
             operations => operations.to_vec(),
         };
-        let decide = |operation| {
-            let (resource_type, resource_name) = resource;
-            let request = AclRequest { subject, operation, resource_type, resource_name };
-            let decision = rules.decide(acls, &request);
-            // When listing all users, omit those that no ACL applies to, to keep the list short.
-            let is_told =
-                self.principal.is_some() || decision.reason != AuthorizationReason::DefaultDeny;
-            is_told.then(|| CheckedRight {
-                principal,
-                operation,
-                resource,
-                is_allowed: decision.is_allowed,
-                rule: decision.reason.to_string(),
-            })
-        };
-        operations.into_iter().filter_map(decide).collect()
+        for &principal in &principals {
+            rights.extend(operations.iter().map(|&operation| {
+                let decision = rules.explain(principal, arguments.host, operation);
+                CheckedRight { principal, operation, resource, decision }
+            }));
+        }
     }
+    // When listing all users, omit those that no ACL applies to, to keep the list short.
+    rights.retain(|it| arguments.principal.is_some() || it.decision.reason != Reason::DefaultDeny);
+    if arguments.json {
+        return write_permissions_json(&rights, out);
+    }
+    write_permissions(&rights, out)?;
+    if !arguments.operations.is_empty() {
+        write_remedies(&rights, out)?;
+    }
+    Ok(())
 }
 
-fn index(entries: &[Acl]) -> AclIndex {
-    let mut index = AclIndex::default();
-    for (id, acl) in (0..).zip(entries) {
-        let record = AccessControlEntryRecord {
-            id: Uuid::from_u128(id),
-            resource_type: acl.resource_type.code(),
-            resource_name: acl.resource_name.as_str().into(),
-            pattern_type: acl.pattern.code(),
-            principal: acl.principal.as_str().into(),
-            host: acl.host.as_str().into(),
-            operation: acl.operation.code(),
-            permission_type: acl.permission.code(),
-        };
-        index.insert((&record).into());
+/// Prints the changes that would allow each denied operation.
+fn write_remedies(rights: &[CheckedRight<'_>], out: &mut impl Write) -> Result<(), CliError> {
+    for right in rights.iter().filter(|right| !right.decision.is_allowed) {
+        writeln!(out, "\nTo allow {} on {} {}:", right.operation, right.resource.0, right.resource.1)?;
+        for acl in &right.decision.to_remove {
+            writeln!(out, "  remove {acl}")?;
+        }
+        if let Some(acl) = &right.decision.to_add {
+            writeln!(out, "  add {acl}")?;
+        }
     }
-    index
+    Ok(())
 }
 
 fn write_permissions(rights: &[CheckedRight<'_>], out: &mut impl Write) -> Result<(), CliError> {
@@ -187,8 +150,8 @@ fn write_permissions(rights: &[CheckedRight<'_>], out: &mut impl Write) -> Resul
             name.to_owned(),
             principal.to_owned(),
             right.operation.to_string(),
-            if right.is_allowed { "yes" } else { "no" }.to_owned(),
-            right.rule.clone(),
+            if right.decision.is_allowed { "yes" } else { "no" }.to_owned(),
+            right.decision.rule.clone(),
         ]);
     }
     Ok(table.write("", out)?)
@@ -204,8 +167,10 @@ fn write_permissions_json(
             "operation": right.operation.name(),
             "resource_type": right.resource.0.name(),
             "resource_name": right.resource.1,
-            "is_allowed": right.is_allowed,
-            "rule": right.rule,
+            "is_allowed": right.decision.is_allowed,
+            "rule": right.decision.rule,
+            "acls_to_delete": right.decision.to_remove.iter().map(acl_json).collect::<Vec<_>>(),
+            "acl_to_create": right.decision.to_add.as_ref().map(acl_json),
         })
     });
     Ok(write_json(&rights.collect::<Vec<_>>(), out)?)

@@ -2,10 +2,11 @@
 
 use std::io::Write;
 
+use milena_admin::acls::parse_principal;
 use clap::Args;
 use milena_client::admin::{Acl, AclFilter, AclPatternFilter, Admin};
 
-use super::arguments::{Resources, principal, write_acls_json, write_table};
+use super::arguments::{Resources, write_acls_json, write_table};
 use crate::connect::{Connect, block_on};
 use crate::output::CliError;
 
@@ -13,7 +14,7 @@ use crate::output::CliError;
 #[derive(Args, Clone, Debug)]
 pub struct List {
     /// Lists only the ACLs that name this user.
-    #[arg(value_name = "USER", value_parser = principal)]
+    #[arg(value_name = "USER", value_parser = parse_principal)]
     principal: Option<String>,
     #[command(flatten)]
     resources: Resources,

@@ -37,7 +37,7 @@ Examples:
   milena acl remove alice --topic orders
   milena acl remove alice")]
     Remove(remove::Remove),
-    /// Show who has which permissions on a resource, and the ACL behind each decision.
+    /// Show who has which permissions on a resource, and why an operation is denied.
     #[command(after_help = "\
 Examples:
   milena acl check --topic orders

@@ -2,10 +2,11 @@
 
 use std::io::Write;
 
+use milena_admin::acls::parse_principal;
 use clap::Args;
 use milena_client::admin::{AclFilter, AclOperation, AclPatternFilter, Admin};
 
-use super::arguments::{Rights, principal};
+use super::arguments::{Rights};
 use crate::connect::{Connect, block_on};
 use crate::output::CliError;
 
@@ -14,7 +15,7 @@ use crate::output::CliError;
 pub struct Remove {
     /// The user whose ACLs to remove. Without operations and resources, removes all of the user's
     /// ALLOW ACLs, or with --deny all DENY ACLs.
-    #[arg(value_name = "USER", value_parser = principal)]
+    #[arg(value_name = "USER", value_parser = parse_principal)]
     principal: String,
     #[command(flatten)]
     rights: Rights,

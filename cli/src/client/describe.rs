@@ -9,7 +9,7 @@ use milena_client::admin::Admin;
 
 use super::known::{ask, format_age};
 use crate::connect::{Connect, block_on};
-use crate::output::{CliError, write_json};
+use crate::output::{ensure_complete, CliError, write_json};
 use crate::table::{Table, printable};
 
 /// The arguments of `milena client describe`.
@@ -30,7 +30,7 @@ pub fn run(arguments: &Describe, out: &mut impl Write) -> Result<(), CliError> {
         let admin = Admin::new(arguments.connect.client().await?);
         ask::<Vec<ClientDetails>>(&admin, &format!("{CLIENT_KEY}{client}")).await
     })?;
-    let whole = parts.ensure_complete("its clients are missing");
+    let whole = ensure_complete(&parts.failures, "its clients are missing");
     let clients = merge_details(parts.responses.into_iter().map(|(_, clients)| clients));
     if clients.is_empty() && whole.is_ok() {
         return Err(CliError::Cannot(format!(

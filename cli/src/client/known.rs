@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use milena_admin::brokers::{BrokerResponses, query_all_brokers};
 use milena_client::ClientError;
 use milena_client::admin::Admin;
 use serde::de::DeserializeOwned;
 
-use crate::all_brokers::{BrokerResponses, query_all_brokers};
 use crate::output::CliError;
 use crate::time::shown;
 
@@ -16,13 +16,13 @@ pub async fn ask<T: DeserializeOwned + Default>(
     admin: &Admin,
     key: &str,
 ) -> Result<BrokerResponses<T>, CliError> {
-    query_all_brokers(admin, async |node_id| {
+    let responses = query_all_brokers(admin, async |node_id| {
         let known = admin.broker_setting(node_id, key).await?;
         Ok::<T, ClientError>(
             known.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default(),
         )
-    })
-    .await
+    });
+    Ok(responses.await?)
 }
 
 /// Formats the age of metrics.

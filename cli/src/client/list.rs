@@ -9,7 +9,7 @@ use milena_client::admin::Admin;
 
 use super::known::{ask, format_age};
 use crate::connect::{Connect, block_on};
-use crate::output::{CliError, write_json};
+use crate::output::{ensure_complete, CliError, write_json};
 use crate::table::Table;
 
 /// The arguments of `milena client list`.
@@ -27,7 +27,7 @@ pub fn run(arguments: &List, out: &mut impl Write) -> Result<(), CliError> {
         let admin = Admin::new(arguments.connect.client().await?);
         ask::<Vec<ClientSummary>>(&admin, CLIENTS_KEY).await
     })?;
-    let whole = parts.ensure_complete("its clients are missing");
+    let whole = ensure_complete(&parts.failures, "its clients are missing");
     let clients = connected_clients(parts.responses.into_iter().map(|(_, clients)| clients));
     if arguments.json {
         write_json(&clients, out)?;

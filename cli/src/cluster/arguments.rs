@@ -5,9 +5,9 @@ use milena_client::ClientError;
 use milena_client::admin::Admin;
 use milena_protocol::ids::NodeId;
 
-use crate::all_brokers::{BrokerResponses, query_all_brokers, query_each_broker};
 use crate::connect::Connect;
 use crate::output::CliError;
+use milena_admin::brokers::{BrokerResponses, query_all_brokers, query_each_broker};
 use milena_admin::format::node_ids::join_ids;
 
 /// Connection and output options, which subcommands also accept.
@@ -53,9 +53,9 @@ impl SelectedBrokers {
         match self.one() {
             Some(node_id) => {
                 check_known(admin, node_id).await?;
-                query_each_broker(std::iter::once(node_id), ask).await
+                Ok(query_each_broker(std::iter::once(node_id), ask).await?)
             }
-            None => query_all_brokers(admin, ask).await,
+            None => Ok(query_all_brokers(admin, ask).await?),
         }
     }
 }

@@ -10,12 +10,12 @@ use milena_protocol::ids::NodeId;
 use serde_json::json;
 
 use super::arguments::{ClusterArguments, SelectedBrokers, check_known};
-use crate::all_brokers::BrokerResponses;
 use crate::connect::block_on;
 use crate::outage::await_controller;
-use crate::output::{CliError, counted, write_json};
+use crate::output::{ensure_complete, CliError, counted, write_json};
 use crate::setting::{set_where, setting, shown_value};
 use crate::table::Table;
+use milena_admin::brokers::BrokerResponses;
 use milena_admin::format::node_ids::join_ids;
 
 /// The arguments of `milena cluster config`.
@@ -124,7 +124,7 @@ impl Configs {
         out: &mut impl Write,
     ) -> Result<usize, CliError> {
         let parts = self.ask(admin).await?;
-        let whole = parts.ensure_complete("its settings are missing");
+        let whole = ensure_complete(&parts.failures, "its settings are missing");
         let told = parts.responses.iter().flat_map(|(node_id, entries)| {
             entries.iter().filter(|entry| is_told(entry)).map(|entry| (*node_id, entry))
         });

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::io::Write;
 
+use milena_cluster::controller::features::KRAFT_VERSION;
+use milena_admin::brokers::query_all_brokers;
 use clap::{ArgGroup, Args, Subcommand};
 use milena_client::ClientError;
 use milena_client::admin::{Admin, LevelChange};
@@ -11,11 +13,9 @@ use milena_protocol::ids::NodeId;
 use serde_json::{Value, json};
 
 use super::arguments::ClusterArguments;
-use super::voters::KRAFT_VERSION;
-use crate::all_brokers::query_all_brokers;
 use crate::connect::block_on;
 use crate::outage::await_controller;
-use crate::output::{CliError, write_json};
+use crate::output::{ensure_complete, CliError, write_json};
 use crate::table::Table;
 
 /// The arguments of `milena cluster features`.
@@ -124,7 +124,7 @@ async fn supported_features(
     }
     let by_all = common.into_values().filter(|(_, brokers)| *brokers == parts.responses.len());
     let features = by_all.map(|(feature, _)| feature).collect();
-    Ok((features, parts.ensure_complete("what it supports is not considered")))
+    Ok((features, ensure_complete(&parts.failures, "what it supports is not considered")))
 }
 
 /// Returns every feature that can be upgraded, with its highest level. Excludes `kraft.version`,

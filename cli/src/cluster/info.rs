@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::Write;
 
+use milena_admin::brokers::query_each_broker;
 use clap::Args;
 use milena_client::admin::{Admin, ClusterDescription, DescribedBroker, QuorumStatus};
 use milena_client::error::ClientError;
@@ -10,7 +11,6 @@ use milena_protocol::ids::NodeId;
 use serde_json::{Value, json};
 
 use super::{features, quorum};
-use crate::all_brokers::query_each_broker;
 use crate::connect::{Connect, block_on};
 use crate::outage::{self, ControllerOutage, await_controller};
 use crate::output::{CliError, counted, format_bytes, format_count, write_json};

@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::arguments::{ClusterArguments, SelectedBrokers};
 use crate::connect::block_on;
-use crate::output::{CliError, write_json};
+use crate::output::{ensure_complete, CliError, write_json};
 use crate::table::Table;
 use milena_admin::format::node_ids::join_ids;
 
@@ -94,7 +94,7 @@ pub fn run(arguments: &Loggers, out: &mut impl Write) -> Result<(), CliError> {
         arguments.brokers.ask(&admin, change_and_list).await
     });
     let answers = answers.map_err(explained)?;
-    let whole = answers.ensure_complete("the levels of its loggers are not known");
+    let whole = ensure_complete(&answers.failures, "the levels of its loggers are not known");
     let is_told = |logger: &&Logger| change.is_none_or(|change| change.is_about(&logger.name));
     let told = answers.responses.iter().flat_map(|(node_id, loggers)| {
         loggers.iter().filter(is_told).map(|logger| (*node_id, logger))

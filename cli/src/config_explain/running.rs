@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::io::Write;
 
+use milena_admin::brokers::query_all_brokers;
 use milena_client::admin::{Admin, ConfigSource, Resource};
 use milena_protocol::ids::NodeId;
 use serde::Serialize;
 
-use crate::all_brokers::query_all_brokers;
 use crate::connect::{Connect, block_on};
-use crate::output::CliError;
+use crate::output::{CliError, ensure_complete};
 use crate::setting::{set_where, shown_value};
 use crate::table::Table;
 
@@ -39,7 +39,7 @@ impl ClusterValues {
                 admin.describe_configs(&Resource::Broker(node_id), false).await
             };
             let parts = query_all_brokers(&admin, of_broker).await?;
-            parts.ensure_complete("its value is missing")?;
+            ensure_complete(&parts.failures, "its value is missing")?;
             let mut values: BTreeMap<(String, &'static str), Vec<i32>> = BTreeMap::new();
             for (node_id, entries) in &parts.responses {
                 for entry in entries.iter().filter(|entry| entry.name == key) {

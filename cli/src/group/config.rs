@@ -3,7 +3,7 @@
 use std::io::Write;
 
 use clap::Args;
-use milena_client::admin::{Admin, ConfigChange, ConfigEntry, ConfigSource};
+use milena_client::admin::{Admin, ConfigChange, ConfigEntry};
 use serde_json::json;
 
 use crate::connect::{Connect, block_on};
@@ -11,9 +11,6 @@ use crate::outage::await_controller;
 use crate::output::{CliError, counted, write_json};
 use crate::setting::{setting, shown_value};
 use crate::table::Table;
-
-/// Kafka's code for the source of a dynamic group setting.
-const OF_GROUP: ConfigSource = ConfigSource::Other(8);
 
 /// The arguments of `milena group config`.
 #[derive(Args, Clone, Debug)]
@@ -52,10 +49,7 @@ pub fn run(arguments: &Config, out: &mut impl Write) -> Result<(), CliError> {
 
 fn show(mut entries: Vec<ConfigEntry>, json: bool, out: &mut impl Write) -> Result<(), CliError> {
     entries.sort_by(|one, other| one.name.cmp(&other.name));
-    let source = |entry: &ConfigEntry| match entry.source {
-        OF_GROUP => "group",
-        other => other.name(),
-    };
+    let source = |entry: &ConfigEntry| entry.source.name();
     if json {
         let told =
             |it: &ConfigEntry| json!({ "name": it.name, "value": it.value, "source": source(it) });

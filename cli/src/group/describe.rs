@@ -1,39 +1,33 @@
 //! `milena group describe`: shows a group's members, offsets and consumer lag, in records and in
 //! time.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io::Write;
-use std::time::Duration;
 
 use clap::Args;
-use futures_util::stream::{self, StreamExt};
+use milena_client::consumer::Isolation;
 use milena_client::admin::{Admin, DescribedGroup, StreamsGroup, TopicPartition};
-use milena_protocol::ids::{Offset, PartitionIndex, Timestamp};
 use serde_json::json;
 
 use super::age::format_age;
 use super::tasks;
 use crate::connect::{Connect, block_on};
 use crate::observations::observations;
-use crate::offsets::{OffsetRange, partition_ends};
 use crate::output::{CliError, counted, format_count, write_json};
 use crate::table::Table;
+use milena_admin::groups::{self, SHARE, STREAMS};
+use milena_admin::groups::lag::{self, PartitionLag};
 use milena_admin::health::HeldLetters;
 use milena_broker::system::clock::WallClock;
-
-/// The maximum number of concurrent fetches for the oldest unread records.
-const FETCHES_AT_ONCE: usize = 16;
-
-/// The group type of share groups.
-pub const SHARE: &str = "share";
-/// The group type of streams groups.
-const STREAMS: &str = "streams";
 
 /// The arguments of `milena group describe`.
 #[derive(Args, Clone, Debug)]
 pub struct Describe {
     /// The group id.
     group: String,
+    /// Counts only the records that a consumer with `isolation.level=read_committed` can read now.
+    #[arg(long)]
+    read_committed: bool,
     /// Prints JSON.
     #[arg(long)]
     json: bool,
@@ -41,67 +35,18 @@ pub struct Describe {
     connect: Connect,
 }
 
-/// A partition that a group has read or is assigned.
-struct PartitionProgress {
-    place: TopicPartition,
-    committed: Option<Offset>,
-    ends: Option<OffsetRange>,
-    member: Option<String>,
-    /// The age of the oldest unread record, if known.
-    behind: Option<Duration>,
-    /// The number of records that a share group has yet to process, if the broker knows it. Records
-    /// after the next one may already be processed.
-    open: Option<i64>,
-}
-
-impl PartitionProgress {
-    /// Returns the next offset that the group will read: its committed offset, or the log start
-    /// offset if that record was deleted. `None` without a committed offset, because the consumer
-    /// then decides.
-    fn next(&self) -> Option<Offset> {
-        Some(self.committed?.max(self.ends?.first))
-    }
-
-    /// Returns the number of unread offsets.
-    fn lag(&self) -> Option<i64> {
-        self.open.or_else(|| Some((self.ends?.end.0 - self.next()?.0).max(0)))
-    }
-
-    fn end(&self) -> Option<i64> {
-        self.ends.map(|ends| ends.end.0)
-    }
-
-    /// Looks up the age of the oldest unread record, if there is one.
-    async fn with_lag_age(mut self, admin: &Admin, now: Timestamp) -> Self {
-        let Some(next) = self.next() else { return self };
-        if self.lag() == Some(0) {
-            self.behind = Some(Duration::ZERO);
-            return self;
-        }
-        let (topic, partition) = &self.place;
-        // The caller may be allowed to describe the group but not to read the topic.
-        let Ok(found) = admin.first_record(topic, *partition, next).await else { return self };
-        self.behind = match found {
-            None => Some(Duration::ZERO),
-            Some(first) if first.timestamp == Timestamp::NONE => None,
-            Some(first) => {
-                let age_ms = now.0.saturating_sub(first.timestamp.0);
-                Some(Duration::from_millis(u64::try_from(age_ms).unwrap_or(0)))
-            }
-        };
-        self
-    }
-}
+/// The members that read each partition.
+type Readers<'a> = BTreeMap<&'a TopicPartition, String>;
 
 pub fn run(arguments: &Describe, out: &mut impl Write) -> Result<(), CliError> {
     let (group, progress, held, application) = block_on(async {
         let admin = Admin::new(arguments.connect.client().await?);
-        let group = admin.describe_group(&arguments.group).await?;
-        let offsets = offsets(&admin, &group).await?;
-        let progress = progress(&admin, &group, &offsets).await?;
-        let now = WallClock.now();
-        let aged = progress.into_iter().map(|one| one.with_lag_age(&admin, now));
-        let progress: Vec<_> = stream::iter(aged).buffered(FETCHES_AT_ONCE).collect().await;
+        let group = groups::describe(&admin, &arguments.group).await?.group;
+        let isolation = match arguments.read_committed {
+            true => Isolation::ReadCommitted,
+            false => Isolation::ReadUncommitted,
+        };
+        let progress = progress(&admin, &group, isolation).await?;
         let held = held_letters(&admin, &group).await?;
         let application = match group.kind {
             STREAMS => Some(admin.describe_streams_group(&arguments.group).await?),
@@ -109,12 +54,13 @@ pub fn run(arguments: &Describe, out: &mut impl Write) -> Result<(), CliError> {
         };
         Ok((group, progress, held, application))
     })?;
+    let readers = readers(&group);
     if arguments.json {
-        let shown = group_json(&group, &progress, &held, application.as_ref());
+        let shown = group_json(&group, &progress, &readers, &held, application.as_ref());
         return Ok(write_json(&shown, out)?);
     }
-    let lag: i64 = progress.iter().filter_map(PartitionProgress::lag).sum();
-    let behind = progress.iter().filter_map(|one| one.behind).max().filter(|age| !age.is_zero());
+    let lag = lag::total(&progress).unwrap_or(0);
+    let behind = lag::oldest(&progress).filter(|age| !age.is_zero());
     writeln!(
         out,
         "{}: {}, {}, {}, coordinated by node {}, {} behind{}",
@@ -149,13 +95,13 @@ pub fn run(arguments: &Describe, out: &mut impl Write) -> Result<(), CliError> {
         let shown = |count: Option<i64>| count.map_or("–".to_owned(), format_count);
         for one in &progress {
             table.row([
-                one.place.0.clone(),
-                one.place.1.to_string(),
+                one.partition.0.clone(),
+                one.partition.1.to_string(),
                 shown(one.committed.map(|offset| offset.0)),
-                shown(one.end()),
-                shown(one.lag()),
-                one.behind.map_or("–".to_owned(), format_age),
-                one.member.clone().unwrap_or_default(),
+                shown(one.range.map(|range| range.end.0)),
+                shown(one.offsets()),
+                one.age.map_or("–".to_owned(), format_age),
+                readers.get(&one.partition).cloned().unwrap_or_default(),
             ]);
         }
         table.write("", out)?;
@@ -175,71 +121,44 @@ async fn held_letters(admin: &Admin, group: &DescribedGroup) -> Result<Vec<HeldL
     Ok(held.collect())
 }
 
-/// Returns the next offset in each partition and, for a share group, the number of unprocessed
-/// records.
-async fn offsets(
-    admin: &Admin,
-    group: &DescribedGroup,
-) -> Result<BTreeMap<TopicPartition, (Offset, Option<i64>)>, CliError> {
-    if group.kind == SHARE {
-        let known = admin.share_group_offsets(&group.group).await?;
-        return Ok(known.into_iter().map(|(place, it)| (place, (it.start, it.lag))).collect());
-    }
-    let known = admin.group_offsets(&group.group).await?;
-    Ok(known.into_iter().map(|(place, offset)| (place, (offset, None))).collect())
-}
-
+/// Returns the lag in each partition that the group has an offset in or is assigned.
 async fn progress(
     admin: &Admin,
     group: &DescribedGroup,
-    offsets: &BTreeMap<TopicPartition, (Offset, Option<i64>)>,
-) -> Result<Vec<PartitionProgress>, CliError> {
-    // Several members of a share group may read a partition.
-    let mut readers: BTreeMap<&TopicPartition, String> = BTreeMap::new();
+    isolation: Isolation,
+) -> Result<Vec<PartitionLag>, CliError> {
+    let assigned = group.members.iter().flat_map(|member| &member.assigned);
+    let mut lags: BTreeMap<TopicPartition, PartitionLag> =
+        assigned.map(|it| (it.clone(), PartitionLag::new(it.clone(), None))).collect();
+    let committed = lag::committed(admin, group).await?.into_iter();
+    let committed = committed.filter(|lag| lag.committed.is_some());
+    lags.extend(committed.map(|lag| (lag.partition.clone(), lag)));
+    let mut lags: Vec<PartitionLag> = lags.into_values().collect();
+    lag::add_ranges(admin, &mut lags, isolation).await?;
+    lag::add_ages(admin, lags.iter_mut().collect(), isolation, WallClock.now()).await;
+    Ok(lags)
+}
+
+/// Several members of a share group may read a partition.
+fn readers(group: &DescribedGroup) -> Readers<'_> {
+    let mut readers = Readers::new();
     for member in &group.members {
         let name = member.instance_id.as_deref().unwrap_or(&member.client_id);
-        for place in &member.assigned {
-            let names = readers.entry(place).or_default();
+        for partition in &member.assigned {
+            let names = readers.entry(partition).or_default();
             if !names.is_empty() {
                 names.push_str(", ");
             }
             names.push_str(name);
         }
     }
-    let places: BTreeSet<&TopicPartition> = offsets.keys().chain(readers.keys().copied()).collect();
-    let mut topics: BTreeMap<&str, Vec<PartitionIndex>> = BTreeMap::new();
-    for (topic, partition) in &places {
-        topics.entry(topic).or_default().push(*partition);
-    }
-    let (mut known, mut sizes) = (BTreeMap::new(), BTreeMap::new());
-    for (name, partitions) in topics {
-        // A deleted topic has no offsets.
-        let Ok(topic) = admin.describe_topic(name).await else { continue };
-        sizes.insert(name.to_owned(), topic.partitions.len());
-        for (index, ends) in partition_ends(admin, &topic, &partitions).await? {
-            known.extend(ends.ok().map(|ends| ((name.to_owned(), index), ends)));
-        }
-    }
-    // A task may refer to a partition number that only some of its topics have.
-    let exists = |(topic, partition): &TopicPartition| {
-        let size = sizes.get(topic).copied().unwrap_or(usize::MAX);
-        usize::try_from(partition.0).is_ok_and(|index| index < size)
-    };
-    let places = places.into_iter().filter(|place| offsets.contains_key(*place) || exists(place));
-    let progress = places.map(|place| PartitionProgress {
-        place: place.clone(),
-        committed: offsets.get(place).map(|(next, _)| *next),
-        open: offsets.get(place).and_then(|(_, open)| *open),
-        ends: known.get(place).copied(),
-        behind: None,
-        member: readers.get(place).cloned(),
-    });
-    Ok(progress.collect())
+    readers
 }
 
 fn group_json(
     group: &DescribedGroup,
-    progress: &[PartitionProgress],
+    progress: &[PartitionLag],
+    readers: &Readers<'_>,
     held_letters: &[HeldLetters],
     application: Option<&StreamsGroup>,
 ) -> serde_json::Value {
@@ -254,13 +173,13 @@ fn group_json(
     });
     let partitions = progress.iter().map(|one| {
         json!({
-            "topic": one.place.0,
-            "partition": one.place.1.0,
+            "topic": one.partition.0,
+            "partition": one.partition.1.0,
             "committed": one.committed.map(|offset| offset.0),
-            "end": one.end(),
-            "lag": one.lag(),
-            "lag_seconds": one.behind.map(|age| age.as_secs_f64()),
-            "member": one.member,
+            "end": one.range.map(|range| range.end.0),
+            "lag": one.offsets(),
+            "lag_seconds": one.seconds(),
+            "member": readers.get(&one.partition),
         })
     });
     let mut shown = json!({

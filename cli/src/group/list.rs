@@ -1,15 +1,14 @@
 //! `milena group list`.
 
-use std::collections::BTreeSet;
 use std::io::Write;
 
+use milena_admin::groups::{GroupListing, list_all};
 use clap::Args;
-use milena_client::admin::{Admin, ListedGroup};
+use milena_client::admin::Admin;
 use serde_json::json;
 
-use crate::all_brokers::query_all_brokers;
 use crate::connect::{Connect, block_on};
-use crate::output::{CliError, write_json};
+use crate::output::{ensure_complete, CliError, write_json};
 use crate::table::Table;
 
 /// The arguments of `milena group list`.
@@ -23,13 +22,11 @@ pub struct List {
 }
 
 pub fn run(arguments: &List, out: &mut impl Write) -> Result<(), CliError> {
-    let parts = block_on(async {
+    let GroupListing { groups, missing } = block_on(async {
         let admin = Admin::new(arguments.connect.client().await?);
-        query_all_brokers(&admin, async |node_id| admin.groups_of(node_id).await).await
+        Ok(list_all(&admin).await?)
     })?;
-    let groups: BTreeSet<&ListedGroup> =
-        parts.responses.iter().flat_map(|(_, groups)| groups).collect();
-    let whole = parts.ensure_complete("the groups that it coordinates are missing");
+    let whole = ensure_complete(&missing, "the groups that it coordinates are missing");
     if arguments.json {
         let told: Vec<_> = groups
             .iter()

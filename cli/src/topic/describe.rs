@@ -4,16 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::sync::Arc;
 
+use milena_admin::offsets::{OffsetRange, offset_ranges};
+use milena_admin::brokers::{format_broker_error, query_each_broker};
 use clap::Args;
+use milena_client::ClientError;
+use milena_client::consumer::Isolation;
 use milena_client::admin::{Admin, ConfigEntry, ConfigSource, Resource};
 use milena_client::metadata::{Partition, Topic};
 use milena_protocol::ids::{NodeId, Offset, PartitionIndex};
 use serde_json::{Value, json};
 
-use crate::all_brokers::query_each_broker;
 use crate::connect::{Connect, block_on};
-use crate::offsets::{OffsetRange, PartitionEnds, partition_ends};
-use crate::output::{CliError, format_bytes, format_count, of_one_broker, write_json};
+use crate::output::{CliError, format_bytes, format_count, write_json};
 use crate::setting::shown_value;
 use crate::table::Table;
 
@@ -59,7 +61,7 @@ struct TopicDescription {
     topic: Arc<Topic>,
     configs: Vec<ConfigEntry>,
     /// The first and end offset of each partition, if its leader responds.
-    ends: PartitionEnds,
+    ends: BTreeMap<PartitionIndex, Result<OffsetRange, ClientError>>,
     /// The size of each partition on its leader's disk, in bytes.
     sizes: BTreeMap<PartitionIndex, i64>,
 }
@@ -69,8 +71,9 @@ impl TopicDescription {
         let topic = admin.describe_topic(name).await?;
         let mut configs = admin.describe_configs(&Resource::Topic(name.to_owned()), false).await?;
         configs.retain(|entry| all || entry.source == ConfigSource::Topic);
-        let partitions: Vec<_> = topic.partitions.iter().map(|one| one.index).collect();
-        let ends = partition_ends(admin, &topic, &partitions).await?;
+        let partitions: Vec<_> = topic.partitions.iter().map(|it| (name.to_owned(), it.index)).collect();
+        let ranges = offset_ranges(admin, &partitions, Isolation::ReadUncommitted).await?;
+        let ends = ranges.into_iter().map(|((_, index), range)| (index, range)).collect();
         let sizes = sizes(admin, &topic).await?;
         Ok(Self { topic, configs, ends, sizes })
     }
@@ -144,7 +147,7 @@ impl TopicDescription {
                 out,
                 "\nthe leader of partition {index} does not answer: {}\n`milena cluster health` \
                  says what is wrong",
-                of_one_broker(error)
+                format_broker_error(error)
             )?;
         }
         Ok(())

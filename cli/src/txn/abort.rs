@@ -3,6 +3,7 @@
 
 use std::io::Write;
 
+use milena_admin::transactions::{self, Aborted};
 use clap::Args;
 use milena_client::admin::{Admin, HangingTransaction};
 use milena_protocol::ids::{Offset, PartitionIndex};
@@ -47,10 +48,7 @@ pub fn run(arguments: &Abort, out: &mut impl Write) -> Result<(), CliError> {
 }
 
 async fn abort_of_id(admin: &Admin, id: &str) -> Result<String, CliError> {
-    // Describe it first, because fencing would create the id if it does not exist.
-    let before = admin.describe_transaction(id).await?;
-    let (_, epoch) = admin.fence_producer(id).await?;
-    let was_open = before.began_at.0 >= 0 && before.state == "Ongoing";
+    let Aborted { was_open, epoch } = transactions::abort(admin, id).await?;
     let what = if was_open { "its transaction is aborted" } else { "it had no open transaction" };
     Ok(format!("{id}: {what}, producers before epoch {epoch} are fenced"))
 }

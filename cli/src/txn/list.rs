@@ -5,6 +5,7 @@ use std::io::Write;
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_admin::brokers::query_all_brokers;
 use clap::Args;
 use milena_client::admin::{
     Admin, HangingTransaction, ListedTransaction, TopicPartition, TransactionFilter,
@@ -12,9 +13,8 @@ use milena_client::admin::{
 use milena_client::metadata::Topic;
 use serde_json::json;
 
-use crate::all_brokers::query_all_brokers;
 use crate::connect::{Connect, block_on};
-use crate::output::{CliError, counted, print_failure, write_json};
+use crate::output::{ensure_complete, CliError, counted, print_failure, write_json};
 use crate::table::Table;
 use crate::time::{format_age, now};
 
@@ -63,7 +63,7 @@ fn list_ids(arguments: &List, out: &mut impl Write) -> Result<(), CliError> {
     })?;
     let listed: BTreeSet<&ListedTransaction> =
         parts.responses.iter().flat_map(|(_, listed)| listed).collect();
-    let whole = parts.ensure_complete("the transactions that it coordinates are missing");
+    let whole = ensure_complete(&parts.failures, "the transactions that it coordinates are missing");
     if arguments.json {
         let told: Vec<_> = listed
             .iter()

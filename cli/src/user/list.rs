@@ -2,6 +2,7 @@
 
 use std::io::Write;
 
+use milena_admin::users;
 use clap::Args;
 use milena_client::admin::{Admin, UserCredential};
 use serde_json::json;
@@ -23,8 +24,7 @@ pub struct List {
 pub fn run(arguments: &List, out: &mut impl Write) -> Result<(), CliError> {
     let users: Vec<(String, Vec<UserCredential>)> = block_on(async {
         let admin = Admin::new(arguments.connect.client().await?);
-        let each = admin.users(&[]).await?;
-        Ok(each.into_iter().filter_map(|(user, found)| Some((user, found.ok()?))).collect())
+        Ok(users::list(&admin).await?)
     })?;
     if arguments.json {
         let credential =

@@ -1,7 +1,6 @@
 //! `milena user …`: users that authenticate with a password, using SCRAM.
 
 mod client_config;
-mod credentials;
 mod list;
 mod new_password;
 mod password;

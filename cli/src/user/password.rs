@@ -2,12 +2,12 @@
 
 use std::io::Write;
 
+use milena_admin::users::{self, parse_mechanism};
 use clap::Args;
-use milena_client::admin::{Admin, MIN_ITERATIONS, ScramMechanism, UserChange, UserCredential};
+use milena_client::admin::{Admin, ScramMechanism};
 use serde_json::json;
 
 use super::client_config::{self, NewLogin};
-use super::credentials::{credentials, mechanism, unknown};
 use super::new_password::{NewPassword, PasswordSource};
 use crate::connect::{Connect, block_on};
 use crate::outage::await_controller;
@@ -20,7 +20,7 @@ pub struct Add {
     name: String,
     /// The only mechanism with which the user can authenticate. By default both SCRAM-SHA-256 and
     /// SCRAM-SHA-512.
-    #[arg(long, value_name = "MECHANISM", value_parser = mechanism)]
+    #[arg(long, value_name = "MECHANISM", value_parser = parse_mechanism)]
     mechanism: Option<ScramMechanism>,
     #[command(flatten)]
     setting: PasswordSetting,
@@ -62,17 +62,9 @@ pub fn add(arguments: &Add, out: &mut impl Write) -> Result<(), CliError> {
     let Add { name, mechanism, setting } = arguments;
     block_on(async {
         let admin = Admin::new(setting.connect.client().await?);
-        if !credentials(&admin, name).await?.is_empty() {
-            return Err(CliError::Cannot(format!(
-                "user {name} exists; `milena user password {name}` changes the password"
-            )));
-        }
-        let is_meant = |it: &ScramMechanism| mechanism.is_none_or(|only| only == *it);
-        let mechanisms: Vec<_> = ScramMechanism::ALL
-            .into_iter()
-            .filter(is_meant)
-            .map(|mechanism| (mechanism, MIN_ITERATIONS))
-            .collect();
+        let step = format!("`milena user password {name}` changes the password");
+        let mechanisms = users::new_mechanisms(&admin, name, *mechanism).await;
+        let mechanisms = mechanisms.map_err(|error| CliError::from(error).with_next_step(&step))?;
         setting.apply(&admin, name, &mechanisms, "added", out).await
     })
 }
@@ -81,15 +73,9 @@ pub fn change(arguments: &Change, out: &mut impl Write) -> Result<(), CliError> 
     let Change { name, setting } = arguments;
     block_on(async {
         let admin = Admin::new(setting.connect.client().await?);
-        let credentials = credentials(&admin, name).await?;
-        let known = |it: &UserCredential| {
-            let iterations = u32::try_from(it.iterations).unwrap_or(MIN_ITERATIONS);
-            Some((ScramMechanism::of_name(&it.mechanism)?, iterations))
-        };
-        let mechanisms: Vec<_> = credentials.iter().filter_map(known).collect();
-        if mechanisms.is_empty() {
-            return Err(unknown(name));
-        }
+        let step = format!("`milena user list` shows the users, `milena user add {name}` adds this one");
+        let mechanisms = users::existing_mechanisms(&admin, name, None).await;
+        let mechanisms = mechanisms.map_err(|error| CliError::from(error).with_next_step(&step))?;
         setting.apply(&admin, name, &mechanisms, "has a new password", out).await
     })
 }
@@ -110,24 +96,9 @@ impl PasswordSetting {
         }
         let NewPassword { password, is_generated } =
             self.source.read(user, self.client_config.is_some())?;
-        let mut set: Vec<&str> = Vec::new();
-        // Brokers accept only one change per user in a request.
-        for (mechanism, iterations) in mechanisms {
-            let change = UserChange::SetPassword {
-                user: user.to_owned(),
-                mechanism: *mechanism,
-                password: password.clone(),
-                iterations: self.iterations.unwrap_or(*iterations),
-            };
-            set_password(admin, change).await.map_err(|error| match set.as_slice() {
-                [] => error,
-                set => error.with_left_behind(format!(
-                    "the password is set for {} only; repeat it with `milena user password {user}`",
-                    set.join(", ")
-                )),
-            })?;
-            set.push(mechanism.name());
-        }
+        let setting = users::set_password(admin, user, &password, mechanisms, self.iterations);
+        await_controller(admin, setting).await?;
+        let set: Vec<&str> = mechanisms.iter().map(|(mechanism, _)| mechanism.name()).collect();
         let file = match (&self.client_config, set.last()) {
             (Some(file), Some(mechanism)) => {
                 let login = NewLogin { user, password: &password, mechanism };
@@ -159,12 +130,4 @@ impl PasswordSetting {
         }
         Ok(())
     }
-}
-
-async fn set_password(admin: &Admin, change: UserChange) -> Result<(), CliError> {
-    let each = await_controller(admin, admin.alter_users(&[change])).await?;
-    for (user, result) in each {
-        result.map_err(|refused| refused.of(format!("user {user}")))?;
-    }
-    Ok(())
 }

@@ -2,11 +2,11 @@
 
 use std::io::Write;
 
+use milena_admin::users::{self, parse_mechanism};
 use clap::Args;
-use milena_client::admin::{Admin, ScramMechanism, UserChange};
+use milena_client::admin::{Admin, ScramMechanism};
 use serde_json::json;
 
-use super::credentials::{credentials, mechanism, unknown};
 use crate::connect::{Connect, block_on};
 use crate::outage::await_controller;
 use crate::output::{CliError, print_failure, write_json};
@@ -18,7 +18,7 @@ pub struct Remove {
     #[arg(required = true)]
     names: Vec<String>,
     /// Removes only the password for this mechanism.
-    #[arg(long, value_name = "MECHANISM", value_parser = mechanism)]
+    #[arg(long, value_name = "MECHANISM", value_parser = parse_mechanism)]
     mechanism: Option<ScramMechanism>,
     /// Prints JSON.
     #[arg(long)]
@@ -52,20 +52,6 @@ pub fn run(arguments: &Remove, out: &mut impl Write) -> Result<(), CliError> {
 }
 
 async fn remove(admin: &Admin, user: &str, only: Option<ScramMechanism>) -> Result<(), CliError> {
-    let credentials = credentials(admin, user).await?;
-    let is_there = |it: &ScramMechanism| credentials.iter().any(|has| has.mechanism == it.name());
-    let is_meant = |it: &ScramMechanism| only.is_none_or(|only| only == *it);
-    let found: Vec<ScramMechanism> =
-        ScramMechanism::ALL.into_iter().filter(|it| is_there(it) && is_meant(it)).collect();
-    if found.is_empty() {
-        return Err(unknown(user));
-    }
-    for mechanism in found {
-        let removal = [UserChange::Remove { user: user.to_owned(), mechanism }];
-        let each = await_controller(admin, admin.alter_users(&removal)).await?;
-        for (user, result) in each {
-            result.map_err(|refused| refused.of(format!("user {user}")))?;
-        }
-    }
-    Ok(())
+    let removed = await_controller(admin, users::remove(admin, user, only)).await;
+    removed.map_err(|error| error.with_next_step("`milena user list` shows the users"))
 }

@@ -197,7 +197,7 @@ fn groups_are_moved_and_forgotten() {
         assert_eq!(lags, [json!(lag), json!(0)], "{place}");
     }
     let refused = shell.error("group seek others --topic t --by 1");
-    assert!(refused.contains("group others has no offset in t 0"), "{refused}");
+    assert!(refused.contains("the group has no offset in t-0"), "{refused}");
     assert!(shell.out("group list").contains("readers"));
     assert_eq!(shell.out("group delete readers"), "readers deleted\n");
     assert_eq!(shell.json("group list --json").as_array().unwrap().len(), 0);

@@ -63,7 +63,7 @@ impl Admin {
     /// When there is no response, or the controller rejects the whole request.
     pub async fn reassign(&self, moves: &[Move]) -> Result<Vec<ChangedPartition>, ClientError> {
         let wanted = |one: &Move| (one.topic.clone(), one.partition, Some(one.replicas.clone()));
-        self.alter_reassignments(moves.iter().map(wanted)).await
+        self.alter_reassignments(moves.iter().map(wanted).collect()).await
     }
 
     /// Cancels reassignments: the partitions keep the replicas that they had. The result says for
@@ -75,13 +75,26 @@ impl Admin {
         &self,
         moves: &[Reassignment],
     ) -> Result<Vec<ChangedPartition>, ClientError> {
-        self.alter_reassignments(moves.iter().map(|one| (one.topic.clone(), one.partition, None)))
-            .await
+        let partitions: Vec<TopicPartition> =
+            moves.iter().map(|one| (one.topic.clone(), one.partition)).collect();
+        self.cancel_reassignments_of(&partitions).await
+    }
+
+    /// Like [`Admin::cancel_reassignments`], by partition.
+    ///
+    /// # Errors
+    /// As [`Admin::reassign`].
+    pub async fn cancel_reassignments_of(
+        &self,
+        partitions: &[TopicPartition],
+    ) -> Result<Vec<ChangedPartition>, ClientError> {
+        let cancelled = partitions.iter().map(|(topic, index)| (topic.clone(), *index, None));
+        self.alter_reassignments(cancelled.collect()).await
     }
 
     async fn alter_reassignments(
         &self,
-        wanted: impl Iterator<Item = (String, PartitionIndex, Option<Vec<NodeId>>)>,
+        wanted: Vec<(String, PartitionIndex, Option<Vec<NodeId>>)>,
     ) -> Result<Vec<ChangedPartition>, ClientError> {
         let mut topics: BTreeMap<String, Vec<_>> = BTreeMap::new();
         for (topic, partition_index, replicas) in wanted {

@@ -1,30 +1,19 @@
 //! The access page: ACLs, users and quotas.
 
-use std::net::{IpAddr, Ipv4Addr};
-
 use maud::{Markup, html};
-use milena_broker::handlers::{
-    describe_acls, describe_client_quotas, describe_user_scram_credentials,
-};
-use milena_cluster::authorization::{AclRequest, AclSubject, StandardAuthorizer};
-use milena_protocol::acl::{
-    ANY, AclOperation, AclPatternType, AclPermission, AclResourceType, CLUSTER_NAME,
-};
-use milena_protocol::api::describe_acls::{
-    DescribeAclsAcl, DescribeAclsRequest, DescribeAclsResource,
-};
-use milena_protocol::api::describe_client_quotas::{
-    DescribeClientQuotasEntry, DescribeClientQuotasRequest,
-};
-use milena_protocol::api::describe_user_scram_credentials::DescribeUserScramCredentialsRequest;
+use milena_admin::acls::operations_of;
+use milena_admin::users;
+use milena_client::admin::{Acl, AclFilter, AclPatternType, AclPermission, AclResourceType};
+use milena_protocol::acl::CLUSTER_NAME;
 use milena_protocol::error_code::ErrorCode;
 use serde::Deserialize;
 
+use super::command;
 use super::fields::ConsoleQuery;
 use super::frame::{PageFrame, PageResult, cell, choice, number, text_field};
-use super::ui::command;
+use crate::context::error::Failure;
+use crate::context::permissions::DESCRIBE_CLUSTER;
 use crate::context::request_context::HttpRequestContext;
-use milena_broker::security::{self, AclResource};
 
 /// The maximum number of rows in a table.
 const ROWS: usize = 300;
@@ -51,24 +40,13 @@ pub async fn show(
     at: HttpRequestContext,
     ConsoleQuery(query): ConsoleQuery<AccessQuery>,
 ) -> PageResult {
-    let request = DescribeAclsRequest {
-        resource_type_filter: ANY,
-        pattern_type_filter: ANY,
-        operation: ANY,
-        permission_type: ANY,
-        ..Default::default()
+    let (mut found, has_authorizer) = match at.admin().describe_acls(&AclFilter::default()).await {
+        Ok(acls) => (acls, true),
+        Err(error) if error.code() == Some(ErrorCode::SECURITY_DISABLED) => (Vec::new(), false),
+        Err(error) => return Err(at.failure(error, DESCRIBE_CLUSTER).into()),
     };
-    let acls = describe_acls::handle(&at.broker, &at.context::<DescribeAclsRequest>(), request);
-    let has_authorizer = acls.error_code != ErrorCode::SECURITY_DISABLED;
-    if has_authorizer {
-        let right = (security::AclOperation::Describe, AclResource::Cluster);
-        at.check_answer(acls.error_code, acls.error_message.as_ref(), right)?;
-    }
     let search = query.search.trim();
-    let entries = acls.resources.iter().flat_map(|of| of.acls.iter().map(move |acl| (of, acl)));
-    let found: Vec<_> = entries
-        .filter(|(of, acl)| acl.principal.contains(search) || of.resource_name.contains(search))
-        .collect();
+    found.retain(|acl| acl.principal.contains(search) || acl.resource_name.contains(search));
     let frame = PageFrame {
         section: "/console/access",
         title: "Access".to_owned(),
@@ -89,7 +67,7 @@ pub async fn show(
             h2 { "Who may do what, and why" }
             (question(&query))
             @if !query.user.is_empty() {
-                (decisions(&at, &query))
+                (decisions(&at, &query).await?)
                 p { "The same on the command line: " (command::shown(&check_command(&query))) }
             }
         } @else {
@@ -105,25 +83,23 @@ pub async fn show(
     }))
 }
 
-fn rights(found: &[(&DescribeAclsResource, &DescribeAclsAcl)]) -> Markup {
-    let operation = |code| AclOperation::from_code(code).map_or("?", AclOperation::name);
-    let kind = |code| AclResourceType::from_code(code).map_or("?", AclResourceType::name);
-    let is_prefix = |code| AclPatternType::from_code(code) == Some(AclPatternType::Prefixed);
-    let is_denied = |code| AclPermission::from_code(code) == Some(AclPermission::Deny);
+fn rights(found: &[Acl]) -> Markup {
     html! {
         p { (number(found.len() as i64)) " entries" }
         table {
             thead { tr { th { "User" } th { "From" } th { "May" } th { "On" } } }
             tbody {
-                @for (of, acl) in found.iter().take(ROWS) {
+                @for acl in found.iter().take(ROWS) {
                     tr {
                         td { (cell(&acl.principal)) }
-                        td { @if *acl.host == *"*" { "anywhere" } @else { (acl.host) } }
-                        td { @if is_denied(acl.permission_type) { strong.problem { "not " } }
-                            (operation(acl.operation)) }
-                        td { (kind(of.resource_type).to_lowercase().replace('_', " ")) " "
-                            (cell(&of.resource_name))
-                            @if is_prefix(of.pattern_type) { " and all that begin so" } }
+                        td { @if acl.host == "*" { "anywhere" } @else { (acl.host) } }
+                        td { @if acl.permission == AclPermission::Deny { strong.problem { "not " } }
+                            (acl.operation.name()) }
+                        td { (acl.resource_type.name().to_lowercase().replace('_', " ")) " "
+                            (cell(&acl.resource_name))
+                            @if acl.pattern == AclPatternType::Prefixed {
+                                " and all that begin so"
+                            } }
                     }
                 }
             }
@@ -161,78 +137,61 @@ fn check_command(query: &AccessQuery) -> String {
 }
 
 /// Authorizes each operation as this broker would, and names the deciding ACL.
-fn decisions(at: &HttpRequestContext, query: &AccessQuery) -> Markup {
-    let rules = at.broker.config.authorizer_rules().unwrap_or_default();
-    let image = at.broker.metadata.image_owned();
-    let (kind, name) = query.user.trim().split_once(':').unwrap_or(("User", query.user.trim()));
-    // An address that no client has, so that only ACLs for all addresses match.
-    let address = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
-    let subject = AclSubject { kind, name, address };
+async fn decisions(at: &HttpRequestContext, query: &AccessQuery) -> Result<Markup, Failure> {
     let resource_type = AclResourceType::from_name(&query.kind).unwrap_or(AclResourceType::Topic);
     let resource_name = match resource_type {
         AclResourceType::Cluster => CLUSTER_NAME,
         _ => query.name.trim(),
     };
-    let bits = StandardAuthorizer::all_operations(resource_type);
-    let operations = AclOperation::ALL.iter().copied();
-    html! {
+    let rules = at.access_rules((resource_type, resource_name)).await?;
+    Ok(html! {
         table {
             thead { tr { th { "Operation" } th { "Allowed" } th { "Because" } } }
             tbody {
-                @for operation in operations.filter(|one| bits & 1 << one.code() != 0) {
-                    @let request = AclRequest { subject, operation, resource_type, resource_name };
-                    @let decision = rules.decide(image.acls(), &request);
+                @for operation in operations_of(resource_type) {
+                    @let decision = rules.explain(query.user.trim(), None, operation);
                     tr {
                         td { (operation.name()) }
                         td { @if decision.is_allowed { "yes" } @else { "no" } }
-                        td { (cell(&decision.reason.to_string())) }
+                        td { (cell(&decision.rule)) }
                     }
                 }
             }
         }
-    }
+    })
 }
 
 async fn users(at: &HttpRequestContext) -> Markup {
-    let context = at.context::<DescribeUserScramCredentialsRequest>();
-    let request = DescribeUserScramCredentialsRequest { users: None };
-    let broker = at.broker.clone();
-    let answer = describe_user_scram_credentials::handle(broker, context, request).await;
-    let names = || answer.results.iter().take(ROWS);
+    let users = users::list(&at.admin()).await;
     html! {
-        @if !answer.error_code.is_none() { p.quiet { "refused: " (answer.error_code) } }
-        @else if answer.results.is_empty() { p { "There are no users with passwords." } }
-        @else { ul { @for one in names() { li { (cell(&one.user)) } } } }
+        @match users {
+            Err(error) => p.quiet { (error) },
+            Ok(users) if users.is_empty() => p { "There are no users with passwords." },
+            Ok(users) => ul { @for (name, _) in users.iter().take(ROWS) { li { (cell(name)) } } },
+        }
     }
 }
 
 async fn quotas(at: &HttpRequestContext) -> Markup {
-    let context = at.context::<DescribeClientQuotasRequest>();
-    let request = DescribeClientQuotasRequest::default();
-    let answer = describe_client_quotas::handle(at.broker.clone(), context, request).await;
-    let entries = answer.entries.unwrap_or_default();
-    let owner = |entry: &DescribeClientQuotasEntry| {
-        let parts = entry.entity.iter().map(|part| {
-            format!("{} {}", part.entity_type, part.entity_name.as_deref().unwrap_or("(default)"))
-        });
-        parts.collect::<Vec<_>>().join(", ")
-    };
+    let quotas = at.admin().quotas().await;
     html! {
-        @if !answer.error_code.is_none() { p.quiet { "refused: " (answer.error_code) } }
-        @else if entries.is_empty() { p { "There are none." } }
-        @else {
-            table {
+        @match quotas {
+            Err(error) => p.quiet { (error) },
+            Ok(quotas) if quotas.is_empty() => p { "There are none." },
+            Ok(quotas) => table {
                 thead { tr { th { "For" } th { "Limit" } th.number { "Value" } } }
                 tbody {
-                    @for entry in entries.iter().take(ROWS) { @for value in &entry.values {
-                        tr {
-                            td { (cell(&owner(entry))) }
-                            td { code { (value.key) } }
-                            td.number { (value.value) }
+                    @for (entity, limits) in quotas.iter().take(ROWS) {
+                        @for (key, value) in limits {
+                            tr {
+                                td { (cell(&entity.to_string())) }
+                                td { code { (key) } }
+                                td.number { (value) }
+                            }
                         }
-                    } }
+                    }
                 }
-            }
+            },
         }
     }
 }

@@ -4,9 +4,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_client::consumer::Isolation;
+use milena_client::admin::{GroupMember, TopicPartition};
 use axum::Extension;
 use axum::response::{IntoResponse, Redirect};
 use maud::{Markup, html};
+use milena_admin::groups::{SHARE, STREAMS};
+use milena_admin::groups::reset::PartitionReset;
+use milena_admin::groups::lag::{self, PartitionLag};
 use milena_admin::format::timestamp;
 use serde::Deserialize;
 use serde_json::json;
@@ -19,12 +24,8 @@ use super::ui::command;
 use crate::context::body;
 use crate::context::error::Failure;
 use crate::context::request_context::HttpRequestContext;
-use crate::monitoring::group_lag::IsolationLevel;
 use crate::monitoring::history::History;
-use crate::rest::groups::alter::{NewGroup, OffsetReset};
-use crate::rest::groups::description::{GroupMember, TopicPartition};
-use crate::rest::groups::lags::PartitionLag;
-use crate::rest::groups::share::ShareProgress;
+use crate::rest::groups::alter::NewGroup;
 
 /// The maximum number of partitions in a table. Those with the highest lag are shown.
 const PARTITIONS: usize = 200;
@@ -43,6 +44,16 @@ pub enum GroupKind {
 }
 
 impl GroupKind {
+    /// Converts the kind that a coordinator reports.
+    #[must_use]
+    pub fn of(kind: &str) -> Self {
+        match kind {
+            SHARE => Self::Share,
+            STREAMS => Self::Streams,
+            _ => Self::Consumer,
+        }
+    }
+
     /// Returns the name that Kafka's tools use.
     #[must_use]
     pub fn name(self) -> &'static str {
@@ -59,81 +70,31 @@ pub struct GroupProgress {
     pub members: Vec<GroupMember>,
     state: String,
     kind: GroupKind,
-    partitions: Vec<PartitionProgress>,
-}
-
-/// A group's progress in a partition, as far as it is known.
-struct PartitionProgress {
-    place: TopicPartition,
-    next: Option<i64>,
-    end: Option<i64>,
-    behind: Option<i64>,
-    /// The age of the oldest unconsumed record, in seconds.
-    seconds: Option<f64>,
-}
-
-impl From<PartitionLag> for PartitionProgress {
-    fn from(one: PartitionLag) -> Self {
-        Self {
-            next: Some(one.current),
-            end: Some(one.lag.end.0),
-            behind: Some(one.lag.offsets()),
-            seconds: one.seconds,
-            place: one.place,
-        }
-    }
-}
-
-impl From<ShareProgress> for PartitionProgress {
-    fn from(one: ShareProgress) -> Self {
-        let seconds = (one.lag == Some(0)).then_some(0.0);
-        Self { place: one.place, next: one.start, end: None, behind: one.lag, seconds }
-    }
+    partitions: Vec<PartitionLag>,
 }
 
 impl GroupProgress {
-    /// Looks up a group.
+    /// Looks up a group of any kind.
     ///
     /// # Errors
     /// If it does not exist, or its coordinator does not respond.
     pub async fn of(at: &HttpRequestContext, id: &str) -> Result<Self, Failure> {
-        let (group, lags) = match at.lags(id, IsolationLevel::ReadUncommitted, |_| true).await {
-            Ok(found) => found,
-            // The group has not committed an offset yet, or is a share group.
-            Err(_) => match at.group(id).await {
-                Ok(group) => (group, Vec::new()),
-                Err(missing) => return Self::of_share(at, id).await?.ok_or(missing),
-            },
-        };
-        let partitions = lags.into_iter().map(Into::into).collect();
-        let kind = if group.kind == "STREAMS" { GroupKind::Streams } else { GroupKind::Consumer };
+        let missing = || Failure::not_found(format!("there is no consumer group {id}"));
+        let group = at.find_group(id).await?.ok_or_else(missing)?.group;
+        // The members are worth showing while a leader does not respond.
+        let partitions = at.lags(&group, Isolation::ReadUncommitted, None).await.unwrap_or_default();
+        let kind = GroupKind::of(group.kind);
         Ok(Self { members: group.members, state: group.state, kind, partitions })
-    }
-
-    /// Looks up a share group; `None` if it does not exist.
-    ///
-    /// # Errors
-    /// If its coordinator does not respond.
-    pub async fn of_share(at: &HttpRequestContext, id: &str) -> Result<Option<Self>, Failure> {
-        let Some(group) = at.find_share_group(id).await? else { return Ok(None) };
-        let mut partitions: Vec<PartitionProgress> =
-            at.share_progress(id).await?.into_iter().map(Into::into).collect();
-        partitions.sort_by(|a, b| b.behind.cmp(&a.behind).then_with(|| a.place.cmp(&b.place)));
-        let (members, state) = (group.members, group.state);
-        Ok(Some(Self { members, state, kind: GroupKind::Share, partitions }))
     }
 
     /// Formats the total lag, which is unknown until the group has committed an offset.
     pub fn total(&self) -> String {
-        match self.partitions.iter().filter_map(|one| one.behind).reduce(i64::saturating_add) {
-            Some(total) => number(total),
-            None => "–".to_owned(),
-        }
+        lag::total(&self.partitions).map_or_else(|| "–".to_owned(), number)
     }
 
     /// Returns the age of the oldest unconsumed record in seconds, if it is known.
     pub fn oldest(&self) -> Option<f64> {
-        self.partitions.iter().filter_map(|one| one.seconds).reduce(f64::max)
+        lag::oldest(&self.partitions).map(|age| age.as_secs_f64())
     }
 }
 
@@ -200,13 +161,15 @@ pub async fn show(
             tbody {
                 @for one in progress.partitions.iter().take(PARTITIONS) {
                     tr {
-                        td { a href=(path_of("/console/topics", &one.place.0)) { (one.place.0) } }
-                        td.number { (one.place.1) }
-                        td.number { (known(one.next)) }
-                        td.number { (known(one.end)) }
-                        td.number { (known(one.behind)) }
-                        td.number { (age(one.seconds)) }
-                        td { @match readers(&one.place).as_slice() {
+                        td { a href=(path_of("/console/topics", &one.partition.0)) {
+                            (one.partition.0)
+                        } }
+                        td.number { (one.partition.1) }
+                        td.number { (known(one.committed.map(|offset| offset.0))) }
+                        td.number { (known(one.range.map(|range| range.end.0))) }
+                        td.number { (known(one.offsets())) }
+                        td.number { (age(one.seconds())) }
+                        td { @match readers(&one.partition).as_slice() {
                             [] => span.quiet { "no member" },
                             [member] => (cell(&member.client_id)),
                             members => { (number(members.len() as i64)) " members" }
@@ -240,7 +203,7 @@ fn members(members: &[GroupMember]) -> Markup {
                     @for member in members.iter().take(PARTITIONS) {
                         tr {
                             td { (cell(&member.client_id)) }
-                            td { (cell(member.instance_id.as_deref().unwrap_or(&member.id))) }
+                            td { (cell(member.instance_id.as_deref().unwrap_or(&member.member_id))) }
                             td.number { (member.assigned.len()) }
                         }
                     }
@@ -305,8 +268,8 @@ pub async fn reset_offsets(
     Ok(frame(&id).with(&preview(&id, &fields, &resets)))
 }
 
-fn preview(id: &str, fields: &ResetFields, resets: &[OffsetReset]) -> Markup {
-    let change = |reset: &OffsetReset| reset.previous.map_or(0, |previous| reset.next - previous);
+fn preview(id: &str, fields: &ResetFields, resets: &[PartitionReset]) -> Markup {
+    let change = |reset: &PartitionReset| reset.previous.map_or(0, |previous| reset.next.0 - previous.0);
     let again: i64 = resets.iter().map(|reset| (-change(reset)).max(0)).sum();
     let skipped: i64 = resets.iter().map(|reset| change(reset).max(0)).sum();
     html! {
@@ -321,10 +284,10 @@ fn preview(id: &str, fields: &ResetFields, resets: &[OffsetReset]) -> Markup {
             tbody {
                 @for reset in resets.iter().take(PARTITIONS) {
                     tr {
-                        td.number { (reset.index) }
-                        td.number { @match reset.previous { Some(previous) => (number(previous)),
+                        td.number { (reset.partition) }
+                        td.number { @match reset.previous { Some(previous) => (number(previous.0)),
                             None => "–" } }
-                        td.number { (number(reset.next)) }
+                        td.number { (number(reset.next.0)) }
                         td { @match change(reset) {
                             0 => "no change",
                             forward @ 1.. => { "skips " (number(forward)) }

@@ -2,6 +2,7 @@
 
 use futures_util::future::join_all;
 use maud::html;
+use milena_admin::groups::GroupListing;
 use serde::Deserialize;
 use tokio::time::timeout;
 
@@ -30,24 +31,13 @@ pub async fn show(
     at: HttpRequestContext,
     ConsoleQuery(query): ConsoleQuery<GroupListQuery>,
 ) -> PageResult {
-    let listing = at.list_all_groups(PATIENCE).await;
-    let matches = |id: &str| id.contains(query.search.trim());
-    let kind =
-        |id| if listing.streams.contains(id) { GroupKind::Streams } else { GroupKind::Consumer };
-    let consumers = listing.states.iter().map(|(id, state)| (id, state, kind(id)));
-    let shares = listing.share_states.iter().map(|(id, state)| (id, state, GroupKind::Share));
-    let mut groups: Vec<_> = consumers.chain(shares).filter(|(id, ..)| matches(id)).collect();
-    groups.sort_unstable();
+    let GroupListing { mut groups, missing } = at.list_all_groups(PATIENCE).await?;
+    groups.retain(|group| group.group.contains(query.search.trim()));
     let page = query.page.min(last_page(PAGE_SIZE, groups.len()));
     let shown = groups.iter().skip(page * PAGE_SIZE).take(PAGE_SIZE);
-    let rows = join_all(shown.map(async |(id, state, kind)| {
-        let look_up = async {
-            match kind {
-                GroupKind::Share => GroupProgress::of_share(&at, id).await.ok()?,
-                _ => GroupProgress::of(&at, id).await.ok(),
-            }
-        };
-        (*id, *state, *kind, timeout(PATIENCE, look_up).await.ok().flatten())
+    let rows = join_all(shown.map(async |group| {
+        let progress = timeout(PATIENCE, GroupProgress::of(&at, &group.group)).await;
+        (&group.group, &group.state, GroupKind::of(&group.kind), progress.ok().and_then(Result::ok))
     }));
     let rows = rows.await;
     let search = crate::context::resource::encode_path_segment(&query.search);
@@ -62,7 +52,7 @@ pub async fn show(
             (text_field("Name contains", "search", &query.search, ""))
             button { "Show" }
         }
-        @if !listing.missing.is_empty() {
+        @if !missing.is_empty() {
             p.problem role="alert" { "Some coordinators do not answer; their groups are missing." }
         }
         p { (number(groups.len() as i64)) " groups" }

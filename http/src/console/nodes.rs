@@ -6,13 +6,12 @@ use axum::response::{IntoResponse, Redirect};
 use maud::{Markup, html};
 use milena_admin::format::duration::format_duration;
 use milena_admin::health::UnavailableBroker;
-use milena_broker::handlers::controller_decision;
 use milena_broker::security::{AclOperation, AclResource, RequestedApi};
+use milena_client::admin::Election;
 use milena_client::admin::{QuorumReplica, QuorumStatus};
 use milena_client::metadata::host_and_port;
 use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
 use milena_protocol::api::describe_log_dirs::DescribeLogDirsResult;
-use milena_protocol::api::elect_leaders::{ElectLeadersRequest, ElectLeadersTopicPartitions};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 use serde::Deserialize;
@@ -30,8 +29,6 @@ pub const ALTER: (AclOperation, AclResource<'static>) = (AclOperation::Alter, Ac
 /// The permission to throttle reassignments.
 pub const ALTER_CONFIGS: (AclOperation, AclResource<'static>) =
     (AclOperation::AlterConfigs, AclResource::Cluster);
-/// How long the controller may take to elect leaders, in milliseconds.
-const ELECTION_TIMEOUT_MS: i32 = 10_000;
 
 /// The partition counts of a node.
 #[derive(Clone, Copy, Debug, Default)]
@@ -181,23 +178,16 @@ pub async fn take_leadership_back(
         let partitions = topic.partitions().filter(|(_, one)| {
             waiting_leader(one).is_some_and(|leader| node.is_none_or(|node| node == leader))
         });
-        let partitions: Vec<_> = partitions.map(|(index, _)| index).collect();
-        if !partitions.is_empty() {
-            chosen.push(ElectLeadersTopicPartitions { topic: topic.name().clone(), partitions });
-        }
+        chosen.extend(partitions.map(|(index, _)| (topic.name().to_string(), index)));
     }
-    let request = ElectLeadersRequest {
-        topic_partitions: Some(chosen),
-        timeout_ms: ELECTION_TIMEOUT_MS,
-        ..Default::default()
-    };
-    let context = at.context::<ElectLeadersRequest>();
-    let answer =
-        controller_decision::handle_client_request(at.broker.clone(), context, request).await;
-    at.check_answer(answer.error_code, None, ALTER)?;
-    let each = answer.replica_election_results.iter().flat_map(|topic| &topic.partition_result);
-    for one in each.filter(|one| one.error_code != ErrorCode::ELECTION_NOT_NEEDED) {
-        at.check_answer(one.error_code, one.error_message.as_ref(), ALTER)?;
+    let results = at.admin().elect_leaders(Election::Preferred, Some(&chosen)).await;
+    for (_, result) in results.map_err(|error| at.failure(error, ALTER))? {
+        match result {
+            Err(refused) if refused.code != ErrorCode::ELECTION_NOT_NEEDED => {
+                return Err(at.rejection(refused, ALTER).into());
+            }
+            _ => {}
+        }
     }
     Ok(Redirect::to(&node.map_or_else(|| "/console/nodes".to_owned(), node_path)).into_response())
 }

@@ -1,10 +1,9 @@
 //! The page of a topic: its partitions and settings, and forms to change it.
 
+use milena_client::admin::{ConfigDetails, ConfigEntry, ConfigSource};
 use axum::response::{IntoResponse, Redirect, Response};
 use maud::{Markup, html};
 use milena_broker::telemetry::topic_rates::TopicRate;
-use milena_cluster::configs::ConfigValueSource;
-use milena_protocol::api::describe_configs::DescribeConfigsConfig;
 use milena_protocol::api::metadata::{MetadataPartition, MetadataTopic};
 use milena_protocol::ids::NodeId;
 use serde::Deserialize;
@@ -180,10 +179,10 @@ fn of_form(verb: &str, topic: &str) -> Markup {
     command::of_form(&[&format!("milena topic {verb} {}", quoted(topic))])
 }
 
-fn render_settings(settings: &[DescribeConfigsConfig], topic: &str, path: &str) -> Markup {
-    let is_own = |one: &&DescribeConfigsConfig| one.config_source == ConfigValueSource::Topic as i8;
-    let row = |one: &DescribeConfigsConfig| {
-        let source = source_name(one.config_source).to_lowercase().replace('_', " ");
+fn render_settings(settings: &[ConfigDetails], topic: &str, path: &str) -> Markup {
+    let is_own = |one: &&ConfigEntry| one.source == ConfigSource::Topic;
+    let row = |one: &ConfigEntry| {
+        let source = source_name(one.source).to_lowercase().replace('_', " ");
         html! {
             tr {
                 td { code { (one.name) } }
@@ -200,7 +199,7 @@ fn render_settings(settings: &[DescribeConfigsConfig], topic: &str, path: &str) 
             }
         }
     };
-    let table = |rows: Vec<&DescribeConfigsConfig>| {
+    let table = |rows: Vec<&ConfigEntry>| {
         html! {
             table {
                 thead { tr { th { "Setting" } th { "Value" } th { "Comes from" } th {} } }
@@ -208,7 +207,7 @@ fn render_settings(settings: &[DescribeConfigsConfig], topic: &str, path: &str) 
             }
         }
     };
-    let (own, others): (Vec<_>, Vec<_>) = settings.iter().partition(|one| is_own(one));
+    let (own, others): (Vec<_>, Vec<_>) = settings.iter().map(|one| &one.entry).partition(|one| is_own(one));
     html! {
         h2 { "Settings" }
         @if own.is_empty() { p { "All have their defaults." } } @else { (table(own)) }
@@ -217,7 +216,7 @@ fn render_settings(settings: &[DescribeConfigsConfig], topic: &str, path: &str) 
             summary { "Change a setting" }
             form.bar method="post" action={ (path) "/settings" } {
                 label { span { "Setting" } select name="name" {
-                    @for one in settings { option { (one.name) } }
+                    @for one in settings { option { (one.entry.name) } }
                 } }
                 (text_field("Value", "value", "", ""))
                 button { "Set" }

@@ -2,20 +2,14 @@
 
 use std::sync::Arc;
 
+use milena_client::admin::DescribedTransaction;
 use axum::response::{IntoResponse, Redirect};
 use futures_util::future::join_all;
 use maud::html;
+use milena_admin::transactions::{self, CoordinatedTransactions, is_open};
 use milena_admin::format::duration::format_duration;
-use milena_broker::handlers::{describe_transactions, init_producer_id, list_transactions};
 use milena_broker::security::{AclOperation, AclResource};
-use milena_cluster::transaction::TransactionState;
 use milena_protocol::api::ApiKey;
-use milena_protocol::api::describe_transactions::{
-    DescribeTransactionsRequest, DescribeTransactionsTransaction,
-};
-use milena_protocol::api::init_producer_id::InitProducerIdRequest;
-use milena_protocol::api::list_transactions::ListTransactionsRequest;
-use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, Timestamp};
 
 use serde::Deserialize;
@@ -24,43 +18,18 @@ use super::form::ConsoleForm;
 use super::frame::{PageFrame, PageResult, cell, number};
 use super::group::age;
 use super::ui::command;
-use crate::context::forwarding::VersionedRequest;
-use crate::context::known_nodes::CoordinatedTransactions;
 use crate::context::request_context::HttpRequestContext;
 use crate::context::response_cache::{CachedResponse, PATIENCE};
 
-/// The transaction timeout of the fencing producer, in milliseconds. It never starts a transaction.
-const TIMEOUT_MS: i32 = 60_000;
-/// The highest version of InitProducerId that every broker serves.
-const LAST_STABLE_VERSION: i16 = 5;
 /// The maximum number of transactions shown per coordinator.
 const SHOWN: usize = 100;
 
-fn is_open(state: &str) -> bool {
-    matches!(TransactionState::from_name(state), Ok(Some(known)) if !known.is_idle())
-}
-
 async fn of_coordinator(at: HttpRequestContext, node: NodeId) -> Option<CoordinatedTransactions> {
-    let asked = VersionedRequest::newest(ListTransactionsRequest {
-        duration_filter: -1,
-        ..Default::default()
-    });
-    let listed = at.query_unfiltered(node, asked, list_transactions::handle).await.ok()?;
-    let mut known = listed.transaction_states;
-    known.sort_by_key(|one| !is_open(&one.transaction_state));
-    let ids: Vec<_> = known.into_iter().map(|one| one.transactional_id).collect();
-    let transactional_ids = ids.iter().take(SHOWN).cloned().collect();
-    let asked = VersionedRequest::newest(DescribeTransactionsRequest { transactional_ids });
-    let described = at.query_unfiltered(node, asked, describe_transactions::handle).await.ok()?;
-    Some(CoordinatedTransactions { described: described.transaction_states, ids })
+    transactions::of_coordinator(&at.unfiltered_admin(), node, SHOWN).await.ok()
 }
 
-fn partitions_of(at: &HttpRequestContext, transaction: &DescribeTransactionsTransaction) -> usize {
-    let topics = transaction.topics.iter();
-    topics
-        .filter(|topic| at.may_see(AclResource::Topic(&topic.topic)))
-        .map(|topic| topic.partitions.len())
-        .sum()
+fn partitions_of(at: &HttpRequestContext, transaction: &DescribedTransaction) -> usize {
+    transaction.partitions.iter().filter(|(topic, _)| at.may_see(AclResource::Topic(topic))).count()
 }
 
 /// The transactional id whose transaction is to be aborted.
@@ -75,20 +44,9 @@ pub async fn abort(
     at: HttpRequestContext,
     ConsoleForm(AbortFields { id }): ConsoleForm<AbortFields>,
 ) -> PageResult {
-    let coordinator = at.broker.transactions.leader_of(&id).filter(|node| *node != NodeId::NONE);
     let right = (AclOperation::Write, AclResource::TransactionalId(&id));
-    let request = InitProducerIdRequest {
-        transactional_id: Some(id.as_str().into()),
-        transaction_timeout_ms: TIMEOUT_MS,
-        ..Default::default()
-    };
-    let node = coordinator.unwrap_or(at.broker.node_id);
-    let asked = VersionedRequest { request, version: LAST_STABLE_VERSION };
-    let answer = at.send_to_broker(node, right, asked, init_producer_id::handle).await?;
-    // While the transaction is being aborted, the coordinator responds with a retriable error.
-    if answer.error_code != ErrorCode::CONCURRENT_TRANSACTIONS {
-        at.check_answer(answer.error_code, None, right)?;
-    }
+    at.check(ApiKey::InitProducerId, right)?;
+    transactions::abort(&at.admin(), &id).await.map_err(|error| at.failure(error, right))?;
     at.audit(ApiKey::InitProducerId, right.1, "transaction aborted, producer fenced".to_owned());
     Ok(Redirect::to("/console/transactions").into_response())
 }
@@ -120,13 +78,13 @@ pub async fn show(at: HttpRequestContext) -> PageResult {
     let count = known().flat_map(|one| &one.ids).filter(|id| is_visible(id)).count();
     let mut shown: Vec<_> = known().flat_map(|one| &one.described).collect();
     shown.retain(|one| is_visible(&one.transactional_id));
-    let began = |one: &DescribeTransactionsTransaction| match is_open(&one.transaction_state) {
-        true => one.transaction_start_time_ms,
+    let began = |one: &DescribedTransaction| match is_open(&one.state) {
+        true => one.began_at,
         false => Timestamp::NONE,
     };
     shown.sort_by_key(|one| (began(one) == Timestamp::NONE, began(one)));
     let now = at.broker.clock.now();
-    let open_for = |one: &DescribeTransactionsTransaction| {
+    let open_for = |one: &DescribedTransaction| {
         (began(one) != Timestamp::NONE).then(|| (now.0 - began(one).0).max(0) as f64 / 1000.0)
     };
     let frame = PageFrame {
@@ -152,12 +110,12 @@ pub async fn show(at: HttpRequestContext) -> PageResult {
                 @for one in shown.iter().take(SHOWN) {
                     tr {
                         td { (cell(&one.transactional_id)) }
-                        td { (one.transaction_state) }
+                        td { (one.state) }
                         td.number { (age(open_for(one))) }
                         td.number { (partitions_of(&at, one)) }
                         td.number { (one.producer_id) }
                         td.number { (one.producer_epoch) }
-                        td { @if *one.transaction_state == *"Ongoing" {
+                        td { @if one.state == "Ongoing" {
                             form method="post" {
                                 input type="hidden" name="id" value=(one.transactional_id);
                                 button.danger { "Abort, and fence its producer" }

@@ -140,6 +140,7 @@ impl Failure {
             }
             // As in Confluent's API, these get a plain 404.
             ErrorCode::GROUP_ID_NOT_FOUND
+            | ErrorCode::TRANSACTIONAL_ID_NOT_FOUND
             | ErrorCode::NO_REASSIGNMENT_IN_PROGRESS
             | ErrorCode::BROKER_ID_NOT_REGISTERED => (StatusCode::NOT_FOUND, 404),
             ErrorCode::THROTTLING_QUOTA_EXCEEDED => {
@@ -182,7 +183,10 @@ impl Failure {
 impl From<ClientError> for Failure {
     fn from(error: ClientError) -> Self {
         let (code, message) = match error {
-            ClientError::Refused { refused, .. } => (refused.code, refused.message),
+            ClientError::Refused { refused, .. } => match refused.code {
+                ErrorCode::LEADER_NOT_AVAILABLE => (ErrorCode::BROKER_NOT_AVAILABLE, refused.message),
+                code => (code, refused.message),
+            },
             ClientError::NoSuchPartition { topic, partition, .. } => {
                 return Self::no_partition(&topic, partition.0);
             }
@@ -214,6 +218,7 @@ fn default_message(error_code: ErrorCode) -> String {
         }
         ErrorCode::NO_REASSIGNMENT_IN_PROGRESS => "the partition is not being reassigned".into(),
         ErrorCode::GROUP_ID_NOT_FOUND => "there is no such consumer group".into(),
+        ErrorCode::TRANSACTIONAL_ID_NOT_FOUND => "there is no such transactional id".into(),
         ErrorCode::NON_EMPTY_GROUP => {
             "the group has members; its consumers must leave first".into()
         }

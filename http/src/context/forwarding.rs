@@ -15,7 +15,6 @@ use crate::context::node_identity::{ReadOnlyQuery, query_unfiltered};
 use crate::context::request_context::HttpRequestContext;
 use milena_broker::broker::Broker;
 use milena_broker::request::RequestContext;
-use milena_broker::security::{AclOperation, AclResource};
 
 /// A request and the version in which to send it.
 #[derive(Debug)]
@@ -33,29 +32,8 @@ impl<R: api::Request> VersionedRequest<R> {
 }
 
 impl HttpRequestContext {
-    /// Sends a request to a broker: to the local handler `here` if it is this node, otherwise over
-    /// the network. The other broker sees this node as the caller, so the HTTP caller is authorized
-    /// here.
-    ///
-    /// # Errors
-    /// If the caller is not authorized, or the broker does not respond.
-    pub async fn send_to_broker<R: api::Request, F: Future<Output = R::Response>>(
-        &self,
-        to: NodeId,
-        (operation, resource): (AclOperation, AclResource<'_>),
-        asked: VersionedRequest<R>,
-        here: impl FnOnce(Arc<Broker>, RequestContext, R) -> F,
-    ) -> Result<R::Response, Failure> {
-        let VersionedRequest { request, version } = asked;
-        if to == self.broker.node_id {
-            return Ok(here(self.broker.clone(), self.context_in::<R>(version), request).await);
-        }
-        let node = self.as_node(R::KEY, (operation, resource))?;
-        node.send(to, &request, version).await.ok_or_else(|| no_response(to))
-    }
-
-    /// As [`HttpRequestContext::send_to_broker`], for a query whose response the route filters
-    /// instead: another broker responds as if the HTTP caller had all permissions.
+    /// Sends a query to the local handler `here` or to another broker, which responds as if the
+    /// HTTP caller had all permissions. The route must filter the response.
     ///
     /// # Errors
     /// If the broker does not respond.
@@ -92,20 +70,6 @@ impl HttpRequestContext {
             missed.join(" or ")
         );
         Err(Failure::from_error_code(ErrorCode::BROKER_NOT_AVAILABLE, Some(&message.into())))
-    }
-
-    /// Sends a request to the coordinator of a group.
-    ///
-    /// # Errors
-    /// If the caller is not authorized, or the coordinator does not respond.
-    pub async fn send_to_coordinator<R: api::Request, F: Future<Output = R::Response>>(
-        &self,
-        (operation, group): (AclOperation, &str),
-        asked: VersionedRequest<R>,
-        here: impl FnOnce(Arc<Broker>, RequestContext, R) -> F,
-    ) -> Result<R::Response, Failure> {
-        let right = (operation, AclResource::Group(group));
-        self.send_to_broker(self.coordinator(group), right, asked, here).await
     }
 
     /// Returns the coordinator of a group. If there is none, returns this node, whose handler

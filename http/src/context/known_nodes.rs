@@ -1,15 +1,15 @@
 //! Cached state of the other nodes, for the console.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 
+use milena_admin::transactions::CoordinatedTransactions;
 use milena_admin::health::NodeObservations;
 use milena_broker::telemetry::client_metrics::ClientSummary;
 use milena_broker::telemetry::topic_rates::TopicRate;
-use milena_client::admin::QuorumStatus;
+use milena_client::admin::{QuorumStatus, TopicPartition};
 use milena_protocol::api::describe_log_dirs::DescribeLogDirsResult;
-use milena_protocol::api::describe_transactions::DescribeTransactionsTransaction;
 use milena_protocol::codec::Text;
-use milena_protocol::ids::{NodeId, PartitionIndex};
+use milena_protocol::ids::NodeId;
 
 use crate::context::reassignment_speeds::MoveSpeeds;
 use crate::context::response_cache::LastAnswers;
@@ -44,14 +44,5 @@ pub struct NodeReport {
     pub open_transactions: Vec<Text>,
 }
 
-/// Transactions of a coordinator.
-#[derive(Debug, Default)]
-pub struct CoordinatedTransactions {
-    /// The first few transactions, open ones first.
-    pub described: Vec<DescribeTransactionsTransaction>,
-    /// The ids of all.
-    pub ids: Vec<Text>,
-}
-
 /// Replica sizes in bytes, by topic and partition.
-pub type ReplicaSizes = HashMap<(Text, PartitionIndex), i64>;
+pub type ReplicaSizes = BTreeMap<TopicPartition, i64>;

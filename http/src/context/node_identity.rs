@@ -2,14 +2,17 @@
 //!
 //! Handlers on this node and the active controller see the caller. Other brokers see this node,
 //! because Kafka's protocol cannot forward a principal to them. So a route that needs another
-//! broker has three ways, and each says what protects it:
+//! broker has these ways, and each says what protects it:
 //!
+//! - [`HttpRequestContext::admin`] authorizes and filters every request for the caller.
 //! - [`HttpRequestContext::as_node`] checks a permission of the caller first.
 //! - [`query_unfiltered`] only reads, and the route filters the response for its caller.
 //! - [`HttpRequestContext::client`] executes all changes of the metadata as the caller.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
+use milena_broker::request::{ConnectionPeer, ListenerScope};
 use milena_broker::broker::Broker;
 use milena_broker::in_process::{self, Reach};
 use milena_broker::peers::BrokerConnectionPool;
@@ -20,16 +23,14 @@ use milena_client::client::Client;
 use milena_client::producer::{Delivery, NewRecord};
 use milena_protocol::api::describe_configs::DescribeConfigsRequest;
 use milena_protocol::api::describe_log_dirs::DescribeLogDirsRequest;
-use milena_protocol::api::describe_transactions::DescribeTransactionsRequest;
 use milena_protocol::api::fetch::{FetchRequest, FetchResponse};
-use milena_protocol::api::list_groups::ListGroupsRequest;
-use milena_protocol::api::list_offsets::ListOffsetsRequest;
 use milena_protocol::api::list_transactions::ListTransactionsRequest;
 use milena_protocol::api::metadata::MetadataRequest;
 use milena_protocol::api::{ApiKey, Request};
 use milena_protocol::ids::NodeId;
 use milena_protocol::message::Message;
 
+use crate::context::connection::LISTENER;
 use crate::context::error::Failure;
 use crate::context::permissions::Right;
 use crate::context::request_context::HttpRequestContext;
@@ -39,9 +40,6 @@ pub trait ReadOnlyQuery: Request {}
 
 impl ReadOnlyQuery for DescribeConfigsRequest {}
 impl ReadOnlyQuery for DescribeLogDirsRequest {}
-impl ReadOnlyQuery for DescribeTransactionsRequest {}
-impl ReadOnlyQuery for ListGroupsRequest {}
-impl ReadOnlyQuery for ListOffsetsRequest {}
 impl ReadOnlyQuery for ListTransactionsRequest {}
 
 /// Queries a broker as this node. The response may name resources that the caller must not see.
@@ -53,6 +51,14 @@ pub async fn query_unfiltered<R: ReadOnlyQuery>(
     version: i16,
 ) -> Option<R::Response> {
     broker.broker_clients.questions.ask(to, request, version).await
+}
+
+/// Returns an admin client for queries of other brokers that no caller makes. It has no permissions
+/// on this node.
+pub fn node_admin(broker: &Arc<Broker>) -> Admin {
+    let nowhere = SocketAddr::from(([0, 0, 0, 0], 0));
+    let peer = ConnectionPeer::anonymous(LISTENER.into(), ListenerScope::Brokers, nowhere, nowhere);
+    Admin::new(in_process::client(broker, Arc::new(peer), "http", Reach::Unfiltered))
 }
 
 /// Connections for fetches, which only [`NodeAccess::fetch`] can use.
@@ -76,16 +82,6 @@ impl FetchConnections {
 pub struct NodeAccess<'a>(&'a Broker);
 
 impl NodeAccess<'_> {
-    /// Sends a request to a broker. None if there is no response.
-    pub async fn send<R: Request>(
-        &self,
-        to: NodeId,
-        request: &R,
-        version: i16,
-    ) -> Option<R::Response> {
-        self.0.broker_clients.questions.ask(to, request, version).await
-    }
-
     /// Fetches from a leader. The route charges the caller's quota.
     pub async fn fetch(
         &self,

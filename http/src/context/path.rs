@@ -110,6 +110,23 @@ paths! {
         /// The group's name.
         consumer_group_id: String,
     }
+    /// `…/groups/{group_id}`
+    AnyGroupPath {
+        /// The id of a group of any kind.
+        group_id: String,
+    }
+    /// `…/groups/{group_id}/configs/{name}`
+    GroupConfigPath {
+        /// The id of a group of any kind.
+        group_id: String,
+        /// The configuration's name.
+        name: String,
+    }
+    /// `…/users/{user_name}`
+    UserPath {
+        /// The user's name, without `User:`.
+        user_name: String,
+    }
     /// `…/share-groups/{share_group_id}`
     ShareGroupPath {
         /// The group's name.

@@ -2,9 +2,10 @@
 
 use std::fmt;
 
+use milena_admin::OperationError;
 use milena_broker::security::audit::{self, AuditedChange};
 use milena_broker::security::{AclOperation, AclResource, RequestOrigin, RequestedApi, Visibility};
-use milena_client::{ClientError, Refused};
+use milena_client::Refused;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 
@@ -13,6 +14,11 @@ use crate::context::request_context::HttpRequestContext;
 
 /// A permission: an operation on a resource.
 pub type Right<'a> = (AclOperation, AclResource<'a>);
+
+/// The permission to read the state of the cluster.
+pub const DESCRIBE_CLUSTER: Right<'_> = (AclOperation::Describe, AclResource::Cluster);
+/// The permission to change the cluster.
+pub const ALTER_CLUSTER: Right<'_> = (AclOperation::Alter, AclResource::Cluster);
 
 /// A resource formatted for use in a message.
 struct InWords<'a>(AclResource<'a>);
@@ -84,21 +90,26 @@ impl HttpRequestContext {
     /// Returns the failure for an error code from a handler that requires `right`.
     #[must_use]
     pub fn refusal(&self, code: ErrorCode, message: Option<&Text>, right: Right<'_>) -> Failure {
-        match code {
-            ErrorCode::TOPIC_AUTHORIZATION_FAILED
-            | ErrorCode::GROUP_AUTHORIZATION_FAILED
-            | ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED
-            | ErrorCode::CLUSTER_AUTHORIZATION_FAILED => self.missing_permission(right),
-            code => Failure::from_error_code(code, message),
+        match is_denial(code) {
+            true => self.missing_permission(right),
+            false => Failure::from_error_code(code, message),
         }
     }
 
     /// Returns the failure for an error of an admin operation that requires `right`.
     #[must_use]
-    pub fn failure(&self, error: ClientError, right: Right<'_>) -> Failure {
-        match error {
-            ClientError::Refused { refused, .. } => self.rejection(refused, right),
-            other => other.into(),
+    pub fn failure(&self, error: impl Into<OperationError>, right: Right<'_>) -> Failure {
+        match error.into() {
+            OperationError::Client(error) if error.code().is_some_and(is_denial) => {
+                self.missing_permission(right)
+            }
+            OperationError::Client(error) => error.into(),
+            OperationError::NotFound(message) => Failure::not_found(message),
+            OperationError::Invalid(message) => Failure::bad_request(message),
+            OperationError::Incomplete(error, done) => {
+                let code = error.code().unwrap_or(ErrorCode::BROKER_NOT_AVAILABLE);
+                Failure::from_error_code(code, Some(&format!("{error}; {done}").into()))
+            }
         }
     }
 
@@ -113,4 +124,14 @@ impl HttpRequestContext {
         let (kind, name, resource) = (&user.kind, &user.name, InWords(resource));
         Failure::forbidden(format!("{kind}:{name} lacks the right {operation} on {resource}"))
     }
+}
+
+fn is_denial(code: ErrorCode) -> bool {
+    matches!(
+        code,
+        ErrorCode::TOPIC_AUTHORIZATION_FAILED
+            | ErrorCode::GROUP_AUTHORIZATION_FAILED
+            | ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED
+            | ErrorCode::CLUSTER_AUTHORIZATION_FAILED
+    )
 }

@@ -1,36 +1,19 @@
-//! The consumer lag of a group in a partition, in offsets and in time.
-//!
-//! | | from | to |
-//! | --- | --- | --- |
-//! | offsets | the committed offset, or the log start offset if that is higher | the end of the records that the group may read |
-//! | time | the timestamp of the first record from there on | now |
-//!
-//! As in other tools, lag counts offsets, including those of compacted records and transaction
-//! markers. The time lag is based on a record that the group would actually receive, so a group
-//! with only markers left has none. Computing it reads one batch from the log, or only its header
-//! if the group is at the start of a batch.
+//! Measures consumer lag in this node's own logs, which needs no request and no permission to read.
+//! `milena_admin::groups::lag` defines lag.
 
 use std::sync::Arc;
-use std::time::Duration;
 
+use milena_client::consumer::Isolation;
+use milena_admin::offsets::OffsetRange;
+use milena_admin::groups::lag::PartitionLag;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp, Uuid};
 use milena_protocol::record::batch::Batch;
-use milena_storage::{LogReader, ReadError};
+use milena_storage::LogReader;
 
 use milena_broker::broker::Broker;
 use milena_broker::replicas::partition::Partition;
-
-/// Which records a group may read.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum IsolationLevel {
-    /// All acknowledged records.
-    #[default]
-    ReadUncommitted,
-    /// Records that are non-transactional or belong to a committed transaction.
-    ReadCommitted,
-}
 
 /// An offset that a group has committed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,16 +24,6 @@ pub struct GroupOffset {
     pub partition: PartitionIndex,
     /// The offset of the next record that the group will read.
     pub offset: Offset,
-}
-
-/// The consumer lag of a group in a partition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct GroupLag {
-    /// The end offset of the records that the group may read.
-    pub end: Offset,
-    /// The next offset that the group will read.
-    next: Offset,
-    isolation: IsolationLevel,
 }
 
 impl GroupOffset {
@@ -76,53 +49,32 @@ impl GroupOffset {
     }
 }
 
-impl GroupLag {
-    /// Computes the lag of a group whose next offset is `next`, without reading the log.
-    #[must_use]
-    pub fn of(partition: &Partition, next: Offset, isolation: IsolationLevel) -> Self {
-        let offsets = partition.reader().offsets();
-        let end = match isolation {
-            IsolationLevel::ReadUncommitted => offsets.high_watermark,
-            IsolationLevel::ReadCommitted => partition.last_stable_offset(),
-        };
-        Self { end, next: next.max(offsets.log_start_offset), isolation }
-    }
+/// Returns the offsets that can be read in a local replica.
+#[must_use]
+pub fn local_range(partition: &Partition, isolation: Isolation) -> OffsetRange {
+    let offsets = partition.reader().offsets();
+    let end = match isolation {
+        Isolation::ReadUncommitted => offsets.high_watermark,
+        Isolation::ReadCommitted => partition.last_stable_offset(),
+    };
+    OffsetRange { first: offsets.log_start_offset, end }
+}
 
-    /// Computes the lag from the start and end offsets reported by a remote leader.
-    #[must_use]
-    pub fn told((start, end): (Offset, Offset), next: Offset, isolation: IsolationLevel) -> Self {
-        Self { end, next: next.max(start), isolation }
-    }
-
-    /// Returns the lag in offsets, which is never negative.
-    #[must_use]
-    pub fn offsets(&self) -> i64 {
-        self.end.0.saturating_sub(self.next.0).max(0)
-    }
-
-    /// Returns the age of the first unconsumed record, by its timestamp: zero if none is left,
-    /// `None` if it has no timestamp. May block.
-    ///
-    /// # Errors
-    /// When the log cannot be read at that offset.
-    pub fn age(
-        &self,
-        partition: &Partition,
-        now: Timestamp,
-    ) -> Result<Option<Duration>, ReadError> {
-        let reader = partition.reader();
-        let is_hidden = |batch: &Batch<'_>| {
-            self.isolation == IsolationLevel::ReadCommitted && is_aborted(reader, batch)
-        };
-        let Some(first) = reader.first_record_from(self.next, self.end, is_hidden)? else {
-            return Ok(Some(Duration::ZERO));
-        };
-        if first.timestamp == Timestamp::NONE {
-            return Ok(None);
-        }
-        // Producers' clocks may be ahead of ours.
-        let age_ms = u64::try_from(now.0.saturating_sub(first.timestamp.0)).unwrap_or(0);
-        Ok(Some(Duration::from_millis(age_ms)))
+/// Sets the age of a lag whose range is known. That reads one batch, or only its header if the
+/// group is at its start, and may block.
+pub fn read_age(
+    lag: &mut PartitionLag,
+    partition: &Partition,
+    isolation: Isolation,
+    now: Timestamp,
+) {
+    let (Some(next), Some(range), None) = (lag.next(), lag.range, lag.age) else { return };
+    let reader = partition.reader();
+    let is_hidden =
+        |batch: &Batch<'_>| isolation == Isolation::ReadCommitted && is_aborted(reader, batch);
+    match reader.first_record_from(next, range.end, is_hidden) {
+        Ok(first) => lag.set_oldest(first.map(|first| first.timestamp), now),
+        Err(error) => tracing::debug!(%partition, %error, "cannot determine the age of a lag"),
     }
 }
 

@@ -8,6 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use milena_client::consumer::Isolation;
+use milena_client::admin::TopicPartition;
+use milena_admin::offsets::OffsetRange;
+use milena_admin::groups::lag::PartitionLag;
 use milena_cluster::group::{
     Answer, CommittedPosition, GroupProgress, GroupProgressPage, GroupRequest,
 };
@@ -15,8 +19,8 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use tokio::sync::Semaphore;
 
-use crate::monitoring::group_lag::{GroupLag, GroupOffset, IsolationLevel};
-use crate::monitoring::offset_ranges::{OffsetRanges, PartitionKey};
+use crate::monitoring::group_lag::{GroupOffset, local_range, read_age};
+use crate::monitoring::offset_ranges::OffsetRanges;
 use milena_broker::broker::Broker;
 use milena_broker::system::blocking;
 use milena_broker::telemetry::state::{GroupPartitionState, GroupState, GroupsState};
@@ -36,6 +40,9 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 const LAG_AGE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Limits how many scrapes read logs at the same time.
 static SCRAPE_PERMITS: Semaphore = Semaphore::const_new(1);
+
+/// The offsets of partitions without a local replica.
+type RemoteRanges = BTreeMap<TopicPartition, OffsetRange>;
 
 /// The rows of a scrape.
 #[derive(Debug, Default)]
@@ -100,9 +107,8 @@ pub(super) async fn groups(broker: &Arc<Broker>) -> GroupsState {
             Ok(Err(_)) | Err(_) => state.coordinators_left_out += 1,
         }
     }
-    let places = remote_partitions(broker, &rows.rows);
-    let asking = OffsetRanges::fetch(broker, places, IsolationLevel::ReadUncommitted);
-    let ranges = tokio::time::timeout(LEADER_TIMEOUT, asking).await.unwrap_or_default();
+    let remote = remote_partitions(broker, &rows.rows).into_iter().collect();
+    let ranges = OffsetRanges::of(broker, remote, LEADER_TIMEOUT).await;
     let Ok(turn) = SCRAPE_PERMITS.acquire().await else { return state };
     let broker = Arc::clone(broker);
     let measured = blocking::spawn(move || {
@@ -123,11 +129,11 @@ fn expected_coordinators(broker: &Broker) -> usize {
 }
 
 /// Returns the partitions in these rows that have no replica on this broker.
-fn remote_partitions(broker: &Broker, rows: &[GroupProgress]) -> BTreeSet<PartitionKey> {
+fn remote_partitions(broker: &Broker, rows: &[GroupProgress]) -> BTreeSet<TopicPartition> {
     let image = broker.metadata.image_owned();
     let committed = rows.iter().filter_map(|row| row.committed.as_ref().map(committed));
     let there = committed.filter(|one| one.is_there(&image) && one.find(broker).is_none());
-    there.map(|one| (one.topic, one.partition)).collect()
+    there.map(|one| (one.topic.to_string(), one.partition)).collect()
 }
 
 fn committed(position: &CommittedPosition) -> GroupOffset {
@@ -141,7 +147,7 @@ fn committed(position: &CommittedPosition) -> GroupOffset {
 
 /// Groups the rows and adds the lag of each. Blocks.
 fn add_group_states(
-    (broker, ranges): (&Broker, &OffsetRanges),
+    (broker, ranges): (&Broker, &RemoteRanges),
     rows: Vec<GroupProgress>,
     state: &mut GroupsState,
 ) {
@@ -171,31 +177,27 @@ fn add_group_states(
 /// Returns the state of a group in one partition, from the local log or from the leader, which does
 /// not report ages.
 fn partition_state(
-    (broker, ranges): (&Broker, &OffsetRanges),
+    (broker, ranges): (&Broker, &RemoteRanges),
     committed: GroupOffset,
     until: Instant,
 ) -> Option<GroupPartitionState> {
-    let partition = committed.find(broker);
-    let place = (committed.topic, committed.partition);
-    let lag = match &partition {
-        Some(partition) => {
-            GroupLag::of(partition, committed.offset, IsolationLevel::ReadUncommitted)
-        }
-        None => ranges.lag(&place, committed.offset)?,
+    let (local, isolation) = (committed.find(broker), Isolation::ReadUncommitted);
+    let partition = (committed.topic.to_string(), committed.partition);
+    let range = match &local {
+        Some(local) => local_range(local, isolation),
+        None => *ranges.get(&partition)?,
     };
-    let age = match partition {
-        _ if lag.offsets() == 0 => Some(Duration::ZERO),
-        Some(partition) if Instant::now() < until => {
-            lag.age(&partition, broker.clock.now()).ok().flatten()
-        }
-        _ => None,
-    };
+    let mut lag = PartitionLag::new(partition, Some(committed.offset));
+    lag.set_range(range);
+    if let Some(local) = local.filter(|_| Instant::now() < until) {
+        read_age(&mut lag, &local, isolation, broker.clock.now());
+    }
     Some(GroupPartitionState {
-        topic: place.0.to_string(),
-        partition: place.1,
+        lag: lag.offsets()?,
+        lag_seconds: lag.seconds(),
+        topic: lag.partition.0,
+        partition: committed.partition,
         current_offset: committed.offset,
-        lag: lag.offsets(),
-        lag_seconds: age.map(|age| age.as_secs_f64()),
     })
 }
 

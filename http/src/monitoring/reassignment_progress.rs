@@ -6,14 +6,9 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use milena_admin::reassignment::{PartitionId, reassignment};
-use milena_broker::handlers::describe_log_dirs;
-use milena_client::admin::Reassignment;
-use milena_protocol::api::describe_log_dirs::{
-    DescribeLogDirsRequest, DescribeLogDirsRequestTopic,
-};
+use milena_client::admin::{Reassignment, TopicPartition};
 use milena_protocol::ids::NodeId;
 
-use crate::context::forwarding::VersionedRequest;
 use crate::context::known_nodes::ReplicaSizes;
 use crate::context::request_context::HttpRequestContext;
 use crate::context::response_cache::PATIENCE;
@@ -87,7 +82,7 @@ impl HttpRequestContext {
         let mut missing = BTreeMap::new();
         for (one, leader) in measured() {
             let moved = &one.moved;
-            let key = (moved.topic.as_str().into(), moved.partition);
+            let key = (moved.topic.clone(), moved.partition);
             let bytes = |id: NodeId| sizes.get(&id).and_then(|own| own.get(&key)).copied();
             let is_known = |id: &NodeId| sizes.contains_key(id);
             let (Some(size), true) = (bytes(*leader), moved.adding.iter().all(is_known)) else {
@@ -114,47 +109,18 @@ impl HttpRequestContext {
         brokers: BTreeSet<NodeId>,
         moving: impl Iterator<Item = &Reassignment>,
     ) -> HashMap<NodeId, Arc<ReplicaSizes>> {
-        let mut topics: BTreeMap<&str, Vec<_>> = BTreeMap::new();
-        for one in moving {
-            topics.entry(&one.topic).or_default().push(one.partition);
-        }
-        let topics: Vec<DescribeLogDirsRequestTopic> = topics
-            .into_iter()
-            .map(|(topic, partitions)| DescribeLogDirsRequestTopic {
-                topic: topic.into(),
-                partitions,
-            })
-            .collect();
+        let partitions: Arc<[TopicPartition]> =
+            moving.map(|one| (one.topic.clone(), one.partition)).collect();
         let asked = brokers.into_iter().filter(|id| *id != NodeId::NONE).map(async |node| {
-            let (at, topics) = (self.clone(), topics.clone());
+            let (admin, partitions) = (self.unfiltered_admin(), partitions.clone());
             let last = self.nodes.sizes.ask(node, PATIENCE, move || {
-                let (at, topics) = (at.clone(), topics.clone());
-                async move { at.sizes_at(node, topics).await }
+                let (admin, partitions) = (admin.clone(), partitions.clone());
+                async move { admin.replica_sizes(node, &partitions).await.ok() }
             });
             let last = last.await;
             Some((node, last.answer.filter(|_| last.silent_for.is_none())?))
         });
         join_all(asked).await.into_iter().flatten().collect()
-    }
-
-    async fn sizes_at(
-        &self,
-        node: NodeId,
-        topics: Vec<DescribeLogDirsRequestTopic>,
-    ) -> Option<ReplicaSizes> {
-        let request = DescribeLogDirsRequest { topics: Some(topics) };
-        let asked = VersionedRequest::newest(request);
-        let answer = self.query_unfiltered(node, asked, describe_log_dirs::handle).await.ok()?;
-        let topics = answer.results.into_iter().flat_map(|directory| directory.topics);
-        let replicas = topics.flat_map(|topic| {
-            let name = topic.name;
-            topic
-                .partitions
-                .into_iter()
-                .filter(|one| !one.is_future_key)
-                .map(move |one| ((name.clone(), one.partition_index), one.partition_size))
-        });
-        Some(replicas.collect())
     }
 }
 

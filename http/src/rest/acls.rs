@@ -9,18 +9,13 @@ use axum::extract::rejection::QueryRejection;
 use axum::http::StatusCode;
 use axum::http::header::LOCATION;
 use axum::response::{IntoResponse, Response};
-use milena_broker::handlers::{create_acls, delete_acls, describe_acls};
-use milena_broker::security::AclResource;
-use milena_protocol::acl::{
-    ANY, AclOperation, AclPatternType, AclPermission, AclResourceType, MATCH,
+use milena_client::admin::{
+    Acl, AclFilter, AclOperation, AclPatternFilter, AclPatternType, AclPermission, AclResourceType,
 };
-use milena_protocol::api::create_acls::{CreateAclsCreation, CreateAclsRequest};
-use milena_protocol::api::delete_acls::{DeleteAclsFilter, DeleteAclsRequest};
-use milena_protocol::api::describe_acls::DescribeAclsRequest;
-use milena_protocol::codec::Text;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
+use crate::context::permissions::{ALTER_CLUSTER, DESCRIBE_CLUSTER};
 use crate::context::body::JsonBody;
 use crate::context::error::Failure;
 use crate::context::path::{ClusterPath, ClusterRequest};
@@ -108,48 +103,42 @@ pub struct AclQuery {
     permission: Option<String>,
 }
 
-/// A filter with the codes of Kafka's protocol.
-struct AclSelection {
-    resource_type: i8,
-    pattern_type: i8,
-    operation: i8,
-    permission: i8,
-    resource_name: Option<Text>,
-    principal: Option<Text>,
-    host: Option<Text>,
+/// Parses the name of an enum's value.
+///
+/// # Errors
+/// 400 if the name is unknown.
+pub fn parse_name<T>(field: &str, name: &str, parse: fn(&str) -> Option<T>) -> Result<T, Failure> {
+    parse(name).ok_or_else(|| Failure::bad_request(format!("{field} cannot be {name:?}")))
 }
 
-/// Returns the code for a name, or a 400 failure if the name is unknown.
-fn code(field: &str, name: &str, known: Option<i8>) -> Result<i8, Failure> {
-    known.ok_or_else(|| Failure::bad_request(format!("{field} cannot be {name:?}")))
+/// Parses a type field of a filter; `None` for `ANY`.
+fn restriction<T>(
+    field: &str,
+    name: Option<String>,
+    is_required: bool,
+    parse: fn(&str) -> Option<T>,
+) -> Result<Option<T>, Failure> {
+    match name.filter(|name| !name.is_empty()) {
+        None if is_required => Err(Failure::bad_request(format!("{field} is missing; it may be ANY"))),
+        Some(name) if !name.eq_ignore_ascii_case("ANY") => parse_name(field, &name, parse).map(Some),
+        _ => Ok(None),
+    }
 }
 
 impl AclQuery {
-    /// Parses the query. `default` is the value for type fields that it omits.
-    fn read(self, default: Option<&str>) -> Result<AclSelection, Failure> {
-        let restriction = |field: &str, name: Option<String>, known: fn(&str) -> Option<i8>| {
-            let Some(name) = name.as_deref().filter(|name| !name.is_empty()).or(default) else {
-                return Err(Failure::bad_request(format!("{field} is missing; it may be ANY")));
-            };
-            let any = name.eq_ignore_ascii_case("ANY").then_some(ANY);
-            code(field, name, any.or_else(|| known(name)))
+    /// Parses the query. With `required`, no type field may be omitted.
+    fn parse(self, required: bool) -> Result<AclFilter, Failure> {
+        let pattern = |name: &str| match name.eq_ignore_ascii_case("MATCH") {
+            true => Some(AclPatternFilter::Match),
+            false => AclPatternType::from_name(name).map(AclPatternFilter::Exactly),
         };
-        let pattern = |name: &str| {
-            let matching = name.eq_ignore_ascii_case("MATCH").then_some(MATCH);
-            matching.or_else(|| AclPatternType::from_name(name).map(AclPatternType::code))
-        };
-        let text = |text: Option<String>| text.filter(|text| !text.is_empty()).map(Text::from);
-        Ok(AclSelection {
-            resource_type: restriction("resource_type", self.resource_type, |name| {
-                AclResourceType::from_name(name).map(AclResourceType::code)
-            })?,
-            pattern_type: restriction("pattern_type", self.pattern_type, pattern)?,
-            operation: restriction("operation", self.operation, |name| {
-                AclOperation::from_name(name).map(AclOperation::code)
-            })?,
-            permission: restriction("permission", self.permission, |name| {
-                AclPermission::from_name(name).map(AclPermission::code)
-            })?,
+        let text = |text: Option<String>| text.filter(|text| !text.is_empty());
+        let Self { resource_type, pattern_type, operation, permission, .. } = self;
+        Ok(AclFilter {
+            resource_type: restriction("resource_type", resource_type, required, AclResourceType::from_name)?,
+            pattern: restriction("pattern_type", pattern_type, required, pattern)?.unwrap_or_default(),
+            operation: restriction("operation", operation, required, AclOperation::from_name)?,
+            permission: restriction("permission", permission, required, AclPermission::from_name)?,
             resource_name: text(self.resource_name),
             principal: text(self.principal),
             host: text(self.host),
@@ -157,29 +146,30 @@ impl AclQuery {
     }
 }
 
+impl From<Acl> for AclFields {
+    fn from(acl: Acl) -> Self {
+        Self {
+            resource_type: acl.resource_type.name().to_owned(),
+            resource_name: acl.resource_name,
+            pattern_type: acl.pattern.name().to_owned(),
+            principal: acl.principal,
+            host: acl.host,
+            operation: acl.operation.name().to_owned(),
+            permission: acl.permission.name().to_owned(),
+        }
+    }
+}
+
 impl AclFields {
-    fn to_creation(&self) -> Result<CreateAclsCreation, Failure> {
-        let resource_type = AclResourceType::from_name(&self.resource_type);
-        let pattern_type = AclPatternType::from_name(&self.pattern_type);
-        let operation = AclOperation::from_name(&self.operation);
-        let permission = AclPermission::from_name(&self.permission);
-        let resource_type = resource_type.map(AclResourceType::code);
-        Ok(CreateAclsCreation {
-            resource_type: code("resource_type", &self.resource_type, resource_type)?,
-            resource_name: self.resource_name.as_str().into(),
-            resource_pattern_type: code(
-                "pattern_type",
-                &self.pattern_type,
-                pattern_type.map(AclPatternType::code),
-            )?,
-            principal: self.principal.as_str().into(),
-            host: self.host.as_str().into(),
-            operation: code("operation", &self.operation, operation.map(AclOperation::code))?,
-            permission_type: code(
-                "permission",
-                &self.permission,
-                permission.map(AclPermission::code),
-            )?,
+    fn parse(self) -> Result<Acl, Failure> {
+        Ok(Acl {
+            resource_type: parse_name("resource_type", &self.resource_type, AclResourceType::from_name)?,
+            resource_name: self.resource_name,
+            pattern: parse_name("pattern_type", &self.pattern_type, AclPatternType::from_name)?,
+            principal: self.principal,
+            host: self.host,
+            operation: parse_name("operation", &self.operation, AclOperation::from_name)?,
+            permission: parse_name("permission", &self.permission, AclPermission::from_name)?,
         })
     }
 
@@ -204,7 +194,8 @@ impl AclFields {
         path
     }
 
-    fn into_resource(self, at: &HttpRequestContext) -> KafkaAcl {
+    /// Adds the link to the ACL.
+    pub fn into_resource(self, at: &HttpRequestContext) -> KafkaAcl {
         KafkaAcl {
             kind: "KafkaAcl",
             metadata: AclMetadata { itself: at.url(&self.path()) },
@@ -214,27 +205,23 @@ impl AclFields {
     }
 }
 
-/// Returns the name for a code, or the number itself if a newer Kafka version introduced it.
-fn name(code: i8, known: Option<&'static str>) -> String {
-    known.map_or_else(|| code.to_string(), str::to_owned)
-}
+impl HttpRequestContext {
+    /// Creates ACLs. Those that exist already are left as they are.
+    ///
+    /// # Errors
+    /// The first failure. Other ACLs may have been created.
+    pub async fn create_acls(&self, acls: &[Acl]) -> Result<(), Failure> {
+        let mut results = self.admin().create_acls(acls).await?.into_iter();
+        results.try_for_each(|it| it.map_err(|refused| self.rejection(refused, ALTER_CLUSTER)))
+    }
 
-/// Builds an ACL from the codes and strings of the Kafka protocol.
-fn fields(
-    (resource_type, resource_name, pattern_type): (i8, &Text, i8),
-    (principal, host): (&Text, &Text),
-    (operation, permission): (i8, i8),
-) -> AclFields {
-    let resource = AclResourceType::from_code(resource_type).map(AclResourceType::name);
-    let pattern = AclPatternType::from_code(pattern_type).map(AclPatternType::name);
-    AclFields {
-        resource_type: name(resource_type, resource),
-        resource_name: resource_name.to_string(),
-        pattern_type: name(pattern_type, pattern),
-        principal: principal.to_string(),
-        host: host.to_string(),
-        operation: name(operation, AclOperation::from_code(operation).map(AclOperation::name)),
-        permission: name(permission, AclPermission::from_code(permission).map(AclPermission::name)),
+    /// Deletes the ACLs that match a filter, and returns them.
+    ///
+    /// # Errors
+    /// If the caller is not authorized, or the cluster has no authorizer.
+    pub async fn delete_acls(&self, filter: AclFilter) -> Result<Vec<Acl>, Failure> {
+        let result = self.admin().delete_acls(&[filter]).await?.pop().unwrap_or(Ok(Vec::new()));
+        result.map_err(|refused| self.rejection(refused, ALTER_CLUSTER))
     }
 }
 
@@ -247,28 +234,10 @@ pub async fn list(
     query: Result<Query<AclQuery>, QueryRejection>,
 ) -> Result<Json<List<KafkaAcl>>, Failure> {
     let Query(query) = query.map_err(Failure::bad_query)?;
-    let selection = query.read(Some("ANY"))?;
-    let request = DescribeAclsRequest {
-        resource_type_filter: selection.resource_type,
-        resource_name_filter: selection.resource_name,
-        pattern_type_filter: selection.pattern_type,
-        principal_filter: selection.principal,
-        host_filter: selection.host,
-        operation: selection.operation,
-        permission_type: selection.permission,
-    };
-    let context = at.context::<DescribeAclsRequest>();
-    let response = describe_acls::handle(&at.broker, &context, request);
-    let right = (AclOperation::Describe, AclResource::Cluster);
-    at.check_answer(response.error_code, response.error_message.as_ref(), right)?;
-    let entries = response.resources.iter().flat_map(|resource| {
-        let named = (resource.resource_type, &resource.resource_name, resource.pattern_type);
-        resource.acls.iter().map(move |acl| {
-            let rights = (acl.operation, acl.permission_type);
-            fields(named, (&acl.principal, &acl.host), rights)
-        })
-    });
-    let data = entries.map(|entry| entry.into_resource(&at)).collect();
+    let filter = query.parse(false)?;
+    let acls = at.admin().describe_acls(&filter).await;
+    let acls = acls.map_err(|error| at.failure(error, DESCRIBE_CLUSTER))?;
+    let data = acls.into_iter().map(|acl| AclFields::from(acl).into_resource(&at)).collect();
     Ok(Json(at.list("KafkaAclList", "/acls", data)))
 }
 
@@ -281,7 +250,7 @@ pub async fn create(
     JsonBody(new): JsonBody<AclFields>,
 ) -> Result<Response, Failure> {
     let location = at.url(&new.path());
-    create_all(&at, &[new]).await?;
+    at.create_acls(&[new.parse()?]).await?;
     Ok((StatusCode::CREATED, [(LOCATION, location)]).into_response())
 }
 
@@ -293,18 +262,9 @@ pub async fn create_many(
     at: ClusterRequest<ClusterPath>,
     JsonBody(new): JsonBody<NewAcls>,
 ) -> Result<StatusCode, Failure> {
-    create_all(&at, &new.data).await?;
+    let acls = new.data.into_iter().map(AclFields::parse).collect::<Result<Vec<_>, _>>()?;
+    at.create_acls(&acls).await?;
     Ok(StatusCode::NO_CONTENT)
-}
-
-async fn create_all(at: &HttpRequestContext, new: &[AclFields]) -> Result<(), Failure> {
-    let creations = new.iter().map(AclFields::to_creation).collect::<Result<_, _>>()?;
-    let request = CreateAclsRequest { creations };
-    let context = at.context::<CreateAclsRequest>();
-    let response = create_acls::handle(at.broker.clone(), context, request).await;
-    let right = (AclOperation::Alter, AclResource::Cluster);
-    let mut results = response.results.iter();
-    results.try_for_each(|it| at.check_answer(it.error_code, it.error_message.as_ref(), right))
 }
 
 /// Deletes the ACLs that match a filter. `resource_type`, `pattern_type`, `operation` and
@@ -317,28 +277,8 @@ pub async fn delete(
     query: Result<Query<AclQuery>, QueryRejection>,
 ) -> Result<Json<DeletedAcls>, Failure> {
     let Query(query) = query.map_err(Failure::bad_query)?;
-    let selection = query.read(None)?;
-    let filter = DeleteAclsFilter {
-        resource_type_filter: selection.resource_type,
-        resource_name_filter: selection.resource_name,
-        pattern_type_filter: selection.pattern_type,
-        principal_filter: selection.principal,
-        host_filter: selection.host,
-        operation: selection.operation,
-        permission_type: selection.permission,
-    };
-    let context = at.context::<DeleteAclsRequest>();
-    let request = DeleteAclsRequest { filters: vec![filter] };
-    let response = delete_acls::handle(at.broker.clone(), context, request).await;
-    let mut deleted = Vec::new();
-    let right = (AclOperation::Alter, AclResource::Cluster);
-    for result in &response.filter_results {
-        at.check_answer(result.error_code, result.error_message.as_ref(), right)?;
-        deleted.extend(result.matching_acls.iter().map(|acl| {
-            let named = (acl.resource_type, &acl.resource_name, acl.pattern_type);
-            fields(named, (&acl.principal, &acl.host), (acl.operation, acl.permission_type))
-        }));
-    }
+    let deleted = at.delete_acls(query.parse(true)?).await?;
+    let mut deleted: Vec<AclFields> = deleted.into_iter().map(AclFields::from).collect();
     deleted.sort();
     Ok(Json(DeletedAcls { data: deleted.into_iter().map(|it| it.into_resource(&at)).collect() }))
 }

@@ -10,17 +10,15 @@ use axum::http::StatusCode;
 use milena_cluster::metadata::image::{BrokerImage, EndpointImage, MetadataImage};
 use milena_protocol::api::ApiKey;
 use milena_protocol::api::describe_cluster::DescribeClusterBroker;
-use milena_protocol::api::unregister_broker::UnregisterBrokerRequest;
 use milena_protocol::ids::NodeId;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
+use crate::context::permissions::ALTER_CLUSTER;
 use crate::context::error::Failure;
 use crate::context::path::{BrokerPath, ClusterPath, ClusterRequest};
 use crate::context::request_context::HttpRequestContext;
 use crate::context::resource::{List, Relationship, ResourceMetadata};
-use milena_broker::handlers::controller_decision;
-use milena_broker::security::{AclOperation, AclResource};
 
 /// The metadata of a broker.
 #[derive(Debug, Serialize, ToSchema)]
@@ -178,17 +176,12 @@ pub async fn one(at: ClusterRequest<BrokerPath>) -> Result<Json<Broker>, Failure
     operation_id = "unregisterBroker", tag = "Brokers", params(BrokerPath),
     responses((status = 204, description = "Removed."), Failure))]
 pub async fn unregister(at: ClusterRequest<BrokerPath>) -> Result<StatusCode, Failure> {
-    let right = (AclOperation::Alter, AclResource::Cluster);
-    at.check(ApiKey::UnregisterBroker, right)?;
+    at.check(ApiKey::UnregisterBroker, ALTER_CLUSTER)?;
     let id = at.path.broker_id;
     let image = at.broker.metadata.image_owned();
     let registered = image.broker(NodeId(id)).ok_or_else(|| broker_not_found(id))?;
     check_fenced(registered)?;
-    let request = UnregisterBrokerRequest { broker_id: NodeId(id) };
-    let context = at.context::<UnregisterBrokerRequest>();
-    let response =
-        controller_decision::handle_client_request(at.broker.clone(), context, request).await;
-    at.check_answer(response.error_code, response.error_message.as_ref(), right)?;
+    at.admin().unregister_broker(NodeId(id)).await.map_err(|it| at.failure(it, ALTER_CLUSTER))?;
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -1,5 +1,6 @@
 //! The administrative resources of Confluent's REST API v3.
 
+pub mod access;
 pub mod acls;
 pub mod brokers;
 pub mod clients;
@@ -7,6 +8,10 @@ pub mod clusters;
 pub mod configs;
 pub mod groups;
 pub mod partitions;
+pub mod position;
 pub mod quorum;
+pub mod quotas;
 pub mod reassignments;
 pub mod topics;
+pub mod trim;
+pub mod users;

@@ -2,32 +2,28 @@
 
 use std::sync::Arc;
 
+use milena_client::consumer::Isolation;
+use milena_client::admin::OffsetSpec;
 use axum::Json;
 use axum::extract::Query;
 use axum::extract::rejection::QueryRejection;
 use axum::response::Response;
 use milena_cluster::configs::topic_keys;
 use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
-use milena_protocol::api::list_offsets::{
-    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
-};
 use milena_protocol::api::metadata::{MetadataPartition, MetadataTopic};
-use milena_protocol::ids::{LeaderEpoch, NodeId, PartitionIndex, Timestamp};
+use milena_protocol::ids::{NodeId, PartitionIndex, Timestamp};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::context::error::Failure;
-use crate::context::forwarding::VersionedRequest;
 use crate::context::path::{
     BrokerPath, ClusterPath, ClusterRequest, PartitionPath, ReplicaPath, TopicPath,
 };
 use crate::context::request_context::HttpRequestContext;
 use crate::context::resource::{List, Relationship, ResourceMetadata};
-use crate::monitoring::offset_ranges::{EARLIEST, LATEST};
 use crate::rest::brokers;
 use milena_admin::health::PartitionHealth;
 use milena_broker::broker::Broker;
-use milena_broker::handlers::list_offsets;
 use milena_broker::security::{AclOperation, AclResource};
 
 /// The metadata of a partition.
@@ -287,36 +283,21 @@ impl HttpRequestContext {
         partition.ok_or_else(|| Failure::no_partition(topic, index))
     }
 
-    /// Looks up an offset by a timestamp or by one of the special values of ListOffsets.
+    /// Returns the offset of the first record with this timestamp or a later one; −1 without one.
     ///
     /// # Errors
     /// If the partition does not exist or cannot be read.
-    pub async fn offset_at(
-        &self,
-        topic: &str,
-        index: i32,
-        timestamp: Timestamp,
-    ) -> Result<i64, Failure> {
-        let request = ListOffsetsRequest {
-            replica_id: NodeId::NONE,
-            topics: vec![ListOffsetsTopic {
-                name: topic.into(),
-                partitions: vec![ListOffsetsPartition {
-                    partition_index: PartitionIndex(index),
-                    current_leader_epoch: LeaderEpoch::NONE,
-                    timestamp,
-                }],
-            }],
-            ..Default::default()
-        };
-        let leader = self.leader(topic, index)?;
+    pub async fn offset_at(&self, topic: &str, index: i32, time: Timestamp) -> Result<i64, Failure> {
+        self.find_offset(topic, index, OffsetSpec::Time(time)).await
+    }
+
+    async fn find_offset(&self, topic: &str, index: i32, spec: OffsetSpec) -> Result<i64, Failure> {
+        let (admin, leader) = (self.admin(), self.leader(topic, index)?);
+        let lookup = [((topic.to_owned(), PartitionIndex(index)), spec)].into();
+        let found = admin.offsets_at_broker(leader, &lookup, Isolation::ReadUncommitted).await;
+        let found = found.into_values().next().ok_or_else(|| Failure::no_partition(topic, index))?;
         let right = (AclOperation::Describe, AclResource::Topic(topic));
-        let asked = VersionedRequest::newest(request);
-        let response = self.send_to_broker(leader, right, asked, list_offsets::handle).await?;
-        let found = response.topics.first().and_then(|topic| topic.partitions.first());
-        let found = found.ok_or_else(|| Failure::no_partition(topic, index))?;
-        self.check_answer(found.error_code, None, right)?;
-        Ok(found.offset.0)
+        Ok(found.map_err(|error| self.failure(error, right))?.offset.0)
     }
 
     /// Returns the first available offset of a partition.
@@ -324,7 +305,7 @@ impl HttpRequestContext {
     /// # Errors
     /// As [`HttpRequestContext::offset_at`].
     pub async fn earliest_offset(&self, topic: &str, index: i32) -> Result<i64, Failure> {
-        self.offset_at(topic, index, EARLIEST).await
+        self.find_offset(topic, index, OffsetSpec::Earliest).await
     }
 
     /// Returns the end offset of a partition.
@@ -332,7 +313,7 @@ impl HttpRequestContext {
     /// # Errors
     /// As [`HttpRequestContext::offset_at`].
     pub async fn latest_offset(&self, topic: &str, index: i32) -> Result<i64, Failure> {
-        self.offset_at(topic, index, LATEST).await
+        self.find_offset(topic, index, OffsetSpec::Latest).await
     }
 }
 

@@ -2,14 +2,8 @@
 
 use axum::Json;
 use axum::http::StatusCode;
-use milena_protocol::api::alter_partition_reassignments::{
-    AlterPartitionReassignmentsPartition, AlterPartitionReassignmentsPartitionResponse,
-    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsTopic,
-};
-use milena_protocol::api::list_partition_reassignments::{
-    ListPartitionReassignmentsPartitionResponse, ListPartitionReassignmentsRequest,
-    ListPartitionReassignmentsTopic,
-};
+use milena_client::ClientError;
+use milena_client::admin::{self, ChangedPartition, Move, TopicPartition};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, PartitionIndex};
 use serde::{Deserialize, Serialize};
@@ -18,16 +12,9 @@ use utoipa::ToSchema;
 use crate::context::body::JsonBody;
 use crate::context::error::Failure;
 use crate::context::path::{ClusterPath, ClusterRequest, PartitionPath, TopicPath};
-use crate::context::permissions::Right;
+use crate::context::permissions::{ALTER_CLUSTER, DESCRIBE_CLUSTER};
 use crate::context::request_context::HttpRequestContext;
 use crate::context::resource::{List, Relationship, ResourceMetadata};
-use milena_broker::handlers::{controller_decision, list_partition_reassignments};
-use milena_broker::security::{AclOperation, AclResource};
-
-/// The permission to reassign partitions.
-const ALTER: Right<'_> = (AclOperation::Alter, AclResource::Cluster);
-/// Time limit for the request, in milliseconds.
-const TIMEOUT_MS: i32 = 30_000;
 
 /// A partition whose replicas are being reassigned.
 #[derive(Debug, Serialize, ToSchema)]
@@ -45,12 +32,8 @@ pub struct Reassignment {
 }
 
 impl Reassignment {
-    fn of(
-        call: &HttpRequestContext,
-        topic: &str,
-        moved: &ListPartitionReassignmentsPartitionResponse,
-    ) -> Self {
-        let index = moved.partition_index;
+    fn of(call: &HttpRequestContext, moved: &admin::Reassignment) -> Self {
+        let (topic, index) = (moved.topic.as_str(), moved.partition);
         let path = format!("/topics/{topic}/partitions/{index}");
         let name = format!("/topic={topic}/partition={index}/reassignment");
         let ids = |nodes: &[NodeId]| nodes.iter().map(|node| node.0).collect();
@@ -60,33 +43,24 @@ impl Reassignment {
             cluster_id: call.broker.cluster_id.to_string(),
             topic_name: topic.to_owned(),
             partition_id: index.0,
-            adding_replicas: ids(&moved.adding_replicas),
-            removing_replicas: ids(&moved.removing_replicas),
+            adding_replicas: ids(&moved.adding),
+            removing_replicas: ids(&moved.removing),
             replicas: call.link(&format!("{path}/replicas")),
         }
     }
 }
 
-impl HttpRequestContext {
-    /// Returns the reassignments in progress, for all topics or for some partitions of one topic.
-    async fn reassignments(
-        &self,
-        only: Option<(&str, Vec<PartitionIndex>)>,
-    ) -> Result<Vec<Reassignment>, Failure> {
-        let topics = only.map(|(name, partition_indexes)| {
-            vec![ListPartitionReassignmentsTopic { name: name.into(), partition_indexes }]
-        });
-        let request = ListPartitionReassignmentsRequest { timeout_ms: TIMEOUT_MS, topics };
-        let context = self.context::<ListPartitionReassignmentsRequest>();
-        let broker = self.broker.clone();
-        let response = list_partition_reassignments::handle(broker, context, request).await;
-        let right = (AclOperation::Describe, AclResource::Cluster);
-        self.check_answer(response.error_code, response.error_message.as_ref(), right)?;
-        let moved = response.topics.iter().flat_map(|topic| {
-            topic.partitions.iter().map(|moved| Reassignment::of(self, &topic.name, moved))
-        });
-        Ok(moved.collect())
+/// Returns the reassignments in progress, of all topics or of one.
+async fn reassignments(
+    at: &HttpRequestContext,
+    topic: Option<&str>,
+) -> Result<Vec<Reassignment>, Failure> {
+    if let Some(topic) = topic {
+        at.topic(topic).await?;
     }
+    let all = at.admin().reassignments().await.map_err(|it| at.failure(it, DESCRIBE_CLUSTER))?;
+    let wanted = all.iter().filter(|moved| topic.is_none_or(|topic| moved.topic == topic));
+    Ok(wanted.map(|moved| Reassignment::of(at, moved)).collect())
 }
 
 /// Lists all reassignments in progress.
@@ -94,7 +68,7 @@ impl HttpRequestContext {
     operation_id = "listReassignments", tag = "Reassignments", params(ClusterPath),
     responses((status = 200, description = "The moves.", body = List<Reassignment>), Failure))]
 pub async fn list(at: ClusterRequest<ClusterPath>) -> Result<Json<List<Reassignment>>, Failure> {
-    let data = at.reassignments(None).await?;
+    let data = reassignments(&at, None).await?;
     let path = "/topics/-/partitions/-/reassignment";
     Ok(Json(at.list("KafkaReassignmentList", path, data)))
 }
@@ -106,9 +80,7 @@ pub async fn list(at: ClusterRequest<ClusterPath>) -> Result<Json<List<Reassignm
     responses((status = 200, description = "The moves.", body = List<Reassignment>), Failure))]
 pub async fn of_topic(at: ClusterRequest<TopicPath>) -> Result<Json<List<Reassignment>>, Failure> {
     let name = at.path.topic_name.as_str();
-    let topic = at.topic(name).await?;
-    let all = topic.partitions.iter().map(|partition| partition.partition_index).collect();
-    let data = at.reassignments(Some((name, all))).await?;
+    let data = reassignments(&at, Some(name)).await?;
     let path = format!("/topics/{name}/partitions/-/reassignment");
     Ok(Json(at.list("KafkaReassignmentList", &path, data)))
 }
@@ -123,65 +95,29 @@ pub struct NewReassignment {
 }
 
 impl HttpRequestContext {
-    /// Starts a reassignment, or cancels it with `None`.
-    async fn reassign(
-        &self,
-        path: &PartitionPath,
-        replicas: Option<Vec<NodeId>>,
-    ) -> Result<StatusCode, Failure> {
-        let partition_index = PartitionIndex(path.partition_id);
-        let topic = AlterPartitionReassignmentsTopic {
-            name: path.topic_name.as_str().into(),
-            partitions: vec![AlterPartitionReassignmentsPartition { partition_index, replicas }],
-        };
-        for one in self.alter_reassignments(vec![topic]).await? {
-            self.check_answer(one.error_code, one.error_message.as_ref(), ALTER)?;
-        }
-        Ok(StatusCode::NO_CONTENT)
-    }
-
     /// Cancels the reassignments of partitions. Those that have already completed are left as they
     /// are.
     ///
     /// # Errors
     /// If the caller is not authorized, or the controller rejects the request.
-    pub async fn cancel_reassignments(
-        &self,
-        partitions: &[(String, PartitionIndex)],
-    ) -> Result<(), Failure> {
-        let topics = partitions.chunk_by(|one, other| one.0 == other.0).map(|chunk| {
-            let cancelled = chunk.iter().map(|(_, index)| AlterPartitionReassignmentsPartition {
-                partition_index: *index,
-                replicas: None,
-            });
-            AlterPartitionReassignmentsTopic {
-                name: chunk.first().map(|place| place.0.as_str().into()).unwrap_or_default(),
-                partitions: cancelled.collect(),
-            }
-        });
-        for one in self.alter_reassignments(topics.collect()).await? {
-            if one.error_code != ErrorCode::NO_REASSIGNMENT_IN_PROGRESS {
-                self.check_answer(one.error_code, one.error_message.as_ref(), ALTER)?;
-            }
-        }
-        Ok(())
-    }
-
-    async fn alter_reassignments(
-        &self,
-        topics: Vec<AlterPartitionReassignmentsTopic>,
-    ) -> Result<Vec<AlterPartitionReassignmentsPartitionResponse>, Failure> {
-        let request = AlterPartitionReassignmentsRequest {
-            timeout_ms: TIMEOUT_MS,
-            allow_replication_factor_change: true,
-            topics,
+    pub async fn cancel_reassignments(&self, partitions: &[TopicPartition]) -> Result<(), Failure> {
+        let mut results = self.admin().cancel_reassignments_of(partitions).await;
+        let is_complete = |(.., result): &ChangedPartition| {
+            result.as_ref().is_err_and(|it| it.code == ErrorCode::NO_REASSIGNMENT_IN_PROGRESS)
         };
-        let context = self.context::<AlterPartitionReassignmentsRequest>();
-        let response =
-            controller_decision::handle_client_request(self.broker.clone(), context, request).await;
-        self.check_answer(response.error_code, response.error_message.as_ref(), ALTER)?;
-        Ok(response.responses.into_iter().flat_map(|topic| topic.partitions).collect())
+        results.iter_mut().for_each(|results| results.retain(|it| !is_complete(it)));
+        check_accepted(self, results).map(drop)
     }
+}
+
+fn check_accepted(
+    at: &HttpRequestContext,
+    results: Result<Vec<ChangedPartition>, ClientError>,
+) -> Result<StatusCode, Failure> {
+    for (.., result) in results.map_err(|error| at.failure(error, ALTER_CLUSTER))? {
+        result.map_err(|refused| at.rejection(refused, ALTER_CLUSTER))?;
+    }
+    Ok(StatusCode::NO_CONTENT)
 }
 
 /// Starts reassigning the replicas of a partition to other brokers.
@@ -196,7 +132,13 @@ pub async fn alter(
     at: ClusterRequest<PartitionPath>,
     JsonBody(new): JsonBody<NewReassignment>,
 ) -> Result<StatusCode, Failure> {
-    at.reassign(&at.path, Some(new.replicas.into_iter().map(NodeId).collect())).await
+    let moved = Move {
+        topic: at.path.topic_name.clone(),
+        partition: PartitionIndex(at.path.partition_id),
+        replicas: new.replicas.into_iter().map(NodeId).collect(),
+    };
+    let results = at.admin().reassign(&[moved]).await;
+    check_accepted(&at, results)
 }
 
 /// Cancels the reassignment of a partition: its replicas stay where they were.
@@ -205,7 +147,9 @@ pub async fn alter(
     operation_id = "cancelReassignment", tag = "Reassignments", params(PartitionPath),
     responses((status = 204, description = "Cancelled."), Failure))]
 pub async fn cancel(at: ClusterRequest<PartitionPath>) -> Result<StatusCode, Failure> {
-    at.reassign(&at.path, None).await
+    let partition = (at.path.topic_name.clone(), PartitionIndex(at.path.partition_id));
+    let results = at.admin().cancel_reassignments_of(&[partition]).await;
+    check_accepted(&at, results)
 }
 
 /// Describes the reassignment of a partition.
@@ -217,8 +161,7 @@ pub async fn of_partition(
     at: ClusterRequest<PartitionPath>,
 ) -> Result<Json<Reassignment>, Failure> {
     let PartitionPath { topic_name: name, partition_id: index, .. } = &at.path;
-    at.topic(name).await?;
-    let moved = at.reassignments(Some((name, vec![PartitionIndex(*index)]))).await?;
+    let moved = reassignments(&at, Some(name)).await?;
     let missing = || Failure::not_found(format!("{name}-{index} is not being reassigned"));
-    Ok(Json(moved.into_iter().next().ok_or_else(missing)?))
+    Ok(Json(moved.into_iter().find(|moved| moved.partition_id == *index).ok_or_else(missing)?))
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use milena_client::admin::{self, CreatedTopic};
 use axum::Json;
 use axum::extract::Query;
 use axum::extract::rejection::QueryRejection;
@@ -10,14 +11,9 @@ use axum::http::StatusCode;
 use axum::http::header::LOCATION;
 use axum::response::{IntoResponse, Response};
 use milena_cluster::metadata::image::MetadataImage;
-use milena_protocol::api::create_partitions::{CreatePartitionsRequest, CreatePartitionsTopic};
-use milena_protocol::api::create_topics::{
-    CreateTopicsConfig, CreateTopicsReplicaAssignment, CreateTopicsRequest, CreateTopicsTopic,
-    CreateTopicsTopicResult,
-};
-use milena_protocol::api::delete_topics::{DeleteTopicsRequest, DeleteTopicsTopic};
 use milena_protocol::api::metadata::MetadataTopic;
-use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::NodeId;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 use utoipa::{IntoParams, ToSchema};
@@ -27,11 +23,7 @@ use crate::context::error::Failure;
 use crate::context::path::{ClusterPath, ClusterRequest, TopicPath};
 use crate::context::request_context::HttpRequestContext;
 use crate::context::resource::{List, Relationship, ResourceMetadata};
-use milena_broker::handlers::{create_partitions, create_topics, delete_topics};
 use milena_broker::security::{AclOperation, AclResource};
-
-/// The timeout for an administrative request, in milliseconds.
-const TIMEOUT_MS: i32 = 30_000;
 
 /// How long to wait for a change by the active controller to reach this node.
 const LEARNING_TIMEOUT: Duration = Duration::from_secs(5);
@@ -93,10 +85,10 @@ impl Topic {
     }
 
     /// Builds a topic from a CreateTopics result, which may come from a validate-only request.
-    fn from_validation(call: &HttpRequestContext, result: &CreateTopicsTopicResult) -> Self {
-        let partitions = usize::try_from(result.num_partitions).unwrap_or(0);
-        let replicas = usize::try_from(result.replication_factor).unwrap_or(0);
-        Self::new(call, &result.name, partitions, replicas, false)
+    fn from_validation(call: &HttpRequestContext, name: &str, created: CreatedTopic) -> Self {
+        let partitions = usize::try_from(created.partitions).unwrap_or(0);
+        let replicas = usize::try_from(created.replication_factor).unwrap_or(0);
+        Self::new(call, name, partitions, replicas, false)
     }
 
     fn new(
@@ -139,19 +131,18 @@ impl HttpRequestContext {
     ///
     /// # Errors
     /// If the topic cannot be created.
-    pub async fn create_topic(&self, new: NewTopic) -> Result<CreateTopicsTopicResult, Failure> {
-        let request = new.into_request()?;
-        let validate_only = request.validate_only;
-        let context = self.context::<CreateTopicsRequest>();
-        let response = create_topics::handle(self.broker.clone(), context, request).await;
-        let result = response.topics.into_iter().next();
-        let result = result.ok_or_else(|| Failure::bad_request("no topic was created"))?;
-        let right = (AclOperation::Create, AclResource::Topic(&result.name));
-        self.check_answer(result.error_code, result.error_message.as_ref(), right)?;
+    pub async fn create_topic(&self, new: NewTopic) -> Result<CreatedTopic, Failure> {
+        let validate_only = new.validate_only;
+        let topics = [new.parse()?];
+        let results = self.admin().create_topics(&topics, validate_only).await?;
+        let result = results.into_iter().next();
+        let (name, result) = result.ok_or_else(|| Failure::bad_request("no topic was created"))?;
+        let right = (AclOperation::Create, AclResource::Topic(&name));
+        let created = result.map_err(|refused| self.rejection(refused, right))?;
         if !validate_only {
-            self.until_known(&result.name, result.num_partitions).await;
+            self.until_known(&name, created.partitions).await;
         }
-        Ok(result)
+        Ok(created)
     }
 
     /// Deletes a topic.
@@ -159,16 +150,9 @@ impl HttpRequestContext {
     /// # Errors
     /// If the topic cannot be deleted.
     pub async fn delete_topic(&self, name: &str) -> Result<(), Failure> {
-        let request = DeleteTopicsRequest {
-            topics: vec![DeleteTopicsTopic { name: Some(name.into()), topic_id: Uuid::ZERO }],
-            timeout_ms: TIMEOUT_MS,
-            ..Default::default()
-        };
-        let context = self.context::<DeleteTopicsRequest>();
-        let response = delete_topics::handle(self.broker.clone(), context, request).await;
         let right = (AclOperation::Delete, AclResource::Topic(name));
-        for result in &response.responses {
-            self.check_answer(result.error_code, result.error_message.as_ref(), right)?;
+        for (_, result) in self.admin().delete_topics(&[name]).await? {
+            result.map_err(|refused| self.rejection(refused, right))?;
         }
         Ok(())
     }
@@ -178,21 +162,9 @@ impl HttpRequestContext {
     /// # Errors
     /// If the partitions cannot be added.
     pub async fn grow_topic(&self, name: &str, growth: &Growth) -> Result<(), Failure> {
-        let request = CreatePartitionsRequest {
-            topics: vec![CreatePartitionsTopic {
-                name: name.into(),
-                count: growth.partitions_count,
-                assignments: None,
-            }],
-            timeout_ms: TIMEOUT_MS,
-            validate_only: growth.validate_only,
-        };
-        let context = self.context::<CreatePartitionsRequest>();
-        let response = create_partitions::handle(self.broker.clone(), context, request).await;
         let right = (AclOperation::Alter, AclResource::Topic(name));
-        for result in &response.results {
-            self.check_answer(result.error_code, result.error_message.as_ref(), right)?;
-        }
+        let result = self.admin().grow_topic(name, growth.partitions_count, growth.validate_only).await;
+        result.map_err(|error| self.failure(error, right))?;
         if !growth.validate_only {
             self.until_known(name, growth.partitions_count).await;
         }
@@ -236,33 +208,32 @@ pub struct NewConfig {
 }
 
 impl NewTopic {
-    fn into_request(self) -> Result<CreateTopicsRequest, Failure> {
-        let assignments = self
-            .replicas_assignments
-            .into_iter()
-            .map(|(index, replicas)| {
-                let index = index.parse().map_err(|_| {
-                    Failure::bad_request(format!("{index} is not a partition number"))
-                })?;
-                Ok(CreateTopicsReplicaAssignment {
-                    partition_index: PartitionIndex(index),
-                    broker_ids: replicas.into_iter().map(NodeId).collect(),
-                })
-            })
-            .collect::<Result<Vec<_>, Failure>>()?;
-        let configs = self.configs.into_iter().map(|config| CreateTopicsConfig {
-            name: config.name.into(),
-            value: config.value.map(Into::into),
-        });
-        let topic = CreateTopicsTopic {
-            name: self.topic_name.into(),
-            num_partitions: self.partitions_count.unwrap_or(-1),
-            replication_factor: self.replication_factor.unwrap_or(-1),
-            assignments,
-            configs: configs.collect(),
-        };
-        let validate_only = self.validate_only;
-        Ok(CreateTopicsRequest { topics: vec![topic], timeout_ms: TIMEOUT_MS, validate_only })
+    fn parse(self) -> Result<admin::NewTopic, Failure> {
+        let invalid =
+            |why: String| Failure::from_error_code(ErrorCode::INVALID_REQUEST, Some(&why.into()));
+        let mut topic = admin::NewTopic::new(self.topic_name)
+            .partitions(self.partitions_count.unwrap_or(-1))
+            .replication_factor(self.replication_factor.unwrap_or(-1));
+        let count = self.replicas_assignments.len();
+        if count > 0 && (topic.partitions, topic.replication_factor) != (-1, -1) {
+            let message = "replicas_assignments excludes partitions_count and replication_factor";
+            return Err(invalid(message.to_owned()));
+        }
+        let mut assignment = BTreeMap::new();
+        for (index, replicas) in self.replicas_assignments {
+            let not_a_number = |_| Failure::bad_request(format!("{index} is not a partition number"));
+            let replicas: Vec<NodeId> = replicas.into_iter().map(NodeId).collect();
+            assignment.insert(index.parse::<i32>().map_err(not_a_number)?, replicas);
+        }
+        if !assignment.keys().copied().eq((0..).take(count)) {
+            return Err(invalid("the assigned partitions must be 0, 1, 2 and so on".to_owned()));
+        }
+        topic.assignment = assignment.into_values().collect();
+        for NewConfig { name, value } in self.configs {
+            let value = value.ok_or_else(|| invalid(format!("configuration {name} has no value")))?;
+            topic.configs.push((name, value));
+        }
+        Ok(topic)
     }
 }
 
@@ -294,17 +265,17 @@ pub async fn create(
     at: ClusterRequest<ClusterPath>,
     JsonBody(new): JsonBody<NewTopic>,
 ) -> Result<Response, Failure> {
-    let validate_only = new.validate_only;
+    let (name, validate_only) = (new.topic_name.clone(), new.validate_only);
     let result = at.create_topic(new).await?;
     if validate_only {
-        return Ok(Json(Topic::from_validation(&at, &result)).into_response());
+        return Ok(Json(Topic::from_validation(&at, &name, result)).into_response());
     }
-    let topic = match at.topic(&result.name).await {
+    let topic = match at.topic(&name).await {
         Ok(topic) => Topic::of(&at, &topic, &TopicQuery::default()),
         // Users may create topics that they may not describe.
-        Err(_) => Topic::from_validation(&at, &result),
+        Err(_) => Topic::from_validation(&at, &name, result),
     };
-    let location = at.url(&format!("/topics/{}", result.name));
+    let location = at.url(&format!("/topics/{name}"));
     Ok((StatusCode::CREATED, [(LOCATION, location)], Json(topic)).into_response())
 }
 

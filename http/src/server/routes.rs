@@ -9,6 +9,7 @@ use utoipa::openapi::security::{HttpAuthScheme, HttpBuilder, SecurityScheme};
 use utoipa::{Modify, OpenApi};
 use utoipa_axum::router::OpenApiRouter;
 
+use crate::rest::{access, quotas, trim, users};
 use crate::console;
 use crate::context::erased_handler::erased;
 use crate::context::error::{self, ErrorBody};
@@ -22,7 +23,7 @@ use crate::rest::acls;
 use crate::rest::brokers;
 use crate::rest::clients;
 use crate::rest::clusters;
-use crate::rest::configs::{all_brokers, broker, topic};
+use crate::rest::configs::{all_brokers, broker, group as group_configs, topic};
 use crate::rest::groups::{alter, assignments, consumers, group, lags, offsets, share};
 use crate::rest::partitions;
 use crate::rest::quorum;
@@ -130,6 +131,13 @@ fn resources() -> OpenApiRouter<Arc<Broker>> {
         .routes(routes!(quorum::remove))
         .routes(routes!(acls::list, acls::create, acls::delete))
         .routes(routes!(acls::create_many))
+        .routes(routes!(access::grant))
+        .routes(routes!(access::explain))
+        .routes(routes!(users::list, users::create))
+        .routes(routes!(users::one, users::delete))
+        .routes(routes!(users::set_password))
+        .routes(routes!(quotas::list))
+        .routes(routes!(quotas::alter))
         .routes(routes!(brokers::list))
         .routes(routes!(brokers::one, brokers::unregister))
         .routes(routes!(partitions::replicas_of_broker))
@@ -137,6 +145,7 @@ fn resources() -> OpenApiRouter<Arc<Broker>> {
         .routes(routes!(clients::one))
         .routes(routes!(topics::list, topics::create))
         .routes(routes!(topics::one, topics::delete, topics::grow))
+        .routes(routes!(trim::trim_records))
         .routes(routes!(partitions::list))
         .routes(routes!(partitions::list_all))
         .routes(routes!(partitions::one))
@@ -181,6 +190,9 @@ fn configs() -> OpenApiRouter<Arc<Broker>> {
         .routes(routes!(topic::list_defaults))
         .routes(routes!(topic::alter))
         .routes(routes!(topic::one, topic::set, topic::reset))
+        .routes(routes!(group_configs::list))
+        .routes(routes!(group_configs::alter))
+        .routes(routes!(group_configs::one, group_configs::set, group_configs::reset))
         .routes(routes!(broker::list))
         .routes(routes!(broker::list_all))
         .routes(routes!(broker::alter))

@@ -10,7 +10,7 @@ use serde_json::json;
 use super::super::arguments::SelectedBrokers;
 use super::plan::{PlannedMove, plan};
 use super::relocate::begin;
-use crate::output::{CliError, counted, format_bytes, write_json};
+use crate::output::{ensure_complete, CliError, counted, format_bytes, write_json};
 use crate::table::Table;
 
 /// The arguments of `milena cluster disks balance`.
@@ -59,7 +59,7 @@ impl Balance {
         } else {
             self.tell(&planned, out)?;
         }
-        told.ensure_complete("its disks are missing")
+        ensure_complete(&told.failures, "its disks are missing")
     }
 
     fn tell(

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::super::arguments::SelectedBrokers;
-use crate::output::{CliError, format_bytes, write_json};
+use crate::output::{ensure_complete, CliError, format_bytes, write_json};
 use crate::table::Table;
 use crate::time::shown;
 
@@ -67,7 +67,7 @@ pub async fn show(
     } else {
         write(&told.responses, &moves, out)?;
     }
-    told.ensure_complete("its disks are missing")
+    ensure_complete(&told.failures, "its disks are missing")
 }
 
 fn moving(brokers: &BrokerDirectories) -> Vec<MovingReplica> {

@@ -1,9 +1,8 @@
 //! Changes of configurations.
 
 use axum::http::StatusCode;
-use milena_protocol::api::incremental_alter_configs::{
-    IncrementalAlterConfigsConfig, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResource,
-};
+use milena_client::admin::ConfigChange;
+use milena_protocol::error_code::ErrorCode;
 use serde::Deserialize;
 use utoipa::ToSchema;
 
@@ -11,7 +10,6 @@ use super::describe::config_not_found;
 use super::owner::ConfigTarget;
 use crate::context::error::Failure;
 use crate::context::request_context::HttpRequestContext;
-use milena_broker::handlers::incremental_alter_configs;
 use milena_broker::security::AclOperation;
 
 /// Configuration changes, which are applied atomically.
@@ -38,19 +36,19 @@ pub struct Alteration {
     operation: Option<Verb>,
 }
 
-/// The operation on a configuration. The numbers are those of Kafka's protocol.
+/// The operation on a configuration.
 #[derive(Clone, Copy, Debug, Default, Deserialize, ToSchema)]
 #[serde(rename_all = "UPPERCASE")]
 pub enum Verb {
     /// Set the value.
     #[default]
-    Set = 0,
+    Set,
     /// Remove the value, so that the default applies.
-    Delete = 1,
+    Delete,
     /// Append to a list.
-    Append = 2,
+    Append,
     /// Remove from a list.
-    Subtract = 3,
+    Subtract,
 }
 
 /// A new value.
@@ -73,11 +71,17 @@ impl Alteration {
         Self { name: name.to_owned(), value: None, operation: Some(Verb::Delete) }
     }
 
-    fn into_request(self) -> IncrementalAlterConfigsConfig {
-        IncrementalAlterConfigsConfig {
-            name: self.name.into(),
-            config_operation: self.operation.unwrap_or_default() as i8,
-            value: self.value.map(Into::into),
+    fn parse(self) -> Result<ConfigChange, Failure> {
+        let Self { name, value, operation } = self;
+        match (operation.unwrap_or_default(), value) {
+            (Verb::Delete, _) => Ok(ConfigChange::Delete(name)),
+            (Verb::Set, Some(value)) => Ok(ConfigChange::Set(name, value)),
+            (Verb::Append, Some(value)) => Ok(ConfigChange::Append(name, value)),
+            (Verb::Subtract, Some(value)) => Ok(ConfigChange::Subtract(name, value)),
+            (_, None) => {
+                let message = format!("configuration {name} has no value; DELETE resets it").into();
+                Err(Failure::from_error_code(ErrorCode::INVALID_REQUEST, Some(&message)))
+            }
         }
     }
 }
@@ -106,27 +110,17 @@ impl HttpRequestContext {
     ) -> Result<StatusCode, Failure> {
         if *owner != ConfigTarget::AllBrokers {
             let known = self.describe(owner, None).await?;
-            let is_known = |name: &str| known.iter().any(|config| config.name.as_str() == name);
+            let is_known = |name: &str| known.iter().any(|config| config.entry.name == name);
             let unknown = changes.data.iter().find(|change| !is_known(&change.name));
             if let Some(change) = unknown {
                 return Err(config_not_found(owner, &change.name));
             }
         }
-        let request = IncrementalAlterConfigsRequest {
-            resources: vec![IncrementalAlterConfigsResource {
-                resource_type: owner.resource_type(),
-                resource_name: owner.resource_name().into(),
-                configs: changes.data.into_iter().map(Alteration::into_request).collect(),
-            }],
-            validate_only: changes.validate_only,
-        };
-        let context = self.context::<IncrementalAlterConfigsRequest>();
-        let broker = self.broker.clone();
-        let response = incremental_alter_configs::handle(broker, context, request).await;
+        let Alterations { data, validate_only } = changes;
+        let changes = data.into_iter().map(Alteration::parse).collect::<Result<Vec<_>, _>>()?;
         let right = (AclOperation::AlterConfigs, owner.acl_resource());
-        for result in &response.responses {
-            self.check_answer(result.error_code, result.error_message.as_ref(), right)?;
-        }
+        let result = self.admin().change_configs(&owner.resource(), &changes, validate_only).await;
+        result.map_err(|error| self.failure(error, right))?;
         Ok(StatusCode::NO_CONTENT)
     }
 }

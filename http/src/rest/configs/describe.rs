@@ -1,22 +1,15 @@
 //! Configurations in responses.
 
-use milena_cluster::configs::ConfigValueSource;
-use milena_protocol::api::describe_configs::{
-    DescribeConfigsConfig, DescribeConfigsRequest, DescribeConfigsResource,
-};
-use milena_protocol::codec::Text;
-use milena_protocol::ids::NodeId;
+use milena_broker::security::AclOperation;
+use milena_broker::telemetry::observations::is_observation;
+use milena_client::admin::{ConfigDetails, ConfigEntry, ConfigSource, ConfigSynonym};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::owner::ConfigTarget;
 use crate::context::error::Failure;
-use crate::context::forwarding::VersionedRequest;
 use crate::context::request_context::HttpRequestContext;
 use crate::context::resource::{List, ResourceMetadata};
-use milena_broker::handlers::describe_configs;
-use milena_broker::security::{AclOperation, AclResource};
-use milena_broker::telemetry::observations::is_observation;
 
 /// A configuration: the effective value and its source.
 #[derive(Debug, Serialize, ToSchema)]
@@ -30,6 +23,9 @@ pub struct Config {
     /// The broker, for a single broker's configuration.
     #[serde(skip_serializing_if = "Option::is_none")]
     broker_id: Option<i32>,
+    /// The group, for a group's configuration.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    group_id: Option<String>,
     /// `BROKER`, for a cluster-wide broker configuration.
     #[serde(skip_serializing_if = "Option::is_none")]
     config_type: Option<&'static str>,
@@ -56,62 +52,60 @@ pub struct Synonym {
 
 /// Returns the name of a source, as used in responses.
 #[must_use]
-pub fn source_name(number: i8) -> &'static str {
-    const NAMES: [(ConfigValueSource, &str); 6] = [
-        (ConfigValueSource::Topic, "DYNAMIC_TOPIC_CONFIG"),
-        (ConfigValueSource::DynamicBroker, "DYNAMIC_BROKER_CONFIG"),
-        (ConfigValueSource::DynamicDefaultBroker, "DYNAMIC_DEFAULT_BROKER_CONFIG"),
-        (ConfigValueSource::StaticBroker, "STATIC_BROKER_CONFIG"),
-        (ConfigValueSource::Default, "DEFAULT_CONFIG"),
-        (ConfigValueSource::Group, "DYNAMIC_GROUP_CONFIG"),
-    ];
-    let known = NAMES.into_iter().find(|(source, _)| *source as i8 == number);
-    known.map_or("UNKNOWN", |(_, name)| name)
+pub fn source_name(source: ConfigSource) -> &'static str {
+    match source {
+        ConfigSource::Topic => "DYNAMIC_TOPIC_CONFIG",
+        ConfigSource::Broker => "DYNAMIC_BROKER_CONFIG",
+        ConfigSource::AllBrokers => "DYNAMIC_DEFAULT_BROKER_CONFIG",
+        ConfigSource::Static => "STATIC_BROKER_CONFIG",
+        ConfigSource::Default => "DEFAULT_CONFIG",
+        ConfigSource::GROUP => "DYNAMIC_GROUP_CONFIG",
+        ConfigSource::Other(_) => "UNKNOWN",
+    }
 }
 
 impl Config {
-    /// Converts a configuration from Kafka's form.
+    /// Builds the resource for a setting.
     #[must_use]
     pub fn of(
         call: &HttpRequestContext,
         owner: &ConfigTarget,
-        config: DescribeConfigsConfig,
+        config: ConfigEntry,
+        synonyms: Vec<ConfigSynonym>,
     ) -> Self {
-        let name = config.name.as_str();
-        let (topic_name, broker_id, config_type) = match owner {
-            ConfigTarget::Topic(topic) => (Some(topic.clone()), None, None),
-            ConfigTarget::Broker(id) => (None, Some(*id), None),
-            ConfigTarget::AllBrokers => (None, None, Some("BROKER")),
+        let (topic_name, broker_id, group_id, config_type) = match owner {
+            ConfigTarget::Topic(topic) => (Some(topic.clone()), None, None, None),
+            ConfigTarget::Broker(id) => (None, Some(*id), None, None),
+            ConfigTarget::Group(id) => (None, None, Some(id.clone()), None),
+            ConfigTarget::AllBrokers => (None, None, None, Some("BROKER")),
         };
-        let path = format!("{}/{name}", owner.path());
+        let path = format!("{}/{}", owner.path(), config.name);
+        let synonym = |it: ConfigSynonym| Synonym {
+            name: it.name,
+            value: it.value,
+            source: source_name(it.source),
+        };
         Self {
             kind: owner.kind(),
-            metadata: call.resource(&path, &owner.config_name(name)),
+            metadata: call.resource(&path, &owner.config_name(&config.name)),
             cluster_id: call.broker.cluster_id.to_string(),
             topic_name,
             broker_id,
+            group_id,
             config_type,
-            name: name.to_owned(),
-            value: config.value.map(|value| value.to_string()),
-            is_default: config.config_source == ConfigValueSource::Default as i8,
-            is_read_only: config.read_only,
+            name: config.name,
+            value: config.value,
+            is_default: config.source == ConfigSource::Default,
+            is_read_only: config.is_read_only,
             is_sensitive: config.is_sensitive,
-            source: source_name(config.config_source),
-            synonyms: config
-                .synonyms
-                .iter()
-                .map(|synonym| Synonym {
-                    name: synonym.name.to_string(),
-                    value: synonym.value.as_ref().map(ToString::to_string),
-                    source: source_name(synonym.source),
-                })
-                .collect(),
+            source: source_name(config.source),
+            synonyms: synonyms.into_iter().map(synonym).collect(),
         }
     }
 }
 
 impl HttpRequestContext {
-    /// Describes the configurations of a resource with Kafka's DescribeConfigs: all, or one.
+    /// Describes the configurations of a resource: all, or one.
     ///
     /// # Errors
     /// If the caller is not authorized, or the broker does not respond.
@@ -119,40 +113,16 @@ impl HttpRequestContext {
         &self,
         owner: &ConfigTarget,
         only: Option<&str>,
-    ) -> Result<Vec<DescribeConfigsConfig>, Failure> {
-        let request = DescribeConfigsRequest {
-            resources: vec![DescribeConfigsResource {
-                resource_type: owner.resource_type(),
-                resource_name: owner.resource_name().into(),
-                configuration_keys: only.map(|name| vec![Text::from(name)]),
-            }],
-            include_synonyms: true,
-            include_documentation: false,
-        };
-        // Only the broker itself knows its configuration file.
-        let to = match owner {
-            ConfigTarget::Broker(id) => NodeId(*id),
-            ConfigTarget::Topic(_) | ConfigTarget::AllBrokers => self.broker.node_id,
-        };
-        let right = (AclOperation::DescribeConfigs, AclResource::Cluster);
-        let response = self.send_to_broker(
-            to,
-            right,
-            VersionedRequest::newest(request),
-            describe_configs::handle,
-        );
-        let response = response.await?;
-        let result = response.results.into_iter().next();
-        let result = result.ok_or_else(|| Failure::not_found("nothing was described"))?;
+    ) -> Result<Vec<ConfigDetails>, Failure> {
         let right = (AclOperation::DescribeConfigs, owner.acl_resource());
-        self.check_answer(result.error_code, result.error_message.as_ref(), right)?;
-        Ok(result.configs)
+        let described = self.admin().config_details(&owner.resource(), only).await;
+        described.map_err(|error| self.failure(error, right))
     }
 
     /// Returns all configurations of a resource.
     pub(super) async fn configs(&self, owner: &ConfigTarget) -> Result<Vec<Config>, Failure> {
-        let described = self.describe(owner, None).await?;
-        Ok(described.into_iter().map(|config| Config::of(self, owner, config)).collect())
+        let described = self.describe(owner, None).await?.into_iter();
+        Ok(described.map(|it| Config::of(self, owner, it.entry, it.synonyms)).collect())
     }
 
     /// Returns all configurations of a resource as a list resource.
@@ -163,17 +133,17 @@ impl HttpRequestContext {
 
     /// Returns one configuration of a resource.
     pub(super) async fn config(&self, owner: &ConfigTarget, name: &str) -> Result<Config, Failure> {
-        // Another broker would return its observations as this node may see them.
+        // Nodes serve their status under these names, but they are not configurations.
         if is_observation(name) {
             return Err(config_not_found(owner, name));
         }
         let found = self.describe(owner, Some(name)).await?.into_iter().next();
         let config = found.ok_or_else(|| config_not_found(owner, name))?;
-        Ok(Config::of(self, owner, config))
+        Ok(Config::of(self, owner, config.entry, config.synonyms))
     }
 }
 
 /// Returns the failure for a configuration that does not exist.
 pub(super) fn config_not_found(owner: &ConfigTarget, name: &str) -> Failure {
-    Failure::not_found(format!("there is no configuration {name} of {}", owner.in_words()))
+    Failure::not_found(format!("there is no configuration {name} of {}", owner.resource()))
 }

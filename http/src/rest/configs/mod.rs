@@ -1,7 +1,8 @@
-//! Configurations of topics, of single brokers and of all brokers.
+//! Configurations of topics, of groups, of single brokers and of all brokers.
 
 pub mod all_brokers;
 pub mod broker;
+pub mod group;
 pub mod topic;
 
 pub mod alter;

@@ -1,10 +1,10 @@
 //! The resources that have configurations, with their paths and names.
 
 use milena_broker::security::AclResource;
-use milena_cluster::metadata::image::ConfigResource;
+use milena_client::admin::{ConfigResource, Resource};
+use milena_protocol::ids::NodeId;
 
-/// The resource type of brokers in Kafka's protocol. An empty resource name means all brokers.
-const BROKER: i8 = 4;
+use crate::context::resource::encode_path_segment;
 
 /// A resource that has configurations.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -13,25 +13,19 @@ pub enum ConfigTarget {
     Broker(i32),
     /// The cluster-wide defaults of all brokers.
     AllBrokers,
+    /// A group of any kind, which need not exist.
+    Group(String),
 }
 
 impl ConfigTarget {
-    /// Returns the resource type in the Kafka protocol.
+    /// Returns the resource for admin operations.
     #[must_use]
-    pub fn resource_type(&self) -> i8 {
+    pub fn resource(&self) -> ConfigResource {
         match self {
-            Self::Topic(_) => ConfigResource::TOPIC,
-            Self::Broker(_) | Self::AllBrokers => BROKER,
-        }
-    }
-
-    /// Returns the resource name in the Kafka protocol.
-    #[must_use]
-    pub fn resource_name(&self) -> String {
-        match self {
-            Self::Topic(name) => name.clone(),
-            Self::Broker(id) => id.to_string(),
-            Self::AllBrokers => String::new(),
+            Self::Topic(name) => (&Resource::Topic(name.clone())).into(),
+            Self::Broker(id) => (&Resource::Broker(NodeId(*id))).into(),
+            Self::AllBrokers => (&Resource::AllBrokers).into(),
+            Self::Group(id) => ConfigResource::group(id),
         }
     }
 
@@ -41,6 +35,7 @@ impl ConfigTarget {
         match self {
             Self::Topic(name) => AclResource::Topic(name),
             Self::Broker(_) | Self::AllBrokers => AclResource::Cluster,
+            Self::Group(id) => AclResource::Group(id),
         }
     }
 
@@ -51,6 +46,7 @@ impl ConfigTarget {
             Self::Topic(name) => format!("/topics/{name}/configs"),
             Self::Broker(id) => format!("/brokers/{id}/configs"),
             Self::AllBrokers => "/broker-configs".to_owned(),
+            Self::Group(id) => format!("/groups/{}/configs", encode_path_segment(id)),
         }
     }
 
@@ -61,6 +57,7 @@ impl ConfigTarget {
             Self::Topic(name) => format!("/topic={name}/config={config}"),
             Self::Broker(id) => format!("/broker={id}/config={config}"),
             Self::AllBrokers => format!("/broker-config={config}"),
+            Self::Group(id) => format!("/group={}/config={config}", encode_path_segment(id)),
         }
     }
 
@@ -71,6 +68,7 @@ impl ConfigTarget {
             Self::Topic(_) => "KafkaTopicConfig",
             Self::Broker(_) => "KafkaBrokerConfig",
             Self::AllBrokers => "KafkaClusterConfig",
+            Self::Group(_) => "KafkaGroupConfig",
         }
     }
 
@@ -81,16 +79,7 @@ impl ConfigTarget {
             Self::Topic(_) => "KafkaTopicConfigList",
             Self::Broker(_) => "KafkaBrokerConfigList",
             Self::AllBrokers => "KafkaClusterConfigList",
-        }
-    }
-
-    /// Describes the resource for use in a message.
-    #[must_use]
-    pub fn in_words(&self) -> String {
-        match self {
-            Self::Topic(name) => format!("topic {name}"),
-            Self::Broker(id) => format!("broker {id}"),
-            Self::AllBrokers => "all brokers".to_owned(),
+            Self::Group(_) => "KafkaGroupConfigList",
         }
     }
 }

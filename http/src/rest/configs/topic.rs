@@ -4,8 +4,7 @@ use axum::Json;
 use axum::http::StatusCode;
 use axum::response::Response;
 use futures_util::stream::{self, StreamExt};
-use milena_protocol::api::create_topics::{CreateTopicsRequest, CreateTopicsTopic};
-use milena_protocol::api::describe_configs::DescribeConfigsConfig;
+use milena_client::admin::NewTopic;
 
 use super::alter::{Alteration, Alterations, NewValue};
 use super::describe::Config;
@@ -13,9 +12,7 @@ use super::owner::ConfigTarget;
 use crate::context::body::JsonBody;
 use crate::context::error::Failure;
 use crate::context::path::{ClusterPath, ClusterRequest, TopicConfigPath, TopicPath};
-use crate::context::request_context::HttpRequestContext;
 use crate::context::resource::List;
-use milena_broker::handlers::create_topics;
 use milena_broker::security::{AclOperation, AclResource};
 use milena_broker::system::entropy::new_uuid;
 
@@ -100,40 +97,10 @@ pub async fn list_defaults(at: ClusterRequest<TopicPath>) -> Result<Json<List<Co
     let exists = at.topic(&at.path.topic_name).await.is_ok();
     // The defaults do not depend on the name, and validation rejects the name of an existing topic.
     let name = if exists { new_uuid().to_string() } else { at.path.topic_name.clone() };
-    let described = default_configs(&at, &name).await?;
-    let data = described.into_iter().map(|config| Config::of(&at, &owner, config)).collect();
+    let right = (AclOperation::Create, AclResource::Topic(&name));
+    let described = at.admin().new_topic_configs(NewTopic::new(&name)).await;
+    let described = described.map_err(|error| at.failure(error, right))?.into_iter();
+    let data = described.map(|config| Config::of(&at, &owner, config, Vec::new())).collect();
     let path = format!("/topics/{}/default-configs", at.path.topic_name);
     Ok(Json(at.list("KafkaTopicConfigList", &path, data)))
-}
-
-/// Returns the configurations that a new topic would get, using a validate-only CreateTopics
-/// request.
-async fn default_configs(
-    call: &HttpRequestContext,
-    name: &str,
-) -> Result<Vec<DescribeConfigsConfig>, Failure> {
-    let topic = CreateTopicsTopic {
-        name: name.into(),
-        num_partitions: -1,
-        replication_factor: -1,
-        ..Default::default()
-    };
-    let request = CreateTopicsRequest { topics: vec![topic], validate_only: true, timeout_ms: 0 };
-    let context = call.context::<CreateTopicsRequest>();
-    let response = create_topics::handle(call.broker.clone(), context, request).await;
-    let result = response.topics.into_iter().next();
-    let result = result.ok_or_else(|| Failure::not_found(format!("there is no topic {name}")))?;
-    let right = (AclOperation::Create, AclResource::Topic(name));
-    call.check_answer(result.error_code, result.error_message.as_ref(), right)?;
-    let configs = result.configs.unwrap_or_default().into_iter();
-    Ok(configs
-        .map(|config| DescribeConfigsConfig {
-            name: config.name,
-            value: config.value,
-            read_only: config.read_only,
-            config_source: config.config_source,
-            is_sensitive: config.is_sensitive,
-            ..Default::default()
-        })
-        .collect())
 }

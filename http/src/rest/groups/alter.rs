@@ -3,30 +3,21 @@
 use std::collections::BTreeMap;
 
 use axum::Json;
+use milena_admin::format::counts::counted;
+use milena_admin::groups::reset::{self, PartitionReset, ResetRequest};
+use milena_admin::offsets::Positions;
+use milena_broker::security::{AclOperation, AclResource};
 use milena_protocol::api::ApiKey;
-use milena_protocol::api::offset_commit::{
-    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
-use milena_protocol::codec::Text;
-use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{Offset, PartitionIndex, Timestamp};
+use milena_protocol::ids::{PartitionIndex, Timestamp};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::description::group_not_empty;
 use crate::context::body::JsonBody;
 use crate::context::error::Failure;
-use crate::context::forwarding::VersionedRequest;
 use crate::context::path::{ClusterRequest, GroupPath, ShareGroupPath};
 use crate::context::request_context::HttpRequestContext;
 use crate::context::resource::{List, ResourceMetadata, check_repeated_ids, encode_path_segment};
-use milena_admin::format::counts::counted;
-use milena_admin::format::timestamp;
-use milena_broker::handlers::offset_commit;
-use milena_broker::security::{AclOperation, AclResource};
-
-/// The highest version of OffsetCommit that identifies topics by name.
-const LAST_VERSION_WITH_NAMES: i16 = 9;
+use crate::rest::position::OffsetTarget;
 
 /// A reset of a group's offsets.
 #[derive(Debug, Deserialize, ToSchema)]
@@ -37,43 +28,22 @@ pub struct OffsetAlteration {
     topic_name: String,
     /// The partition; all partitions of the topic by default.
     partition_id: Option<i32>,
-    /// The position at which the group continues.
-    to: OffsetTarget,
+    /// The position at which the group continues. Required without `partitions`.
+    to: Option<OffsetTarget>,
+    /// A position for each of some partitions, instead of `partition_id` and `to`.
+    #[serde(default)]
+    partitions: Vec<PartitionTarget>,
     /// Return the new offsets without committing them.
     #[serde(default)]
     validate_only: bool,
 }
 
-/// A position in a partition. It is clamped to the range of the log.
+/// The position at which a group continues in one partition.
 #[derive(Debug, Deserialize, ToSchema)]
-#[serde(tag = "type", rename_all = "UPPERCASE", deny_unknown_fields)]
-enum OffsetTarget {
-    /// The first available record.
-    Earliest {},
-    /// The end of the log, so the next record to be written.
-    Latest {},
-    /// A specific offset.
-    Offset {
-        /// The offset of the next record to read.
-        offset: i64,
-    },
-    /// The first record with this timestamp or a later one; the end of the log if there is none.
-    Timestamp {
-        /// The timestamp, in RFC 3339.
-        #[schema(example = "2021-02-05T19:14:42Z")]
-        timestamp: String,
-    },
-    /// The first record not older than this; the end of the log if there is none.
-    Duration {
-        /// The age in milliseconds.
-        #[schema(minimum = 0)]
-        duration_ms: i64,
-    },
-    /// Relative to the committed offset: forward, or backward if negative.
-    Shift {
-        /// The number of offsets.
-        offsets: i64,
-    },
+#[serde(deny_unknown_fields)]
+pub struct PartitionTarget {
+    partition_id: i32,
+    to: OffsetTarget,
 }
 
 /// The result of a reset in one partition.
@@ -91,33 +61,23 @@ pub struct AlteredOffset {
     current_offset: i64,
 }
 
-/// A valid [`OffsetTarget`].
-#[derive(Clone, Copy, Debug)]
-enum ParsedOffsetTarget {
-    Earliest,
-    Latest,
-    At(i64),
-    Since(Timestamp),
-    Shift(i64),
-}
-
-impl OffsetTarget {
-    fn parse(&self, now: Timestamp) -> Result<ParsedOffsetTarget, Failure> {
-        let negative = |what: &str| Err(Failure::bad_request(format!("{what} is negative")));
-        match self {
-            Self::Earliest {} => Ok(ParsedOffsetTarget::Earliest),
-            Self::Latest {} => Ok(ParsedOffsetTarget::Latest),
-            Self::Offset { offset } if *offset < 0 => negative("an offset"),
-            Self::Offset { offset } => Ok(ParsedOffsetTarget::At(*offset)),
-            Self::Timestamp { timestamp: text } => match timestamp::read(text) {
-                Some(instant) => Ok(ParsedOffsetTarget::Since(instant)),
-                None => Err(Failure::bad_request(format!("{text:?} is not an RFC 3339 timestamp"))),
-            },
-            Self::Duration { duration_ms } if *duration_ms < 0 => negative("a duration"),
-            Self::Duration { duration_ms } => {
-                Ok(ParsedOffsetTarget::Since(Timestamp(now.0.saturating_sub(*duration_ms).max(0))))
+impl OffsetAlteration {
+    fn positions(&self, now: Timestamp) -> Result<Positions, Failure> {
+        let only = self.partition_id.map(PartitionIndex);
+        match (&self.to, self.partitions.as_slice()) {
+            (Some(to), []) => Ok(Positions::new(only, to.parse(now)?)),
+            (None, targets @ [_, ..]) if only.is_none() => {
+                let mut positions = BTreeMap::new();
+                for PartitionTarget { partition_id: index, to } in targets {
+                    if positions.insert(PartitionIndex(*index), to.parse(now)?).is_some() {
+                        return Err(Failure::bad_request(format!("partition {index} is repeated")));
+                    }
+                }
+                Ok(Positions::Each(positions))
             }
-            Self::Shift { offsets } => Ok(ParsedOffsetTarget::Shift(*offsets)),
+            _ => Err(Failure::bad_request(
+                "set either the field `to`, with an optional `partition_id`, or `partitions`",
+            )),
         }
     }
 }
@@ -131,17 +91,6 @@ pub enum NewGroup {
     Share,
 }
 
-/// A new offset of a group in a partition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct OffsetReset {
-    /// The partition index.
-    pub index: i32,
-    /// The previously committed offset, if there was one.
-    pub previous: Option<i64>,
-    /// The new offset.
-    pub next: i64,
-}
-
 impl HttpRequestContext {
     /// Resets the offsets of a consumer group or share group in a topic, or only computes them. A
     /// group that does not exist is created with the type `new`.
@@ -153,128 +102,33 @@ impl HttpRequestContext {
         id: &str,
         alteration: &OffsetAlteration,
         new: NewGroup,
-    ) -> Result<Vec<OffsetReset>, Failure> {
+    ) -> Result<Vec<PartitionReset>, Failure> {
         let topic = alteration.topic_name.as_str();
-        let wanted = alteration.to.parse(self.broker.clock.now())?;
-        let found = self.topic(topic).await?;
-        let mut indexes: Vec<i32> =
-            found.partitions.iter().map(|partition| partition.partition_index.0).collect();
-        if let Some(only) = alteration.partition_id {
-            indexes.retain(|index| *index == only);
-            if indexes.is_empty() {
-                return Err(Failure::no_partition(topic, only));
-            }
-        }
-        check_repeated_ids(indexes.iter().map(|_| id.len()))?;
-        let share = self.find_share_group(id).await?;
-        if share.as_ref().is_some_and(|group| !group.members.is_empty()) {
-            return Err(group_not_empty(id));
-        }
-        if share.is_none() {
-            self.check_inactive(id).await?;
-        }
-        let is_share = share.is_some() || new == NewGroup::Share;
-        let previous = match is_share && share.is_none() {
-            true => BTreeMap::new(),
-            false => self.offsets_before(id, topic, is_share).await?,
+        let positions = alteration.positions(self.broker.clock.now())?;
+        self.topic(topic).await?;
+        let found = self.find_group(id).await?;
+        let request = ResetRequest {
+            group: id,
+            existing: found.as_ref().map(|found| &found.group),
+            is_share: new == NewGroup::Share,
+            topic,
+            positions: &positions,
         };
-        let mut resets = Vec::with_capacity(indexes.len());
-        for index in indexes {
-            let previous = previous.get(&index).copied();
-            let next = self.target((topic, index), wanted, previous).await?;
-            resets.push(OffsetReset { index, previous, next });
-        }
+        let (admin, right) = (self.admin(), (AclOperation::Read, AclResource::Group(id)));
+        let plan = reset::plan(&admin, request).await.map_err(|error| self.failure(error, right))?;
+        check_repeated_ids(plan.resets.iter().map(|_| id.len()))?;
+        plan.check_inactive()?;
         if !alteration.validate_only {
-            // The first group causes the internal topic for groups to be created.
-            let made = self.broker.groups.ensure_topic().await;
-            made.map_err(|code| Failure::from_error_code(code, None))?;
-            let to = resets.iter().map(|reset| (reset.index, reset.next));
-            match is_share {
-                true => self.set_share_offsets(id, topic, to).await?,
-                false => self.commit(id, topic, &to.collect()).await?,
+            let api = if plan.is_share { ApiKey::AlterShareGroupOffsets } else { ApiKey::OffsetCommit };
+            self.check(api, (AclOperation::Read, AclResource::Topic(topic)))?;
+            plan.apply(&admin).await.map_err(|error| self.failure(error, right))?;
+            // A broker cannot distinguish this from a consumer's commit, so it does not audit it.
+            if !plan.is_share {
+                let partitions = counted(plan.resets.len(), "partition");
+                self.audit(api, right.1, format!("offsets of {topic} reset in {partitions}"));
             }
         }
-        Ok(resets)
-    }
-
-    /// Returns the group's current offset in each partition of a topic.
-    async fn offsets_before(
-        &self,
-        id: &str,
-        topic: &str,
-        is_share: bool,
-    ) -> Result<BTreeMap<i32, i64>, Failure> {
-        if is_share {
-            let known = self.share_progress(id).await?.into_iter();
-            let known = known.filter(|one| *one.place.0 == *topic);
-            return Ok(known.filter_map(|one| Some((one.place.1, one.start?))).collect());
-        }
-        let committed = self.committed(id).await?;
-        let of_topic = committed.iter().filter(|one| *one.topic == *topic);
-        Ok(of_topic.map(|one| (one.partition.0, one.offset.0)).collect())
-    }
-
-    /// Resolves the group's new offset in a partition.
-    async fn target(
-        &self,
-        (topic, index): (&str, i32),
-        wanted: ParsedOffsetTarget,
-        committed: Option<i64>,
-    ) -> Result<i64, Failure> {
-        let earliest = self.earliest_offset(topic, index).await?;
-        let latest = self.latest_offset(topic, index).await?;
-        let offset = match wanted {
-            ParsedOffsetTarget::Earliest => earliest,
-            ParsedOffsetTarget::Latest => latest,
-            ParsedOffsetTarget::At(offset) => offset,
-            ParsedOffsetTarget::Since(instant) => {
-                match self.offset_at(topic, index, instant).await? {
-                    found if found < 0 => latest,
-                    found => found,
-                }
-            }
-            ParsedOffsetTarget::Shift(offsets) => {
-                let nowhere = || {
-                    let message = format!(
-                        "the group has committed no offset of {topic}-{index} to shift from"
-                    );
-                    Failure::from_error_code(ErrorCode::INVALID_REQUEST, Some(&Text::from(message)))
-                };
-                committed.ok_or_else(nowhere)?.saturating_add(offsets)
-            }
-        };
-        Ok(offset.min(latest).max(earliest))
-    }
-
-    async fn commit(&self, id: &str, topic: &str, to: &BTreeMap<i32, i64>) -> Result<(), Failure> {
-        self.check(ApiKey::OffsetCommit, (AclOperation::Read, AclResource::Topic(topic)))?;
-        let change = format!("offsets of {topic} reset in {}", counted(to.len(), "partition"));
-        let partitions = to.iter().map(|(index, offset)| OffsetCommitRequestPartition {
-            partition_index: PartitionIndex(*index),
-            committed_offset: Offset(*offset),
-            ..Default::default()
-        });
-        let topic = OffsetCommitRequestTopic {
-            name: topic.into(),
-            partitions: partitions.collect(),
-            ..Default::default()
-        };
-        let request =
-            OffsetCommitRequest { group_id: id.into(), topics: vec![topic], ..Default::default() };
-        let asked = VersionedRequest { request, version: LAST_VERSION_WITH_NAMES };
-        let right = (AclOperation::Read, id);
-        let response = self.send_to_coordinator(right, asked, offset_commit::handle).await?;
-        for result in response.topics.iter().flat_map(|topic| &topic.partitions) {
-            match result.error_code {
-                // A member has joined in the meantime.
-                ErrorCode::UNKNOWN_MEMBER_ID => return Err(group_not_empty(id)),
-                code => {
-                    self.check_answer(code, None, (AclOperation::Read, AclResource::Group(id)))?;
-                }
-            }
-        }
-        self.audit(ApiKey::OffsetCommit, AclResource::Group(id), change);
-        Ok(())
+        Ok(plan.resets)
     }
 }
 
@@ -298,7 +152,7 @@ pub async fn alter(
     let topic = alteration.topic_name.as_str();
     let resets = at.reset_offsets(id, &alteration, NewGroup::Consumer).await?;
     let group = encode_path_segment(id);
-    let data = resets.iter().map(|OffsetReset { index, previous, next }| AlteredOffset {
+    let data = resets.iter().map(|PartitionReset { partition: index, previous, next }| AlteredOffset {
         kind: "KafkaConsumerGroupOffset",
         metadata: at.resource(
             &format!("/consumer-groups/{group}/lags/{topic}/partitions/{index}"),
@@ -307,9 +161,9 @@ pub async fn alter(
         cluster_id: at.broker.cluster_id.to_string(),
         consumer_group_id: id.to_owned(),
         topic_name: topic.to_owned(),
-        partition_id: *index,
-        previous_offset: *previous,
-        current_offset: *next,
+        partition_id: index.0,
+        previous_offset: previous.map(|offset| offset.0),
+        current_offset: next.0,
     });
     let list = format!("/consumer-groups/{group}/offsets:alter");
     Ok(Json(at.list("KafkaConsumerGroupOffsetList", &list, data.collect())))
@@ -350,7 +204,7 @@ pub async fn alter_share(
     let topic = alteration.topic_name.as_str();
     let resets = at.reset_offsets(id, &alteration, NewGroup::Share).await?;
     let group = encode_path_segment(id);
-    let data = resets.iter().map(|OffsetReset { index, previous, next }| AlteredShareOffset {
+    let data = resets.iter().map(|PartitionReset { partition: index, previous, next }| AlteredShareOffset {
         kind: "KafkaShareGroupOffset",
         metadata: at.resource(
             &format!("/share-groups/{group}/lags"),
@@ -359,9 +213,9 @@ pub async fn alter_share(
         cluster_id: at.broker.cluster_id.to_string(),
         share_group_id: id.to_owned(),
         topic_name: topic.to_owned(),
-        partition_id: *index,
-        previous_offset: *previous,
-        current_offset: *next,
+        partition_id: index.0,
+        previous_offset: previous.map(|offset| offset.0),
+        current_offset: next.0,
     });
     let list = format!("/share-groups/{group}/offsets:alter");
     Ok(Json(at.list("KafkaShareGroupOffsetList", &list, data.collect())))

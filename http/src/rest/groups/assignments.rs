@@ -1,11 +1,12 @@
 //! The partitions assigned to the members of a group.
 
 use axum::Json;
-use milena_protocol::codec::Text;
+use milena_client::admin::TopicPartition;
+use milena_protocol::ids::PartitionIndex;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::description::TopicPartition;
+use super::description::member;
 use crate::context::error::Failure;
 use crate::context::path::{AssignmentPath, ClusterRequest, ConsumerPath};
 use crate::context::request_context::HttpRequestContext;
@@ -45,8 +46,8 @@ impl ConsumerAssignment {
             cluster_id: call.broker.cluster_id.to_string(),
             consumer_group_id: group.to_owned(),
             consumer_id: consumer.to_owned(),
-            topic_name: topic.to_string(),
-            partition_id: *index,
+            topic_name: topic.clone(),
+            partition_id: index.0,
             partition: call.link(&format!("/topics/{partition}")),
             lag: call.link(&format!("/consumer-groups/{id}/lags/{partition}")),
         }
@@ -66,8 +67,8 @@ pub async fn list(
     at: ClusterRequest<ConsumerPath>,
 ) -> Result<Json<List<ConsumerAssignment>>, Failure> {
     let ConsumerPath { consumer_group_id: id, consumer_id: consumer, .. } = &at.path;
-    let group = at.group(id).await?;
-    let assigned = group.member(consumer)?.assigned.iter();
+    let group = at.group(id).await?.group;
+    let assigned = member(&group, consumer)?.assigned.iter();
     check_repeated_ids(assigned.clone().map(|_| id.len() + consumer.len()))?;
     let data = assigned.map(|place| ConsumerAssignment::of(&at, id, consumer, place)).collect();
     let (id, consumer) = (encode_path_segment(id), encode_path_segment(consumer));
@@ -87,9 +88,9 @@ pub async fn list(
 pub async fn one(at: ClusterRequest<AssignmentPath>) -> Result<Json<ConsumerAssignment>, Failure> {
     let AssignmentPath { consumer_group_id: id, consumer_id: consumer, .. } = &at.path;
     let AssignmentPath { topic_name: topic, partition_id: index, .. } = &at.path;
-    let group = at.group(id).await?;
-    let place = (Text::from(topic.as_str()), *index);
-    if !group.member(consumer)?.assigned.contains(&place) {
+    let group = at.group(id).await?.group;
+    let place = (topic.clone(), PartitionIndex(*index));
+    if !member(&group, consumer)?.assigned.contains(&place) {
         return Err(Failure::not_found(format!(
             "consumer {consumer} does not read {topic}-{index}"
         )));

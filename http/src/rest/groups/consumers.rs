@@ -1,10 +1,11 @@
 //! The members of a group.
 
 use axum::Json;
+use milena_client::admin::GroupMember;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::description::GroupMember;
+use super::description::member;
 use crate::context::error::Failure;
 use crate::context::path::{ClusterRequest, ConsumerPath, GroupPath};
 use crate::context::request_context::HttpRequestContext;
@@ -29,7 +30,7 @@ pub struct Consumer {
 
 impl Consumer {
     fn of(call: &HttpRequestContext, group: &str, member: &GroupMember) -> Self {
-        let (id, consumer) = (encode_path_segment(group), encode_path_segment(&member.id));
+        let (id, consumer) = (encode_path_segment(group), encode_path_segment(&member.member_id));
         let path = format!("/consumer-groups/{id}/consumers/{consumer}");
         let name = format!("/consumer-group={id}/consumer={consumer}");
         Self {
@@ -37,7 +38,7 @@ impl Consumer {
             metadata: call.resource(&path, &name),
             cluster_id: call.broker.cluster_id.to_string(),
             consumer_group_id: group.to_owned(),
-            consumer_id: member.id.clone(),
+            consumer_id: member.member_id.clone(),
             instance_id: member.instance_id.clone(),
             client_id: member.client_id.clone(),
             assignments: call.link(&format!("{path}/assignments")),
@@ -52,7 +53,7 @@ impl Consumer {
     responses((status = 200, description = "The consumers.", body = List<Consumer>), Failure))]
 pub async fn list(at: ClusterRequest<GroupPath>) -> Result<Json<List<Consumer>>, Failure> {
     let id = at.path.consumer_group_id.as_str();
-    let group = at.group(id).await?;
+    let group = at.group(id).await?.group;
     check_repeated_ids(group.members.iter().map(|_| id.len()))?;
     let data = group.members.iter().map(|member| Consumer::of(&at, id, member)).collect();
     let path = format!("/consumer-groups/{}/consumers", encode_path_segment(id));
@@ -67,6 +68,6 @@ pub async fn list(at: ClusterRequest<GroupPath>) -> Result<Json<List<Consumer>>,
     responses((status = 200, description = "The consumer.", body = Consumer), Failure))]
 pub async fn one(at: ClusterRequest<ConsumerPath>) -> Result<Json<Consumer>, Failure> {
     let id = at.path.consumer_group_id.as_str();
-    let group = at.group(id).await?;
-    Ok(Json(Consumer::of(&at, id, group.member(&at.path.consumer_id)?)))
+    let group = at.group(id).await?.group;
+    Ok(Json(Consumer::of(&at, id, member(&group, &at.path.consumer_id)?)))
 }

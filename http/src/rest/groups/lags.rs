@@ -1,32 +1,41 @@
 //! Consumer lag resources.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Json;
 use axum::extract::Query;
 use axum::extract::rejection::QueryRejection;
-use milena_protocol::codec::Text;
+use milena_admin::groups::SHARE;
+use milena_admin::groups::lag::{self, PartitionLag};
+use milena_broker::broker::Broker;
+use milena_broker::security::{AclOperation, AclResource};
+use milena_broker::system::blocking;
+use milena_client::admin::{DescribedGroup, GroupMember, TopicPartition};
+use milena_client::consumer::Isolation;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::PartitionIndex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
+use tokio::time::timeout;
 use utoipa::{IntoParams, ToSchema};
 
-use super::description::{GroupDescription, GroupMember, TopicPartition};
+use super::description::readers;
 use crate::context::error::Failure;
 use crate::context::path::{ClusterRequest, GroupPartitionPath, GroupPath};
 use crate::context::request_context::HttpRequestContext;
 use crate::context::resource::{
     List, Relationship, ResourceMetadata, check_repeated_ids, encode_path_segment,
 };
-use crate::monitoring::group_lag::{GroupLag, GroupOffset, IsolationLevel};
-use crate::monitoring::offset_ranges::OffsetRanges;
-use milena_broker::broker::Broker;
-use milena_broker::system::blocking;
+use crate::monitoring::group_lag::{local_range, read_age};
 
 /// Limits how many groups have their lag measured at the same time, since each partition needs a
 /// batch of its log in memory.
 static MEASURE_PERMITS: Semaphore = Semaphore::const_new(4);
+/// The timeout for the offsets of partitions without a local replica.
+const LEADER_TIMEOUT: Duration = Duration::from_millis(1500);
+/// The timeout for the ages in those partitions.
+const AGE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The lag of a group in a partition.
 #[derive(Debug, Serialize, ToSchema)]
@@ -50,7 +59,8 @@ pub struct ConsumerLag {
     /// The number of offsets left to read. Does not count deleted records.
     lag: i64,
     /// The age of the oldest record left to read, in seconds by its timestamp. 0 if none is left;
-    /// null if it has no timestamp or this node has no replica of the partition.
+    /// null if it has no timestamp, or if this node has no replica of the partition and the caller
+    /// may not read the topic.
     lag_seconds: Option<f64>,
 }
 
@@ -92,143 +102,147 @@ pub struct LagQuery {
     isolation_level: Level,
 }
 
+/// An isolation level.
 #[derive(Clone, Copy, Debug, Default, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
-enum Level {
+pub enum Level {
     #[default]
     ReadCommitted,
     ReadUncommitted,
 }
 
-impl LagQuery {
-    fn isolation(self) -> IsolationLevel {
-        match self.isolation_level {
-            Level::ReadCommitted => IsolationLevel::ReadCommitted,
-            Level::ReadUncommitted => IsolationLevel::ReadUncommitted,
+impl From<Level> for Isolation {
+    fn from(level: Level) -> Self {
+        match level {
+            Level::ReadCommitted => Self::ReadCommitted,
+            Level::ReadUncommitted => Self::ReadUncommitted,
         }
     }
 }
 
-/// The lag of a group in one partition.
-#[derive(Debug)]
-pub struct PartitionLag {
-    /// The partition.
-    pub place: TopicPartition,
-    /// The committed offset.
-    pub current: i64,
-    /// The lag relative to the end of the log.
-    pub lag: GroupLag,
-    /// The age of the oldest record left to read, in seconds, if it is known.
-    pub seconds: Option<f64>,
-}
-
-impl PartitionLag {
-    /// Measures the lag in the local log. Blocks.
-    fn of(broker: &Broker, committed: GroupOffset, isolation: IsolationLevel) -> Option<Self> {
-        let partition = committed.find(broker)?;
-        let lag = GroupLag::of(&partition, committed.offset, isolation);
-        let age = lag.age(&partition, broker.clock.now()).unwrap_or_else(|error| {
-            tracing::debug!(%partition, %error, "cannot determine the age of a group's lag");
-            None
-        });
-        Some(Self {
-            place: (committed.topic, committed.partition.0),
-            current: committed.offset.0,
-            lag,
-            seconds: age.map(|age| age.as_secs_f64()),
-        })
-    }
-
-    fn to_resource(
-        &self,
+impl ConsumerLag {
+    fn of(
         call: &HttpRequestContext,
         group: &str,
+        lag: &PartitionLag,
         reader: Option<&GroupMember>,
-    ) -> ConsumerLag {
-        let (id, (topic, index)) = (encode_path_segment(group), &self.place);
+    ) -> Self {
+        let (id, (topic, index)) = (encode_path_segment(group), &lag.partition);
         let path = format!("/consumer-groups/{id}/lags/{topic}/partitions/{index}");
         let name = format!("/consumer-group={id}/lag={topic}/partition={index}");
-        ConsumerLag {
+        Self {
             kind: "KafkaConsumerLag",
             metadata: call.resource(&path, &name),
             cluster_id: call.broker.cluster_id.to_string(),
             consumer_group_id: group.to_owned(),
-            topic_name: topic.to_string(),
-            partition_id: *index,
-            consumer_id: reader.map_or_else(String::new, |reader| reader.id.clone()),
+            topic_name: topic.clone(),
+            partition_id: index.0,
+            consumer_id: reader.map_or_else(String::new, |reader| reader.member_id.clone()),
             instance_id: reader.and_then(|reader| reader.instance_id.clone()),
             client_id: reader.map_or_else(String::new, |reader| reader.client_id.clone()),
-            current_offset: self.current,
-            log_end_offset: self.lag.end.0,
-            lag: self.lag.offsets(),
-            lag_seconds: self.seconds,
+            current_offset: lag.committed.map_or(-1, |offset| offset.0),
+            log_end_offset: lag.range.map_or(-1, |range| range.end.0),
+            lag: lag.offsets().unwrap_or(-1),
+            lag_seconds: lag.seconds(),
         }
     }
 }
 
 impl HttpRequestContext {
-    /// Fetches the lag of partitions without a local replica from their leaders. The age of the
-    /// oldest unread record is not available for them.
-    async fn remote_lags(
-        &self,
-        committed: Vec<GroupOffset>,
-        isolation: IsolationLevel,
-    ) -> Result<Vec<PartitionLag>, Failure> {
-        let image = self.broker.metadata.image_owned();
-        let there = committed.into_iter().filter(|one| one.is_there(&image));
-        let there: Vec<GroupOffset> = there.collect();
-        let places = there.iter().map(|one| (one.topic.clone(), one.partition)).collect();
-        let ranges = OffsetRanges::fetch(&self.broker, places, isolation).await;
-        let measured = there.into_iter().map(|one| {
-            let place = (one.topic, one.partition);
-            let lag = ranges.lag(&place, one.offset).ok_or_else(|| leader_unavailable(&place))?;
-            let seconds = (lag.offsets() == 0).then_some(0.0);
-            let (topic, PartitionIndex(index)) = place;
-            Ok(PartitionLag { place: (topic, index), current: one.offset.0, lag, seconds })
-        });
-        measured.collect()
-    }
-
-    /// Returns a group and its lag in each partition that has a committed offset and still exists,
-    /// largest first.
+    /// Returns a group's lag in each partition that has an offset and still exists, or `only` in
+    /// one. The largest lag comes first.
     ///
     /// # Errors
-    /// 404 if there is no such group or it has no such offset, as in Confluent's API; otherwise the
-    /// coordinator's failure.
+    /// If the coordinator does not respond, or a leader that a consumer group's lag depends on.
     pub async fn lags(
         &self,
-        id: &str,
-        isolation: IsolationLevel,
-        is_asked: impl Fn(&GroupOffset) -> bool,
-    ) -> Result<(GroupDescription, Vec<PartitionLag>), Failure> {
-        let group = self.group(id).await?;
-        let mut committed = self.committed(id).await?;
-        committed.retain(is_asked);
-        let (here, elsewhere): (Vec<_>, Vec<_>) =
-            committed.into_iter().partition(|one| one.find(&self.broker).is_some());
-        let turn = MEASURE_PERMITS.acquire().await.map_err(|_| shutting_down())?;
+        group: &DescribedGroup,
+        isolation: Isolation,
+        only: Option<&TopicPartition>,
+    ) -> Result<Vec<PartitionLag>, Failure> {
+        let (admin, right) = (self.admin(), (AclOperation::Describe, AclResource::Group(&group.group)));
+        let mut lags = lag::committed(&admin, group).await.map_err(|it| self.failure(it, right))?;
+        lags.retain(|lag| only.is_none_or(|only| *only == lag.partition));
+        let permit = MEASURE_PERMITS.acquire().await.map_err(|_| shutting_down())?;
         let broker = Arc::clone(&self.broker);
         let measured = blocking::spawn(move || {
             // This task keeps running if the client disconnects, so it must own the permit.
-            let _turn = turn;
-            let measure = |committed| PartitionLag::of(&broker, committed, isolation);
-            here.into_iter().filter_map(measure).collect::<Vec<_>>()
+            let _permit = permit;
+            measure_locally(&broker, lags, isolation)
         });
-        let mut measured = measured.await.map_err(|_| shutting_down())?;
-        measured.extend(self.remote_lags(elsewhere, isolation).await?);
-        if measured.is_empty() {
-            return Err(Failure::not_found(format!("group {id} has committed no such offset")));
+        let (mut lags, mut remote) = measured.await.map_err(|_| shutting_down())?;
+        // After a timeout the ranges are unknown, as they are after any other failure of a leader.
+        timeout(LEADER_TIMEOUT, lag::add_ranges(&admin, &mut remote, isolation)).await.unwrap_or(Ok(()))?;
+        if let Some(unknown) = remote.iter().find(|lag| lag.range.is_none() && group.kind != SHARE) {
+            let (topic, index) = &unknown.partition;
+            let message = format!("the leader of {topic}-{index} does not respond").into();
+            return Err(Failure::from_error_code(ErrorCode::BROKER_NOT_AVAILABLE, Some(&message)));
         }
-        measured.sort_by(|a, b| {
-            b.lag.offsets().cmp(&a.lag.offsets()).then_with(|| a.place.cmp(&b.place))
-        });
-        Ok((group, measured))
+        // A fetch without the permission would be audited as a denial.
+        let readable: Vec<&mut PartitionLag> =
+            remote.iter_mut().filter(|lag| self.may_read(&lag.partition.0)).collect();
+        let now = self.broker.clock.now();
+        let _ = timeout(AGE_TIMEOUT, lag::add_ages(&admin, readable, isolation, now)).await;
+        lags.append(&mut remote);
+        lags.sort_by(|a, b| b.offsets().cmp(&a.offsets()).then_with(|| a.partition.cmp(&b.partition)));
+        Ok(lags)
+    }
+
+    fn may_read(&self, topic: &str) -> bool {
+        self.broker.authorizer.sees(self.requester(), AclOperation::Read, AclResource::Topic(topic))
     }
 }
 
-fn leader_unavailable((topic, PartitionIndex(index)): &(Text, PartitionIndex)) -> Failure {
-    let message = Text::from(format!("the leader of {topic}-{index} does not answer"));
-    Failure::from_error_code(ErrorCode::BROKER_NOT_AVAILABLE, Some(&message))
+/// Measures the lags in partitions with a local replica, and returns them and the others. Drops
+/// those in partitions that no longer exist. Blocks.
+fn measure_locally(
+    broker: &Broker,
+    lags: Vec<PartitionLag>,
+    isolation: Isolation,
+) -> (Vec<PartitionLag>, Vec<PartitionLag>) {
+    let image = broker.metadata.image_owned();
+    let (mut measured, mut remote) = (Vec::new(), Vec::new());
+    for mut lag in lags {
+        let (topic, index) = (image.topic(&lag.partition.0), lag.partition.1);
+        let Some(topic) = topic.filter(|topic| topic.partition(index).is_some()) else { continue };
+        match broker.replicas.hosting(&topic.id(), index) {
+            Ok(local) => {
+                lag.set_range(local_range(&local, isolation));
+                read_age(&mut lag, &local, isolation, broker.clock.now());
+                measured.push(lag);
+            }
+            Err(_) => remote.push(lag),
+        }
+    }
+    (measured, remote)
+}
+
+/// Returns a consumer group and its lags, of which there is at least one.
+async fn requested_lags(
+    at: &HttpRequestContext,
+    id: &str,
+    query: Result<Query<LagQuery>, QueryRejection>,
+    only: Option<&TopicPartition>,
+) -> Result<(DescribedGroup, Vec<PartitionLag>), Failure> {
+    let Query(query) = query.map_err(Failure::bad_query)?;
+    let group = at.group(id).await?.group;
+    let lags = at.lags(&group, query.isolation_level.into(), only).await?;
+    if lags.is_empty() { Err(no_offset(id)) } else { Ok((group, lags)) }
+}
+
+/// Returns the resource for the largest of a group's lags.
+fn largest(
+    at: &HttpRequestContext,
+    group: &DescribedGroup,
+    lags: &[PartitionLag],
+) -> Result<ConsumerLag, Failure> {
+    let lag = lags.first().ok_or_else(|| no_offset(&group.group))?;
+    Ok(ConsumerLag::of(at, &group.group, lag, readers(group).get(&lag.partition).copied()))
+}
+
+/// 404, as in Confluent's API.
+fn no_offset(group: &str) -> Failure {
+    Failure::not_found(format!("group {group} has committed no such offset"))
 }
 
 fn shutting_down() -> Failure {
@@ -244,17 +258,15 @@ pub async fn list(
     at: ClusterRequest<GroupPath>,
     query: Result<Query<LagQuery>, QueryRejection>,
 ) -> Result<Json<List<ConsumerLag>>, Failure> {
-    let Query(counted) = query.map_err(Failure::bad_query)?;
     let id = at.path.consumer_group_id.as_str();
-    let (group, measured) = at.lags(id, counted.isolation(), |_| true).await?;
-    let readers = group.readers();
-    check_repeated_ids(
-        measured
-            .iter()
-            .map(|one| id.len() + readers.get(&one.place).map_or(0, |reader| reader.id_bytes())),
-    )?;
-    let told = |one: &PartitionLag| one.to_resource(&at, id, readers.get(&one.place).copied());
-    let data = measured.iter().map(told).collect();
+    let (group, lags) = requested_lags(&at, id, query, None).await?;
+    let readers = readers(&group);
+    let reader = |lag: &PartitionLag| readers.get(&lag.partition).copied();
+    let id_bytes = |it: &GroupMember| {
+        it.member_id.len() + it.instance_id.as_ref().map_or(0, String::len) + it.client_id.len()
+    };
+    check_repeated_ids(lags.iter().map(|lag| id.len() + reader(lag).map_or(0, id_bytes)))?;
+    let data = lags.iter().map(|lag| ConsumerLag::of(&at, id, lag, reader(lag))).collect();
     let path = format!("/consumer-groups/{}/lags", encode_path_segment(id));
     Ok(Json(at.list("KafkaConsumerLagList", &path, data)))
 }
@@ -269,14 +281,10 @@ pub async fn one(
     at: ClusterRequest<GroupPartitionPath>,
     query: Result<Query<LagQuery>, QueryRejection>,
 ) -> Result<Json<ConsumerLag>, Failure> {
-    let Query(counted) = query.map_err(Failure::bad_query)?;
     let GroupPartitionPath { consumer_group_id: id, topic_name, partition_id, .. } = &at.path;
-    let is_asked =
-        |one: &GroupOffset| *one.topic == **topic_name && one.partition.0 == *partition_id;
-    let (group, measured) = at.lags(id, counted.isolation(), is_asked).await?;
-    let missing = || Failure::not_found(format!("group {id} has committed no such offset"));
-    let found = measured.first().ok_or_else(missing)?;
-    Ok(Json(found.to_resource(&at, id, group.readers().get(&found.place).copied())))
+    let partition = (topic_name.clone(), PartitionIndex(*partition_id));
+    let (group, lags) = requested_lags(&at, id, query, Some(&partition)).await?;
+    largest(&at, &group, &lags).map(Json)
 }
 
 /// Summarises the lag of a group: the total, and the partition with the largest lag.
@@ -292,12 +300,9 @@ pub async fn summary(
     at: ClusterRequest<GroupPath>,
     query: Result<Query<LagQuery>, QueryRejection>,
 ) -> Result<Json<ConsumerGroupLagSummary>, Failure> {
-    let Query(counted) = query.map_err(Failure::bad_query)?;
     let id = at.path.consumer_group_id.as_str();
-    let (group, measured) = at.lags(id, counted.isolation(), |_| true).await?;
-    let missing = || Failure::not_found(format!("group {id} has committed no offset"));
-    let most = measured.first().ok_or_else(missing)?;
-    let most = most.to_resource(&at, id, group.readers().get(&most.place).copied());
+    let (group, lags) = requested_lags(&at, id, query, None).await?;
+    let most = largest(&at, &group, &lags)?;
     let path = format!("/consumer-groups/{}", encode_path_segment(id));
     let consumer = match most.consumer_id.as_str() {
         "" => format!("{path}/consumers"),
@@ -310,8 +315,8 @@ pub async fn summary(
         metadata: at.resource(&format!("{path}/lag-summary"), &name),
         cluster_id: most.cluster_id,
         consumer_group_id: most.consumer_group_id,
-        total_lag: measured.iter().map(|one| one.lag.offsets()).sum(),
-        max_lag_seconds: measured.iter().filter_map(|one| one.seconds).reduce(f64::max),
+        total_lag: lag::total(&lags).unwrap_or(0),
+        max_lag_seconds: lag::oldest(&lags).map(|age| age.as_secs_f64()),
         max_lag_consumer: at.link(&consumer),
         max_lag_partition: at.link(&format!("/topics/{topic}/partitions/{index}")),
         max_lag_consumer_id: most.consumer_id,

@@ -3,11 +3,8 @@
 pub mod alter;
 pub mod assignments;
 pub mod consumers;
+pub mod description;
 pub mod group;
 pub mod lags;
 pub mod offsets;
 pub mod share;
-mod streams;
-
-mod committed;
-pub mod description;

@@ -1,62 +1,36 @@
 //! Deleting committed offsets.
 
 use axum::http::StatusCode;
+use milena_broker::security::{AclOperation, AclResource};
 use milena_protocol::api::ApiKey;
-use milena_protocol::api::offset_delete::{
-    OffsetDeleteRequest, OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
-};
 use milena_protocol::ids::PartitionIndex;
 
 use crate::context::error::Failure;
-use crate::context::forwarding::VersionedRequest;
 use crate::context::path::{ClusterRequest, GroupPartitionPath, GroupTopicPath};
 use crate::context::request_context::HttpRequestContext;
-use crate::monitoring::group_lag::GroupOffset;
-use milena_broker::handlers::offset_delete;
-use milena_broker::security::{AclOperation, AclResource};
 
-impl HttpRequestContext {
-    /// Deletes a group's committed offsets in those partitions of a topic that `is_asked` selects.
-    ///
-    /// # Errors
-    /// 404 if there is no such offset. Also fails while a member of the group consumes the topic.
-    async fn forget(
-        &self,
-        group: &str,
-        topic: &str,
-        is_asked: impl Fn(&GroupOffset) -> bool,
-    ) -> Result<StatusCode, Failure> {
-        self.group(group).await?;
-        let committed = self.committed(group).await?;
-        let asked = committed.iter().filter(|one| *one.topic == *topic && is_asked(one));
-        let partitions: Vec<PartitionIndex> = asked.map(|one| one.partition).collect();
-        if partitions.is_empty() {
-            let message = format!("group {group} has committed no such offset");
-            return Err(Failure::not_found(message));
-        }
-        let partitions = partitions
-            .into_iter()
-            .map(|partition_index| OffsetDeleteRequestPartition { partition_index })
-            .collect();
-        let request = OffsetDeleteRequest {
-            group_id: group.into(),
-            topics: vec![OffsetDeleteRequestTopic { name: topic.into(), partitions }],
-        };
-        self.check(ApiKey::OffsetDelete, (AclOperation::Read, AclResource::Topic(topic)))?;
-        let (right, asked) = ((AclOperation::Delete, group), VersionedRequest::newest(request));
-        let response = self.send_to_coordinator(right, asked, offset_delete::handle).await?;
-        // A remote coordinator logged this node as the caller, so log the real caller here.
-        if self.coordinator(group) != self.broker.node_id {
-            let context = self.context::<OffsetDeleteRequest>();
-            offset_delete::tell(&self.broker, &context, group, &response);
-        }
-        let right = (AclOperation::Delete, AclResource::Group(group));
-        self.check_answer(response.error_code, None, right)?;
-        for result in response.topics.iter().flat_map(|topic| &topic.partitions) {
-            Failure::check_code(result.error_code, None)?;
-        }
-        Ok(StatusCode::NO_CONTENT)
+/// Deletes a group's committed offsets in one partition of a topic, or in all.
+async fn delete_offsets(
+    at: &HttpRequestContext,
+    group: &str,
+    topic: &str,
+    only: Option<PartitionIndex>,
+) -> Result<StatusCode, Failure> {
+    at.group(group).await?;
+    let (admin, right) = (at.admin(), (AclOperation::Delete, AclResource::Group(group)));
+    let committed = admin.group_offsets(group).await.map_err(|error| at.failure(error, right))?;
+    let partitions: Vec<PartitionIndex> = committed
+        .into_keys()
+        .filter(|(name, index)| name == topic && only.is_none_or(|only| only == *index))
+        .map(|(_, index)| index)
+        .collect();
+    if partitions.is_empty() {
+        return Err(Failure::not_found(format!("group {group} has committed no such offset")));
     }
+    at.check(ApiKey::OffsetDelete, (AclOperation::Read, AclResource::Topic(topic)))?;
+    let deleted = admin.delete_group_offsets(group, topic, &partitions).await;
+    deleted.map_err(|error| at.failure(error, right))?;
+    Ok(StatusCode::NO_CONTENT)
 }
 
 /// Deletes the committed offsets of a group in a topic.
@@ -68,7 +42,7 @@ impl HttpRequestContext {
     params(GroupTopicPath),
     responses((status = 204, description = "Deleted."), Failure))]
 pub async fn delete_topic(at: ClusterRequest<GroupTopicPath>) -> Result<StatusCode, Failure> {
-    at.forget(&at.path.consumer_group_id, &at.path.topic_name, |_| true).await
+    delete_offsets(&at, &at.path.consumer_group_id, &at.path.topic_name, None).await
 }
 
 /// Deletes the committed offset of a group in a partition.
@@ -84,5 +58,5 @@ pub async fn delete_partition(
     at: ClusterRequest<GroupPartitionPath>,
 ) -> Result<StatusCode, Failure> {
     let GroupPartitionPath { consumer_group_id: id, topic_name, partition_id, .. } = &at.path;
-    at.forget(id, topic_name, |one| one.partition.0 == *partition_id).await
+    delete_offsets(&at, id, topic_name, Some(PartitionIndex(*partition_id))).await
 }

@@ -1,43 +1,25 @@
 //! Share groups: list, describe, delete, and their lag per partition.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use axum::Json;
+use axum::extract::Query;
+use axum::extract::rejection::QueryRejection;
 use axum::http::StatusCode;
-use milena_protocol::api::ApiKey;
-use milena_protocol::api::alter_share_group_offsets::{
-    AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestPartition,
-    AlterShareGroupOffsetsRequestTopic,
-};
-use milena_protocol::api::delete_groups::DeleteGroupsRequest;
-use milena_protocol::api::describe_share_group_offsets::{
-    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
-};
-use milena_protocol::api::share_group_describe::{
-    ShareGroupDescribeGroup, ShareGroupDescribeRequest,
-};
-use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{Offset, PartitionIndex};
-use serde::Serialize;
-use utoipa::ToSchema;
+use milena_admin::brokers::RESPONSE_TIMEOUT;
+use milena_admin::groups::SHARE;
+use milena_client::admin::{DescribedGroup, TopicPartition};
+use milena_client::consumer::Isolation;
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
 
-use super::description::{GroupDescription, GroupMember, TopicPartition, group_not_empty};
+use super::group::TotalLag;
 use crate::context::error::Failure;
-use crate::context::forwarding::VersionedRequest;
 use crate::context::path::{ClusterPath, ClusterRequest, ShareGroupPath};
 use crate::context::request_context::HttpRequestContext;
 use crate::context::resource::{
     List, Relationship, ResourceMetadata, check_repeated_ids, encode_path_segment,
 };
-use milena_broker::broker::described_groups;
-use milena_broker::handlers::{
-    alter_share_group_offsets, delete_groups, describe_share_group_offsets, share_group_describe,
-};
-use milena_broker::security::{AclOperation, AclResource};
-
-/// How long a coordinator may take to list its groups.
-const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A share group.
 #[derive(Debug, Serialize, ToSchema)]
@@ -53,6 +35,9 @@ pub struct ShareGroup {
     consumer_count: usize,
     /// The number of partitions assigned to the members.
     partition_count: usize,
+    /// The group's lag, with `include_lag`. Absent if it is unknown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lag: Option<TotalLag>,
     coordinator: Relationship,
     lags: Relationship,
 }
@@ -72,20 +57,18 @@ pub struct ShareLag {
     lag: Option<i64>,
 }
 
-/// The progress of a share group in a partition.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ShareProgress {
-    /// The partition.
-    pub place: TopicPartition,
-    /// The offset of the first unprocessed record.
-    pub start: Option<i64>,
-    /// The number of unprocessed records.
-    pub lag: Option<i64>,
+/// What to include in a list of share groups.
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct ShareGroupListQuery {
+    /// Whether to include the lag of each group, which takes longer.
+    #[serde(default)]
+    include_lag: bool,
 }
 
 impl ShareGroup {
-    fn of(call: &HttpRequestContext, group: &GroupDescription) -> Self {
-        let id = encode_path_segment(&group.id);
+    fn of(call: &HttpRequestContext, group: &DescribedGroup, lag: Option<TotalLag>) -> Self {
+        let id = encode_path_segment(&group.group);
         let path = format!("/share-groups/{id}");
         let read: BTreeSet<&TopicPartition> =
             group.members.iter().flat_map(|member| &member.assigned).collect();
@@ -96,151 +79,36 @@ impl ShareGroup {
             state: group.state.to_uppercase(),
             consumer_count: group.members.len(),
             partition_count: read.len(),
-            coordinator: call.link(&format!("/brokers/{}", call.coordinator(&group.id))),
+            lag,
+            coordinator: call.link(&format!("/brokers/{}", call.coordinator(&group.group))),
             lags: call.link(&format!("{path}/lags")),
-            share_group_id: group.id.clone(),
+            share_group_id: group.group.clone(),
         }
-    }
-}
-
-impl HttpRequestContext {
-    /// Describes a share group; `None` if it does not exist.
-    ///
-    /// # Errors
-    /// If the request to the coordinator fails.
-    pub async fn find_share_group(&self, id: &str) -> Result<Option<GroupDescription>, Failure> {
-        let of_group = (AclOperation::Describe, AclResource::Group(id));
-        self.check(ApiKey::ShareGroupDescribe, of_group)?;
-        if !self.keeps_groups() {
-            return Ok(None);
-        }
-        let request =
-            ShareGroupDescribeRequest { group_ids: vec![id.into()], ..Default::default() };
-        let (right, asked) = ((AclOperation::Describe, id), VersionedRequest::newest(request));
-        let response = self.send_to_coordinator(right, asked, share_group_describe::handle).await?;
-        let missing = [ErrorCode::GROUP_ID_NOT_FOUND, ErrorCode::UNSUPPORTED_VERSION];
-        let found = response.groups.into_iter().next();
-        let Some(group) = found.filter(|group| !missing.contains(&group.error_code)) else {
-            return Ok(None);
-        };
-        // Another broker does not know which topics the caller may see.
-        let context = self.context::<ShareGroupDescribeRequest>();
-        let group = described_groups::checked_topics(&self.broker, &context, group);
-        self.check_answer(group.error_code, group.error_message.as_ref(), of_group)?;
-        Ok(Some(described(group)))
-    }
-
-    async fn share_group(&self, id: &str) -> Result<GroupDescription, Failure> {
-        let missing = || Failure::not_found(format!("there is no share group {id}"));
-        self.find_share_group(id).await?.ok_or_else(missing)
-    }
-
-    /// Returns a share group's progress in its partitions, for the topics that the caller may
-    /// describe.
-    ///
-    /// # Errors
-    /// If the request to the coordinator fails.
-    pub async fn share_progress(&self, id: &str) -> Result<Vec<ShareProgress>, Failure> {
-        let asked = DescribeShareGroupOffsetsRequestGroup { group_id: id.into(), topics: None };
-        let request = DescribeShareGroupOffsetsRequest { groups: vec![asked] };
-        let (right, asked) = ((AclOperation::Describe, id), VersionedRequest::newest(request));
-        let handle = describe_share_group_offsets::handle;
-        let response = self.send_to_coordinator(right, asked, handle).await?;
-        let mut progress = Vec::new();
-        let right = (AclOperation::Describe, AclResource::Group(id));
-        for group in response.groups {
-            self.check_answer(group.error_code, group.error_message.as_ref(), right)?;
-            let visible = group.topics.into_iter();
-            let visible = visible.filter(|it| self.may_see(AclResource::Topic(&it.topic_name)));
-            for topic in visible {
-                progress.extend(topic.partitions.iter().map(|partition| ShareProgress {
-                    place: (topic.topic_name.clone(), partition.partition_index.0),
-                    start: Some(partition.start_offset.0).filter(|start| *start >= 0),
-                    lag: Some(partition.lag).filter(|lag| *lag >= 0),
-                }));
-            }
-        }
-        Ok(progress)
-    }
-
-    /// Sets the start offsets of an empty share group in a topic.
-    ///
-    /// # Errors
-    /// If the request is rejected.
-    pub(super) async fn set_share_offsets(
-        &self,
-        id: &str,
-        topic: &str,
-        to: impl Iterator<Item = (i32, i64)>,
-    ) -> Result<(), Failure> {
-        let of_topic = (AclOperation::Read, AclResource::Topic(topic));
-        self.check(ApiKey::AlterShareGroupOffsets, of_topic)?;
-        let partitions = to.map(|(index, offset)| AlterShareGroupOffsetsRequestPartition {
-            partition_index: PartitionIndex(index),
-            start_offset: Offset(offset),
-        });
-        let topics = vec![AlterShareGroupOffsetsRequestTopic {
-            topic_name: topic.into(),
-            partitions: partitions.collect(),
-        }];
-        let request = AlterShareGroupOffsetsRequest { group_id: id.into(), topics };
-        let (right, asked) = ((AclOperation::Read, id), VersionedRequest::newest(request));
-        let handle = alter_share_group_offsets::handle;
-        let response = self.send_to_coordinator(right, asked, handle).await?;
-        // A remote coordinator logged this node as the caller, so log the real caller here.
-        if self.coordinator(id) != self.broker.node_id {
-            let context = self.context::<AlterShareGroupOffsetsRequest>();
-            alter_share_group_offsets::tell(&self.broker, &context, id, &response);
-        }
-        if response.error_code == ErrorCode::NON_EMPTY_GROUP {
-            return Err(group_not_empty(id));
-        }
-        let right = (AclOperation::Read, AclResource::Group(id));
-        self.check_answer(response.error_code, response.error_message.as_ref(), right)?;
-        for result in response.responses.iter().flat_map(|topic| &topic.partitions) {
-            Failure::check_code(result.error_code, result.error_message.as_ref())?;
-        }
-        Ok(())
-    }
-}
-
-fn described(group: ShareGroupDescribeGroup) -> GroupDescription {
-    let members = group.members.into_iter().map(|member| {
-        let topics = member.assignment.topic_partitions.iter();
-        let assigned = topics.flat_map(|topic| {
-            topic.partitions.iter().map(|index| (topic.topic_name.clone(), index.0))
-        });
-        GroupMember {
-            assigned: assigned.collect(),
-            id: member.member_id.to_string(),
-            instance_id: None,
-            client_id: member.client_id.to_string(),
-        }
-    });
-    GroupDescription {
-        id: group.group_id.to_string(),
-        kind: "SHARE",
-        state: group.group_state.to_string(),
-        assignor: group.assignor_name.to_string(),
-        is_simple: false,
-        is_mixed: false,
-        members: members.collect(),
     }
 }
 
 /// Lists the share groups of all coordinators that respond.
 #[utoipa::path(get, path = "/v3/clusters/{cluster_id}/share-groups",
-    operation_id = "listShareGroups", tag = "Share groups", params(ClusterPath),
+    operation_id = "listShareGroups", tag = "Share groups",
+    params(ClusterPath, ShareGroupListQuery),
     responses((status = 200, description = "The groups.", body = List<ShareGroup>), Failure))]
-pub async fn list(at: ClusterRequest<ClusterPath>) -> Result<Json<List<ShareGroup>>, Failure> {
-    let listing = at.list_all_groups(COORDINATOR_TIMEOUT).await;
-    let mut groups = Vec::with_capacity(listing.share_states.len());
-    for id in listing.share_states.keys() {
+pub async fn list(
+    at: ClusterRequest<ClusterPath>,
+    query: Result<Query<ShareGroupListQuery>, QueryRejection>,
+) -> Result<Json<List<ShareGroup>>, Failure> {
+    let Query(query) = query.map_err(Failure::bad_query)?;
+    let mut listed = at.list_all_groups(RESPONSE_TIMEOUT).await?.groups;
+    listed.retain(|group| group.kind == SHARE);
+    let mut groups = Vec::with_capacity(listed.len());
+    for listed in listed {
         // Omit groups that have since been deleted or that consume a topic that the caller may not
         // see.
-        if let Ok(Some(group)) = at.find_share_group(id).await {
-            groups.push(ShareGroup::of(&at, &group));
-        }
+        let Ok(group) = at.share_group(&listed.group).await else { continue };
+        let lag = match query.include_lag {
+            true => TotalLag::of(&at, &group, Isolation::ReadUncommitted).await,
+            false => None,
+        };
+        groups.push(ShareGroup::of(&at, &group, lag));
     }
     Ok(Json(at.list("KafkaShareGroupList", "/share-groups", groups)))
 }
@@ -251,7 +119,7 @@ pub async fn list(at: ClusterRequest<ClusterPath>) -> Result<Json<List<ShareGrou
     responses((status = 200, description = "The group.", body = ShareGroup), Failure))]
 pub async fn one(at: ClusterRequest<ShareGroupPath>) -> Result<Json<ShareGroup>, Failure> {
     let group = at.share_group(&at.path.share_group_id).await?;
-    Ok(Json(ShareGroup::of(&at, &group)))
+    Ok(Json(ShareGroup::of(&at, &group, None)))
 }
 
 /// Deletes a share group and its offsets.
@@ -263,17 +131,7 @@ pub async fn one(at: ClusterRequest<ShareGroupPath>) -> Result<Json<ShareGroup>,
 pub async fn delete(at: ClusterRequest<ShareGroupPath>) -> Result<StatusCode, Failure> {
     let id = at.path.share_group_id.as_str();
     at.share_group(id).await?;
-    let request = DeleteGroupsRequest { groups_names: vec![id.into()] };
-    let (right, asked) = ((AclOperation::Delete, id), VersionedRequest::newest(request));
-    let response = at.send_to_coordinator(right, asked, delete_groups::handle).await?;
-    // A remote coordinator logged this node as the caller, so log the real caller here.
-    if at.coordinator(id) != at.broker.node_id {
-        delete_groups::tell(&at.broker, &at.context::<DeleteGroupsRequest>(), &response);
-    }
-    let right = (AclOperation::Delete, AclResource::Group(id));
-    for result in &response.results {
-        at.check_answer(result.error_code, result.error_message.as_ref(), right)?;
-    }
+    at.delete_group(id).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -283,23 +141,24 @@ pub async fn delete(at: ClusterRequest<ShareGroupPath>) -> Result<StatusCode, Fa
     responses((status = 200, description = "The lags.", body = List<ShareLag>), Failure))]
 pub async fn lags(at: ClusterRequest<ShareGroupPath>) -> Result<Json<List<ShareLag>>, Failure> {
     let id = at.path.share_group_id.as_str();
-    at.share_group(id).await?;
+    let described = at.share_group(id).await?;
     let group = encode_path_segment(id);
     let path = format!("/share-groups/{group}/lags");
-    let progress = at.share_progress(id).await?;
+    let mut progress = at.lags(&described, Isolation::ReadUncommitted, None).await?;
+    progress.sort_by(|one, other| one.partition.cmp(&other.partition));
     check_repeated_ids(progress.iter().map(|_| id.len()))?;
     let data = progress.into_iter().map(|one| {
-        let (topic, index) = &one.place;
+        let (topic, index) = &one.partition;
         ShareLag {
             kind: "KafkaShareGroupLag",
             metadata: at
                 .resource(&path, &format!("/share-group={group}/lag={topic}/partition={index}")),
             cluster_id: at.broker.cluster_id.to_string(),
             share_group_id: id.to_owned(),
-            topic_name: topic.to_string(),
-            partition_id: *index,
-            start_offset: one.start,
-            lag: one.lag,
+            topic_name: topic.clone(),
+            partition_id: index.0,
+            start_offset: one.committed.map(|start| start.0),
+            lag: one.offsets(),
         }
     });
     let data = data.collect();

@@ -1,0 +1,92 @@
+//! Queries of several brokers, for listings of which each broker holds a part.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use milena_client::ClientError;
+use milena_client::admin::Admin;
+use milena_client::client::Topics;
+use milena_protocol::ids::NodeId;
+use tokio::time::{Instant, sleep, timeout};
+
+/// The default timeout for each broker's response.
+pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long to retry an unresponsive broker. Within this time the other brokers detect the failure
+/// and take over its part.
+pub(crate) const FAILOVER_TIMEOUT: Duration = Duration::from_secs(2);
+/// The delay between retries.
+pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The results of a query of several brokers.
+#[derive(Debug)]
+pub struct BrokerResponses<T> {
+    /// The response of each broker that responded.
+    pub responses: Vec<(NodeId, T)>,
+    /// The brokers that did not respond, each with the reason.
+    pub failures: Vec<(NodeId, String)>,
+}
+
+/// Queries every live broker, and all of them again while one fails and another may take over.
+///
+/// # Errors
+/// When a broker rejects the request, or no broker responds.
+pub async fn query_all_brokers<T>(
+    admin: &Admin,
+    query: impl AsyncFn(NodeId) -> Result<T, ClientError>,
+) -> Result<BrokerResponses<T>, ClientError> {
+    let started_at = Instant::now();
+    loop {
+        let known = admin.client().refresh(Topics::None, false).await?;
+        let parts = query_each_broker(known.brokers.keys().copied(), &query).await?;
+        if parts.failures.is_empty() || started_at.elapsed() >= FAILOVER_TIMEOUT {
+            return Ok(parts);
+        }
+        sleep(RETRY_INTERVAL).await;
+    }
+}
+
+/// Queries each of these brokers in parallel.
+///
+/// # Errors
+/// When a broker rejects the request.
+pub async fn query_each_broker<T>(
+    nodes: impl Iterator<Item = NodeId>,
+    query: impl AsyncFn(NodeId) -> Result<T, ClientError>,
+) -> Result<BrokerResponses<T>, ClientError> {
+    gather(nodes.map(|node_id| (node_id, query(node_id))).collect(), RESPONSE_TIMEOUT).await
+}
+
+/// Waits up to `limit` for the responses of brokers, in parallel.
+///
+/// # Errors
+/// When a broker rejects its request.
+pub async fn gather<T, F: Future<Output = Result<T, ClientError>>>(
+    queries: Vec<(NodeId, F)>,
+    limit: Duration,
+) -> Result<BrokerResponses<T>, ClientError> {
+    let (nodes, queries): (Vec<NodeId>, Vec<_>) =
+        queries.into_iter().map(|(node_id, query)| (node_id, timeout(limit, query))).unzip();
+    let results = join_all(queries).await;
+    let mut parts = BrokerResponses { responses: Vec::new(), failures: Vec::new() };
+    for (node_id, result) in nodes.into_iter().zip(results) {
+        match result {
+            Ok(Ok(part)) => parts.responses.push((node_id, part)),
+            Ok(Err(
+                error @ (ClientError::Unreachable { .. }
+                | ClientError::Disconnected { .. }
+                | ClientError::TimedOut { .. }),
+            )) => parts.failures.push((node_id, format_broker_error(&error))),
+            Ok(Err(error)) => return Err(error),
+            Err(_) => parts.failures.push((node_id, format!("no response within {limit:?}"))),
+        }
+    }
+    Ok(parts)
+}
+
+/// Formats the error of a single broker, for when the others respond.
+#[must_use]
+pub fn format_broker_error(error: &ClientError) -> String {
+    let ClientError::Unreachable { tried } = error else { return error.to_string() };
+    let each = tried.iter().map(|(address, why)| format!("{address} cannot be reached: {why}"));
+    each.collect::<Vec<_>>().join("; ")
+}

@@ -1,0 +1,20 @@
+//! The error of an administrative operation.
+
+use milena_client::ClientError;
+
+/// Why an operation failed.
+#[derive(Debug, thiserror::Error)]
+pub enum OperationError {
+    /// A broker did not respond, or rejected a request.
+    #[error(transparent)]
+    Client(#[from] ClientError),
+    /// What the operation applies to does not exist.
+    #[error("{0}")]
+    NotFound(String),
+    /// The arguments are invalid, or not valid in the current state. Nothing was changed.
+    #[error("{0}")]
+    Invalid(String),
+    /// A request failed after earlier ones had succeeded. The text says what they changed.
+    #[error("{0}; {1}")]
+    Incomplete(ClientError, String),
+}

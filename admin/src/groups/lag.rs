@@ -1,0 +1,195 @@
+//! The consumer lag of a group in a partition, in offsets and in time.
+//!
+//! | | from | to |
+//! | --- | --- | --- |
+//! | offsets | the committed offset, or the log start offset if higher | the readable end |
+//! | time | the timestamp of the first record from there on | now |
+//!
+//! As in other tools, lag counts offsets, including those of compacted records and transaction
+//! markers. The time lag is based on a record that the group would receive at its isolation level,
+//! so a group with only markers left has none.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use milena_client::ClientError;
+use milena_client::admin::{Admin, DescribedGroup, TopicPartition};
+use milena_client::consumer::Isolation;
+use milena_protocol::ids::{Offset, Timestamp};
+
+use super::description::SHARE;
+use crate::offsets::{OffsetRange, offset_ranges};
+
+/// The maximum number of concurrent fetches for the oldest unread records.
+const MAX_FETCHES: usize = 16;
+
+/// The progress of a group in a partition, as far as it is known.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PartitionLag {
+    pub partition: TopicPartition,
+    /// The committed offset, or the start offset of a share group.
+    pub committed: Option<Offset>,
+    /// The offsets that the group may read.
+    pub range: Option<OffsetRange>,
+    /// The age of the oldest unread record; zero if there is none.
+    pub age: Option<Duration>,
+    /// The records that a share group has yet to process; some after its start offset may be done.
+    unprocessed: Option<i64>,
+}
+
+impl PartitionLag {
+    /// The progress in a partition whose log has not been looked at.
+    #[must_use]
+    pub fn new(partition: TopicPartition, committed: Option<Offset>) -> Self {
+        Self { partition, committed, range: None, age: None, unprocessed: None }
+    }
+
+    /// Returns the next offset that the group will read. Without a committed offset the consumer
+    /// decides that.
+    #[must_use]
+    pub fn next(&self) -> Option<Offset> {
+        Some(self.committed?.max(self.range?.first))
+    }
+
+    /// Returns the lag in offsets, which is never negative.
+    #[must_use]
+    pub fn offsets(&self) -> Option<i64> {
+        let unread = self.range.zip(self.next()).map(|(range, next)| (range.end.0 - next.0).max(0));
+        // A share group's count includes records that have since been deleted.
+        unread.into_iter().chain(self.unprocessed).min()
+    }
+
+    /// Returns the age of the oldest unread record in seconds.
+    #[must_use]
+    pub fn seconds(&self) -> Option<f64> {
+        self.age.map(|age| age.as_secs_f64())
+    }
+
+    /// Sets the offsets that the group may read. Without lag, that also settles the age.
+    pub fn set_range(&mut self, range: OffsetRange) {
+        self.range = Some(range);
+        self.age = (self.offsets() == Some(0)).then_some(Duration::ZERO);
+    }
+
+    /// Sets the age from the timestamp of the first record that the group would receive; `None` if
+    /// there is no such record. A record without a timestamp has no age.
+    pub fn set_oldest(&mut self, timestamp: Option<Timestamp>, now: Timestamp) {
+        self.age = match timestamp {
+            None => Some(Duration::ZERO),
+            Some(Timestamp::NONE) => None,
+            // Producers' clocks may be ahead of ours.
+            Some(time) => {
+                Some(Duration::from_millis(u64::try_from(now.0.saturating_sub(time.0)).unwrap_or(0)))
+            }
+        };
+    }
+}
+
+/// Returns the sum of the known lags; `None` if none is known.
+#[must_use]
+pub fn total(lags: &[PartitionLag]) -> Option<i64> {
+    lags.iter().filter_map(PartitionLag::offsets).reduce(i64::saturating_add)
+}
+
+/// Returns the highest known age.
+#[must_use]
+pub fn oldest(lags: &[PartitionLag]) -> Option<Duration> {
+    lags.iter().filter_map(|lag| lag.age).max()
+}
+
+/// Returns a group's offset in each partition that has one, ordered by partition. A share group
+/// also has partitions that it has not started to consume.
+///
+/// # Errors
+/// When its coordinator does not respond.
+pub async fn committed(
+    admin: &Admin,
+    group: &DescribedGroup,
+) -> Result<Vec<PartitionLag>, ClientError> {
+    if group.kind != SHARE {
+        let offsets = admin.group_offsets(&group.group).await?.into_iter();
+        return Ok(offsets.map(|(at, offset)| PartitionLag::new(at, Some(offset))).collect());
+    }
+    let positions = admin.share_group_partitions(&group.group).await?.into_iter();
+    let lags = positions.map(|(partition, position)| PartitionLag {
+        unprocessed: position.and_then(|position| position.lag),
+        ..PartitionLag::new(partition, position.map(|position| position.start))
+    });
+    Ok(lags.collect())
+}
+
+/// Requests the ranges that are still unknown from the leaders. They stay unknown for partitions
+/// that no longer exist or whose leader does not respond.
+///
+/// # Errors
+/// When no broker responds.
+pub async fn add_ranges(
+    admin: &Admin,
+    lags: &mut [PartitionLag],
+    isolation: Isolation,
+) -> Result<(), ClientError> {
+    let partitions: Vec<TopicPartition> =
+        lags.iter().filter(|lag| lag.range.is_none()).map(|lag| lag.partition.clone()).collect();
+    let ranges = offset_ranges(admin, &partitions, isolation).await?;
+    for lag in lags {
+        if let Some(Ok(range)) = ranges.get(&lag.partition) {
+            lag.set_range(*range);
+        }
+    }
+    Ok(())
+}
+
+/// Fetches one batch for each age that is still unknown. It stays unknown if the caller may not
+/// read the topic.
+pub async fn add_ages(
+    admin: &Admin,
+    mut lags: Vec<&mut PartitionLag>,
+    isolation: Isolation,
+    now: Timestamp,
+) {
+    lags.retain(|lag| lag.age.is_none() && lag.next().is_some());
+    while !lags.is_empty() {
+        let mut fetches = Vec::new();
+        for lag in lags.split_off(lags.len().saturating_sub(MAX_FETCHES)) {
+            fetches.push(add_age(admin, lag, isolation, now));
+        }
+        join_all(fetches).await;
+    }
+}
+
+async fn add_age(admin: &Admin, lag: &mut PartitionLag, isolation: Isolation, now: Timestamp) {
+    let Some(next) = lag.next() else { return };
+    let (topic, index) = &lag.partition;
+    let found = admin.first_readable_record(topic, *index, next, isolation).await;
+    if let Ok(record) = found {
+        lag.set_oldest(record.map(|record| record.timestamp), now);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_protocol::ids::PartitionIndex;
+
+    use super::*;
+
+    fn lag(committed: Option<i64>, unprocessed: Option<i64>) -> PartitionLag {
+        let new = PartitionLag::new(("t".to_owned(), PartitionIndex(0)), committed.map(Offset));
+        let mut lag = PartitionLag { unprocessed, ..new };
+        lag.set_range(OffsetRange { first: Offset(10), end: Offset(20) });
+        lag
+    }
+
+    #[test]
+    fn lag_counts_only_offsets_that_exist() {
+        for (committed, expected) in [(15, 5), (3, 10), (20, 0), (99, 0)] {
+            assert_eq!(lag(Some(committed), None).offsets(), Some(expected), "from {committed}");
+        }
+        assert_eq!(lag(None, None).offsets(), None);
+    }
+
+    #[test]
+    fn a_share_group_lags_by_what_is_neither_processed_nor_deleted() {
+        assert_eq!(lag(Some(15), Some(2)).offsets(), Some(2));
+        assert_eq!(lag(Some(0), Some(20)).offsets(), Some(10));
+    }
+}

@@ -1,0 +1,9 @@
+//! Groups of all kinds: listing, describing, consumer lag and offset resets.
+
+mod description;
+pub mod lag;
+mod list;
+pub mod reset;
+
+pub use description::{CLASSIC, CONSUMER, SHARE, STREAMS, describe, find, reads_topics};
+pub use list::{GroupListing, list_all, list_at};

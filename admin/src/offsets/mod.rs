@@ -1,0 +1,9 @@
+//! Offsets in partitions: looking them up, resolving a position, and trimming a log.
+
+mod lookup;
+mod position;
+pub mod trim;
+
+pub use lookup::{OffsetRange, PerPartition, offset_ranges, ranges_at_leaders};
+pub(crate) use position::resolve;
+pub use position::{Position, Positions};

@@ -1,0 +1,53 @@
+//! Trimming: deleting the records before a position, in two steps so that it can be previewed.
+
+use std::collections::BTreeMap;
+
+use milena_client::ClientError;
+use milena_client::admin::Admin;
+use milena_protocol::ids::{Offset, PartitionIndex};
+
+use super::position::{Position, Positions, resolve};
+
+/// The log start offset of each partition, or why it cannot be trimmed.
+pub type StartOffsets = BTreeMap<PartitionIndex, Result<Offset, ClientError>>;
+
+/// Returns the offset before which each partition would be trimmed. `partition` is `None` for all.
+///
+/// # Errors
+/// When the topic or the partition does not exist, or no broker responds.
+pub async fn plan(
+    admin: &Admin,
+    topic: &str,
+    partition: Option<PartitionIndex>,
+    before: Position,
+) -> Result<StartOffsets, ClientError> {
+    let topic = admin.describe_topic(topic).await?;
+    let positions = Positions::new(partition, before);
+    let mut planned = resolve(admin, &topic, &positions, &BTreeMap::new()).await?;
+    // In a single partition, an offset after the end is a mistake, which its leader rejects. Of
+    // several, each is trimmed up to its own end at most.
+    if let (Some(_), Position::Offset(offset)) = (partition, before) {
+        planned.values_mut().flatten().for_each(|planned| *planned = offset.max(*planned));
+    }
+    Ok(planned)
+}
+
+/// Deletes the records before the planned offsets, and waits for the replicas. A partition that
+/// fails does not stop the others.
+///
+/// # Errors
+/// When the topic does not exist, or no broker responds.
+pub async fn apply(
+    admin: &Admin,
+    topic: &str,
+    mut planned: StartOffsets,
+) -> Result<StartOffsets, ClientError> {
+    let topic = admin.describe_topic(topic).await?;
+    let mut before = BTreeMap::new();
+    for (index, offset) in &planned {
+        before.extend(offset.as_ref().ok().map(|offset| (*index, Some(*offset))));
+    }
+    let trimmed = admin.delete_records_at_leaders(&topic, &before).await;
+    planned.extend(trimmed);
+    Ok(planned)
+}

@@ -1,0 +1,61 @@
+//! Transactions: those of a coordinator, and aborting one.
+
+use milena_client::ClientError;
+use milena_client::admin::{Admin, DescribedTransaction, TransactionFilter};
+use milena_cluster::transaction::TransactionState;
+use milena_protocol::ids::{NodeId, ProducerEpoch};
+
+/// The transactions of a coordinator.
+#[derive(Debug, Default)]
+pub struct CoordinatedTransactions {
+    /// The first few transactions, open ones first.
+    pub described: Vec<DescribedTransaction>,
+    /// The transactional ids of all.
+    pub ids: Vec<String>,
+}
+
+/// The result of an abort.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Aborted {
+    /// Whether a transaction was in progress.
+    pub was_open: bool,
+    /// Producers with an earlier epoch are fenced.
+    pub epoch: ProducerEpoch,
+}
+
+/// Whether a transaction in this state has begun and is not complete.
+#[must_use]
+pub fn is_open(state: &str) -> bool {
+    matches!(TransactionState::from_name(state), Ok(Some(known)) if !known.is_idle())
+}
+
+/// Lists the transactions of one broker, and describes up to `max_described` of them.
+///
+/// # Errors
+/// When the broker does not respond, or one of its coordinators is unavailable.
+pub async fn of_coordinator(
+    admin: &Admin,
+    node_id: NodeId,
+    max_described: usize,
+) -> Result<CoordinatedTransactions, ClientError> {
+    let mut listed = admin.transactions_of(node_id, &TransactionFilter::default()).await?;
+    listed.sort_by_key(|transaction| !is_open(&transaction.state));
+    let ids: Vec<String> = listed.into_iter().map(|it| it.transactional_id).collect();
+    let first: Vec<&str> = ids.iter().take(max_described).map(String::as_str).collect();
+    let described = admin.describe_transactions_at(node_id, &first).await?;
+    // An id may have expired since it was listed.
+    let described = described.into_iter().filter_map(|(_, described)| described.ok()).collect();
+    Ok(CoordinatedTransactions { described, ids })
+}
+
+/// Aborts the open transaction of a transactional id by fencing its producer, and waits until the
+/// abort is complete.
+///
+/// # Errors
+/// When the id does not exist, or its coordinator does not respond or rejects the request.
+pub async fn abort(admin: &Admin, id: &str) -> Result<Aborted, ClientError> {
+    // Fencing would create an id that does not exist.
+    let before = admin.describe_transaction(id).await?;
+    let (_, epoch) = admin.fence_producer(id).await?;
+    Ok(Aborted { was_open: before.state == TransactionState::Ongoing.name(), epoch })
+}

@@ -1,0 +1,156 @@
+//! Users with SCRAM credentials. A user exists as long as it has a credential.
+
+use milena_client::ClientError;
+use milena_client::admin::{Admin, MIN_ITERATIONS, ScramMechanism, UserChange, UserCredential};
+use milena_protocol::error_code::ErrorCode;
+
+use crate::error::OperationError;
+
+/// Mechanisms, each with its number of hash iterations.
+pub type Mechanisms = Vec<(ScramMechanism, u32)>;
+
+/// Parses the name of a mechanism: `SCRAM-SHA-512` or `sha-512`, in any case.
+///
+/// # Errors
+/// A message with the valid names.
+pub fn parse_mechanism(text: &str) -> Result<ScramMechanism, String> {
+    let name = text.to_ascii_uppercase();
+    let known = |it: &ScramMechanism| it.name() == name || it.name() == format!("SCRAM-{name}");
+    ScramMechanism::ALL.into_iter().find(known).ok_or_else(|| {
+        format!("{text:?} is not a mechanism; use SCRAM-SHA-256 or SCRAM-SHA-512")
+    })
+}
+
+/// Returns all users with their credentials, ordered by name.
+///
+/// # Errors
+/// When no broker responds, or the request is rejected.
+pub async fn list(admin: &Admin) -> Result<Vec<(String, Vec<UserCredential>)>, ClientError> {
+    let users = admin.users(&[]).await?.into_iter();
+    Ok(users.filter_map(|(user, found)| Some((user, found.ok()?))).collect())
+}
+
+/// Returns the credentials of a user; empty if the user does not exist.
+///
+/// # Errors
+/// As [`list`].
+pub async fn credentials(admin: &Admin, user: &str) -> Result<Vec<UserCredential>, ClientError> {
+    let found = admin.users(&[user]).await?.into_iter().next();
+    match found.map(|(_, credentials)| credentials) {
+        None => Ok(Vec::new()),
+        Some(Err(refused)) if refused.code == ErrorCode::RESOURCE_NOT_FOUND => Ok(Vec::new()),
+        Some(credentials) => credentials.map_err(|refused| refused.of(format!("user {user}"))),
+    }
+}
+
+/// Returns the mechanisms for a new user: `only`, or else all.
+///
+/// # Errors
+/// [`OperationError::Invalid`] if the user exists.
+pub async fn new_mechanisms(
+    admin: &Admin,
+    user: &str,
+    only: Option<ScramMechanism>,
+) -> Result<Mechanisms, OperationError> {
+    if !credentials(admin, user).await?.is_empty() {
+        return Err(OperationError::Invalid(format!("user {user} exists")));
+    }
+    let all = ScramMechanism::ALL.into_iter().filter(|it| only.is_none_or(|only| only == *it));
+    Ok(all.map(|mechanism| (mechanism, MIN_ITERATIONS)).collect())
+}
+
+/// Returns the mechanisms that a user has: `only`, or else all.
+///
+/// # Errors
+/// [`OperationError::NotFound`] if there is none.
+pub async fn existing_mechanisms(
+    admin: &Admin,
+    user: &str,
+    only: Option<ScramMechanism>,
+) -> Result<Mechanisms, OperationError> {
+    let mut mechanisms = Mechanisms::new();
+    for credential in credentials(admin, user).await? {
+        let iterations = u32::try_from(credential.iterations).unwrap_or(MIN_ITERATIONS);
+        let mechanism = ScramMechanism::of_name(&credential.mechanism);
+        let mechanism = mechanism.filter(|it| only.is_none_or(|only| only == *it));
+        mechanisms.extend(mechanism.map(|mechanism| (mechanism, iterations)));
+    }
+    if mechanisms.is_empty() {
+        return Err(OperationError::NotFound(format!("there is no user {user} with a password")));
+    }
+    Ok(mechanisms)
+}
+
+/// Sets a user's password for each mechanism. `iterations` replaces those of `mechanisms`.
+///
+/// # Errors
+/// [`OperationError::Incomplete`] if it is set for only some of them.
+pub async fn set_password(
+    admin: &Admin,
+    user: &str,
+    password: &str,
+    mechanisms: &[(ScramMechanism, u32)],
+    iterations: Option<u32>,
+) -> Result<(), OperationError> {
+    let changes = mechanisms.iter().map(|&(mechanism, previous)| UserChange::SetPassword {
+        user: user.to_owned(),
+        mechanism,
+        password: password.to_owned(),
+        iterations: iterations.unwrap_or(previous),
+    });
+    apply(admin, changes.collect(), "set").await
+}
+
+/// Removes a user's credential for one mechanism, or all of them.
+///
+/// # Errors
+/// [`OperationError::NotFound`] if there is none.
+pub async fn remove(
+    admin: &Admin,
+    user: &str,
+    only: Option<ScramMechanism>,
+) -> Result<(), OperationError> {
+    let mut changes = Vec::new();
+    for (mechanism, _) in existing_mechanisms(admin, user, only).await? {
+        changes.push(UserChange::Remove { user: user.to_owned(), mechanism });
+    }
+    apply(admin, changes, "removed").await
+}
+
+/// Brokers accept only one change per user in a request.
+async fn apply(admin: &Admin, changes: Vec<UserChange>, verb: &str) -> Result<(), OperationError> {
+    let mut done = Vec::new();
+    for change in changes {
+        let (UserChange::SetPassword { mechanism, .. } | UserChange::Remove { mechanism, .. }) =
+            change;
+        let result = admin.alter_users(&[change]).await.and_then(|results| {
+            let mut results = results.into_iter();
+            results.try_for_each(|(user, it)| it.map_err(|it| it.of(format!("user {user}"))))
+        });
+        match result {
+            Ok(()) => done.push(mechanism.name()),
+            Err(error) if done.is_empty() => return Err(error.into()),
+            Err(error) => {
+                let done = format!("the password is {verb} for {} only; repeat it", done.join(", "));
+                return Err(OperationError::Incomplete(error, done));
+            }
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn mechanisms_are_parsed_with_or_without_their_prefix() {
+        for text in ["SCRAM-SHA-512", "scram-sha-512", "sha-512"] {
+            assert_eq!(parse_mechanism(text), Ok(ScramMechanism::Sha512), "{text}");
+        }
+        assert_eq!(parse_mechanism("sha-256"), Ok(ScramMechanism::Sha256));
+        for bad in ["", "sha-1", "PLAIN", "512"] {
+            assert!(parse_mechanism(bad).is_err(), "{bad}");
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! Deleting the oldest records of a topic.
+
+use axum::Json;
+use axum::http::StatusCode;
+use milena_admin::offsets::{Position, trim};
+use milena_broker::security::{AclOperation, AclResource};
+use milena_client::ClientError;
+use milena_protocol::api::ApiKey;
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::{Offset, PartitionIndex};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::position::OffsetTarget;
+use crate::context::body::JsonBody;
+use crate::context::error::{ErrorBody, Failure};
+use crate::context::path::{ClusterRequest, TopicPath};
+use crate::context::request_context::HttpRequestContext;
+use crate::context::resource::List;
+
+/// The records to delete.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Trim {
+    /// The partition; all partitions of the topic by default.
+    partition_id: Option<i32>,
+    /// The first record to keep. `LATEST` deletes all records; `SHIFT` is not valid.
+    before: OffsetTarget,
+    /// Return the new first offsets without deleting anything.
+    #[serde(default)]
+    validate_only: bool,
+}
+
+/// The result of a trim in one partition.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct TrimmedPartition {
+    kind: &'static str,
+    cluster_id: String,
+    topic_name: String,
+    partition_id: i32,
+    /// The first available offset now; null if the partition failed.
+    earliest_offset: Option<i64>,
+    /// Why the partition failed. After a timeout its records may still be deleted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error: Option<ErrorBody>,
+}
+
+impl HttpRequestContext {
+    /// Deletes the records before a position in one partition or all, or only computes the offsets.
+    /// Returns the new first offset of each partition.
+    ///
+    /// # Errors
+    /// If the topic or the partition does not exist, or the caller is not authorized.
+    pub async fn trim(
+        &self,
+        topic: &str,
+        partition: Option<PartitionIndex>,
+        before: Position,
+        validate_only: bool,
+    ) -> Result<Vec<(PartitionIndex, Result<Offset, Failure>)>, Failure> {
+        let right = (AclOperation::Delete, AclResource::Topic(topic));
+        self.check(ApiKey::DeleteRecords, right)?;
+        let failure = |error: ClientError| {
+            let message = match error.code() {
+                Some(ErrorCode::OFFSET_OUT_OF_RANGE) => "the offset is after the end of the log",
+                Some(ErrorCode::POLICY_VIOLATION) => "cleanup.policy must include delete",
+                Some(ErrorCode::INVALID_TOPIC_EXCEPTION) => "the topic is internal or invalid",
+                _ => return self.failure(error, right),
+            };
+            Failure::from_error_code(ErrorCode::INVALID_REQUEST, Some(&message.into()))
+        };
+        let admin = self.admin();
+        let mut offsets = trim::plan(&admin, topic, partition, before).await.map_err(failure)?;
+        if !validate_only {
+            offsets = trim::apply(&admin, topic, offsets).await.map_err(failure)?;
+        }
+        Ok(offsets.into_iter().map(|(index, offset)| (index, offset.map_err(failure))).collect())
+    }
+}
+
+/// Deletes the records before a position. This cannot be undone.
+///
+/// In a single partition, an `OFFSET` after the end is rejected. Otherwise each partition is
+/// trimmed up to its end at most.
+#[utoipa::path(post, path = "/v3/clusters/{cluster_id}/topics/{topic_name}/records:trim",
+    operation_id = "trimRecords", tag = "Topics", params(TopicPath), request_body = Trim,
+    responses(
+        (status = 200, description = "The partitions.", body = List<TrimmedPartition>),
+        (status = 207, description = "Some partitions failed.", body = List<TrimmedPartition>),
+        Failure,
+    ))]
+pub async fn trim_records(
+    at: ClusterRequest<TopicPath>,
+    JsonBody(request): JsonBody<Trim>,
+) -> Result<(StatusCode, Json<List<TrimmedPartition>>), Failure> {
+    let (topic, partition) = (&at.path.topic_name, request.partition_id.map(PartitionIndex));
+    let before = request.before.parse(at.broker.clock.now())?;
+    if let Position::Shift(_) = before {
+        return Err(Failure::bad_request("SHIFT applies only to groups; use OFFSET"));
+    }
+    let results = at.trim(topic, partition, before, request.validate_only).await?;
+    let failures: Vec<&Failure> = results.iter().filter_map(|it| it.1.as_ref().err()).collect();
+    let status = match failures.first() {
+        None => StatusCode::OK,
+        Some(&first) if failures.len() == results.len() => return Err(first.clone()),
+        Some(_) => StatusCode::MULTI_STATUS,
+    };
+    let data = results.into_iter().map(|(index, result)| TrimmedPartition {
+        kind: "KafkaTrimmedPartition",
+        cluster_id: at.broker.cluster_id.to_string(),
+        topic_name: topic.clone(),
+        partition_id: index.0,
+        earliest_offset: result.as_ref().ok().map(|offset| offset.0),
+        error: result.err().map(Failure::into_body),
+    });
+    let path = format!("/topics/{topic}/records:trim");
+    Ok((status, Json(at.list("KafkaTrimmedPartitionList", &path, data.collect()))))
+}
