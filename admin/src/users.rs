@@ -16,9 +16,10 @@ pub type Mechanisms = Vec<(ScramMechanism, u32)>;
 pub fn parse_mechanism(text: &str) -> Result<ScramMechanism, String> {
     let name = text.to_ascii_uppercase();
     let known = |it: &ScramMechanism| it.name() == name || it.name() == format!("SCRAM-{name}");
-    ScramMechanism::ALL.into_iter().find(known).ok_or_else(|| {
-        format!("{text:?} is not a mechanism; use SCRAM-SHA-256 or SCRAM-SHA-512")
-    })
+    ScramMechanism::ALL
+        .into_iter()
+        .find(known)
+        .ok_or_else(|| format!("{text:?} is not a mechanism; use SCRAM-SHA-256 or SCRAM-SHA-512"))
 }
 
 /// Returns all users with their credentials, ordered by name.
@@ -131,7 +132,8 @@ async fn apply(admin: &Admin, changes: Vec<UserChange>, verb: &str) -> Result<()
             Ok(()) => done.push(mechanism.name()),
             Err(error) if done.is_empty() => return Err(error.into()),
             Err(error) => {
-                let done = format!("the password is {verb} for {} only; repeat it", done.join(", "));
+                let done =
+                    format!("the password is {verb} for {} only; repeat it", done.join(", "));
                 return Err(OperationError::Incomplete(error, done));
             }
         }

@@ -62,7 +62,8 @@ pub fn voter_to_remove(
         ))),
         None if find(&quorum.observers, node).is_none() => {
             let voters: Vec<NodeId> = quorum.voters.iter().map(|voter| voter.node_id).collect();
-            let message = format!("node {node} is not a voter; the voters are {}", join_ids(&voters));
+            let message =
+                format!("node {node} is not a voter; the voters are {}", join_ids(&voters));
             Err(OperationError::NotFound(message))
         }
         voter => Ok(voter),

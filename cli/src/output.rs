@@ -4,13 +4,13 @@ use std::fmt;
 use std::io::{self, Write};
 
 use milena_client::ClientError;
-use milena_protocol::ids::NodeId;
 use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::NodeId;
 use serde::Serialize;
 
-pub use milena_admin::format::counts::{counted, format_count};
-use milena_admin::brokers::format_broker_error;
 use milena_admin::OperationError;
+use milena_admin::brokers::format_broker_error;
+pub use milena_admin::format::counts::{counted, format_count};
 use milena_admin::reassignment::MigrationError;
 
 /// Why a command failed.

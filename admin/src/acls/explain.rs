@@ -199,6 +199,9 @@ mod tests {
     #[test]
     fn a_super_user_needs_no_change() {
         let found = explain(&[deny(allow("User:admin", "orders"))], "User:admin", None);
-        assert_eq!((found.reason, found.to_remove, found.to_add), (Reason::SuperUser, vec![], None));
+        assert_eq!(
+            (found.reason, found.to_remove, found.to_add),
+            (Reason::SuperUser, vec![], None)
+        );
     }
 }

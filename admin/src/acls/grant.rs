@@ -58,11 +58,21 @@ impl Grant<'_> {
             let of_producer = of_producer.iter().filter(|_| self.producer);
             let of_consumer = of_consumer.iter().filter(|_| self.consumer);
             let is_prefixed = self.is_prefixed && resource_type != Cluster;
-            acls.extend(of_producer.chain(of_consumer).chain(self.operations).map(|operation| Acl {
-                pattern: if is_prefixed { AclPatternType::Prefixed } else { AclPatternType::Literal },
-                host: self.host.unwrap_or(WILDCARD).to_owned(),
-                permission: if self.denies { AclPermission::Deny } else { AclPermission::Allow },
-                ..Acl::allow(self.principal, *operation, resource_type, name)
+            acls.extend(of_producer.chain(of_consumer).chain(self.operations).map(|operation| {
+                Acl {
+                    pattern: if is_prefixed {
+                        AclPatternType::Prefixed
+                    } else {
+                        AclPatternType::Literal
+                    },
+                    host: self.host.unwrap_or(WILDCARD).to_owned(),
+                    permission: if self.denies {
+                        AclPermission::Deny
+                    } else {
+                        AclPermission::Allow
+                    },
+                    ..Acl::allow(self.principal, *operation, resource_type, name)
+                }
             }));
         }
         acls.sort();

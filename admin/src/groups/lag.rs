@@ -78,9 +78,9 @@ impl PartitionLag {
             None => Some(Duration::ZERO),
             Some(Timestamp::NONE) => None,
             // Producers' clocks may be ahead of ours.
-            Some(time) => {
-                Some(Duration::from_millis(u64::try_from(now.0.saturating_sub(time.0)).unwrap_or(0)))
-            }
+            Some(time) => Some(Duration::from_millis(
+                u64::try_from(now.0.saturating_sub(time.0)).unwrap_or(0),
+            )),
         };
     }
 }

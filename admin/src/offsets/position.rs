@@ -72,18 +72,25 @@ impl Positions {
     fn in_topic(&self, topic: &Topic) -> Result<Vec<(TopicPartition, Position)>, ClientError> {
         let (name, count) = (topic.name.to_string(), topic.partitions.len());
         match self {
-            Self::All(position) => {
-                Ok(topic.partitions.iter().map(|it| ((name.clone(), it.index), *position)).collect())
-            }
+            Self::All(position) => Ok(topic
+                .partitions
+                .iter()
+                .map(|it| ((name.clone(), it.index), *position))
+                .collect()),
             Self::Each(positions) => {
-                let check = |(&partition, position): (&PartitionIndex, &Position)| {
-                    match usize::try_from(partition.0).is_ok_and(|index| index < count) {
+                let check =
+                    |(&partition, position): (&PartitionIndex, &Position)| match usize::try_from(
+                        partition.0,
+                    )
+                    .is_ok_and(|index| index < count)
+                    {
                         true => Ok(((name.clone(), partition), *position)),
-                        false => {
-                            Err(ClientError::NoSuchPartition { topic: name.clone(), partition, count })
-                        }
-                    }
-                };
+                        false => Err(ClientError::NoSuchPartition {
+                            topic: name.clone(),
+                            partition,
+                            count,
+                        }),
+                    };
                 positions.iter().map(check).collect()
             }
         }

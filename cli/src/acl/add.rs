@@ -2,11 +2,11 @@
 
 use std::io::Write;
 
-use milena_admin::acls::parse_principal;
 use clap::Args;
+use milena_admin::acls::parse_principal;
 use milena_client::admin::Admin;
 
-use super::arguments::{Rights};
+use super::arguments::Rights;
 use crate::connect::{Connect, block_on};
 use crate::output::{CliError, next_step_of, print_failure, print_stderr};
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::io::Write;
 
-use milena_admin::acls::{Grant, parse_host, parse_principal};
 use clap::Args;
+use milena_admin::acls::{Grant, parse_host, parse_principal};
 use milena_client::admin::{Acl, AclOperation, AclPatternType, AclPermission, AclResourceType};
 use milena_protocol::acl::CLUSTER_NAME;
 use serde_json::{Value, json};

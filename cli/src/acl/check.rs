@@ -124,7 +124,11 @@ pub fn run(arguments: &Check, out: &mut impl Write) -> Result<(), CliError> {
 /// Prints the changes that would allow each denied operation.
 fn write_remedies(rights: &[CheckedRight<'_>], out: &mut impl Write) -> Result<(), CliError> {
     for right in rights.iter().filter(|right| !right.decision.is_allowed) {
-        writeln!(out, "\nTo allow {} on {} {}:", right.operation, right.resource.0, right.resource.1)?;
+        writeln!(
+            out,
+            "\nTo allow {} on {} {}:",
+            right.operation, right.resource.0, right.resource.1
+        )?;
         for acl in &right.decision.to_remove {
             writeln!(out, "  remove {acl}")?;
         }

@@ -2,8 +2,8 @@
 
 use std::io::Write;
 
-use milena_admin::acls::parse_principal;
 use clap::Args;
+use milena_admin::acls::parse_principal;
 use milena_client::admin::{Acl, AclFilter, AclPatternFilter, Admin};
 
 use super::arguments::{Resources, write_acls_json, write_table};

@@ -9,7 +9,7 @@ use milena_client::admin::Admin;
 
 use super::known::{ask, format_age};
 use crate::connect::{Connect, block_on};
-use crate::output::{ensure_complete, CliError, write_json};
+use crate::output::{CliError, ensure_complete, write_json};
 use crate::table::{Table, printable};
 
 /// The arguments of `milena client describe`.

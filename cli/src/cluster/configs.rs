@@ -12,7 +12,7 @@ use serde_json::json;
 use super::arguments::{ClusterArguments, SelectedBrokers, check_known};
 use crate::connect::block_on;
 use crate::outage::await_controller;
-use crate::output::{ensure_complete, CliError, counted, write_json};
+use crate::output::{CliError, counted, ensure_complete, write_json};
 use crate::setting::{set_where, setting, shown_value};
 use crate::table::Table;
 use milena_admin::brokers::BrokerResponses;

@@ -3,19 +3,19 @@
 use std::collections::BTreeMap;
 use std::io::Write;
 
-use milena_cluster::controller::features::KRAFT_VERSION;
-use milena_admin::brokers::query_all_brokers;
 use clap::{ArgGroup, Args, Subcommand};
+use milena_admin::brokers::query_all_brokers;
 use milena_client::ClientError;
 use milena_client::admin::{Admin, LevelChange};
 use milena_client::connection::Feature;
+use milena_cluster::controller::features::KRAFT_VERSION;
 use milena_protocol::ids::NodeId;
 use serde_json::{Value, json};
 
 use super::arguments::ClusterArguments;
 use crate::connect::block_on;
 use crate::outage::await_controller;
-use crate::output::{ensure_complete, CliError, write_json};
+use crate::output::{CliError, ensure_complete, write_json};
 use crate::table::Table;
 
 /// The arguments of `milena cluster features`.

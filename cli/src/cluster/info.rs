@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::io::Write;
 
-use milena_admin::brokers::query_each_broker;
 use clap::Args;
+use milena_admin::brokers::query_each_broker;
 use milena_client::admin::{Admin, ClusterDescription, DescribedBroker, QuorumStatus};
 use milena_client::error::ClientError;
 use milena_protocol::ids::NodeId;

@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::arguments::{ClusterArguments, SelectedBrokers};
 use crate::connect::block_on;
-use crate::output::{ensure_complete, CliError, write_json};
+use crate::output::{CliError, ensure_complete, write_json};
 use crate::table::Table;
 use milena_admin::format::node_ids::join_ids;
 

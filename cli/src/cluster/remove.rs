@@ -15,10 +15,10 @@ use super::drain::{Leaving, ProgressReporter, drain};
 use crate::connect::block_on;
 use crate::outage::await_controller;
 use crate::output::{CliError, counted, write_json};
-use milena_admin::voters::check_changeable;
 use milena_admin::format::node_ids::join_ids;
 use milena_admin::health::LAGGING_VOTER_AFTER;
 use milena_admin::reassignment::MigrationObserver;
+use milena_admin::voters::check_changeable;
 use milena_broker::ca::CaCommand;
 
 /// The steps that were carried out.

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::io::Write;
 
 use clap::Args;
-use milena_client::consumer::Isolation;
 use milena_client::admin::{Admin, DescribedGroup, StreamsGroup, TopicPartition};
+use milena_client::consumer::Isolation;
 use serde_json::json;
 
 use super::age::format_age;
@@ -15,8 +15,8 @@ use crate::connect::{Connect, block_on};
 use crate::observations::observations;
 use crate::output::{CliError, counted, format_count, write_json};
 use crate::table::Table;
-use milena_admin::groups::{self, SHARE, STREAMS};
 use milena_admin::groups::lag::{self, PartitionLag};
+use milena_admin::groups::{self, SHARE, STREAMS};
 use milena_admin::health::HeldLetters;
 use milena_broker::system::clock::WallClock;
 

@@ -2,13 +2,13 @@
 
 use std::io::Write;
 
-use milena_admin::groups::{GroupListing, list_all};
 use clap::Args;
+use milena_admin::groups::{GroupListing, list_all};
 use milena_client::admin::Admin;
 use serde_json::json;
 
 use crate::connect::{Connect, block_on};
-use crate::output::{ensure_complete, CliError, write_json};
+use crate::output::{CliError, ensure_complete, write_json};
 use crate::table::Table;
 
 /// The arguments of `milena group list`.

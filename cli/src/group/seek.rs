@@ -3,8 +3,8 @@
 use std::io::Write;
 
 use clap::Args;
-use milena_admin::groups::reset::{self, ResetRequest};
 use milena_admin::groups;
+use milena_admin::groups::reset::{self, ResetRequest};
 use milena_admin::offsets::Positions;
 use milena_client::admin::Admin;
 use milena_protocol::ids::PartitionIndex;
@@ -62,7 +62,9 @@ pub fn run(arguments: &Seek, out: &mut impl Write) -> Result<(), CliError> {
         Ok(plan)
     })?;
     if plan.check_inactive().is_err() {
-        print_stderr(format_args!("group {group} has members; stop its consumers before the reset"));
+        print_stderr(format_args!(
+            "group {group} has members; stop its consumers before the reset"
+        ));
     }
     if arguments.json {
         let resets = plan.resets.iter().map(|reset| {

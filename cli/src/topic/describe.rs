@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::sync::Arc;
 
-use milena_admin::offsets::{OffsetRange, offset_ranges};
-use milena_admin::brokers::{format_broker_error, query_each_broker};
 use clap::Args;
+use milena_admin::brokers::{format_broker_error, query_each_broker};
+use milena_admin::offsets::{OffsetRange, offset_ranges};
 use milena_client::ClientError;
-use milena_client::consumer::Isolation;
 use milena_client::admin::{Admin, ConfigEntry, ConfigSource, Resource};
+use milena_client::consumer::Isolation;
 use milena_client::metadata::{Partition, Topic};
 use milena_protocol::ids::{NodeId, Offset, PartitionIndex};
 use serde_json::{Value, json};
@@ -71,7 +71,8 @@ impl TopicDescription {
         let topic = admin.describe_topic(name).await?;
         let mut configs = admin.describe_configs(&Resource::Topic(name.to_owned()), false).await?;
         configs.retain(|entry| all || entry.source == ConfigSource::Topic);
-        let partitions: Vec<_> = topic.partitions.iter().map(|it| (name.to_owned(), it.index)).collect();
+        let partitions: Vec<_> =
+            topic.partitions.iter().map(|it| (name.to_owned(), it.index)).collect();
         let ranges = offset_ranges(admin, &partitions, Isolation::ReadUncommitted).await?;
         let ends = ranges.into_iter().map(|((_, index), range)| (index, range)).collect();
         let sizes = sizes(admin, &topic).await?;

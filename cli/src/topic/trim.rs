@@ -2,8 +2,8 @@
 
 use std::io::Write;
 
-use milena_admin::offsets::{Position, trim};
 use clap::Args;
+use milena_admin::offsets::{Position, trim};
 use milena_client::admin::Admin;
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp};
 use serde_json::json;

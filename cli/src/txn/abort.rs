@@ -3,8 +3,8 @@
 
 use std::io::Write;
 
-use milena_admin::transactions::{self, Aborted};
 use clap::Args;
+use milena_admin::transactions::{self, Aborted};
 use milena_client::admin::{Admin, HangingTransaction};
 use milena_protocol::ids::{Offset, PartitionIndex};
 

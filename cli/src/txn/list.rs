@@ -5,8 +5,8 @@ use std::io::Write;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_admin::brokers::query_all_brokers;
 use clap::Args;
+use milena_admin::brokers::query_all_brokers;
 use milena_client::admin::{
     Admin, HangingTransaction, ListedTransaction, TopicPartition, TransactionFilter,
 };
@@ -14,7 +14,7 @@ use milena_client::metadata::Topic;
 use serde_json::json;
 
 use crate::connect::{Connect, block_on};
-use crate::output::{ensure_complete, CliError, counted, print_failure, write_json};
+use crate::output::{CliError, counted, ensure_complete, print_failure, write_json};
 use crate::table::Table;
 use crate::time::{format_age, now};
 
@@ -58,12 +58,13 @@ fn list_ids(arguments: &List, out: &mut impl Write) -> Result<(), CliError> {
     };
     let parts = block_on(async {
         let admin = Admin::new(arguments.connect.client().await?);
-        query_all_brokers(&admin, async |node_id| admin.transactions_of(node_id, &filter).await)
-            .await
+        let query = async |node_id| admin.transactions_of(node_id, &filter).await;
+        Ok(query_all_brokers(&admin, query).await?)
     })?;
     let listed: BTreeSet<&ListedTransaction> =
         parts.responses.iter().flat_map(|(_, listed)| listed).collect();
-    let whole = ensure_complete(&parts.failures, "the transactions that it coordinates are missing");
+    let whole =
+        ensure_complete(&parts.failures, "the transactions that it coordinates are missing");
     if arguments.json {
         let told: Vec<_> = listed
             .iter()

@@ -2,8 +2,8 @@
 
 use std::io::Write;
 
-use milena_admin::users;
 use clap::Args;
+use milena_admin::users;
 use milena_client::admin::{Admin, UserCredential};
 use serde_json::json;
 

@@ -2,8 +2,8 @@
 
 use std::io::Write;
 
-use milena_admin::users::{self, parse_mechanism};
 use clap::Args;
+use milena_admin::users::{self, parse_mechanism};
 use milena_client::admin::{Admin, ScramMechanism};
 use serde_json::json;
 
@@ -73,7 +73,8 @@ pub fn change(arguments: &Change, out: &mut impl Write) -> Result<(), CliError> 
     let Change { name, setting } = arguments;
     block_on(async {
         let admin = Admin::new(setting.connect.client().await?);
-        let step = format!("`milena user list` shows the users, `milena user add {name}` adds this one");
+        let step =
+            format!("`milena user list` shows the users, `milena user add {name}` adds this one");
         let mechanisms = users::existing_mechanisms(&admin, name, None).await;
         let mechanisms = mechanisms.map_err(|error| CliError::from(error).with_next_step(&step))?;
         setting.apply(&admin, name, &mechanisms, "has a new password", out).await

@@ -2,8 +2,8 @@
 
 use std::io::Write;
 
-use milena_admin::users::{self, parse_mechanism};
 use clap::Args;
+use milena_admin::users::{self, parse_mechanism};
 use milena_client::admin::{Admin, ScramMechanism};
 use serde_json::json;
 

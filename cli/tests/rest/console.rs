@@ -4,7 +4,7 @@ use milena_client::client::{Client, ClientOptions};
 use milena_harness::group_client::{
     NO_DELAY, commit_without_membership, write_in_open_transaction,
 };
-use milena_harness::process::broker::{batch, now_ms, produce, until};
+use milena_harness::process::broker::{batch, now_ms, produce};
 use milena_harness::rest_client::{Answer, Rest};
 use serde_json::json;
 
@@ -175,7 +175,11 @@ fn an_open_transaction_is_aborted() {
     let path = "/console/transactions";
     assert!(page(&rest, path).contains("Ongoing"));
     submit(&rest, path, "id=billing");
-    until("it is aborted", || !page(&rest, path).contains("Ongoing"));
+    let after = page(&rest, path);
+    assert!(!after.contains("Ongoing") && !after.contains("Prepare"), "it did not wait: {after}");
+    // As `milena txn abort` does, it rejects an unknown id, which fencing would create.
+    assert_eq!(send(&rest, "same-origin", path, "id=misspelt").status, 404);
+    assert!(!page(&rest, path).contains("misspelt"));
 }
 
 /// The preview must not perform the reset.

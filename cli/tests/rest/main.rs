@@ -12,6 +12,7 @@ mod lags;
 mod metrics;
 mod offsets;
 mod openapi;
+mod operations;
 mod records;
 mod resources;
 mod telemetry;

@@ -94,6 +94,8 @@ fn what_is_documented_is_served() {
             .replace("{broker_id}", "99")
             .replace("{consumer_group_id}", "none")
             .replace("{consumer_id}", "none")
+            .replace("{group_id}", "none")
+            .replace("{user_name}", "none")
             .replace("{name}", "none");
         let mut served = vec![concrete.clone()];
         if path.starts_with("/v3") {
@@ -123,6 +125,10 @@ fn answers_are_as_documented() {
     let bodies = [
         ("alterConsumerGroupOffsets", r#"{"topic_name":"t","to":{"type":"EARLIEST"}}"#),
         ("createTopic", r#"{"topic_name":"u"}"#),
+        ("createUser", r#"{"user_name":"none","password":"p"}"#),
+        ("alterQuotas", r#"{"clients":{"user":"u"},"limits":{"producer_byte_rate":9}}"#),
+        ("trimRecords", r#"{"before":{"type":"EARLIEST"}}"#),
+        ("grantAcls", r#"{"principal":"u","preset":"PRODUCER","topics":["t"]}"#),
         ("addVoter", r#"{"node_id":9}"#),
         ("removeVoter", r#"{"node_id":9}"#),
         ("alterReassignment", r#"{"replicas":[1]}"#),
@@ -159,6 +165,8 @@ fn answers_are_as_documented() {
                 .replace("{broker_id}", broker)
                 .replace("{consumer_group_id}", &format!("{topic}-readers"))
                 .replace("{consumer_id}", "none")
+                .replace("{group_id}", "none")
+                .replace("{user_name}", "none")
                 .replace("{name}", config);
             let answer = rest.call(&method, &concrete, body);
             check_answer(&document, operation, &answer, &format!("{method} {concrete}"));

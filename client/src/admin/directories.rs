@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use milena_protocol::api::alter_replica_log_dirs::{
     AlterReplicaLogDirsDirectory, AlterReplicaLogDirsRequest, AlterReplicaLogDirsTopic,
 };
-use milena_protocol::api::describe_log_dirs::{DescribeLogDirsRequest, DescribeLogDirsRequestTopic, DescribeLogDirsResult};
+use milena_protocol::api::describe_log_dirs::{
+    DescribeLogDirsRequest, DescribeLogDirsRequestTopic, DescribeLogDirsResult,
+};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, PartitionIndex};
 

@@ -14,7 +14,9 @@ use milena_protocol::ids::{NodeId, PartitionIndex};
 use milena_protocol::message::Message;
 
 use super::ask::Admin;
-use super::described_group::{DescribedGroup, GroupDetails, GroupMember, TopicPartition, is_found, not_found};
+use super::described_group::{
+    DescribedGroup, GroupDetails, GroupMember, TopicPartition, is_found, not_found,
+};
 use super::streams_groups;
 use crate::client::Topics;
 use crate::connection::Connection;

@@ -35,7 +35,9 @@ pub use ask::{Admin, Each};
 pub use cluster::{
     ClusterDescription, DescribedBroker, KnownVoters, Listener, QuorumReplica, QuorumStatus,
 };
-pub use configs::{ConfigChange, ConfigDetails, ConfigEntry, ConfigResource, ConfigSource, ConfigSynonym, Resource};
+pub use configs::{
+    ConfigChange, ConfigDetails, ConfigEntry, ConfigResource, ConfigSource, ConfigSynonym, Resource,
+};
 pub use described_group::{DescribedGroup, GroupDetails, GroupMember, TopicPartition};
 pub use directories::{DirectoryMove, LogDir, LogDirStatus, ReplicaSize};
 pub use elect::{ElectedPartitions, Election};

@@ -160,7 +160,10 @@ impl Admin {
             led.iter().map(|(one, _)| (one.topic.clone(), one.partition)).collect();
         let mut sizes = BTreeMap::new();
         for node_id in asked {
-            sizes.insert(node_id, self.replica_sizes(node_id, &partitions).await.unwrap_or_default());
+            sizes.insert(
+                node_id,
+                self.replica_sizes(node_id, &partitions).await.unwrap_or_default(),
+            );
         }
         let missing = |(one, leader): &(&Reassignment, NodeId)| {
             let partition = (one.topic.clone(), one.partition);

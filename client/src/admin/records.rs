@@ -51,7 +51,9 @@ impl Admin {
         }
         let mut found = BTreeMap::new();
         for (node_id, partitions) in of_leaders {
-            for (index, answer) in self.ask_leader(node_id, topic, &partitions, spec, isolation).await {
+            for (index, answer) in
+                self.ask_leader(node_id, topic, &partitions, spec, isolation).await
+            {
                 found.insert(index, answer?);
             }
         }
@@ -92,7 +94,9 @@ impl Admin {
         isolation: Isolation,
     ) -> BTreeMap<TopicPartition, Result<FoundOffset, ClientError>> {
         let request = request(
-            lookups.iter().map(|((topic, index), spec)| (&**topic, *index, LeaderEpoch::NONE, *spec)),
+            lookups
+                .iter()
+                .map(|((topic, index), spec)| (&**topic, *index, LeaderEpoch::NONE, *spec)),
             isolation,
         );
         let response = async { self.client.broker(node_id).await?.ask(&request).await }.await;

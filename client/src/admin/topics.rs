@@ -105,7 +105,10 @@ impl Admin {
     ///
     /// # Errors
     /// When there is no response, or the topic could not be created.
-    pub async fn new_topic_configs(&self, topic: NewTopic) -> Result<Vec<ConfigEntry>, ClientError> {
+    pub async fn new_topic_configs(
+        &self,
+        topic: NewTopic,
+    ) -> Result<Vec<ConfigEntry>, ClientError> {
         let mut entries = Vec::new();
         for result in self.send_create_topics(&[topic], true).await? {
             Refused::check(result.error_code, result.error_message.as_deref())

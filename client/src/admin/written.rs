@@ -1,8 +1,8 @@
 //! The first record at or after an offset, for its timestamp.
 
-use milena_protocol::error_code::ErrorCode;
 use milena_protocol::api::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use milena_protocol::codec::Records as RecordBytes;
+use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Timestamp, Uuid};
 use milena_protocol::record::batch::TimestampType;
 use milena_protocol::record::compression::decompress;
@@ -11,8 +11,8 @@ use milena_protocol::record::run::Batches;
 use milena_protocol::record::{Batch, Compression};
 
 use super::ask::Admin;
-use crate::consumer::AbortedProducers;
 use crate::client::Leader;
+use crate::consumer::AbortedProducers;
 use crate::error::{ClientError, Refused};
 use crate::offsets::{FoundOffset, Isolation, missing};
 
@@ -122,7 +122,11 @@ fn one_batch(
 
 /// Returns the first record at or after `next` that is neither a marker nor aborted. Advances
 /// `next` past the skipped ones.
-fn first(records: &RecordBytes, mut aborted: AbortedProducers, next: &mut Offset) -> Option<FoundOffset> {
+fn first(
+    records: &RecordBytes,
+    mut aborted: AbortedProducers,
+    next: &mut Offset,
+) -> Option<FoundOffset> {
     for batch in Batches::new(&records.0) {
         if !aborted.is_filtered(&batch)
             && let Some((offset, timestamp)) = first_of(&batch, *next)

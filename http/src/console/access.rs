@@ -8,9 +8,9 @@ use milena_protocol::acl::CLUSTER_NAME;
 use milena_protocol::error_code::ErrorCode;
 use serde::Deserialize;
 
-use super::command;
 use super::fields::ConsoleQuery;
 use super::frame::{PageFrame, PageResult, cell, choice, number, text_field};
+use super::ui::command;
 use crate::context::error::Failure;
 use crate::context::permissions::DESCRIBE_CLUSTER;
 use crate::context::request_context::HttpRequestContext;

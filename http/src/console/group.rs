@@ -4,15 +4,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_client::consumer::Isolation;
-use milena_client::admin::{GroupMember, TopicPartition};
 use axum::Extension;
 use axum::response::{IntoResponse, Redirect};
 use maud::{Markup, html};
-use milena_admin::groups::{SHARE, STREAMS};
-use milena_admin::groups::reset::PartitionReset;
-use milena_admin::groups::lag::{self, PartitionLag};
 use milena_admin::format::timestamp;
+use milena_admin::groups::lag::{self, PartitionLag};
+use milena_admin::groups::reset::PartitionReset;
+use milena_admin::groups::{SHARE, STREAMS};
+use milena_client::admin::{GroupMember, TopicPartition};
+use milena_client::consumer::Isolation;
 use serde::Deserialize;
 use serde_json::json;
 use tokio::time::timeout;
@@ -82,7 +82,8 @@ impl GroupProgress {
         let missing = || Failure::not_found(format!("there is no consumer group {id}"));
         let group = at.find_group(id).await?.ok_or_else(missing)?.group;
         // The members are worth showing while a leader does not respond.
-        let partitions = at.lags(&group, Isolation::ReadUncommitted, None).await.unwrap_or_default();
+        let partitions =
+            at.lags(&group, Isolation::ReadUncommitted, None).await.unwrap_or_default();
         let kind = GroupKind::of(group.kind);
         Ok(Self { members: group.members, state: group.state, kind, partitions })
     }
@@ -203,7 +204,8 @@ fn members(members: &[GroupMember]) -> Markup {
                     @for member in members.iter().take(PARTITIONS) {
                         tr {
                             td { (cell(&member.client_id)) }
-                            td { (cell(member.instance_id.as_deref().unwrap_or(&member.member_id))) }
+                            @let id = member.instance_id.as_ref().unwrap_or(&member.member_id);
+                            td { (cell(id)) }
                             td.number { (member.assigned.len()) }
                         }
                     }
@@ -269,7 +271,8 @@ pub async fn reset_offsets(
 }
 
 fn preview(id: &str, fields: &ResetFields, resets: &[PartitionReset]) -> Markup {
-    let change = |reset: &PartitionReset| reset.previous.map_or(0, |previous| reset.next.0 - previous.0);
+    let change =
+        |reset: &PartitionReset| reset.previous.map_or(0, |previous| reset.next.0 - previous.0);
     let again: i64 = resets.iter().map(|reset| (-change(reset)).max(0)).sum();
     let skipped: i64 = resets.iter().map(|reset| change(reset).max(0)).sum();
     html! {

@@ -1,9 +1,9 @@
 //! The page of a topic: its partitions and settings, and forms to change it.
 
-use milena_client::admin::{ConfigDetails, ConfigEntry, ConfigSource};
 use axum::response::{IntoResponse, Redirect, Response};
 use maud::{Markup, html};
 use milena_broker::telemetry::topic_rates::TopicRate;
+use milena_client::admin::{ConfigDetails, ConfigEntry, ConfigSource};
 use milena_protocol::api::metadata::{MetadataPartition, MetadataTopic};
 use milena_protocol::ids::NodeId;
 use serde::Deserialize;
@@ -207,7 +207,8 @@ fn render_settings(settings: &[ConfigDetails], topic: &str, path: &str) -> Marku
             }
         }
     };
-    let (own, others): (Vec<_>, Vec<_>) = settings.iter().map(|one| &one.entry).partition(|one| is_own(one));
+    let (own, others): (Vec<_>, Vec<_>) =
+        settings.iter().map(|one| &one.entry).partition(|one| is_own(one));
     html! {
         h2 { "Settings" }
         @if own.is_empty() { p { "All have their defaults." } } @else { (table(own)) }

@@ -184,7 +184,9 @@ impl From<ClientError> for Failure {
     fn from(error: ClientError) -> Self {
         let (code, message) = match error {
             ClientError::Refused { refused, .. } => match refused.code {
-                ErrorCode::LEADER_NOT_AVAILABLE => (ErrorCode::BROKER_NOT_AVAILABLE, refused.message),
+                ErrorCode::LEADER_NOT_AVAILABLE => {
+                    (ErrorCode::BROKER_NOT_AVAILABLE, refused.message)
+                }
                 code => (code, refused.message),
             },
             ClientError::NoSuchPartition { topic, partition, .. } => {

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use milena_admin::transactions::CoordinatedTransactions;
 use milena_admin::health::NodeObservations;
+use milena_admin::transactions::CoordinatedTransactions;
 use milena_broker::telemetry::client_metrics::ClientSummary;
 use milena_broker::telemetry::topic_rates::TopicRate;
 use milena_client::admin::{QuorumStatus, TopicPartition};

@@ -12,11 +12,11 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use milena_broker::request::{ConnectionPeer, ListenerScope};
 use milena_broker::broker::Broker;
 use milena_broker::in_process::{self, Reach};
 use milena_broker::peers::BrokerConnectionPool;
 use milena_broker::peers::{BrokerConnector, PeerPurpose};
+use milena_broker::request::{ConnectionPeer, ListenerScope};
 use milena_client::ClientError;
 use milena_client::admin::Admin;
 use milena_client::client::Client;

@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use milena_client::consumer::Isolation;
-use milena_admin::offsets::OffsetRange;
 use milena_admin::groups::lag::PartitionLag;
+use milena_admin::offsets::OffsetRange;
+use milena_client::consumer::Isolation;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp, Uuid};

@@ -8,10 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use milena_client::consumer::Isolation;
-use milena_client::admin::TopicPartition;
-use milena_admin::offsets::OffsetRange;
 use milena_admin::groups::lag::PartitionLag;
+use milena_admin::offsets::OffsetRange;
+use milena_client::admin::TopicPartition;
+use milena_client::consumer::Isolation;
 use milena_cluster::group::{
     Answer, CommittedPosition, GroupProgress, GroupProgressPage, GroupRequest,
 };

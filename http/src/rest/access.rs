@@ -5,7 +5,9 @@ use std::net::IpAddr;
 use axum::Json;
 use axum::extract::Query;
 use axum::extract::rejection::QueryRejection;
-use milena_admin::acls::{AccessRules, Grant, Reason, check_operations, parse_host, parse_principal};
+use milena_admin::acls::{
+    AccessRules, Grant, Reason, check_operations, parse_host, parse_principal,
+};
 use milena_client::admin::{AclOperation, AclResourceType};
 use milena_protocol::acl::CLUSTER_NAME;
 use milena_protocol::api::ApiKey;

@@ -15,10 +15,10 @@ use milena_client::admin::{
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use crate::context::permissions::{ALTER_CLUSTER, DESCRIBE_CLUSTER};
 use crate::context::body::JsonBody;
 use crate::context::error::Failure;
 use crate::context::path::{ClusterPath, ClusterRequest};
+use crate::context::permissions::{ALTER_CLUSTER, DESCRIBE_CLUSTER};
 use crate::context::request_context::HttpRequestContext;
 use crate::context::resource::{List, encode_path_segment};
 
@@ -119,8 +119,12 @@ fn restriction<T>(
     parse: fn(&str) -> Option<T>,
 ) -> Result<Option<T>, Failure> {
     match name.filter(|name| !name.is_empty()) {
-        None if is_required => Err(Failure::bad_request(format!("{field} is missing; it may be ANY"))),
-        Some(name) if !name.eq_ignore_ascii_case("ANY") => parse_name(field, &name, parse).map(Some),
+        None if is_required => {
+            Err(Failure::bad_request(format!("{field} is missing; it may be ANY")))
+        }
+        Some(name) if !name.eq_ignore_ascii_case("ANY") => {
+            parse_name(field, &name, parse).map(Some)
+        }
         _ => Ok(None),
     }
 }
@@ -135,8 +139,14 @@ impl AclQuery {
         let text = |text: Option<String>| text.filter(|text| !text.is_empty());
         let Self { resource_type, pattern_type, operation, permission, .. } = self;
         Ok(AclFilter {
-            resource_type: restriction("resource_type", resource_type, required, AclResourceType::from_name)?,
-            pattern: restriction("pattern_type", pattern_type, required, pattern)?.unwrap_or_default(),
+            resource_type: restriction(
+                "resource_type",
+                resource_type,
+                required,
+                AclResourceType::from_name,
+            )?,
+            pattern: restriction("pattern_type", pattern_type, required, pattern)?
+                .unwrap_or_default(),
             operation: restriction("operation", operation, required, AclOperation::from_name)?,
             permission: restriction("permission", permission, required, AclPermission::from_name)?,
             resource_name: text(self.resource_name),
@@ -163,7 +173,11 @@ impl From<Acl> for AclFields {
 impl AclFields {
     fn parse(self) -> Result<Acl, Failure> {
         Ok(Acl {
-            resource_type: parse_name("resource_type", &self.resource_type, AclResourceType::from_name)?,
+            resource_type: parse_name(
+                "resource_type",
+                &self.resource_type,
+                AclResourceType::from_name,
+            )?,
             resource_name: self.resource_name,
             pattern: parse_name("pattern_type", &self.pattern_type, AclPatternType::from_name)?,
             principal: self.principal,

@@ -14,9 +14,9 @@ use milena_protocol::ids::NodeId;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use crate::context::permissions::ALTER_CLUSTER;
 use crate::context::error::Failure;
 use crate::context::path::{BrokerPath, ClusterPath, ClusterRequest};
+use crate::context::permissions::ALTER_CLUSTER;
 use crate::context::request_context::HttpRequestContext;
 use crate::context::resource::{List, Relationship, ResourceMetadata};
 

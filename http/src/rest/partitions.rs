@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use milena_client::consumer::Isolation;
-use milena_client::admin::OffsetSpec;
 use axum::Json;
 use axum::extract::Query;
 use axum::extract::rejection::QueryRejection;
 use axum::response::Response;
+use milena_client::admin::OffsetSpec;
+use milena_client::consumer::Isolation;
 use milena_cluster::configs::topic_keys;
 use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
 use milena_protocol::api::metadata::{MetadataPartition, MetadataTopic};
@@ -287,7 +287,12 @@ impl HttpRequestContext {
     ///
     /// # Errors
     /// If the partition does not exist or cannot be read.
-    pub async fn offset_at(&self, topic: &str, index: i32, time: Timestamp) -> Result<i64, Failure> {
+    pub async fn offset_at(
+        &self,
+        topic: &str,
+        index: i32,
+        time: Timestamp,
+    ) -> Result<i64, Failure> {
         self.find_offset(topic, index, OffsetSpec::Time(time)).await
     }
 
@@ -295,7 +300,8 @@ impl HttpRequestContext {
         let (admin, leader) = (self.admin(), self.leader(topic, index)?);
         let lookup = [((topic.to_owned(), PartitionIndex(index)), spec)].into();
         let found = admin.offsets_at_broker(leader, &lookup, Isolation::ReadUncommitted).await;
-        let found = found.into_values().next().ok_or_else(|| Failure::no_partition(topic, index))?;
+        let found =
+            found.into_values().next().ok_or_else(|| Failure::no_partition(topic, index))?;
         let right = (AclOperation::Describe, AclResource::Topic(topic));
         Ok(found.map_err(|error| self.failure(error, right))?.offset.0)
     }

@@ -189,9 +189,12 @@ pub async fn add(
     let Some(observer) = observer.map_err(|error| at.failure(error, ALTER_CLUSTER))? else {
         return at.change_voters(status, None).await;
     };
-    let HostPort { host, port } = place.or_else(|| at.registered_address(node)).ok_or_else(|| {
-        Failure::bad_request(format!("no address is known for node {node}: set the field address"))
-    })?;
+    let HostPort { host, port } =
+        place.or_else(|| at.registered_address(node)).ok_or_else(|| {
+            Failure::bad_request(format!(
+                "no address is known for node {node}: set the field address"
+            ))
+        })?;
     let listener = Listener { name: at.broker.quorum_link.listener.to_string(), host, port };
     at.change_voters(status, Some(VoterChange::Add(observer, listener))).await
 }

@@ -84,6 +84,7 @@ pub async fn alter(
     }
     let changes = Vec::from_iter(new.limits);
     let result = at.admin().alter_quotas(&entity, &changes, new.validate_only).await;
-    result.map_err(|error| at.failure(error, (AclOperation::AlterConfigs, AclResource::Cluster)))?;
+    result
+        .map_err(|error| at.failure(error, (AclOperation::AlterConfigs, AclResource::Cluster)))?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_client::admin::{self, CreatedTopic};
 use axum::Json;
 use axum::extract::Query;
 use axum::extract::rejection::QueryRejection;
 use axum::http::StatusCode;
 use axum::http::header::LOCATION;
 use axum::response::{IntoResponse, Response};
+use milena_client::admin::{self, CreatedTopic};
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::api::metadata::MetadataTopic;
 use milena_protocol::error_code::ErrorCode;
@@ -163,7 +163,8 @@ impl HttpRequestContext {
     /// If the partitions cannot be added.
     pub async fn grow_topic(&self, name: &str, growth: &Growth) -> Result<(), Failure> {
         let right = (AclOperation::Alter, AclResource::Topic(name));
-        let result = self.admin().grow_topic(name, growth.partitions_count, growth.validate_only).await;
+        let result =
+            self.admin().grow_topic(name, growth.partitions_count, growth.validate_only).await;
         result.map_err(|error| self.failure(error, right))?;
         if !growth.validate_only {
             self.until_known(name, growth.partitions_count).await;
@@ -221,7 +222,8 @@ impl NewTopic {
         }
         let mut assignment = BTreeMap::new();
         for (index, replicas) in self.replicas_assignments {
-            let not_a_number = |_| Failure::bad_request(format!("{index} is not a partition number"));
+            let not_a_number =
+                |_| Failure::bad_request(format!("{index} is not a partition number"));
             let replicas: Vec<NodeId> = replicas.into_iter().map(NodeId).collect();
             assignment.insert(index.parse::<i32>().map_err(not_a_number)?, replicas);
         }
@@ -230,7 +232,8 @@ impl NewTopic {
         }
         topic.assignment = assignment.into_values().collect();
         for NewConfig { name, value } in self.configs {
-            let value = value.ok_or_else(|| invalid(format!("configuration {name} has no value")))?;
+            let value =
+                value.ok_or_else(|| invalid(format!("configuration {name} has no value")))?;
             topic.configs.push((name, value));
         }
         Ok(topic)

@@ -9,7 +9,6 @@ use utoipa::openapi::security::{HttpAuthScheme, HttpBuilder, SecurityScheme};
 use utoipa::{Modify, OpenApi};
 use utoipa_axum::router::OpenApiRouter;
 
-use crate::rest::{access, quotas, trim, users};
 use crate::console;
 use crate::context::erased_handler::erased;
 use crate::context::error::{self, ErrorBody};
@@ -29,6 +28,7 @@ use crate::rest::partitions;
 use crate::rest::quorum;
 use crate::rest::reassignments;
 use crate::rest::topics;
+use crate::rest::{access, quotas, trim, users};
 use crate::server::authentication::{self, Logins};
 use crate::server::host;
 use milena_broker::broker::Broker;

@@ -10,7 +10,7 @@ use serde_json::json;
 use super::super::arguments::SelectedBrokers;
 use super::plan::{PlannedMove, plan};
 use super::relocate::begin;
-use crate::output::{ensure_complete, CliError, counted, format_bytes, write_json};
+use crate::output::{CliError, counted, ensure_complete, format_bytes, write_json};
 use crate::table::Table;
 
 /// The arguments of `milena cluster disks balance`.

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::super::arguments::SelectedBrokers;
-use crate::output::{ensure_complete, CliError, format_bytes, write_json};
+use crate::output::{CliError, ensure_complete, format_bytes, write_json};
 use crate::table::Table;
 use crate::time::shown;
 

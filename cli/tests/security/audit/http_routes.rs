@@ -4,6 +4,8 @@
 use std::fs;
 use std::path::Path;
 
+use milena_client::admin::Admin;
+use milena_client::client::{Client, ClientOptions};
 use milena_harness::process::broker::until;
 use serde_json::{Value, json};
 
@@ -38,7 +40,7 @@ fn path_of(node: &AuditedNode, template: &str, broker: &str) -> String {
     let template = template.replace("/v3/clusters/{cluster_id}", &node.base);
     let segments = template.split('/').map(|segment| match segment {
         "{share_group_id}" => "classified-queue",
-        "{topic_name}" | "{topic}" | "{consumer_group_id}" | "{group}" => SECRET,
+        "{topic_name}" | "{topic}" | "{consumer_group_id}" | "{group_id}" | "{group}" => SECRET,
         "{broker_id}" | "{id}" | "{node_id}" | "{voter_id}" => broker,
         "{partition_id}" => "0",
         "{name}" if template.contains("/topics/") => "retention.ms",
@@ -60,6 +62,11 @@ fn body_of(template: &str) -> String {
         _ if template.starts_with("/console") => return FORM.to_owned(),
         "acls" => acl,
         "acls:batch" => json!({"data": [acl]}),
+        "acls:grant" => json!({"principal": "alice", "preset": "PRODUCER", "topics": ["*"]}),
+        "users" => json!({"user_name": "new", "password": "new"}),
+        "password" => json!({"password": "new"}),
+        "quotas:alter" => json!({"clients": {"user": "bob"}, "limits": {"producer_byte_rate": 1}}),
+        "records:trim" => json!({"before": {"type": "LATEST"}}),
         "topics" => json!({"topic_name": "new"}),
         "{topic_name}" => json!({"partitions_count": 5}),
         "{name}" => json!({"value": "1000"}),
@@ -83,13 +90,15 @@ fn create_secrets(node: &AuditedNode) {
     let reset = json!({"topic_name": SECRET, "to": {"type": "EARLIEST"}});
     node.administer("/consumer-groups/classified/offsets:alter", &reset);
     node.administer("/share-groups/classified-queue/offsets:alter", &reset);
-    // Sending back creates the topic of the transaction coordinators.
     let path = "/console/topics/classified/dead-letters";
-    until("a transactional id", || node.call(ADMIN, "POST", path, "").status == 200);
-    for id in 0..2 {
-        let form = format!("id=classified-{id}");
-        until(&form, || node.call(ADMIN, "POST", "/console/transactions", &form).status == 303);
-    }
+    until("a topic of dead-letter notes", || node.call(ADMIN, "POST", path, "").status == 200);
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    runtime.block_on(async {
+        let client = Client::connect(ClientOptions::new(&node.process.address)).await.unwrap();
+        for id in ["classified-0", "classified-1"] {
+            Admin::new(client.clone()).fence_producer(id).await.unwrap();
+        }
+    });
 }
 
 /// Why a response is wrong for a user who may only describe the cluster.

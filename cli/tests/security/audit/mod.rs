@@ -1,8 +1,10 @@
 //! The identity of HTTP requests, the audit log, failed authentication, and limits on responses.
 
+mod access_routes;
 mod audit_events;
 mod caller_fixture;
 mod console_identity;
 mod http_routes;
+mod relayed_requests;
 mod response_limits;
 mod scram_users;

@@ -115,11 +115,13 @@ impl HttpRequestContext {
             positions: &positions,
         };
         let (admin, right) = (self.admin(), (AclOperation::Read, AclResource::Group(id)));
-        let plan = reset::plan(&admin, request).await.map_err(|error| self.failure(error, right))?;
+        let plan =
+            reset::plan(&admin, request).await.map_err(|error| self.failure(error, right))?;
         check_repeated_ids(plan.resets.iter().map(|_| id.len()))?;
         plan.check_inactive()?;
         if !alteration.validate_only {
-            let api = if plan.is_share { ApiKey::AlterShareGroupOffsets } else { ApiKey::OffsetCommit };
+            let api =
+                if plan.is_share { ApiKey::AlterShareGroupOffsets } else { ApiKey::OffsetCommit };
             self.check(api, (AclOperation::Read, AclResource::Topic(topic)))?;
             plan.apply(&admin).await.map_err(|error| self.failure(error, right))?;
             // A broker cannot distinguish this from a consumer's commit, so it does not audit it.
@@ -152,19 +154,20 @@ pub async fn alter(
     let topic = alteration.topic_name.as_str();
     let resets = at.reset_offsets(id, &alteration, NewGroup::Consumer).await?;
     let group = encode_path_segment(id);
-    let data = resets.iter().map(|PartitionReset { partition: index, previous, next }| AlteredOffset {
-        kind: "KafkaConsumerGroupOffset",
-        metadata: at.resource(
-            &format!("/consumer-groups/{group}/lags/{topic}/partitions/{index}"),
-            &format!("/consumer-group={group}/lag={topic}/partition={index}"),
-        ),
-        cluster_id: at.broker.cluster_id.to_string(),
-        consumer_group_id: id.to_owned(),
-        topic_name: topic.to_owned(),
-        partition_id: index.0,
-        previous_offset: previous.map(|offset| offset.0),
-        current_offset: next.0,
-    });
+    let data =
+        resets.iter().map(|PartitionReset { partition: index, previous, next }| AlteredOffset {
+            kind: "KafkaConsumerGroupOffset",
+            metadata: at.resource(
+                &format!("/consumer-groups/{group}/lags/{topic}/partitions/{index}"),
+                &format!("/consumer-group={group}/lag={topic}/partition={index}"),
+            ),
+            cluster_id: at.broker.cluster_id.to_string(),
+            consumer_group_id: id.to_owned(),
+            topic_name: topic.to_owned(),
+            partition_id: index.0,
+            previous_offset: previous.map(|offset| offset.0),
+            current_offset: next.0,
+        });
     let list = format!("/consumer-groups/{group}/offsets:alter");
     Ok(Json(at.list("KafkaConsumerGroupOffsetList", &list, data.collect())))
 }
@@ -204,18 +207,20 @@ pub async fn alter_share(
     let topic = alteration.topic_name.as_str();
     let resets = at.reset_offsets(id, &alteration, NewGroup::Share).await?;
     let group = encode_path_segment(id);
-    let data = resets.iter().map(|PartitionReset { partition: index, previous, next }| AlteredShareOffset {
-        kind: "KafkaShareGroupOffset",
-        metadata: at.resource(
-            &format!("/share-groups/{group}/lags"),
-            &format!("/share-group={group}/lag={topic}/partition={index}"),
-        ),
-        cluster_id: at.broker.cluster_id.to_string(),
-        share_group_id: id.to_owned(),
-        topic_name: topic.to_owned(),
-        partition_id: index.0,
-        previous_offset: previous.map(|offset| offset.0),
-        current_offset: next.0,
+    let data = resets.iter().map(|PartitionReset { partition: index, previous, next }| {
+        AlteredShareOffset {
+            kind: "KafkaShareGroupOffset",
+            metadata: at.resource(
+                &format!("/share-groups/{group}/lags"),
+                &format!("/share-group={group}/lag={topic}/partition={index}"),
+            ),
+            cluster_id: at.broker.cluster_id.to_string(),
+            share_group_id: id.to_owned(),
+            topic_name: topic.to_owned(),
+            partition_id: index.0,
+            previous_offset: previous.map(|offset| offset.0),
+            current_offset: next.0,
+        }
     });
     let list = format!("/share-groups/{group}/offsets:alter");
     Ok(Json(at.list("KafkaShareGroupOffsetList", &list, data.collect())))

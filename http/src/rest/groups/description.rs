@@ -44,7 +44,9 @@ impl HttpRequestContext {
         match groups::find(&self.admin(), id).await.map_err(|error| self.failure(error, right))? {
             Some(found) if !reads_topics(found.group.kind, &found.protocol_type) => {
                 let kind = found.protocol_type;
-                Err(Failure::not_found(format!("group {id} has the protocol type {kind}, not consumer")))
+                Err(Failure::not_found(format!(
+                    "group {id} has the protocol type {kind}, not consumer"
+                )))
             }
             found => Ok(found),
         }

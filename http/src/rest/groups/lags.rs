@@ -160,7 +160,8 @@ impl HttpRequestContext {
         isolation: Isolation,
         only: Option<&TopicPartition>,
     ) -> Result<Vec<PartitionLag>, Failure> {
-        let (admin, right) = (self.admin(), (AclOperation::Describe, AclResource::Group(&group.group)));
+        let (admin, right) =
+            (self.admin(), (AclOperation::Describe, AclResource::Group(&group.group)));
         let mut lags = lag::committed(&admin, group).await.map_err(|it| self.failure(it, right))?;
         lags.retain(|lag| only.is_none_or(|only| *only == lag.partition));
         let permit = MEASURE_PERMITS.acquire().await.map_err(|_| shutting_down())?;
@@ -172,8 +173,11 @@ impl HttpRequestContext {
         });
         let (mut lags, mut remote) = measured.await.map_err(|_| shutting_down())?;
         // After a timeout the ranges are unknown, as they are after any other failure of a leader.
-        timeout(LEADER_TIMEOUT, lag::add_ranges(&admin, &mut remote, isolation)).await.unwrap_or(Ok(()))?;
-        if let Some(unknown) = remote.iter().find(|lag| lag.range.is_none() && group.kind != SHARE) {
+        timeout(LEADER_TIMEOUT, lag::add_ranges(&admin, &mut remote, isolation))
+            .await
+            .unwrap_or(Ok(()))?;
+        if let Some(unknown) = remote.iter().find(|lag| lag.range.is_none() && group.kind != SHARE)
+        {
             let (topic, index) = &unknown.partition;
             let message = format!("the leader of {topic}-{index} does not respond").into();
             return Err(Failure::from_error_code(ErrorCode::BROKER_NOT_AVAILABLE, Some(&message)));
@@ -184,7 +188,9 @@ impl HttpRequestContext {
         let now = self.broker.clock.now();
         let _ = timeout(AGE_TIMEOUT, lag::add_ages(&admin, readable, isolation, now)).await;
         lags.append(&mut remote);
-        lags.sort_by(|a, b| b.offsets().cmp(&a.offsets()).then_with(|| a.partition.cmp(&b.partition)));
+        lags.sort_by(|a, b| {
+            b.offsets().cmp(&a.offsets()).then_with(|| a.partition.cmp(&b.partition))
+        });
         Ok(lags)
     }
 
