@@ -170,12 +170,14 @@ impl TlsServerStream {
         Ok(())
     }
 
-    fn has_plain_text(&mut self) -> bool {
-        self.tls.process_new_packets().is_ok_and(|state| state.plaintext_bytes_to_read() > 0)
+    /// Whether `rustls` holds bytes or the end of the stream, which the socket no longer signals.
+    fn has_buffered_input(&mut self) -> bool {
+        let state = self.tls.process_new_packets();
+        state.is_ok_and(|state| state.plaintext_bytes_to_read() > 0 || state.peer_has_closed())
     }
 
     async fn readable(&mut self) -> io::Result<()> {
-        if self.has_plain_text() { Ok(()) } else { self.socket.readable().await }
+        if self.has_buffered_input() { Ok(()) } else { self.socket.readable().await }
     }
 
     fn try_read_buf(&mut self, buffer: &mut BytesMut) -> io::Result<usize> {
